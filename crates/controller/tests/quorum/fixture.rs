@@ -1,7 +1,6 @@
 //! Nodes, and calls to them.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +26,8 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::transport::Channel;
+
+use crate::ports::free_address;
 
 /// The timeout of every wait, also on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
@@ -123,12 +124,6 @@ pub(crate) struct Cluster {
     pub(crate) calls: Runtime,
 }
 
-/// Finds a port that is free at this moment.
-fn free_address() -> NodeAddress {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    NodeAddress::new("127.0.0.1", listener.local_addr().unwrap().port())
-}
-
 impl Cluster {
     /// Starts `count` founders.
     pub(crate) fn start(count: i32) -> Self {
@@ -202,18 +197,8 @@ impl Cluster {
     pub(crate) fn start_node(&mut self, id: i32) {
         let runtime = runtime();
         let address = self.addresses[&id].clone();
-        let controller = runtime.block_on(async {
-            loop {
-                match Controller::start(self.options(id)).await {
-                    Ok(controller) => return controller,
-                    // The thread of the previous process is still flushing its log.
-                    Err(StartError::Log(LogStoreError::Locked { .. })) => {
-                        tokio::time::sleep(Duration::from_millis(5)).await;
-                    }
-                    Err(error) => panic!("node {id} does not start: {error}"),
-                }
-            }
-        });
+        let started = runtime.block_on(self.start_controller(id));
+        let controller = started.unwrap_or_else(|error| panic!("node {id} does not start: {error}"));
         runtime.block_on(listen(&address, controller.routes()));
         let status = controller.status();
         self.nodes.insert(id, Node { runtime: Some(runtime), controller: Some(controller), status });
@@ -221,18 +206,20 @@ impl Cluster {
 
     /// The error with which a node fails to start.
     pub(crate) fn start_error(&self, id: i32) -> StartError {
-        let runtime = runtime();
-        runtime.block_on(async {
-            loop {
-                match Controller::start(self.options(id)).await {
-                    Ok(_) => panic!("node {id} starts"),
-                    Err(StartError::Log(LogStoreError::Locked { .. })) => {
-                        tokio::time::sleep(Duration::from_millis(5)).await;
-                    }
-                    Err(error) => return error,
+        runtime().block_on(self.start_controller(id)).expect_err("the node does not start")
+    }
+
+    async fn start_controller(&self, id: i32) -> Result<Controller, StartError> {
+        let deadline = Deadline::after(PATIENCE);
+        loop {
+            match Controller::start(self.options(id)).await {
+                // The thread of the previous process is still flushing its log.
+                Err(StartError::Log(LogStoreError::Locked { .. })) if !deadline.is_over() => {
+                    tokio::time::sleep(Duration::from_millis(5)).await;
                 }
+                started => return started,
             }
-        })
+        }
     }
 
     pub(crate) fn kill(&mut self, id: i32) {
@@ -319,13 +306,14 @@ impl Cluster {
 
 /// Serves `routes` at `address` on this runtime. The port of a killed process may take a moment to become free.
 async fn listen(address: &NodeAddress, routes: tonic::service::Routes) {
+    let deadline = Deadline::after(PATIENCE);
     let listener = loop {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.set_reuseaddr(true).unwrap();
         let bound = socket.bind(format!("{}:{}", address.host, address.port).parse().unwrap());
         match bound.and_then(|()| socket.listen(1_024)) {
             Ok(listener) => break listener,
-            Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {
+            Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && !deadline.is_over() => {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
             Err(error) => panic!("{address}: {error}"),

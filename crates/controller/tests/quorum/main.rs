@@ -9,6 +9,7 @@ mod failover;
 mod feed;
 mod fixture;
 mod forgetting;
+mod ports;
 mod refusals;
 mod size;
 mod voters;

@@ -9,11 +9,11 @@ use klamm_log::fs::LogFs;
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1 as pb;
 use klamm_pb::raft::v1 as raft;
-use klamm_rpc::RpcError;
 use klamm_rpc::stubs::controller::v1::admin_client::AdminClient;
 use klamm_rpc::stubs::controller::v1::broker_lifecycle_client::BrokerLifecycleClient;
 use klamm_rpc::stubs::metadata::v1::metadata_feed_client::MetadataFeedClient;
 use klamm_rpc::stubs::raft::v1::raft_client::RaftClient;
+use klamm_rpc::{Deadline, RpcError};
 use klamm_types::ErrorCode;
 use tonic::Code;
 
@@ -186,7 +186,15 @@ fn a_change_that_is_too_long_for_the_log_is_refused() {
             ..operation.clone()
         })
         .collect();
-    let response = cluster.submit(pb::submit_request::Change::AlterConfigs(change)).unwrap();
+    let change = Some(pb::submit_request::Change::AlterConfigs(change));
+    let request = pb::SubmitRequest { caller: Some(caller(99)), timeout_ms: 20_000, change };
+    let address = format!("http://{}", cluster.addresses[&cluster.active()]);
+    // A connection without pings: the node's only thread, unoptimised, may take seconds for this request.
+    let response = cluster.calls.block_on(async {
+        let channel = tonic::transport::Channel::from_shared(address).unwrap().connect_lazy();
+        let mut client = AdminClient::new(channel);
+        Deadline::after(PATIENCE).run(client.submit(request)).await.unwrap()
+    });
     let Some(pb::submit_response::Outcome::Refusal(refusal)) = response.outcome else {
         panic!("{response:?}")
     };
