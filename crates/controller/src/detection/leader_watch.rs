@@ -53,16 +53,20 @@ impl LeaderWatch {
     pub(crate) async fn run(self) {
         let mut metrics = self.raft.server_metrics();
         let mut pauses = Backoff::between_nodes();
-        // Without a quorum the same dead leader is detected repeatedly; log it once per term.
-        let mut told_term = None;
+        // The leader that was found dead last, and the one that was watched last.
+        let (mut dead, mut watched): (Option<Leader>, Option<Leader>) = (None, None);
         loop {
             let leader = self.leader(&metrics.borrow_and_update());
             let Some(leader) = leader else {
-                if metrics.changed().await.is_err() {
+                let is_leaderless = metrics.borrow_watched().current_leader.is_none();
+                if is_leaderless && let Some(former) = dead.take().or_else(|| watched.take()) {
+                    self.resume_election(&former).await;
+                } else if metrics.changed().await.is_err() {
                     return;
                 }
                 continue;
             };
+            watched = Some(leader.clone());
             let ended = tokio::select! {
                 ended = self.watch(&leader) => ended,
                 changed = self.other_than(&leader) => match changed {
@@ -74,19 +78,33 @@ impl LeaderWatch {
                 pauses.reset();
             }
             if is_refused_twice(&leader.address()).await {
-                if told_term.replace(leader.term) != Some(leader.term) {
+                // Without a quorum the same dead leader is detected repeatedly; log it once.
+                if dead.as_ref() != Some(&leader) {
                     tracing::info!(
                         leader = leader.id,
                         term = leader.term,
                         "metadata quorum leader has exited; starting an election"
                     );
                 }
-                self.dead_leader.set(leader.term);
                 self.replace(&leader).await;
-                self.dead_leader.clear();
+                dead = watched.take();
             }
             tokio::time::sleep(pauses.next_pause()).await;
         }
+    }
+
+    /// Takes part in an election that has stalled after the death of `former`. A candidate that cannot win may have raised
+    /// the term before this node noticed the death, or just after a successor was elected.
+    async fn resume_election(&self, former: &Leader) {
+        if !self.is_replaced_within(ATTEMPT, former.term).await && is_refused_twice(&former.address()).await {
+            self.replace(former).await;
+        }
+    }
+
+    async fn replace(&self, leader: &Leader) {
+        self.dead_leader.set(leader.term);
+        self.stand_for_election(leader).await;
+        self.dead_leader.clear();
     }
 
     /// The leader, if it is another node.
@@ -122,7 +140,7 @@ impl LeaderWatch {
     /// Stands for election until there is a leader in a later term, or the old leader responds again. If another node
     /// is a candidate, this one waits. Every attempt allows more time than the one before: on a busy machine votes
     /// are slow, and a new candidacy would only interrupt the current one.
-    async fn replace(&self, leader: &Leader) {
+    async fn stand_for_election(&self, leader: &Leader) {
         let started = Instant::now();
         let membership = self.raft.server_metrics().borrow_watched().membership_config.membership().clone();
         if !membership.voter_ids().any(|voter| voter == self.this) {
@@ -185,7 +203,8 @@ impl LeaderWatch {
                 None => return false,
             }
         }
-        true
+        // If an election has progressed meanwhile, a new term would only depose its winner.
+        self.raft.with_raft_state(move |state| *state.vote_ref() == vote).await.unwrap_or(false)
     }
 }
 
