@@ -13,7 +13,7 @@ use klamm_types::{BrokerId, PartitionId};
 
 mod definitions;
 
-use definitions::Refusal;
+use definitions::ValueError;
 pub use definitions::{BrokerSynonym, ConfigKind, TopicConfigDef, definitions};
 
 /// The settings of one topic. [`Default`] gives Kafka's defaults; [`check`](Self::check) validates a value.
@@ -161,11 +161,11 @@ impl ConfigError {
         Self::UnknownName { name: Self::cut(name), nearest: nearest_name(name) }
     }
 
-    fn refused(refusal: Refusal, name: &'static str, value: &str, def: &TopicConfigDef) -> Self {
+    fn refused(refusal: ValueError, name: &'static str, value: &str, def: &TopicConfigDef) -> Self {
         let value = Self::cut(value);
         match refusal {
-            Refusal::Invalid => Self::InvalidValue { name, value, allowed: def.allowed() },
-            Refusal::NotSupported => Self::NotSupported { name, value, default: def.default },
+            ValueError::Invalid => Self::InvalidValue { name, value, allowed: def.allowed() },
+            ValueError::NotSupported => Self::NotSupported { name, value, default: def.default },
         }
     }
 }
@@ -239,7 +239,7 @@ impl LogConfig {
     /// Checks one setting of a topic by itself.
     ///
     /// # Errors
-    /// [`ConfigError`]. A setting that is unknown here is none: others judge of its name.
+    /// [`ConfigError`]. A setting that is unknown here is no error: the caller checks names.
     pub fn check(name: &str, value: &str) -> Result<(), ConfigError> {
         let Some(def) = TopicConfigDef::find(name) else { return Ok(()) };
         let set = def.set(&mut Self::default(), value);

@@ -52,6 +52,5 @@ pub use patched::PatchedHeader;
 pub use recompress::{RecompressError, recompress};
 pub use record::{Headers, Record, Records};
 pub use validate::{
-    Origin, RECORDS_NAMED_MAX, Refusal, Validated, ValidationError, ValidationOptions, validate,
-    validate_with,
+    Origin, RECORDS_NAMED_MAX, Validated, ValidationError, ValidationOptions, validate, validate_with,
 };

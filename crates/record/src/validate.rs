@@ -54,21 +54,6 @@ pub struct Validated<'a> {
     pub decompressed_bytes: u64,
 }
 
-/// How to report an error to the producer: each variant is the Kafka error code of that name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Refusal {
-    /// `CORRUPT_MESSAGE` (2): the bytes suffered on their way, or never were a batch. Clients send them again.
-    CorruptMessage,
-    /// `INVALID_TIMESTAMP` (32).
-    InvalidTimestamp,
-    /// `UNSUPPORTED_FOR_MESSAGE_FORMAT` (43).
-    UnsupportedForMessageFormat,
-    /// `UNSUPPORTED_COMPRESSION_TYPE` (76).
-    UnsupportedCompressionType,
-    /// `INVALID_RECORD` (87).
-    InvalidRecord,
-}
-
 /// The maximum number of invalid records listed per batch, since a small request may contain a hundred million.
 pub const RECORDS_NAMED_MAX: usize = 10_000;
 

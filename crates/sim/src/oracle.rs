@@ -51,7 +51,7 @@ impl Oracle {
     }
 
     /// Judges a partition once everything has healed.
-    pub(crate) fn judge(&self, partition: PartitionId, log: &[(Offset, Value)]) {
+    pub(crate) fn check_log(&self, partition: PartitionId, log: &[(Offset, Value)]) {
         let by_offset: BTreeMap<Offset, Value> = log.iter().copied().collect();
         let here = |places: &BTreeMap<(PartitionId, Offset), Value>| {
             let range = places.range((partition, Offset::ZERO)..=(partition, Offset(i64::MAX)));

@@ -58,7 +58,7 @@ struct Follower {
     feed: Feed,
     publishers: Vec<Box<dyn MetadataPublisher>>,
     /// The last controller that was logged.
-    told: Option<NodeAddress>,
+    logged_address: Option<NodeAddress>,
     budget: LogLimiter,
     /// For controllers of another quorum.
     foreign: LogLimiter,
@@ -82,7 +82,15 @@ impl MetadataLoader {
         let quorum = client.identity().quorum().clone();
         Self {
             client,
-            follower: Follower { quorum, cache, feed, publishers: Vec::new(), told: None, budget, foreign },
+            follower: Follower {
+                quorum,
+                cache,
+                feed,
+                publishers: Vec::new(),
+                logged_address: None,
+                budget,
+                foreign,
+            },
         }
     }
 
@@ -199,13 +207,13 @@ impl Follower {
     /// Logs the controller that is followed if it has changed. If the log limit suppresses this, a later event of the
     /// stream logs it.
     fn tell_followed(&mut self, address: &NodeAddress) {
-        if self.told.as_ref() == Some(address) {
+        if self.logged_address.as_ref() == Some(address) {
             return;
         }
         if let Some(held_back) = self.budget.take() {
             let applied = self.feed.provenance().last_offset;
             info!(controller = %address, %applied, held_back, "following the metadata");
-            self.told = Some(address.clone());
+            self.logged_address = Some(address.clone());
         }
     }
 

@@ -44,8 +44,9 @@ impl RecentBrokerEvents {
         let now = Instant::now();
         let mut known = self.0.lock();
         known.retain(|broker, (epoch, since)| {
-            let told = image.cluster.broker(*broker).filter(|told| told.epoch == *epoch);
-            now < *since + KEPT && told.is_some_and(|told| holds(told))
+            let registration =
+                image.cluster.broker(*broker).filter(|registration| registration.epoch == *epoch);
+            now < *since + KEPT && registration.is_some_and(|registration| holds(registration))
         });
         known.iter().map(|(broker, (_, since))| (*broker, *since)).collect()
     }

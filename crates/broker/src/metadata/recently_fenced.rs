@@ -29,6 +29,6 @@ impl RecentlyFenced {
 
     /// Those that are still fenced.
     pub(super) fn in_image(&self, image: &MetadataImage) -> BTreeSet<BrokerId> {
-        self.0.in_image(image, |told| told.fenced).into_keys().collect()
+        self.0.in_image(image, |registration| registration.fenced).into_keys().collect()
     }
 }

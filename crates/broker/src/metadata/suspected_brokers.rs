@@ -33,7 +33,7 @@ impl SuspectedBrokers {
     /// The suspected brokers that are still alive in `image`, and until when they are suspected.
     pub(super) fn in_image(&self, image: &MetadataImage) -> BTreeMap<BrokerId, Instant> {
         let now = Instant::now();
-        let known = self.0.in_image(image, |told| !told.fenced).into_iter();
+        let known = self.0.in_image(image, |registration| !registration.fenced).into_iter();
         let until = known.map(|(broker, since)| (broker, since + SUSPICION_TIME));
         until.filter(|(_, until)| now < *until).collect()
     }

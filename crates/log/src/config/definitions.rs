@@ -47,7 +47,7 @@ pub struct TopicConfigDef {
 
 /// Why a value is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Refusal {
+pub(super) enum ValueError {
     Invalid,
     NotSupported,
 }
@@ -153,12 +153,12 @@ impl TopicConfigDef {
     }
 
     /// Sets its value in `config`.
-    pub(super) fn set(&self, config: &mut LogConfig, text: &str) -> Result<(), Refusal> {
+    pub(super) fn set(&self, config: &mut LogConfig, text: &str) -> Result<(), ValueError> {
         self.set_scaled(config, text, 1)
     }
 
     /// Sets its value in `config` from a value in units of `scale`.
-    pub(super) fn set_scaled(&self, config: &mut LogConfig, text: &str, scale: i64) -> Result<(), Refusal> {
+    pub(super) fn set_scaled(&self, config: &mut LogConfig, text: &str, scale: i64) -> Result<(), ValueError> {
         let text = text.trim();
         match &self.slot {
             Slot::Flag { set, .. } => set(config, flag(text)?),
@@ -172,7 +172,7 @@ impl TopicConfigDef {
             }
             Slot::DirtyRatio => {
                 let ratio = text.parse::<f64>().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
-                config.min_cleanable_dirty_ratio = ratio.ok_or(Refusal::Invalid)?;
+                config.min_cleanable_dirty_ratio = ratio.ok_or(ValueError::Invalid)?;
             }
             Slot::Cleanup => config.cleanup_policy = cleanup_policy(text)?,
             Slot::CompressionType => config.compression_type = choice(&CODECS, text)?,
@@ -183,12 +183,12 @@ impl TopicConfigDef {
         Ok(())
     }
 
-    fn check_default(&self, kind: ConfigKind, least: i64, text: &str) -> Result<(), Refusal> {
+    fn check_default(&self, kind: ConfigKind, least: i64, text: &str) -> Result<(), ValueError> {
         let canonical = match kind {
             ConfigKind::Boolean => flag(text)?.to_string(),
             _ => within(integer(kind, text)?, least, i64::MAX)?.to_string(),
         };
-        if canonical == self.default { Ok(()) } else { Err(Refusal::NotSupported) }
+        if canonical == self.default { Ok(()) } else { Err(ValueError::NotSupported) }
     }
 }
 
@@ -205,25 +205,25 @@ fn name_of<T: PartialEq>(names: &[(&str, T)], value: T) -> String {
     names.iter().find(|(_, named)| *named == value).map(|(name, _)| (*name).to_owned()).unwrap_or_default()
 }
 
-fn choice<T: Copy>(names: &[(&str, T)], text: &str) -> Result<T, Refusal> {
-    names.iter().find(|(name, _)| *name == text).map(|(_, value)| *value).ok_or(Refusal::Invalid)
+fn choice<T: Copy>(names: &[(&str, T)], text: &str) -> Result<T, ValueError> {
+    names.iter().find(|(name, _)| *name == text).map(|(_, value)| *value).ok_or(ValueError::Invalid)
 }
 
-fn flag(text: &str) -> Result<bool, Refusal> {
+fn flag(text: &str) -> Result<bool, ValueError> {
     match text {
         _ if text.eq_ignore_ascii_case("true") => Ok(true),
         _ if text.eq_ignore_ascii_case("false") => Ok(false),
-        _ => Err(Refusal::Invalid),
+        _ => Err(ValueError::Invalid),
     }
 }
 
-fn integer(kind: ConfigKind, text: &str) -> Result<i64, Refusal> {
+fn integer(kind: ConfigKind, text: &str) -> Result<i64, ValueError> {
     let parsed = if kind == ConfigKind::Int { text.parse::<i32>().map(i64::from) } else { text.parse() };
-    parsed.map_err(|_| Refusal::Invalid)
+    parsed.map_err(|_| ValueError::Invalid)
 }
 
-fn within(number: i64, least: i64, most: i64) -> Result<i64, Refusal> {
-    if (least..=most).contains(&number) { Ok(number) } else { Err(Refusal::Invalid) }
+fn within(number: i64, least: i64, most: i64) -> Result<i64, ValueError> {
+    if (least..=most).contains(&number) { Ok(number) } else { Err(ValueError::Invalid) }
 }
 
 /// A number of minutes or hours in milliseconds; any negative one is -1, "no limit", as in Kafka.
@@ -232,7 +232,7 @@ fn scaled(number: i64, scale: i64) -> i64 {
 }
 
 /// The items of a list. Empty items are invalid; an empty text is the empty list.
-fn list(text: &str) -> Result<Vec<&str>, Refusal> {
+fn list(text: &str) -> Result<Vec<&str>, ValueError> {
     if text.is_empty() {
         return Ok(Vec::new());
     }
@@ -240,23 +240,23 @@ fn list(text: &str) -> Result<Vec<&str>, Refusal> {
     if text.split(',').all(part) {
         Ok(text.split(',').map(str::trim).collect())
     } else {
-        Err(Refusal::Invalid)
+        Err(ValueError::Invalid)
     }
 }
 
-fn cleanup_policy(text: &str) -> Result<CleanupPolicy, Refusal> {
+fn cleanup_policy(text: &str) -> Result<CleanupPolicy, ValueError> {
     let mut policy = CleanupPolicy { delete: false, compact: false };
     for part in list(text)? {
         match part {
             "delete" => policy.delete = true,
             "compact" => policy.compact = true,
-            _ => return Err(Refusal::Invalid),
+            _ => return Err(ValueError::Invalid),
         }
     }
     Ok(policy)
 }
 
-fn throttled_replicas(text: &str) -> Result<ThrottledReplicas, Refusal> {
+fn throttled_replicas(text: &str) -> Result<ThrottledReplicas, ValueError> {
     let number = |text: &str| {
         let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
         text.parse::<i32>().ok().filter(|_| digits)
@@ -272,7 +272,7 @@ fn throttled_replicas(text: &str) -> Result<ThrottledReplicas, Refusal> {
         ["*"] => Ok(ThrottledReplicas::All),
         parts => {
             let replicas: Option<Vec<_>> = parts.iter().map(|part| replica(part)).collect();
-            Ok(ThrottledReplicas::Some(replicas.ok_or(Refusal::Invalid)?.into()))
+            Ok(ThrottledReplicas::Some(replicas.ok_or(ValueError::Invalid)?.into()))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A whole run: build up, faults, healing, judgement.
+//! A whole run: build up, faults, healing, the final check.
 
 use klamm_log::FetchIsolation;
 use klamm_types::{BrokerId, Offset, PartitionId};
@@ -31,7 +31,7 @@ impl World {
         while self.scheduler.now_us() < end && self.step() {}
         self.heal();
         self.step_until(HEALING_US, "everything is as it should be", Self::can_serve_all);
-        self.judge();
+        self.check_logs();
         self.report()
     }
 
@@ -104,13 +104,13 @@ impl World {
         })
     }
 
-    fn judge(&mut self) {
+    fn check_logs(&mut self) {
         for partition in (0..self.scenario.partitions).map(PartitionId) {
             let logs: Vec<_> =
                 self.replicas(partition).into_iter().map(|id| self.bytes_of(id, partition)).collect();
             let Some(first) = logs.first() else { continue };
             assert!(logs.iter().all(|log| log == first), "replicas of {partition} differ after healing");
-            self.oracle.judge(partition, &values(first));
+            self.oracle.check_log(partition, &values(first));
         }
     }
 
