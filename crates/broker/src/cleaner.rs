@@ -8,15 +8,16 @@ mod config;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use klamm_log::{
-    Aborted, Candidate, CleanableRange, Cleaner, CleanerSchedule, CleaningError, Log, LogConfig, LogManager,
-    Throttle, Uncleanable,
+    Aborted, Candidate, CleanableRange, Cleaner, CleanerSchedule, CleaningError, Log, LogConfig, LogError,
+    LogManager, Throttle, Uncleanable,
 };
 use klamm_types::{Timestamp, TopicPartition};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub use config::CleanerConfig;
 
@@ -57,6 +58,8 @@ struct State {
     dirty_ratio_max: f64,
     /// When what was read and written so far fits the rate.
     io_free_at: Timestamp,
+    /// The fraction of a millisecond that `io_free_at` does not include yet.
+    io_remainder_ms: f64,
     is_stopping: bool,
 }
 
@@ -76,6 +79,7 @@ impl LogCleaner {
             uncleanable: BTreeMap::new(),
             dirty_ratio_max: 0.0,
             io_free_at: Timestamp(0),
+            io_remainder_ms: 0.0,
             is_stopping: false,
         };
         let shared = Shared { logs, clock, metrics, state: Mutex::new(state), wake: Condvar::new() };
@@ -92,7 +96,7 @@ impl LogCleaner {
         state.io_free_at = self.shared.clock.now();
         drop(state);
         self.shared.wake.notify_all();
-        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut threads = self.threads.lock();
         for number in 0..config.threads_wanted() {
             if threads.get(number).is_some_and(|thread| !thread.is_finished()) {
                 continue;
@@ -114,7 +118,7 @@ impl LogCleaner {
     pub fn stop(&self) {
         self.shared.lock().is_stopping = true;
         self.shared.wake.notify_all();
-        let threads = std::mem::take(&mut *self.threads.lock().unwrap_or_else(PoisonError::into_inner));
+        let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
             // A panic has been logged already.
             let _ = thread.join();
@@ -141,7 +145,7 @@ impl Drop for LogCleaner {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// The life of a thread.
@@ -172,18 +176,20 @@ impl Shared {
 
     /// Waits for so long, or until the settings have changed.
     fn rest(&self, backoff_ms: u64) {
-        let state = self.lock();
+        let mut state = self.lock();
         let config = state.config;
         let waits = |state: &mut State| !state.is_stopping && state.config == config;
         // Without a wait, a backoff of zero would keep a core busy.
         let backoff = Duration::from_millis(backoff_ms.max(BACKOFF_MIN_MS));
-        drop(self.wake.wait_timeout_while(state, backoff, waits));
+        self.wake.wait_while_for(&mut state, waits, backoff);
     }
 
     /// The log that needs cleaning most.
     fn next_log(&self) -> Option<Arc<Log>> {
         let now = self.clock.wall();
-        let found: Vec<_> = self.logs.logs().into_iter().filter_map(|log| look_at(log, now)).collect();
+        let mut failed = Vec::new();
+        let logs = self.logs.logs().into_iter();
+        let found: Vec<_> = logs.filter_map(|log| find_cleanable(log, now, &mut failed)).collect();
         let candidates = found.iter().map(|(log, found, config)| Candidate {
             partition: log.partition(),
             found: *found,
@@ -192,15 +198,15 @@ impl Shared {
         let mut state = self.lock();
         let next = state.schedule.next(candidates, now).cloned();
         state.dirty_ratio_max = found.iter().map(|(_, found, _)| found.dirty_ratio()).fold(0.0, f64::max);
-        self.report_uncleanable(&mut state, now);
+        self.report_uncleanable(&mut state, failed, now);
         drop(state);
         let next = next?;
         found.into_iter().map(|(log, ..)| log).find(|log| *log.partition() == next)
     }
 
     /// Names the logs that cannot be cleaned, and those that can be again.
-    fn report_uncleanable(&self, state: &mut State, now: Timestamp) {
-        let uncleanable = state.schedule.uncleanable(now).into_iter();
+    fn report_uncleanable(&self, state: &mut State, failed: Vec<Uncleanable>, now: Timestamp) {
+        let uncleanable = state.schedule.uncleanable(now).into_iter().chain(failed);
         let uncleanable: BTreeMap<_, _> = uncleanable.map(|log| (log.partition.clone(), log)).collect();
         for (partition, log) in &uncleanable {
             if state.uncleanable.get(partition).is_none_or(|known| known.reason != log.reason) {
@@ -245,15 +251,28 @@ const BACKOFF_MIN_MS: u64 = 100;
 /// How long a cleaning that waits for its turn may miss that its log is not to be compacted any more.
 const POLICY_CHECK: Duration = Duration::from_secs(1);
 
-/// The cleanable part of a log, if its topic is compacted.
-fn look_at(log: Arc<Log>, now: Timestamp) -> Option<(Arc<Log>, CleanableRange, Arc<LogConfig>)> {
+/// The cleanable part of a log, if its topic is compacted. Errors are added to `failed`; the next search tries again.
+fn find_cleanable(
+    log: Arc<Log>,
+    now: Timestamp,
+    failed: &mut Vec<Uncleanable>,
+) -> Option<(Arc<Log>, CleanableRange, Arc<LogConfig>)> {
     let config = log.config();
     if !config.cleanup_policy.compact {
         return None;
     }
-    // Disk errors are reported by the writers.
-    let found = log.seal_expired_segment(now).and_then(|()| log.cleanable_range(now));
-    Some((log, found.ok()??, config))
+    // If the active segment cannot be rolled, as on a full disk, the others are still worth cleaning.
+    let rolled = log.seal_expired_segment(now);
+    let (found, error) = match log.cleanable_range(now) {
+        Ok(found) => (found, rolled.err()),
+        Err(error) => (None, Some(error)),
+    };
+    // An offline directory is reported once, not for each of its logs.
+    if let Some(error) = error.filter(|error| !matches!(error, LogError::Offline(_) | LogError::Deleted(_))) {
+        let (partition, reason) = (log.partition().clone(), error.to_string());
+        failed.push(Uncleanable { partition, reason, since: now, dirty_bytes: log.size_bytes() });
+    }
+    Some((log, found?, config))
 }
 
 /// Limits the speed of a cleaning, and aborts it when its log should no longer be compacted.
@@ -268,8 +287,10 @@ impl Throttle for Progress<'_> {
         let mut state = self.shared.lock();
         let config = state.config;
         let turn = state.io_free_at.max(clock.now());
-        let takes_ms = bytes as f64 * 1000.0 / config.io_bytes_per_second_max.max(1.0);
+        let takes_ms =
+            state.io_remainder_ms + bytes as f64 * 1000.0 / config.io_bytes_per_second_max.max(1.0);
         state.io_free_at = turn.plus_millis(takes_ms as i64);
+        state.io_remainder_ms = takes_ms.fract();
         loop {
             if state.is_stopping || !state.config.enable || !self.log.config().cleanup_policy.compact {
                 return Err(Aborted);
@@ -280,7 +301,7 @@ impl Throttle for Progress<'_> {
                 return Ok(());
             }
             let wait = Duration::from_millis(left.unsigned_abs()).min(POLICY_CHECK);
-            state = wake.wait_timeout(state, wait).unwrap_or_else(PoisonError::into_inner).0;
+            wake.wait_for(&mut state, wait);
         }
     }
 }

@@ -148,5 +148,34 @@ fn a_cleaning_that_is_held_up_ends_at_once_with_its_broker() {
     assert_eq!(bed.size(0), before);
     // Nothing starts it again.
     bed.cleaner.set_config(eager(defaults()));
-    assert!(bed.cleaner.threads.lock().unwrap().is_empty());
+    assert!(bed.cleaner.threads.lock().is_empty());
+}
+
+#[test]
+fn a_log_whose_cleanable_range_is_unknown_is_reported_and_tried_again() {
+    const MAGIC_POSITION: u64 = 16;
+    let bed = Bed::new(1);
+    let before = bed.size(0);
+    // With this setting, the first batch of each segment is read to find the range.
+    let limited = LogConfig { max_compaction_lag_ms: 3_600_000, ..LogConfig::clone(&config(true)) };
+    bed.logs.get(&partition(0)).unwrap().set_config(Arc::new(limited));
+    let damaged = Path::new("/data/settings-0/00000000000000000000.log");
+    bed.fs.flip(damaged, MAGIC_POSITION, 0x40).unwrap();
+    bed.cleaner.set_config(eager(defaults()));
+    eventually(|| bed.cleaner.gauges().uncleanable_partitions == 1);
+    assert_eq!((bed.size(0), bed.metrics.alarms.get()), (before, 1));
+    bed.fs.flip(damaged, MAGIC_POSITION, 0x40).unwrap();
+    eventually(|| bed.size(0) < before / 3 && bed.cleaner.gauges().uncleanable_partitions == 0);
+}
+
+#[test]
+fn reads_that_take_less_than_a_millisecond_are_throttled() {
+    let bed = Bed::new(1);
+    bed.cleaner.set_config(CleanerConfig { threads: 0, io_bytes_per_second_max: 4_000.0, ..defaults() });
+    let (shared, log) = (&*bed.cleaner.shared, bed.logs.get(&partition(0)).unwrap());
+    let begun = shared.clock.now();
+    for _ in 0..200 {
+        Progress { shared, log: &log }.on_bytes(1).unwrap();
+    }
+    assert!(shared.lock().io_free_at.millis_since(begun) >= 50);
 }
