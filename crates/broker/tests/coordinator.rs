@@ -5,10 +5,12 @@
 mod cluster;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::{Cluster, ZERO, options, topic, until};
+use futures_util::FutureExt as _;
 use klamm_broker::coordinator::{
     CoordinatorConfig, CoordinatorError, CoordinatorRuntime, PendingReply, TransactionEnd,
 };
@@ -16,10 +18,14 @@ use klamm_broker::partition::{Acks, AppendOrigin};
 use klamm_coordinator::{
     Context, Effects, MalformedRecord, RecordPosition, RequestId, Shard, Timers, TopicChanges,
 };
+use klamm_log::fs::MemoryFs;
 use klamm_types::{CoordinatorEpoch, Offset, ProducerId, Timestamp};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 const PRODUCER: (ProducerId, i16) = (ProducerId(77), 3);
+/// A key of one test, which needs to know when a loading shard has read it.
+const LOST: &str = "lost";
+static LOST_WAS_READ: AtomicBool = AtomicBool::new(false);
 
 #[derive(Clone, Debug, Default)]
 struct Pairs {
@@ -151,6 +157,7 @@ impl Shard for Pairs {
     fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, MalformedRecord> {
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec());
         let malformed = |_| MalformedRecord { key_type: 0, reason: "no text".to_owned() };
+        LOST_WAS_READ.fetch_or(key == LOST.as_bytes(), Ordering::Relaxed);
         if key.starts_with(b"unknown") {
             return Ok(None);
         }
@@ -167,9 +174,13 @@ struct Coordinators {
 
 impl Coordinators {
     async fn of(ids: &[i32], settings: &[(&str, &str)]) -> Self {
-        let cluster = Cluster::of(ids).await;
+        let mut cluster = Cluster::of(&[]).await;
+        // A follower that is cut off or slow stays in sync, and holds back the high watermark.
+        cluster.lag_max_ms = 600_000;
         let mut this = Self { cluster, runtimes: BTreeMap::new() };
         for id in ids {
+            this.cluster.disks.insert(*id, MemoryFs::new());
+            this.cluster.start(*id).await;
             this.attach(*id);
         }
         this.cluster.create_topic(ids, settings).await;
@@ -178,8 +189,7 @@ impl Coordinators {
 
     fn attach(&mut self, id: i32) {
         let node = &self.cluster.nodes[&id];
-        let config =
-            CoordinatorConfig { append_timeout: Duration::from_secs(2), ..CoordinatorConfig::new(topic()) };
+        let config = CoordinatorConfig { append_timeout: PATIENCE, ..CoordinatorConfig::new(topic()) };
         let runtime = CoordinatorRuntime::new(config, Pairs::default(), node.manager.clone(), node.clock);
         self.runtimes.insert(id, runtime.clone());
         self.cluster.network.observe(id, move |delta, image| runtime.on_metadata(delta, image));
@@ -318,10 +328,12 @@ async fn a_deposed_leader_answers_pending_requests() {
 async fn timers_fire_once_and_are_tried_again_after_a_refusal() {
     let all = Coordinators::of(&[1, 2], &[("min.insync.replicas", "2")]).await;
     all.put(1, "a", "1").await;
-    all.ask(1, Request::DeleteAfter("a".to_owned(), 50)).done().await.unwrap();
     all.cluster.fence(2, true).await;
     all.cluster.change(|partition| partition.isr.retain(|member| member.0 == 1)).await;
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    let refused = || all.runtimes[&1].metrics().counts().refused_appends;
+    let before = refused();
+    all.ask(1, Request::DeleteAfter("a".to_owned(), 5)).done().await.unwrap();
+    until("the timer's record is refused", || (refused() > before).then_some(())).await;
     assert_eq!(all.value(1, "a").await, some("1"));
     all.cluster.fence(2, false).await;
     let started = tokio::time::Instant::now();
@@ -412,6 +424,59 @@ async fn shards_hear_of_topics_that_change() {
         assert!(started.elapsed() < PATIENCE, "{:?}", all.value(1, "topics").await);
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_are_spread_over_the_partitions_that_the_topic_has() {
+    let all = Coordinators::of(&[1], &[]).await;
+    assert_eq!(all.runtimes[&1].partition_of("any"), Ok(ZERO), "G-7");
+}
+
+/// On one thread, all requests are queued before the shard takes the first.
+#[tokio::test]
+async fn more_requests_than_fit_into_one_append_are_all_answered() {
+    let all = Coordinators::of(&[1], &[]).await;
+    all.put(1, "a", "1").await;
+    let pending: Vec<_> = (0..2_500).map(|_| all.ask(1, Request::Await("a".to_owned()))).collect();
+    for pending in pending {
+        assert_eq!(pending.done().await, Ok(some("1")));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_that_is_truncated_is_neither_confirmed_nor_served() {
+    let all = Coordinators::of(&[1, 2], &[]).await;
+    all.put(1, "a", "1").await;
+    all.cluster.network.cut(2);
+    let lost = all.ask(1, Request::Put(LOST.to_owned(), "2".to_owned()));
+    until("the append", || (all.cluster.partition(1).bounds().log_end_offset > Offset(1)).then_some(()))
+        .await;
+    // In its next epoch the broker loads the record, and waits in vain for its commit.
+    all.cluster.elect(1, &[1, 2]).await;
+    assert_eq!(lost.done().await, Err(CoordinatorError::NotCoordinator), "G-4");
+    until("the load", || LOST_WAS_READ.load(Ordering::Relaxed).then_some(())).await;
+    all.cluster.elect(2, &[1, 2]).await;
+    all.cluster.network.heal(2);
+    all.put(2, "b", "3").await;
+    all.cluster.elect(1, &[1, 2]).await;
+    assert_eq!((all.value(1, LOST).await, all.value(1, "b").await), (None, some("3")), "T-13");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_marker_is_answered_when_its_records_are_visible() {
+    let all = Coordinators::of(&[1, 2], &[]).await;
+    all.put(1, "a", "1").await;
+    let coordinator_epoch = CoordinatorEpoch(1);
+    let end = TransactionEnd { producer: PRODUCER, coordinator_epoch, committed: true, bumps_epoch: false };
+    let repeated = all.runtimes[&1].end_transaction(ZERO, end).done().await;
+    assert_eq!(repeated, Ok(()), "T-10: the partition need not know the producer");
+    all.ask(1, Request::PutInTransaction("a".to_owned(), "2".to_owned())).done().await.unwrap();
+    all.cluster.network.cut(2);
+    let mut ended = Box::pin(all.runtimes[&1].end_transaction(ZERO, end).done());
+    assert_eq!(all.value(1, "a").await, some("1"));
+    assert_eq!(ended.as_mut().now_or_never(), None, "G-6");
+    all.cluster.network.heal(2);
+    assert_eq!((ended.await, all.value(1, "a").await), (Ok(()), some("2")));
 }
 
 /// Writers count up while leaders move and brokers die: an acknowledged value never decreases.

@@ -90,6 +90,11 @@ pub trait Shard: Clone + Send + Sync + 'static {
     /// The next time at which [`on_tick`](Self::on_tick) must be called.
     fn next_wakeup(&self) -> Option<Timestamp>;
 
+    /// Whether the shard waits for work that the broker does for it, such as writing transaction markers.
+    fn has_pending_work(&self) -> bool {
+        false
+    }
+
     /// Handles changed topics. `context.image` has the new metadata.
     fn on_topics_changed(
         &mut self,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use klamm_coordinator::{Context, Effects, RequestId, Shard, TopicChanges};
 use klamm_record::{EndTxnMarker, TransactionResult};
-use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, mutant};
 use tokio::sync::oneshot;
 
 use super::error::CoordinatorError;
@@ -106,6 +106,10 @@ impl<S: Shard> ActiveShard<S> {
         self.committed.as_ref().unwrap_or(open)
     }
 
+    pub(super) fn has_pending_work(&self) -> bool {
+        self.state.has_pending_work() || self.committed().has_pending_work()
+    }
+
     /// Handles a request. [`flush`](Self::flush) must follow.
     pub(super) fn on_request(&mut self, request: S::Request, responder: Responder<S::Response>) {
         self.last_request += 1;
@@ -150,13 +154,19 @@ impl<S: Shard> ActiveShard<S> {
             coordinator_epoch: end.coordinator_epoch,
         };
         let (id, epoch) = end.producer;
+        if mutant!("T31") && self.host.partition.log().producers().iter().all(|(known, _)| *known != id) {
+            return respond(responder, Err(CoordinatorError::NotAvailable));
+        }
         let wall = self.host.clock.wall();
         let Ok(batch) = marker.batch(id, ProducerEpoch(epoch), wall, self.epoch) else {
             return respond(responder, Err(CoordinatorError::Unstorable));
         };
         let before = self.state.clone();
         self.state.replay_end_transaction(self.log_end_offset, id, end.committed);
-        let replies = vec![Reply::TransactionEnded(responder)];
+        let mut replies = vec![Reply::TransactionEnded(responder)];
+        if mutant!("G14") {
+            self.send(std::mem::take(&mut replies));
+        }
         let origin = if end.bumps_epoch { AppendOrigin::EndOfTransaction } else { AppendOrigin::Internal };
         if let Err((error, replies)) = self.append((batch.into(), 1), origin, before.clone(), replies) {
             self.state = before;
@@ -244,7 +254,9 @@ impl<S: Shard> ActiveShard<S> {
         appended.map_err(|(error, _)| {
             // Only the requests of these steps fail. These steps may also have responded to earlier requests, such as
             // those of members that waited for a rebalance. They are pending again in `before`, and are answered later.
-            self.state = before;
+            if !mutant!("G23") {
+                self.state = before;
+            }
             for request in requests {
                 self.fail(Some(request), error);
             }
@@ -325,6 +337,7 @@ impl<S: Shard> ActiveShard<S> {
                 self.fail_replies(replies, CoordinatorError::NotCoordinator);
                 return Err(Diverged);
             }
+            Err(_) if mutant!("G25") => self.send(replies),
             // For example after a timeout, the records are still in the log and may be committed later.
             Err(failure) => self.fail_replies(replies, (&failure).into()),
         }
@@ -384,7 +397,12 @@ impl<S: Shard> ActiveShard<S> {
     }
 
     /// Stops handling requests: all pending ones fail with `error`.
-    pub(super) fn resign(self, error: CoordinatorError) {
+    pub(super) fn resign(mut self, error: CoordinatorError) {
+        while mutant!("G25")
+            && let Some(append) = self.awaited.pop_front()
+        {
+            self.send(append.replies);
+        }
         for (_, responder) in self.waiting {
             respond(responder, Err(error));
         }

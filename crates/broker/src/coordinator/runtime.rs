@@ -3,17 +3,22 @@
 use std::any::Any;
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use klamm_coordinator::{Context, Shard, TopicChanges};
 use klamm_metadata::{MetadataDelta, MetadataImage, TopicImage};
-use klamm_types::{BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, PartitionId, ProducerId, TopicName};
+use klamm_types::{
+    BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, PartitionId, ProducerId, TopicName, mutant,
+};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use super::active::Responder;
 use super::error::CoordinatorError;
@@ -88,6 +93,9 @@ pub(super) struct ShardHost<S: Shard> {
     pub(super) changes: PartitionWakeUp,
     /// Changes of topics that the shard has not seen.
     pub(super) topics: Mutex<TopicChanges>,
+    /// Whether the shard is active and [has pending work](Shard::has_pending_work), committed or not.
+    pub(super) has_pending_work: AtomicBool,
+    random: RandomNumbers,
     replicas: Arc<ReplicaManager>,
 }
 
@@ -97,7 +105,7 @@ impl<S: Shard> ShardHost<S> {
         Context {
             now: self.clock.now(),
             wall: self.clock.wall(),
-            random: uuid::Uuid::new_v4().as_u128(),
+            random: self.random.uuid(),
             next_offset,
             image: self.replicas.image(),
         }
@@ -111,9 +119,24 @@ impl<S: Shard> ShardHost<S> {
 
     /// The changes of topics since the last call.
     pub(super) fn take_topic_changes(&self) -> Option<TopicChanges> {
-        let mut changes = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut changes = self.topics.lock();
         let is_empty = changes.changed.is_empty() && changes.deleted.is_empty();
         (!is_empty).then(|| std::mem::take(&mut *changes))
+    }
+}
+
+/// Random numbers without a system call for each: the hashes of a counter, with a random key.
+#[derive(Default)]
+struct RandomNumbers {
+    key: RandomState,
+    counter: AtomicU64,
+}
+
+impl RandomNumbers {
+    fn uuid(&self) -> u128 {
+        let half = || u128::from(self.key.hash_one(self.counter.fetch_add(1, Ordering::Relaxed)));
+        let bits = (half() << u64::BITS) | half();
+        uuid::Builder::from_random_bytes(bits.to_be_bytes()).into_uuid().as_u128()
     }
 }
 
@@ -134,7 +157,7 @@ struct Shared<S: Shard> {
     tasks: Mutex<JoinSet<()>>,
     /// The runtime for the tasks.
     runtime: Handle,
-    is_stopped: AtomicBool,
+    shutdown: CancellationToken,
 }
 
 /// The coordinator of one internal topic on this broker. Clones share it.
@@ -193,7 +216,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
             shards: RwLock::default(),
             tasks: Mutex::default(),
             runtime: Handle::current(),
-            is_stopped: AtomicBool::new(false),
+            shutdown: CancellationToken::new(),
         }))
     }
 
@@ -214,7 +237,8 @@ impl<S: Shard> CoordinatorRuntime<S> {
         let image = self.0.replicas.image();
         // Use the real number of partitions: the topic may have been created with other settings.
         let topic = image.topics.topic_by_name(&self.0.config.topic);
-        let partition = topic.and_then(|topic| partition_for_key(key, topic.partitions().count()));
+        let count = topic.map(|topic| if mutant!("G20") { 50 } else { topic.partition_count() });
+        let partition = count.and_then(|count| partition_for_key(key, count));
         partition.ok_or(CoordinatorError::NotCoordinator)
     }
 
@@ -257,7 +281,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
         &self,
         query: impl Fn() -> S::Query,
     ) -> Result<Vec<S::Response>, CoordinatorError> {
-        if self.0.is_stopped.load(Ordering::Acquire) {
+        if self.0.shutdown.is_cancelled() {
             return Err(CoordinatorError::NotAvailable);
         }
         let partitions: Vec<_> = self.shards().keys().copied().collect();
@@ -276,7 +300,17 @@ impl<S: Shard> CoordinatorRuntime<S> {
 
     /// The committed state of every active shard, with its leader epoch.
     pub async fn committed_shards(&self) -> Vec<(LeaderEpoch, S)> {
-        let partitions: Vec<_> = self.shards().keys().copied().collect();
+        self.committed_shards_where(|_| true).await
+    }
+
+    /// The same for the shards that [have pending work](Shard::has_pending_work). The tasks of the others are not woken.
+    pub(super) async fn shards_with_pending_work(&self) -> Vec<(LeaderEpoch, S)> {
+        self.committed_shards_where(|host| host.has_pending_work.load(Ordering::Acquire)).await
+    }
+
+    async fn committed_shards_where(&self, is_wanted: fn(&ShardHost<S>) -> bool) -> Vec<(LeaderEpoch, S)> {
+        let partitions: Vec<_> =
+            self.shards().iter().filter(|(_, shard)| is_wanted(&shard.host)).map(|(id, _)| *id).collect();
         let pending: Vec<_> =
             partitions.into_iter().filter_map(|partition| self.snapshot(partition).ok()).collect();
         let mut shards = Vec::new();
@@ -303,7 +337,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
     }
 
     fn send(&self, partition: PartitionId, event: ShardEvent<S>) -> Result<(), CoordinatorError> {
-        if self.0.is_stopped.load(Ordering::Acquire) {
+        if self.0.shutdown.is_cancelled() {
             return Err(CoordinatorError::NotAvailable);
         }
         let shards = self.shards();
@@ -316,22 +350,21 @@ impl<S: Shard> CoordinatorRuntime<S> {
 
     fn shards(
         &self,
-    ) -> std::sync::RwLockReadGuard<'_, HashMap<PartitionId, ShardHandle<S>, foldhash::fast::FixedState>>
-    {
-        self.0.shards.read().unwrap_or_else(PoisonError::into_inner)
+    ) -> RwLockReadGuard<'_, HashMap<PartitionId, ShardHandle<S>, foldhash::fast::FixedState>> {
+        self.0.shards.read()
     }
 
     /// Stops the coordinator: waiting requests fail, and new ones are rejected.
     pub async fn stop(&self) {
-        self.0.is_stopped.store(true, Ordering::Release);
-        self.0.shards.write().unwrap_or_else(PoisonError::into_inner).clear();
-        let mut tasks = std::mem::take(&mut *self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        self.0.shutdown.cancel();
+        self.0.shards.write().clear();
+        let mut tasks = std::mem::take(&mut *self.0.tasks.lock());
         while tasks.join_next().await.is_some() {}
     }
 
     /// Handles new metadata that the replica manager has applied.
     pub fn on_metadata(&self, delta: &MetadataDelta, image: &MetadataImage) {
-        if self.0.is_stopped.load(Ordering::Acquire) {
+        if self.0.shutdown.is_cancelled() {
             return;
         }
         self.host_partitions(image.topics.topic_by_name(&self.0.config.topic));
@@ -340,7 +373,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
             return;
         }
         for shard in self.shards().values() {
-            let mut pending = shard.host.topics.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut pending = shard.host.topics.lock();
             pending.changed.extend(changes.changed.iter().cloned());
             pending.deleted.extend(changes.deleted.iter().cloned());
             drop(pending);
@@ -358,7 +391,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
         let is_same = |id: &PartitionId, shard: &mut ShardHandle<S>| {
             replicas.get(id).is_some_and(|replica| replica.is_same(&shard.host.partition))
         };
-        let mut shards = self.0.shards.write().unwrap_or_else(PoisonError::into_inner);
+        let mut shards = self.0.shards.write();
         shards.retain(is_same);
         replicas.retain(|id, _| !shards.contains_key(id));
         shards.extend(replicas.into_iter().map(|(id, partition)| (id, self.start(partition))));
@@ -375,10 +408,12 @@ impl<S: Shard> CoordinatorRuntime<S> {
             empty: shared.empty.clone(),
             changes: PartitionWakeUp::new(),
             topics: Mutex::default(),
+            has_pending_work: AtomicBool::new(false),
+            random: RandomNumbers::default(),
             replicas: Arc::clone(&shared.replicas),
         });
         let (mailbox, events) = mpsc::channel(shared.config.queued_requests_max.max(1));
-        let mut tasks = shared.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = shared.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn_on(ShardTask::supervise(Arc::clone(&host), events), &shared.runtime);
         ShardHandle { host, mailbox }

@@ -9,13 +9,14 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use klamm_coordinator::Shard;
 use klamm_log::FetchIsolation;
-use klamm_types::LeaderEpoch;
+use klamm_types::{LeaderEpoch, mutant};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -91,6 +92,9 @@ impl<'a, S: Shard> ShardTask<'a, S> {
         let _watch = host.partition.watch(Interest::Committed, &host.changes);
         loop {
             self.advance();
+            // Published before the response that announces the work, which waits for a commit.
+            let has_work = matches!(&self.phase, Phase::Active(active) if active.has_pending_work());
+            host.has_pending_work.store(has_work, Ordering::Release);
             match self.happened().await {
                 Happened::Changed => self.on_changed(),
                 Happened::Read(outcome) => self.on_read(outcome),
@@ -146,13 +150,15 @@ impl<'a, S: Shard> ShardTask<'a, S> {
             None => self.loading_since = None,
         }
         let Phase::Resting { replay, not_before } = &self.phase else { return };
-        if !replay.is_valid(&self.host.partition) {
+        if !replay.is_valid(&self.host.partition) && !mutant!("T39") {
             self.phase = Phase::starting(&self.host, Instant::now());
             return self.advance();
         }
+        // A new leader skips the rest of a follower's pause, but not the pause after a failure, which starts anew.
+        let may_read = leads_in.is_some() && !replay.is_new() || *not_before <= Instant::now();
         match leads_in {
-            Some(epoch) if self.is_complete() => self.activate(epoch),
-            _ if self.has_more() && *not_before <= Instant::now() => self.read(leads_in.is_some()),
+            Some(epoch) if self.is_complete() || mutant!("G19") => self.activate(epoch),
+            _ if self.has_more() && may_read => self.read(leads_in.is_some()),
             _ => {}
         }
     }
@@ -241,13 +247,14 @@ impl<'a, S: Shard> ShardTask<'a, S> {
     fn on_event(&mut self, first: ShardEvent<S>) {
         self.advance();
         let refusal = match self.loading_since {
+            Some(_) if mutant!("G36") => CoordinatorError::NotCoordinator,
             Some(_) => CoordinatorError::Loading,
             None => CoordinatorError::NotCoordinator,
         };
         let Phase::Active(active) = &mut self.phase else { return refuse(first, refusal) };
-        let mut next = Some(first);
+        let mut first = Some(first);
         for _ in 0..EVENTS_PER_APPEND_MAX {
-            let Some(event) = next else { break };
+            let Some(event) = first.take().or_else(|| self.mailbox.try_recv().ok()) else { break };
             match event {
                 ShardEvent::Request { request, responder, guard } => {
                     active.on_request(request, responder);
@@ -261,7 +268,9 @@ impl<'a, S: Shard> ShardTask<'a, S> {
                 }
                 ShardEvent::EndTransaction(end, responder) => active.on_transaction_end(end, responder),
             }
-            next = if active.is_full() { None } else { self.mailbox.try_recv().ok() };
+            if active.is_full() {
+                break;
+            }
         }
         active.flush();
     }

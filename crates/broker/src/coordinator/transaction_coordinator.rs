@@ -160,7 +160,7 @@ impl TransactionCoordinator {
 
     /// The markers that must still be written, with the epoch of the coordinator that writes them.
     pub(crate) async fn pending_markers(&self) -> Vec<(CoordinatorEpoch, PendingMarkers)> {
-        let shards = self.runtime.committed_shards().await;
+        let shards = self.runtime.shards_with_pending_work().await;
         let pending = shards.iter().flat_map(|(epoch, shard)| {
             shard.pending_markers().map(|pending| (CoordinatorEpoch(epoch.0), pending))
         });

@@ -11,7 +11,7 @@ use klamm_coordinator::transaction::{PendingMarkers, Producer, TransactionReques
 use klamm_pb::transaction::v1 as pb;
 use klamm_rpc::stubs::transaction::v1::transactions_client::TransactionsClient;
 use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{BrokerId, CoordinatorEpoch, TopicPartition};
+use klamm_types::{BrokerId, CoordinatorEpoch, TopicPartition, mutant};
 
 use super::{Marker, MarkerOutcome, TransactionPeers, Transactions};
 
@@ -44,6 +44,50 @@ impl Decision {
 /// Partitions that have their marker.
 type Marked = BTreeMap<Decision, BTreeSet<TopicPartition>>;
 
+/// The markers that are written, of transactions that are not complete yet. They are not sent again: a second one could
+/// end the next transaction of an older client.
+#[derive(Default)]
+struct WrittenMarkers {
+    partitions: Marked,
+    /// Transactions with a report that the coordinator has not answered yet.
+    reporting: BTreeSet<Decision>,
+}
+
+/// The next step for a partition in which the coordinator's committed state lacks a marker.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum MarkerStep {
+    Send,
+    /// The marker is written, but its report has failed, or the coordinator was reloaded and has forgotten it.
+    Report,
+    Wait,
+}
+
+impl WrittenMarkers {
+    fn on_reported(&mut self, decision: &Decision, partitions: &BTreeSet<TopicPartition>) {
+        self.partitions.entry(decision.clone()).or_default().extend(partitions.iter().cloned());
+        self.reporting.insert(decision.clone());
+    }
+
+    fn on_report_answered(&mut self, decision: &Decision) {
+        self.reporting.remove(decision);
+    }
+
+    /// Forgets the transactions that are complete.
+    fn retain(&mut self, open: &BTreeSet<Decision>) {
+        self.partitions.retain(|decision, _| open.contains(decision) || self.reporting.contains(decision));
+    }
+
+    fn next_step(&self, decision: &Decision, at: &TopicPartition) -> MarkerStep {
+        if self.partitions.get(decision).is_none_or(|written| !written.contains(at)) {
+            MarkerStep::Send
+        } else if self.reporting.contains(decision) || mutant!("T12") {
+            MarkerStep::Wait
+        } else {
+            MarkerStep::Report
+        }
+    }
+}
+
 /// Markers for partitions of one leader.
 struct Parcel {
     decision: Decision,
@@ -60,9 +104,8 @@ struct Delivery {
 /// See the module.
 pub(crate) struct MarkerSender {
     transactions: Transactions,
-    /// Partitions that have their marker, of transactions that are not complete yet: a marker that is sent twice could end
-    /// the next transaction of an older client.
-    marked: Marked,
+    written: WrittenMarkers,
+    reports: FuturesUnordered<BoxFuture<'static, Decision>>,
     /// One request at a time to each leader.
     sending: FuturesUnordered<BoxFuture<'static, Delivery>>,
     busy: BTreeSet<BrokerId>,
@@ -73,7 +116,8 @@ impl MarkerSender {
     pub(crate) fn new(transactions: Transactions) -> Self {
         Self {
             transactions,
-            marked: BTreeMap::new(),
+            written: WrittenMarkers::default(),
+            reports: FuturesUnordered::new(),
             sending: FuturesUnordered::new(),
             busy: BTreeSet::new(),
             interval: IDLE_INTERVAL,
@@ -87,7 +131,12 @@ impl MarkerSender {
             tokio::select! {
                 biased;
                 () = &mut shutdown => return,
-                Some(delivery) = self.sending.next(), if !self.sending.is_empty() => self.on_delivery(delivery).await,
+                Some(decision) = self.reports.next(), if !self.reports.is_empty() => {
+                    // A report that has failed is repeated after the interval, not at once.
+                    self.written.on_report_answered(&decision);
+                    continue;
+                }
+                Some(delivery) = self.sending.next(), if !self.sending.is_empty() => self.on_delivery(delivery),
                 () = self.transactions.coordinator.decided() => {}
                 () = tokio::time::sleep(self.interval) => {}
             }
@@ -100,10 +149,10 @@ impl MarkerSender {
         let pending = self.transactions.coordinator.pending_markers().await;
         let open: BTreeSet<Decision> = pending.iter().map(|(_, one)| Decision::of(one)).collect();
         self.interval = if pending.is_empty() { IDLE_INTERVAL } else { LOOK_INTERVAL };
-        self.marked.retain(|decision, _| open.contains(decision));
+        self.written.retain(&open);
         let mut parcels: BTreeMap<BrokerId, Vec<Parcel>> = BTreeMap::new();
         for (epoch, pending) in pending {
-            self.sort(epoch, &pending, &mut parcels).await;
+            self.sort(epoch, &pending, &mut parcels);
         }
         for (leader, parcels) in parcels {
             self.busy.insert(leader);
@@ -112,23 +161,25 @@ impl MarkerSender {
     }
 
     /// Puts the markers of one transaction into the parcels of their leaders.
-    async fn sort(
+    fn sort(
         &mut self,
         coordinator_epoch: CoordinatorEpoch,
         pending: &PendingMarkers,
         parcels: &mut BTreeMap<BrokerId, Vec<Parcel>>,
     ) {
         let decision = Decision::of(pending);
-        let marked = self.marked.get(&decision);
         let image = self.transactions.peers.metadata.image();
         let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
-        let mut deleted = BTreeSet::new();
-        for at in pending.partitions.iter().filter(|at| marked.is_none_or(|marked| !marked.contains(at))) {
+        let mut done = BTreeSet::new();
+        for at in &pending.partitions {
             let topic = image.topics.topic_by_name(&at.topic);
-            match topic.and_then(|topic| topic.partition(at.partition)) {
-                None => _ = deleted.insert(at.clone()),
+            let partition = topic.and_then(|topic| topic.partition(at.partition));
+            match (self.written.next_step(&decision, at), partition) {
+                (MarkerStep::Wait, _) => {}
+                // A deleted partition needs no marker.
+                (MarkerStep::Report, _) | (MarkerStep::Send, None) => _ = done.insert(at.clone()),
                 // Without a leader it waits for one.
-                Some(partition) => {
+                (MarkerStep::Send, Some(partition)) => {
                     if let Some(leader) = partition.leader.filter(|leader| !self.busy.contains(leader)) {
                         by_leader.entry(leader).or_default().push(at.clone());
                     }
@@ -149,12 +200,12 @@ impl MarkerSender {
                 parcels.push(Parcel { decision: decision.clone(), marker, partitions });
             }
         }
-        if !deleted.is_empty() {
-            self.report(Marked::from([(decision, deleted)])).await;
+        if !done.is_empty() {
+            self.report(Marked::from([(decision, done)]));
         }
     }
 
-    async fn on_delivery(&mut self, delivery: Delivery) {
+    fn on_delivery(&mut self, delivery: Delivery) {
         self.busy.remove(&delivery.leader);
         let mut done = Marked::new();
         for (decision, at, outcome) in delivery.outcomes {
@@ -164,25 +215,23 @@ impl MarkerSender {
                 MarkerOutcome::Retry | MarkerOutcome::CoordinatorFenced => {}
             }
         }
-        self.report(done).await;
+        self.report(done);
     }
 
-    /// Reports to the coordinator that these partitions need no marker any more. All at once: each report waits until it
-    /// is committed.
-    async fn report(&mut self, done: Marked) {
-        let reports = done.into_iter().map(|(decision, partitions)| {
-            self.marked.entry(decision.clone()).or_default().extend(partitions.iter().cloned());
+    /// Reports to the coordinator that these partitions need no marker any more. The response takes a commit, for which
+    /// the markers of other transactions do not wait.
+    fn report(&mut self, done: Marked) {
+        for (decision, partitions) in done {
+            self.written.on_reported(&decision, &partitions);
             let Decision { id, producer, started } = decision.clone();
             let request = TransactionRequest::MarkersWritten { id, producer, started, partitions };
             let reply = self.transactions.coordinator.request(&decision.id, request);
-            async move { (decision, reply.done().await) }
-        });
-        for (decision, reply) in join_all(reports.collect::<Vec<_>>()).await {
-            // A coordinator that has resigned meanwhile has a successor, which sends all markers again.
-            if let Err(error) = reply {
-                tracing::debug!(id = %decision.id, %error, "the written markers are not noted");
-                self.marked.remove(&decision);
-            }
+            self.reports.push(Box::pin(async move {
+                if let Err(error) = reply.done().await {
+                    tracing::debug!(id = %decision.id, %error, "cannot report written markers");
+                }
+                decision
+            }));
         }
     }
 }
@@ -241,4 +290,29 @@ async fn send(peers: &TransactionPeers, leader: BrokerId, parcels: &[Parcel]) ->
     // Ignore a response with another number of results, since they cannot be assigned to partitions.
     let expected: usize = parcels.iter().map(|parcel| parcel.partitions.len()).sum();
     (outcomes.len() == expected).then_some(outcomes)
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_types::ProducerId;
+
+    use super::*;
+
+    #[test]
+    fn a_marker_that_the_coordinator_has_forgotten_is_reported_again() {
+        let producer = Producer { id: ProducerId(7), epoch: 0 };
+        let decision = Decision { id: "copier".into(), producer, started: 1 };
+        let at = TopicPartition::parse_dir_name("orders-0").unwrap();
+        let mut written = WrittenMarkers::default();
+        assert_eq!(written.next_step(&decision, &at), MarkerStep::Send);
+        written.on_reported(&decision, &BTreeSet::from([at.clone()]));
+        written.retain(&BTreeSet::new());
+        assert_eq!(written.next_step(&decision, &at), MarkerStep::Wait);
+        written.on_report_answered(&decision);
+        written.retain(&BTreeSet::from([decision.clone()]));
+        assert_eq!(written.next_step(&decision, &at), MarkerStep::Report, "T-10");
+        assert_eq!(written.next_step(&Decision { started: 2, ..decision }, &at), MarkerStep::Send);
+        written.retain(&BTreeSet::new());
+        assert!(written.partitions.is_empty());
+    }
 }

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_coordinator::transaction::Producer;
-use klamm_record::{EndTxnMarker, TransactionResult};
-use klamm_types::{CoordinatorEpoch, ProducerEpoch, TopicPartition};
+use klamm_log::{FetchIsolation, Log};
+use klamm_record::{BatchHeader, EndTxnMarker, TransactionResult};
+use klamm_types::{CoordinatorEpoch, Offset, ProducerEpoch, TopicPartition, mutant};
 
 use crate::clock::Clock;
 use crate::coordinator::{CoordinatorError, GroupCoordinator, TRANSACTIONS_TOPIC, TransactionEnd};
@@ -53,27 +54,40 @@ impl MarkerWriter {
         if at.topic.as_str() == TRANSACTIONS_TOPIC {
             return MarkerOutcome::Done;
         }
-        let image = self.replicas.image();
-        let Some(topic) = image.topics.topic_by_name(&at.topic) else { return MarkerOutcome::Retry };
-        if at.topic == *self.groups.topic_name() {
+        let Ok(partition) = self.replicas.partition_by_name(&at.topic, at.partition) else {
+            return MarkerOutcome::Retry;
+        };
+        let written = if at.topic == *self.groups.topic_name() {
             let end = TransactionEnd {
                 producer: (marker.producer.id, marker.producer.epoch),
                 coordinator_epoch: marker.coordinator_epoch,
                 committed: marker.committed,
                 bumps_epoch: marker.bumps_epoch,
             };
-            return match self.groups.runtime().end_transaction(at.partition, end).done().await {
-                Ok(()) => MarkerOutcome::Done,
-                Err(error) => outcome_of(error),
-            };
+            self.groups.runtime().end_transaction(at.partition, end).done().await
+        } else {
+            self.append(marker, &partition).await
+        };
+        if written == Err(CoordinatorError::ProducerFenced) {
+            self.check_ended(marker, &partition).await;
         }
-        match self.replicas.partition(topic.id, at.partition) {
-            Ok(partition) => self.append(marker, &partition).await,
-            Err(_) => MarkerOutcome::Retry,
+        written.map_or_else(outcome_of, |()| MarkerOutcome::Done)
+    }
+
+    /// Raises an alarm if a fenced marker was not a late copy, so that its transaction is still open.
+    async fn check_ended(&self, marker: Marker, partition: &PartitionHandle) {
+        let log = Arc::clone(partition.log());
+        if let Ok(Some(first_offset)) = tokio::task::spawn_blocking(move || left_open(&log, marker)).await {
+            self.replicas.metrics().alarms.add(1);
+            tracing::error!(
+                partition = %partition.partition(), producer_id = marker.producer.id.0,
+                producer_epoch = marker.producer.epoch, %first_offset,
+                "transaction is still open, but its marker is fenced; see `klamm txn why`"
+            );
         }
     }
 
-    async fn append(&self, marker: Marker, partition: &PartitionHandle) -> MarkerOutcome {
+    async fn append(&self, marker: Marker, partition: &PartitionHandle) -> Result<(), CoordinatorError> {
         let Marker { producer, coordinator_epoch, committed, bumps_epoch } = marker;
         let result = if committed { TransactionResult::Commit } else { TransactionResult::Abort };
         let epoch = partition.role().leader_epoch;
@@ -83,7 +97,7 @@ impl MarkerWriter {
             self.clock.wall(),
             epoch,
         );
-        let Ok(batch) = batch else { return MarkerOutcome::Retry };
+        let Ok(batch) = batch else { return Err(CoordinatorError::Unstorable) };
         let options = AppendOptions {
             acks: Acks::All,
             timeout: COMMIT_TIMEOUT,
@@ -92,24 +106,76 @@ impl MarkerWriter {
             first_sequence: None,
         };
         match partition.append(batch.into(), &options).done().await {
-            Ok(_) => MarkerOutcome::Done,
+            Ok(_) => Ok(()),
             Err(failure) => {
                 tracing::debug!(partition = %partition.partition(), error = %failure, "marker not written");
-                outcome_of((&failure).into())
+                Err((&failure).into())
             }
         }
     }
 }
 
+/// The first offset of the producer's open transaction, if the marker should have ended it. May read the disk.
+fn left_open(log: &Log, marker: Marker) -> Option<Offset> {
+    let (_, entry) = log.producers().into_iter().find(|(id, _)| *id == marker.producer.id)?;
+    let first_offset = entry.txn_first_offset?;
+    // The entry has only the newest epoch, which may be later than that of the transaction's first batch.
+    let bytes = log.read(first_offset, 1, FetchIsolation::LogEnd).ok()?.slice?.to_vec().ok()?;
+    let epoch = BatchHeader::parse(&bytes).ok()?.producer_epoch().0;
+    let is_later = epoch > marker.producer.epoch || marker.bumps_epoch && epoch == marker.producer.epoch;
+    (!is_later).then_some(first_offset)
+}
+
 fn outcome_of(error: CoordinatorError) -> MarkerOutcome {
     match error {
-        // The producer has written with a newer epoch, so the transaction of this one is over.
+        // The producer has written with a newer epoch, so the partition will never accept this marker.
         CoordinatorError::ProducerFenced => MarkerOutcome::Done,
         CoordinatorError::TransactionCoordinatorFenced => MarkerOutcome::CoordinatorFenced,
+        CoordinatorError::NotCoordinator if mutant!("T14") => MarkerOutcome::Done,
         CoordinatorError::NotCoordinator
         | CoordinatorError::Loading
         | CoordinatorError::NotAvailable
         | CoordinatorError::TimedOut
         | CoordinatorError::Unstorable => MarkerOutcome::Retry,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_log::fs::MemoryFs;
+    use klamm_log::{LogManager, ManagerOptions};
+    use klamm_record::{BatchBuilder, Compression, NewRecord};
+    use klamm_replica::AppendError;
+    use klamm_types::{BrokerId, LeaderEpoch, ProducerId, Timestamp, TopicId};
+
+    use super::*;
+    use crate::partition::AppendFailure;
+
+    #[test]
+    fn a_marker_is_sent_again_after_a_storage_error() {
+        let failure = AppendFailure::Replica(AppendError::LogFailed { appended: false });
+        assert_eq!(outcome_of((&failure).into()), MarkerOutcome::Retry, "T-10");
+    }
+
+    #[test]
+    fn a_fenced_marker_is_harmless_unless_its_own_transaction_is_open() {
+        let (id, now) = (ProducerId(7), Timestamp(1_700_000_000_000));
+        let options = ManagerOptions::new(vec!["/data".into()], BrokerId(1), "cluster");
+        let logs = LogManager::open(Arc::new(MemoryFs::new()), options, &|_| Arc::default(), now).unwrap().0;
+        let at = TopicPartition::parse_dir_name("orders-0").unwrap();
+        let log = logs.create(&at, TopicId([1; 16]), Arc::default(), now).unwrap();
+        let left_by = |epoch, bumps_epoch| {
+            let (producer, coordinator_epoch) = (Producer { id, epoch }, CoordinatorEpoch(0));
+            left_open(&log, Marker { producer, coordinator_epoch, committed: true, bumps_epoch })
+        };
+        assert_eq!(left_by(3, false), None);
+        for epoch in [3, 5] {
+            let mut batch = BatchBuilder::new(Compression::NONE);
+            batch.append(&NewRecord::new(now, None, Some(b"open"))).unwrap();
+            let batch = batch.producer(id, ProducerEpoch(epoch), 0).transactional().build().unwrap();
+            log.append_as_leader(&batch, LeaderEpoch(1), AppendOrigin::Internal, now).unwrap();
+        }
+        assert_eq!([left_by(2, false), left_by(3, true)], [None; 2]);
+        assert_eq!([left_by(3, false), left_by(4, true)], [Some(Offset::ZERO); 2]);
     }
 }

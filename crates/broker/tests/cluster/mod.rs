@@ -51,6 +51,8 @@ pub(crate) struct Cluster {
     pub(crate) disks: BTreeMap<i32, MemoryFs>,
     pub(crate) nodes: BTreeMap<i32, Node>,
     pub(crate) dirs: Vec<PathBuf>,
+    /// `replica.lag.time.max.ms` of brokers without sockets that are started from now on.
+    pub(crate) lag_max_ms: i64,
     metadata: Arc<Mutex<Arc<MetadataImage>>>,
 }
 
@@ -133,6 +135,7 @@ impl Cluster {
             disks: ids.iter().map(|id| (*id, MemoryFs::new())).collect(),
             nodes: BTreeMap::new(),
             dirs: dirs.iter().map(PathBuf::from).collect(),
+            lag_max_ms: LAG_MAX_MS,
             metadata: Arc::default(),
         };
         for id in ids {
@@ -146,7 +149,7 @@ impl Cluster {
         let clock = Clock::start();
         let mut config = BrokerConfig::new(BrokerId(id), "test-cluster", self.dirs.clone());
         if self.wire.is_none() {
-            config.replica_lag_time_max_ms = LAG_MAX_MS;
+            config.replica_lag_time_max_ms = self.lag_max_ms;
         }
         config.flush_threads_per_dir = 2;
         let fs: Arc<dyn LogFs> = Arc::new(self.disks[&id].clone());

@@ -62,7 +62,7 @@ const AWAY_EPOCH: i32 = -2;
 
 /// An error code with a message for the user.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Refusal {
+struct ApiError {
     code: ErrorCode,
     message: String,
 }
@@ -71,7 +71,7 @@ struct Refusal {
 /// a string of the protocol can be.
 const MESSAGE_LEN_MAX: usize = 1_000;
 
-impl Refusal {
+impl ApiError {
     fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         let mut message = message.into();
         message.truncate(message.floor_char_boundary(MESSAGE_LEN_MAX));

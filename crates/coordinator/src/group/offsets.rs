@@ -19,6 +19,7 @@ use std::sync::Arc;
 use klamm_metadata::PersistentMap;
 use klamm_types::{Offset, PartitionId, ProducerId, TopicName, mutant};
 
+use super::classic::State;
 use super::shard::GroupShard;
 use super::{CommittedOffset, GroupId};
 use crate::RecordPosition;
@@ -170,6 +171,13 @@ impl GroupShard {
     pub(super) fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
         let Some(partitions) = self.transactions.partitions.remove(&producer) else { return };
         for (group, partition) in partitions.keys() {
+            let is_rebalancing = || {
+                let state = self.classic_group(group).map(|classic| classic.state());
+                matches!(state, Some(State::PreparingRebalance { .. }))
+            };
+            if mutant!("G24") && !committed || mutant!("T37") && is_rebalancing() {
+                continue;
+            }
             let Some(offsets) = self.group_mut(group).map(|group| &mut group.offsets) else { continue };
             let (topic, index) = (&partition.0, partition.1);
             if let Some(pending) = offsets.take_pending(partition, producer) {

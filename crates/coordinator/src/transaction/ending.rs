@@ -24,7 +24,7 @@ pub(super) struct End {
     pub(super) connection: Option<ClientConnection>,
 }
 
-enum Verdict {
+enum EndAction {
     /// End the open transaction.
     Decide,
     /// No transaction is open. Bump the epoch anyway, to fence everything that the client sent before.
@@ -59,18 +59,19 @@ impl TransactionShard {
         let Some(value) = self.value(&end.id).cloned() else {
             return TransactionResponse::Producer(Err(ErrorCode::InvalidProducerIdMapping));
         };
-        let mut verdict = if end.bumps_epoch { judge_bumping(&value, end) } else { judge_plain(&value, end) };
-        let ends_open = matches!(verdict, Verdict::Decide) && !end.bumps_epoch;
+        let mut action =
+            if end.bumps_epoch { validate_bumping_end(&value, end) } else { validate_plain_end(&value, end) };
+        let ends_open = matches!(action, EndAction::Decide) && !end.bumps_epoch;
         if ends_open && self.may_be_late(&end.id, end.connection) {
-            verdict = Verdict::Refused(ErrorCode::ConcurrentTransactions);
+            action = EndAction::Refused(ErrorCode::ConcurrentTransactions);
         }
-        match verdict {
-            Verdict::Refused(code) => TransactionResponse::Producer(Err(code)),
-            Verdict::Repeated if end.bumps_epoch && value.producer.epoch == EPOCH_LAST => {
+        match action {
+            EndAction::Refused(code) => TransactionResponse::Producer(Err(code)),
+            EndAction::Repeated if end.bumps_epoch && value.producer.epoch == EPOCH_LAST => {
                 self.replace_producer(context, effects, end, &value)
             }
-            Verdict::Repeated => TransactionResponse::Producer(Ok(value.producer)),
-            Verdict::Decide | Verdict::BumpOnly if end.bumps_epoch => {
+            EndAction::Repeated => TransactionResponse::Producer(Ok(value.producer)),
+            EndAction::Decide | EndAction::BumpOnly if end.bumps_epoch => {
                 let is_exhausted = value.producer.epoch >= EPOCH_LAST - 1;
                 if is_exhausted && end.fresh.is_none() {
                     return TransactionResponse::NeedsProducerId;
@@ -82,7 +83,7 @@ impl TransactionShard {
                 let next = next.filter(|_| !mutant!("T09"));
                 TransactionResponse::Producer(Ok(next.map_or(known, |id| Producer { id, epoch: 0 })))
             }
-            Verdict::Decide | Verdict::BumpOnly => {
+            EndAction::Decide | EndAction::BumpOnly => {
                 self.prepare(context, effects, &end.id, Preparation::plain(end.committed));
                 TransactionResponse::Producer(Ok(value.producer))
             }
@@ -186,7 +187,7 @@ impl TransactionShard {
         // Ignore a late report about an earlier transaction.
         let is_current = self.value(id).is_some_and(|value| Decided::of(value) == decided) || mutant!("T13");
         let Some(unmarked) = self.unmarked(id).filter(|_| is_current) else { return };
-        let left = unmarked.difference(partitions).cloned().collect();
+        let left = unmarked.difference(partitions).filter(|_| !mutant!("T16")).cloned().collect();
         self.set_unmarked(id, left);
         self.complete_if_marked(context, effects, id);
     }
@@ -247,60 +248,60 @@ impl Preparation {
 }
 
 /// For clients that get a new epoch for each transaction. The epoch identifies retries and late requests.
-fn judge_bumping(value: &TransactionValue, end: &End) -> Verdict {
+fn validate_bumping_end(value: &TransactionValue, end: &End) -> EndAction {
     use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
     if matches!(value.state, PrepareCommit | PrepareAbort) {
-        return Verdict::Refused(ErrorCode::ConcurrentTransactions);
+        return EndAction::Refused(ErrorCode::ConcurrentTransactions);
     }
     if value.is_repeated_by(end.producer) {
         return match (value.state, end.committed) {
-            (CompleteCommit, true) if mutant!("T30") => Verdict::Refused(ErrorCode::InvalidTxnState),
-            (CompleteAbort, true) if mutant!("T07") => Verdict::Refused(ErrorCode::InvalidTxnState),
-            (CompleteCommit, true) | (CompleteAbort, false) => Verdict::Repeated,
-            (CompleteCommit, false) => Verdict::Refused(ErrorCode::InvalidTxnState),
+            (CompleteCommit, true) if mutant!("T30") => EndAction::Refused(ErrorCode::InvalidTxnState),
+            (CompleteAbort, true) if mutant!("T07") => EndAction::Refused(ErrorCode::InvalidTxnState),
+            (CompleteCommit, true) | (CompleteAbort, false) => EndAction::Repeated,
+            (CompleteCommit, false) => EndAction::Refused(ErrorCode::InvalidTxnState),
             // The transaction timed out before the commit arrived.
             (CompleteAbort, true) | (Empty | Ongoing | PrepareAbort | PrepareCommit, _) => {
-                Verdict::Refused(ErrorCode::ProducerFenced)
+                EndAction::Refused(ErrorCode::ProducerFenced)
             }
         };
     }
     if end.producer.id != value.producer.id {
-        return Verdict::Refused(ErrorCode::InvalidProducerIdMapping);
+        return EndAction::Refused(ErrorCode::InvalidProducerIdMapping);
     }
     if end.producer.epoch != value.producer.epoch {
         let code = if mutant!("T23") { ErrorCode::InvalidTxnState } else { ErrorCode::ProducerFenced };
-        return Verdict::Refused(code);
+        return EndAction::Refused(code);
     }
     match (value.state, end.committed) {
-        (Ongoing, _) => Verdict::Decide,
-        (Empty, false) if mutant!("T36") => Verdict::Refused(ErrorCode::InvalidTxnState),
-        (_, true) => Verdict::Refused(ErrorCode::InvalidTxnState),
-        (_, false) => Verdict::BumpOnly,
+        (Ongoing, _) => EndAction::Decide,
+        (Empty, false) if mutant!("T36") => EndAction::Refused(ErrorCode::InvalidTxnState),
+        (_, true) => EndAction::Refused(ErrorCode::InvalidTxnState),
+        (_, false) => EndAction::BumpOnly,
     }
 }
 
 /// For older clients, which keep their epoch. A late EndTxn may end the next transaction, which cannot be detected
 /// here.
-fn judge_plain(value: &TransactionValue, end: &End) -> Verdict {
+fn validate_plain_end(value: &TransactionValue, end: &End) -> EndAction {
     use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
     if matches!(value.state, PrepareCommit | PrepareAbort) {
-        return Verdict::Refused(ErrorCode::ConcurrentTransactions);
+        return EndAction::Refused(ErrorCode::ConcurrentTransactions);
     }
     if end.producer.id != value.producer.id {
-        return Verdict::Refused(ErrorCode::InvalidProducerIdMapping);
+        return EndAction::Refused(ErrorCode::InvalidProducerIdMapping);
     }
     if end.producer.epoch != value.producer.epoch {
         // A timeout has already aborted the transaction, as the client wants. The client requests its next epoch
         // afterwards.
         let is_aborted = value.state == CompleteAbort && value.is_repeated_by(end.producer);
-        let refused = Verdict::Refused(ErrorCode::ProducerFenced);
-        return if is_aborted && !end.committed { Verdict::Repeated } else { refused };
+        let refused = EndAction::Refused(ErrorCode::ProducerFenced);
+        return if is_aborted && !end.committed { EndAction::Repeated } else { refused };
     }
     match (value.state, end.committed) {
-        (Ongoing, _) => Verdict::Decide,
-        (CompleteCommit, true) | (CompleteAbort, false) => Verdict::Repeated,
+        (Ongoing, _) => EndAction::Decide,
+        (CompleteCommit, true) | (CompleteAbort, false) => EndAction::Repeated,
         (Empty | CompleteCommit | CompleteAbort | PrepareCommit | PrepareAbort, _) => {
-            Verdict::Refused(ErrorCode::InvalidTxnState)
+            EndAction::Refused(ErrorCode::InvalidTxnState)
         }
     }
 }

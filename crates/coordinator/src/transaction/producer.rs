@@ -20,7 +20,7 @@ pub(super) struct Init {
     pub(super) fresh: Option<ProducerId>,
 }
 
-enum Verdict {
+enum InitAction {
     /// A retry after a lost response: return the same result.
     Repeated,
     /// Bump the epoch. `last_epoch` is the epoch in the request, or -1, and identifies a retry.
@@ -46,20 +46,20 @@ impl TransactionShard {
             return TransactionResponse::Producer(Err(ErrorCode::InvalidTransactionTimeout));
         }
         let stored = self.value(&init.id).cloned();
-        let verdict = stored.as_ref().map_or(Verdict::Fresh, |value| judge(value, init.expected));
-        let (producer, last_epoch) = match (verdict, &stored) {
-            (Verdict::Refused(code), _) => return TransactionResponse::Producer(Err(code)),
-            (Verdict::AbortFirst, _) => {
+        let action = stored.as_ref().map_or(InitAction::Fresh, |value| validate_init(value, init.expected));
+        let (producer, last_epoch) = match (action, &stored) {
+            (InitAction::Refused(code), _) => return TransactionResponse::Producer(Err(code)),
+            (InitAction::AbortFirst, _) => {
                 // A new instance replaces the old one, which must not get the next epoch by retrying.
                 let is_recovery = init.expected.is_some();
                 self.abort_for_coordinator(context, effects, &init.id, is_recovery);
                 return TransactionResponse::Producer(Err(ErrorCode::ConcurrentTransactions));
             }
-            (Verdict::Repeated, Some(value)) => return TransactionResponse::Producer(Ok(value.producer)),
-            (Verdict::Next { last_epoch }, Some(value)) => {
+            (InitAction::Repeated, Some(value)) => return TransactionResponse::Producer(Ok(value.producer)),
+            (InitAction::Next { last_epoch }, Some(value)) => {
                 (Producer { id: value.producer.id, epoch: value.producer.epoch + 1 }, last_epoch)
             }
-            (Verdict::Fresh | Verdict::Repeated | Verdict::Next { .. }, _) => match init.fresh {
+            (InitAction::Fresh | InitAction::Repeated | InitAction::Next { .. }, _) => match init.fresh {
                 Some(id) => (Producer { id, epoch: 0 }, -1),
                 None => return TransactionResponse::NeedsProducerId,
             },
@@ -81,28 +81,28 @@ impl TransactionShard {
     }
 }
 
-fn judge(value: &TransactionValue, expected: Option<Producer>) -> Verdict {
+fn validate_init(value: &TransactionValue, expected: Option<Producer>) -> InitAction {
     if value.state.is_prepared() {
-        return Verdict::Refused(ErrorCode::ConcurrentTransactions);
+        return InitAction::Refused(ErrorCode::ConcurrentTransactions);
     }
     let is_exhausted = value.producer.epoch >= EPOCH_LAST - 1;
     if let Some(expected) = expected {
         let is_previous = expected.id == value.previous_producer && expected.epoch >= EPOCH_LAST - 1;
         if expected.id != value.producer.id && !is_previous {
-            return Verdict::Refused(ErrorCode::ProducerFenced);
+            return InitAction::Refused(ErrorCode::ProducerFenced);
         }
         let is_present = expected == value.producer;
         if !is_present && !value.is_repeated_by(expected) {
-            return Verdict::Refused(ErrorCode::ProducerFenced);
+            return InitAction::Refused(ErrorCode::ProducerFenced);
         }
     }
     match expected {
-        _ if value.state == TransactionState::Ongoing => Verdict::AbortFirst,
+        _ if value.state == TransactionState::Ongoing => InitAction::AbortFirst,
         Some(expected) if value.is_repeated_by(expected) && value.producer.epoch < EPOCH_LAST => {
-            Verdict::Repeated
+            InitAction::Repeated
         }
-        _ if is_exhausted => Verdict::Fresh,
-        Some(expected) => Verdict::Next { last_epoch: expected.epoch },
-        None => Verdict::Next { last_epoch: -1 },
+        _ if is_exhausted => InitAction::Fresh,
+        Some(expected) => InitAction::Next { last_epoch: expected.epoch },
+        None => InitAction::Next { last_epoch: -1 },
     }
 }

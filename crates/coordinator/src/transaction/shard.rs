@@ -281,6 +281,10 @@ impl Shard for TransactionShard {
         self.timers.next()
     }
 
+    fn has_pending_work(&self) -> bool {
+        !self.unmarked.is_empty()
+    }
+
     fn on_topics_changed(&mut self, _: &Context, _: &TopicChanges, _: &mut TransactionEffects) {
         // Nothing to do: the marker sender reports partitions that no longer exist as marked.
     }

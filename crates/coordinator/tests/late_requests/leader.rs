@@ -17,6 +17,8 @@ use klamm_types::{
     TopicPartition,
 };
 
+use super::group::Group;
+
 const EPOCH: LeaderEpoch = LeaderEpoch(1);
 const NOW: Timestamp = Timestamp(1_766_000_000_000);
 
@@ -31,6 +33,8 @@ pub(crate) struct Write {
 pub(crate) struct Leader {
     pub(crate) at: TopicPartition,
     log: Arc<Log>,
+    /// The group whose offsets the partition holds.
+    group: Option<Group>,
 }
 
 impl Leader {
@@ -49,7 +53,7 @@ impl Leader {
             high_watermark: Offset::ZERO,
             now: NOW,
         };
-        Self { at, log: Log::open(options).unwrap().0 }
+        Self { at, log: Log::open(options).unwrap().0, group: (number == 0).then(|| Group::new(NOW)) }
     }
 
     /// Whether the coordinator must be asked before this write, with the guard to pass then.
@@ -58,7 +62,7 @@ impl Leader {
         begun.map_err(|_| ErrorCode::InvalidProducerEpoch)
     }
 
-    pub(crate) fn append(&self, write: &Write, guard: Option<TransactionGuard>) -> ErrorCode {
+    pub(crate) fn append(&mut self, write: &Write, guard: Option<TransactionGuard>) -> ErrorCode {
         let Write { producer, sequence, value } = write;
         let mut builder = BatchBuilder::new(Compression::NONE);
         builder.append(&NewRecord::new(NOW, None, Some(&value.to_be_bytes()))).unwrap();
@@ -66,6 +70,11 @@ impl Leader {
         let bytes = builder.transactional().build().unwrap();
         let appended = self.log.append_as_leader(&bytes, EPOCH, AppendOrigin::Transaction(guard), NOW);
         self.log.advance_high_watermark(self.log.log_end_offset());
+        if let Ok(info) = &appended
+            && info.duplicate.is_none()
+        {
+            self.change_group(|group| group.on_write(info.first_offset, write));
+        }
         match appended {
             Ok(_) => ErrorCode::None,
             Err(AppendError::Producer(error)) => match error {
@@ -78,7 +87,7 @@ impl Leader {
     }
 
     /// Whether the partition needs no marker any more.
-    pub(crate) fn mark(&self, pending: &PendingMarkers, coordinator_epoch: i32) -> bool {
+    pub(crate) fn mark(&mut self, pending: &PendingMarkers, coordinator_epoch: i32) -> bool {
         let result = if pending.committed { TransactionResult::Commit } else { TransactionResult::Abort };
         let marker = EndTxnMarker { result, coordinator_epoch: CoordinatorEpoch(coordinator_epoch) };
         let epoch = ProducerEpoch(pending.producer.epoch);
@@ -87,11 +96,25 @@ impl Leader {
             if pending.bumps_epoch { AppendOrigin::EndOfTransaction } else { AppendOrigin::Internal };
         let appended = self.log.append_as_leader(&batch, EPOCH, origin, NOW);
         self.log.advance_high_watermark(self.log.log_end_offset());
+        if let Ok(info) = &appended {
+            self.change_group(|group| {
+                group.on_marker(info.first_offset, pending.producer.id, pending.committed)
+            });
+        }
         match appended {
             // A newer epoch has written here, so this transaction is over.
             Ok(_) | Err(AppendError::Producer(ProducerError::Fenced { .. })) => true,
             Err(AppendError::Producer(ProducerError::CoordinatorFenced { .. })) => false,
             Err(error) => panic!("{pending:?}: {error}"),
+        }
+    }
+
+    /// Applies an append to the group, and compares the group with the log.
+    fn change_group(&mut self, change: impl FnOnce(&mut Group)) {
+        if let Some(mut group) = self.group.take() {
+            change(&mut group);
+            group.check(self.committed().pop(), self.is_stable());
+            self.group = Some(group);
         }
     }
 

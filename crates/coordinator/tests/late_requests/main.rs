@@ -1,13 +1,15 @@
 //! Simulates a transactional producer, its coordinator and the leaders of its partitions, while requests and responses are
 //! lost, late and doubled, instances of the producer are replaced, and coordinators fail over.
 //!
-//! The coordinator is the real state machine, and the partitions are real logs on a file system in memory. Time, the
+//! The coordinator is the real state machine, and the partitions are real logs on a file system in memory. The values
+//! that are written to one of them are also offsets of a group in the real group coordinator. Time, the
 //! network and chance are the simulation's, so a seed repeats its run.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on fails")]
 
 mod chance;
 mod coordinator;
+mod group;
 mod leader;
 mod producer;
 mod world;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klamm_types::{Offset, Timestamp};
+use klamm_types::{Offset, Timestamp, mutant};
 
 use crate::dir::OffsetKind;
 use crate::error::LogError;
@@ -58,6 +58,10 @@ impl Log {
         self.dir.log_dir.check()?;
         // The bounds first: they only grow, and the segments with them.
         let (high_watermark, last_stable_offset) = (self.high_watermark(), self.last_stable_offset());
+        let (high_watermark, last_stable_offset) = match mutant!("G27") {
+            true => (self.log_end_offset(), self.log_end_offset()),
+            false => (high_watermark, last_stable_offset),
+        };
         let segments = self.segments();
         let first_dirty_offset = self.first_dirty_offset();
         let mut found = CleanableRange {

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use klamm_record::{
     BatchFilter, BatchHeader, RecompressError, RecordBatch, RecordOutline, RecordVisitor, empty_batch,
 };
-use klamm_types::{Offset, ProducerEpoch, ProducerId, Timestamp};
+use klamm_types::{Offset, ProducerEpoch, ProducerId, Timestamp, mutant};
 
 use super::DECOMPRESSED_BYTES_MAX;
 use super::keys::KeyHasher;
@@ -37,6 +37,7 @@ impl NeededBatches {
     fn tells_producer(&self, batch: &BatchHeader) -> bool {
         match batch.attributes().is_control() {
             true => self.producers.epochs.get(&batch.producer_id()) == Some(&batch.producer_epoch()),
+            false if mutant!("G39") && batch.base_sequence() == 0 => true,
             false => self.producers.batches.contains(&batch.last_offset()),
         }
     }
@@ -84,10 +85,11 @@ impl CleaningRules<'_> {
         is_last: bool,
         output: &mut Vec<u8>,
     ) -> Result<BatchOutcome, RecompressError> {
-        if batch.attributes().is_control() {
+        if batch.attributes().is_control() && !mutant!("G28") {
             return self.apply_to_marker(batch, is_last, output);
         }
         let selected = match self.aborted.has(batch) {
+            true if mutant!("T19") && batch.base_offset() >= self.end => Some(BatchOutcome::Kept),
             true => None,
             false => self.select(batch, output)?,
         };

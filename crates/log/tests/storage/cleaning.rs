@@ -581,6 +581,20 @@ fn a_full_map_ends_a_pass_and_not_the_cleaning() {
     );
 }
 
+/// A rewritten segment has no index of aborted transactions, so it must have none of their records, not even after the
+/// offset at which the map was full (KAFKA-13727).
+#[test]
+fn a_partly_cleaned_segment_keeps_no_aborted_records() {
+    let mut bed = Bed::new(LogConfig { segment_bytes: 1 << 20, ..config() });
+    bed.put("k0", "superseded");
+    let keys: Vec<_> = (0..5_000).map(|i| format!("k{i}")).collect();
+    bed.append(batch(&keys.iter().map(|key| (key.as_str(), "1")).collect::<Vec<_>>()));
+    bed.put_in_transaction(7, 0, "a", "aborted");
+    bed.end_transaction(7, TransactionResult::Abort);
+    assert!(bed.roll_and_clean().end < Offset(5_000));
+    assert_eq!(bed.rows().last(), Some(&row(5_000, "k4999", "1")));
+}
+
 /// A flipped bit: a rewritten batch would get a new checksum, which would hide the damage forever.
 #[test]
 fn a_damaged_batch_is_not_copied() {

@@ -45,9 +45,18 @@ pub(super) fn write_groups(broker: &Broker, samples: &mut Samples<'_, '_>) -> fm
     }
     let help = "Records that a group has not committed yet, for up to 1000 partitions of groups";
     let mut family = samples.encoder.encode_descriptor("group_lag", help, None, MetricType::Gauge)?;
-    for GroupLag { group, topic, partition, records } in lags {
-        let labels = [("group", group), ("topic", topic), ("partition", partition.to_string())];
-        ConstGauge::new(as_gauge(records)).encode(family.encode_family(&labels)?)?;
+    for lag in &lags {
+        ConstGauge::new(as_gauge(lag.records)).encode(family.encode_family(&labels_of(lag))?)?;
+    }
+    let help = "Age of the next batch that a group has not committed, for the same partitions";
+    let mut family =
+        samples.encoder.encode_descriptor("group_lag_milliseconds", help, None, MetricType::Gauge)?;
+    for (lag, millis) in lags.iter().filter_map(|lag| Some((lag, lag.millis?))) {
+        ConstGauge::new(as_gauge(millis)).encode(family.encode_family(&labels_of(lag))?)?;
     }
     Ok(())
+}
+
+fn labels_of(lag: &GroupLag) -> [(&'static str, String); 3] {
+    [("group", lag.group.clone()), ("topic", lag.topic.clone()), ("partition", lag.partition.to_string())]
 }

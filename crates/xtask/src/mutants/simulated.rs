@@ -33,9 +33,9 @@ pub(super) enum Simulated {
 
 /// Runs the simulation with the mutant until it breaks a promise.
 pub(super) fn simulate(workspace: &Workspace, mutant: &Mutant) -> anyhow::Result<Simulated> {
-    // The simulated producers have no transactions, of which these are the mutants.
-    let is_of_transactions = mutant.id.starts_with('T');
-    if !SIMULATED.contains(&mutant.package) || is_of_transactions {
+    // The mutants of groups, compaction and transactions are not simulated.
+    let is_left_out = mutant.id.starts_with(['G', 'T']);
+    if !SIMULATED.contains(&mutant.package) || is_left_out {
         return Ok(Simulated::NotPart);
     }
     command::run(cargo(&workspace.root).args([

@@ -1,5 +1,18 @@
 //! The mutants. To add one: put the bug behind `mutant!("ID")` of `klamm_types`, then add a row here that names the tests
 //! that must see it.
+//!
+//! These known bugs of groups (G) and transactions (T) have no mutant of their own:
+//!
+//! | id | bug | why not |
+//! | --- | --- | --- |
+//! | G21 | KAFKA-10614: load and unload out of order | there are no such events: a shard reads its replica's role |
+//! | G22, T35 | KAFKA-9065: a load loops on a compacted gap | it hangs the tests, which proves nothing |
+//! | T11, T21 | KAFKA-9666, KAFKA-7519: a failed write leaves changed state | one rollback serves all shards: G23 |
+//! | T15, T33, T34 | offsets in transactions | the same bugs as G14, G13 and G16 |
+//! | T20 | KAFKA-7866: appends go on after a failed write of an index | any failed write stops the directory: B24 |
+//! | T22, T24 | KAFKA-18019, KAFKA-18227: a wrong producer id or epoch is kept | bugs of the client |
+//! | T38 | KAFKA-14904: a pending add fails a verification | nothing is pending: requests see uncommitted state |
+//! | T40 | KAFKA-20322: a marker's version is too new for a broker | the call between brokers has one version |
 
 use crate::test_programs::Tests;
 
@@ -75,8 +88,25 @@ const fn in_log(id: &'static str, bug: &'static str, names: &'static [&'static s
     Mutant { id, package: LOG, bug, tests: Tests { programs: &[], names } }
 }
 
+/// These tests of the log cleaner.
+const fn cleaning(id: &'static str, bug: &'static str, names: &'static [&'static str]) -> Mutant {
+    Mutant { id, package: LOG, bug, tests: on_a_faulty_disk(names) }
+}
+
+const BROKER: &str = "klamm-broker";
+
+/// These tests of the coordinator runtime on real partitions.
+const fn runtime(id: &'static str, bug: &'static str, names: &'static [&'static str]) -> Mutant {
+    Mutant { id, package: BROKER, bug, tests: Tests { programs: &["coordinator"], names } }
+}
+
+/// These unit tests of sending and writing transaction markers.
+const fn markers(id: &'static str, bug: &'static str, names: &'static [&'static str]) -> Mutant {
+    Mutant { id, package: BROKER, bug, tests: Tests { programs: &[], names } }
+}
+
 /// All mutants, by id.
-pub(crate) const MUTANTS: [Mutant; 88] = [
+pub(crate) const MUTANTS: [Mutant; 108] = [
     control("B09", "KIP-841: the controller admits a fenced member to the in-sync set"),
     control("B10-controller", "KIP-903: a member that restarted since is admitted under its old epoch"),
     control("B11", "KAFKA-14154: a controller that knows less calls newer epochs fenced"),
@@ -216,6 +246,11 @@ pub(crate) const MUTANTS: [Mutant; 88] = [
         &["offsets::tests"],
     ),
     coordinator("G13", "Redpanda #31483: a transaction's offset replaces a later one", &["offsets::tests"]),
+    runtime(
+        "G14",
+        "KAFKA-17507: a marker is answered before its offsets are visible",
+        &["a_marker_is_answered"],
+    ),
     coordinator("G15", "KAFKA-16371: an offset that was refused stays pending", &["offsets::tests"]),
     coordinator(
         "G16",
@@ -228,10 +263,48 @@ pub(crate) const MUTANTS: [Mutant; 88] = [
         "Redpanda #4900: a deleted group is back after a restart",
         &["classic::tests::offsets"],
     ),
+    runtime("G19", "AutoMQ #163: a coordinator serves before it has read its log", &["a_shard_that_panics"]),
+    runtime(
+        "G20",
+        "KoP #799: the partition of a group depends on a setting, not on the topic",
+        &["keys_are_spread"],
+    ),
+    runtime("G23", "KAFKA-20845: a rejected append is not undone in memory", &["nothing_remains_of"]),
+    coordinator(
+        "G24",
+        "Redpanda #6423: offsets stay unstable after their transaction has ended",
+        &["offsets_take_effect_with"],
+    ),
+    runtime(
+        "G25",
+        "KAFKA-20634: a deposed coordinator confirms commits that are lost",
+        &["a_record_that_is_truncated"],
+    ),
     coordinator(
         "G26",
         "KAFKA-18916: topics that only a regular expression matches are not watched",
         &["expressions_find_topics"],
+    ),
+    cleaning("G27", "KAFKA-13194: the cleaner passes the high watermark", &["the_active_segment_and"]),
+    cleaning(
+        "G28",
+        "KAFKA-14055: a record with the key of a marker replaces the marker",
+        &["a_key_like_that_of_a_marker"],
+    ),
+    cleaning(
+        "G29",
+        "KAFKA-8351: a marker is removed although an earlier segment has its records",
+        &["a_marker_stays_longer"],
+    ),
+    cleaning(
+        "G30",
+        "KAFKA-17076: the last batch is removed, and the log end with it",
+        &["the_log_ends_where_it_did"],
+    ),
+    in_log(
+        "G31",
+        "Redpanda #24637: an open transaction blocks compaction without an alarm",
+        &["a_transaction_that_delays_compaction"],
     ),
     coordinator("G32", "KAFKA-8069: no time of expiry is read as a time that has passed", &["codec"]),
     coordinator("G33", "KAFKA-20601: a full group refuses its own static member", &["table"]),
@@ -241,6 +314,11 @@ pub(crate) const MUTANTS: [Mutant; 88] = [
         &["table"],
     ),
     coordinator("G35", "KAFKA-18672: a newer version of an offset is read in the old layout", &["codec"]),
+    runtime(
+        "G36",
+        "Redpanda #5279: a coordinator that is not ready yet answers NOT_COORDINATOR",
+        &["unknown_records_are_skipped"],
+    ),
     coordinator(
         "G37",
         "KAFKA-18688: the assignor moves partitions although nothing changed",
@@ -250,6 +328,11 @@ pub(crate) const MUTANTS: [Mutant; 88] = [
         "G38",
         "KAFKA-20254: a group whose offsets were read first cannot become a consumer group",
         &["a_simple_group"],
+    ),
+    cleaning(
+        "G39",
+        "KAFKA-8335: all batches with the sequence of a coordinator's last one are kept",
+        &["the_last_batches_of_producers"],
     ),
     in_transactions(
         "T01",
@@ -293,10 +376,25 @@ pub(crate) const MUTANTS: [Mutant; 88] = [
         &["a_producer_id_without_epochs"],
     ),
     in_transactions("T10", "KAFKA-19367: the end of a transaction takes two epochs", &["the_end_of"]),
+    markers(
+        "T12",
+        "KAFKA-16352: a delivery from before a reload keeps a transaction from completing",
+        &["a_marker_that_the_coordinator"],
+    ),
     in_transactions(
         "T13",
         "KAFKA-10080: a late report of markers completes the next transaction",
         &["a_late_report_of_markers"],
+    ),
+    markers(
+        "T14",
+        "KAFKA-9749: a marker is not sent again after a storage error",
+        &["a_marker_is_sent_again"],
+    ),
+    in_transactions(
+        "T16",
+        "KAFKA-17877: a transaction is complete before its last marker is written",
+        &["a_transaction_is_committed_when"],
     ),
     in_log("T17", "KAFKA-9144: a replaced coordinator may still write markers", &["markers_of_replaced"]),
     Mutant {
@@ -305,6 +403,11 @@ pub(crate) const MUTANTS: [Mutant; 88] = [
         bug: "KAFKA-14055: compaction takes the keys of markers for those of records",
         tests: on_a_faulty_disk(&["cleaning::a_marker_removes"]),
     },
+    cleaning(
+        "T19",
+        "KAFKA-13727: a partly cleaned segment keeps aborted records without their index",
+        &["a_partly_cleaned_segment"],
+    ),
     in_transactions(
         "T23",
         "KAFKA-19690: a stale epoch gets INVALID_TXN_STATE, which is fatal",
@@ -335,6 +438,11 @@ pub(crate) const MUTANTS: [Mutant; 88] = [
         tests: on_a_faulty_disk(&["model::"]),
     },
     in_transactions("T30", "Redpanda #3501: a repeated commit is refused", &["the_end_of_a_transaction"]),
+    runtime(
+        "T31",
+        "Redpanda #21340: a marker is refused by a partition that does not know its producer",
+        &["a_marker_is_answered"],
+    ),
     in_transactions(
         "T32",
         "Redpanda #23131: a transaction that timed out does not fence its producer",
@@ -344,5 +452,15 @@ pub(crate) const MUTANTS: [Mutant; 88] = [
         "T36",
         "librdkafka #4849: an abort before the first add gets INVALID_TXN_STATE, which is fatal",
         &["the_end_of_a_transaction"],
+    ),
+    coordinator(
+        "T37",
+        "Redpanda #5543: a marker is not applied to a group that rebalances",
+        &["a_transaction_commits_its_offsets"],
+    ),
+    runtime(
+        "T39",
+        "KAFKA-18137: state that was loaded before a resignation stays",
+        &["a_record_that_is_truncated"],
     ),
 ];

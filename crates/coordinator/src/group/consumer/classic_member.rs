@@ -103,7 +103,7 @@ impl GroupShard {
         let group = self.consumer_group(id).cloned().unwrap_or_default();
         let instance = request.group_instance_id.as_deref();
         let size_max = self.config.consumer_size_max;
-        group.check_size(&request.member_id, instance, size_max).map_err(|refusal| refusal.code)?;
+        group.check_size(&request.member_id, instance, size_max).map_err(|error| error.code)?;
         let subscription = self.check_classic_protocols(&group, request)?;
         let handshakes = caller.version >= JOIN_VERSION_WITH_HANDSHAKE && instance.is_none();
         if handshakes && request.member_id.is_empty() {
@@ -257,7 +257,7 @@ impl GroupShard {
             let found = match instance.filter(|_| member.is_empty()) {
                 // An administrator removes a static member by its instance id.
                 Some(instance) => group.instances.get(instance).cloned().ok_or(ErrorCode::UnknownMemberId),
-                None => group.identify(member, instance).map_err(|refusal| refusal.code),
+                None => group.identify(member, instance).map_err(|error| error.code),
             };
             let error = found.as_ref().err().copied().unwrap_or_default();
             leaving.extend(found);
@@ -290,7 +290,7 @@ impl ConsumerGroup {
             // The client received this member id earlier, or was a member before.
             None if !member.is_empty() => Ok(Entry { member: member.into(), replaces: None }),
             Some(_) if !member.is_empty() => {
-                let member = self.identify(member, instance).map_err(|refusal| refusal.code)?;
+                let member = self.identify(member, instance).map_err(|error| error.code)?;
                 Ok(Entry { member, replaces: None })
             }
             _ => {
@@ -307,7 +307,7 @@ impl ConsumerGroup {
         instance: Option<&str>,
         generation: i32,
     ) -> Result<(MemberId, &ClassicProtocol), ErrorCode> {
-        let id = self.identify(member, instance).map_err(|refusal| refusal.code)?;
+        let id = self.identify(member, instance).map_err(|error| error.code)?;
         let classic = self.members.get(&id).and_then(|member| member.classic.as_ref());
         let classic = classic.ok_or(ErrorCode::UnknownMemberId)?;
         if self.assignment(&id).epoch == generation {

@@ -7,7 +7,7 @@ use klamm_protocol::ErrorCode;
 
 use super::embedded::{self, CONSUMER_PROTOCOL_TYPE};
 use super::reconciliation::{MemberState, Owned};
-use super::{ConsumerGroup, Refusal};
+use super::{ApiError, ConsumerGroup};
 use crate::Context;
 use crate::group::classic::ClassicGroup;
 use crate::group::shard::{GroupShard, Step};
@@ -30,11 +30,15 @@ struct Converted {
 impl GroupShard {
     /// Upgrades the classic group `id` to a consumer group. Its members keep their assignments. If the group is
     /// rebalancing, even for the first time, its members rejoin.
-    pub(super) fn upgrade_classic_group(&mut self, step: &mut Step<'_>, id: &GroupId) -> Result<(), Refusal> {
+    pub(super) fn upgrade_classic_group(
+        &mut self,
+        step: &mut Step<'_>,
+        id: &GroupId,
+    ) -> Result<(), ApiError> {
         let Some(classic) = self.classic_group(id).cloned() else { return Ok(()) };
         let members = self.convert_members(step.context, &classic).map_err(|reason| {
             let message = format!("Cannot upgrade classic group {id} to consumer group because {reason}.");
-            Refusal::new(ErrorCode::GroupIdNotFound, message)
+            ApiError::new(ErrorCode::GroupIdNotFound, message)
         })?;
         self.end_classic_group(step, id);
         self.write(step, GroupRecord::ClassicGroup { group: Arc::clone(id), value: None });

@@ -23,10 +23,10 @@ impl GroupShard {
     ) -> DescribedGroup {
         let group_id = id.to_string();
         let Some(group) = self.consumer_group(id) else {
-            let refusal = not_found(id);
+            let error = not_found(id);
             return DescribedGroup {
-                error_code: refusal.code.code(),
-                error_message: Some(refusal.message),
+                error_code: error.code.code(),
+                error_message: Some(error.message),
                 group_id,
                 ..DescribedGroup::default()
             };

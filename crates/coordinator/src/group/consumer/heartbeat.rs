@@ -10,7 +10,7 @@ use klamm_types::{PartitionId, Timestamp, TopicId, mutant};
 
 use super::reconciliation::{MemberState, Owned};
 use super::regex::TopicRegex;
-use super::{AWAY_EPOCH, ConsumerGroup, ConsumerTimer, Refusal, revocation_timer};
+use super::{AWAY_EPOCH, ApiError, ConsumerGroup, ConsumerTimer, revocation_timer};
 use crate::group::shard::{GroupShard, Step, TimerKey};
 use crate::group::{
     Caller, ConsumerMemberValue, CurrentAssignmentValue, GroupConfig, GroupId, GroupRecord, GroupResponse,
@@ -45,15 +45,15 @@ impl GroupShard {
         let converts = self.classic_group(&request.group_id).is_some();
         let before =
             converts.then(|| (self.clone(), step.effects.records.len(), step.effects.responses.len()));
-        let response = self.answer_heartbeat(step, caller, &request).unwrap_or_else(|refusal| {
+        let response = self.answer_heartbeat(step, caller, &request).unwrap_or_else(|error| {
             if let Some((shard, records, responses)) = before {
                 *self = shard;
                 step.effects.records.truncate(records);
                 step.effects.responses.truncate(responses);
             }
             ConsumerGroupHeartbeatResponse {
-                error_code: refusal.code.code(),
-                error_message: Some(refusal.message),
+                error_code: error.code.code(),
+                error_message: Some(error.message),
                 ..ConsumerGroupHeartbeatResponse::default()
             }
         });
@@ -65,7 +65,7 @@ impl GroupShard {
         step: &mut Step<'_>,
         caller: &Caller,
         request: &ConsumerGroupHeartbeatRequest,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
         check_request(caller.version, request, &self.config)?;
         let id = GroupId::from(request.group_id.as_str());
         if matches!(request.member_epoch, LEAVE_EPOCH | AWAY_EPOCH) {
@@ -90,7 +90,7 @@ impl GroupShard {
             TopicRegex::new(regex).map_err(|error| {
                 let message =
                     format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {error}.");
-                Refusal::new(ErrorCode::InvalidRegularExpression, message)
+                ApiError::new(ErrorCode::InvalidRegularExpression, message)
             })?;
         }
 
@@ -187,7 +187,7 @@ impl GroupShard {
         step: &mut Step<'_>,
         id: &GroupId,
         request: &ConsumerGroupHeartbeatRequest,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
         let group = self.consumer_group(id).cloned().ok_or_else(|| not_found(id))?;
         let member = group.identify(&request.member_id, request.instance_id.as_deref())?;
         if request.member_epoch == AWAY_EPOCH {
@@ -213,31 +213,36 @@ impl GroupShard {
 
 impl ConsumerGroup {
     /// The id of the member in a request. If the request has an instance id, both ids must match.
-    pub(super) fn identify(&self, member: &str, instance: Option<&str>) -> Result<MemberId, Refusal> {
+    pub(super) fn identify(&self, member: &str, instance: Option<&str>) -> Result<MemberId, ApiError> {
         let Some(instance) = instance else {
             let known = self.members.contains_key(member).then(|| MemberId::from(member));
             return known.ok_or_else(|| unknown_member(member));
         };
         let known = self.instances.get(instance).cloned().ok_or_else(|| {
-            Refusal::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
+            ApiError::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
         })?;
         if known.as_ref() != member {
             let message =
                 format!("Static member {member} with instance id {instance} was fenced by member {known}.");
-            return Err(Refusal::new(ErrorCode::FencedInstanceId, message));
+            return Err(ApiError::new(ErrorCode::FencedInstanceId, message));
         }
         Ok(known)
     }
 
     /// Checks whether a member may join without exceeding the maximum group size.
-    pub(super) fn check_size(&self, member: &str, instance: Option<&str>, max: usize) -> Result<(), Refusal> {
+    pub(super) fn check_size(
+        &self,
+        member: &str,
+        instance: Option<&str>,
+        max: usize,
+    ) -> Result<(), ApiError> {
         let known = self.members.contains_key(member)
             || instance.is_some_and(|instance| self.instances.contains_key(instance));
         if known || self.members.len() < max {
             return Ok(());
         }
         let message = format!("The consumer group has reached its maximum capacity of {max} members.");
-        Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message))
+        Err(ApiError::new(ErrorCode::GroupMaxSizeReached, message))
     }
 
     /// Determines the member that sends a heartbeat, and checks whether it may.
@@ -247,7 +252,7 @@ impl ConsumerGroup {
         request: &ConsumerGroupHeartbeatRequest,
         owned: Option<&Owned>,
         size_max: usize,
-    ) -> Result<Entry, Refusal> {
+    ) -> Result<Entry, ApiError> {
         let instance = request.instance_id.as_deref();
         self.check_size(&request.member_id, instance, size_max)?;
         if request.member_epoch != JOIN_EPOCH {
@@ -273,14 +278,14 @@ impl ConsumerGroup {
                 "Static member {member} with instance id {} cannot join the group because the instance id is owned by {holder} member.",
                 instance.unwrap_or_default(),
             );
-            return Err(Refusal::new(ErrorCode::UnreleasedInstanceId, message));
+            return Err(ApiError::new(ErrorCode::UnreleasedInstanceId, message));
         }
         Ok(Entry { member, replaces: Some(Arc::clone(holder)) })
     }
 
     /// Accepts the current epoch. The previous epoch is valid only if the client missed a single response. Otherwise
     /// the member must rejoin.
-    fn check_epoch(&self, member: &MemberId, epoch: i32, owned: Option<&Owned>) -> Result<(), Refusal> {
+    fn check_epoch(&self, member: &MemberId, epoch: i32, owned: Option<&Owned>) -> Result<(), ApiError> {
         let assignment = self.assignment(member);
         let has_assigned =
             |owned: &Owned| owned.iter().all(|partition| assignment.assigned.contains_key(partition));
@@ -294,7 +299,7 @@ impl ConsumerGroup {
              The member must abandon all its partitions and rejoin.",
             assignment.epoch,
         );
-        Err(Refusal::new(ErrorCode::FencedMemberEpoch, message))
+        Err(ApiError::new(ErrorCode::FencedMemberEpoch, message))
     }
 }
 
@@ -303,13 +308,13 @@ pub(super) fn new_member_id(context: &Context) -> MemberId {
     TopicId(context.random.to_be_bytes()).to_string().into()
 }
 
-fn unknown_member(id: &str) -> Refusal {
-    Refusal::new(ErrorCode::UnknownMemberId, format!("Member {id} is not a member of the group."))
+fn unknown_member(id: &str) -> ApiError {
+    ApiError::new(ErrorCode::UnknownMemberId, format!("Member {id} is not a member of the group."))
 }
 
 /// The error for a group that does not exist or is not a consumer group.
-pub(super) fn not_found(id: &str) -> Refusal {
-    Refusal::new(ErrorCode::GroupIdNotFound, format!("Group {id} not found."))
+pub(super) fn not_found(id: &str) -> ApiError {
+    ApiError::new(ErrorCode::GroupIdNotFound, format!("Group {id} not found."))
 }
 
 /// Validates the request as far as this is possible without the group.
@@ -317,7 +322,7 @@ fn check_request(
     version: i16,
     request: &ConsumerGroupHeartbeatRequest,
     config: &GroupConfig,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let blank = |text: &str| text.trim().is_empty();
     let joins = request.member_epoch == JOIN_EPOCH;
     let subscribes = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
@@ -343,7 +348,7 @@ fn check_request(
         ""
     };
     if !problem.is_empty() {
-        return Err(Refusal::new(ErrorCode::InvalidRequest, problem));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, problem));
     }
     let offered = &config.consumer_assignors;
     match &request.server_assignor {
@@ -351,7 +356,7 @@ fn check_request(
             let offered = offered.join(", ");
             let message =
                 format!("ServerAssignor {assignor} is not supported. Supported assignors: {offered}.");
-            Err(Refusal::new(ErrorCode::UnsupportedAssignor, message))
+            Err(ApiError::new(ErrorCode::UnsupportedAssignor, message))
         }
         _ => Ok(()),
     }

@@ -7,7 +7,11 @@ use klamm_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use klamm_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest};
+use klamm_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use klamm_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, TxnOffsetCommitRequest};
+use klamm_types::ProducerId;
 
 use super::*;
 
@@ -158,4 +162,26 @@ fn only_empty_groups_are_deleted_and_they_stay_away() {
     // The deleted group must not exist again after a change of the coordinator (G18).
     test.fail_over();
     assert!(test.shard.group(GROUP).is_none());
+}
+
+#[test]
+fn a_transaction_commits_its_offsets_during_a_rebalance() {
+    let (mut test, mut clients) = stable_group(2);
+    let topic = TxnOffsetCommitRequestTopic {
+        name: "t".into(),
+        partitions: vec![TxnOffsetCommitRequestPartition::default()],
+        ..TxnOffsetCommitRequestTopic::default()
+    };
+    let request = TxnOffsetCommitRequest {
+        group_id: GROUP.into(),
+        producer_id: 7,
+        topics: vec![topic],
+        ..TxnOffsetCommitRequest::default()
+    };
+    test.call(GroupRequest::CommitTransactionalOffsets(caller(3), request));
+    test.begin_join(&mut clients[0]);
+    assert!(matches!(test.state(), State::PreparingRebalance { .. }));
+    assert_eq!(test.topics_with_offsets(), [""; 0]);
+    test.end_transaction(ProducerId(7), true);
+    assert_eq!(test.topics_with_offsets(), ["t"]);
 }
