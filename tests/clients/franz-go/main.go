@@ -1,4 +1,4 @@
-// The driver of franz-go: create|produce|consume|copy|keep-copying BOOTSTRAP FILE. The README beside this directory describes the lines
+// The driver of franz-go: create|produce|consume|copy|keep-copying|transact BOOTSTRAP FILE. The README beside this directory describes the lines
 // of FILE and of the answers.
 package main
 
@@ -111,7 +111,7 @@ func loginOptions() ([]kgo.Opt, error) {
 
 func main() {
 	if len(os.Args) != 4 {
-		fail(fmt.Errorf("usage: %s create|produce|consume|copy|keep-copying BOOTSTRAP FILE", os.Args[0]))
+		fail(fmt.Errorf("usage: %s create|produce|consume|copy|keep-copying|transact BOOTSTRAP FILE", os.Args[0]))
 	}
 	login, err := loginOptions()
 	if err != nil {
@@ -129,6 +129,8 @@ func main() {
 		err = each(os.Args[3], d.copy)
 	case "keep-copying":
 		err = each(os.Args[3], d.keepCopying)
+	case "transact":
+		err = d.transact()
 	default:
 		err = fmt.Errorf("no command %s", os.Args[1])
 	}
@@ -483,6 +485,65 @@ func (d *driver) keepCopying(work keepCopyingWork) error {
 		}
 	}
 	return nil
+}
+
+type transactionStep struct {
+	Do              string `json:"do"`
+	Producer        string `json:"producer"`
+	TransactionalID string `json:"transactional_id"`
+	TimeoutMS       int    `json:"timeout_ms"`
+	Topic           string `json:"topic"`
+	Value           string `json:"value"`
+}
+
+// transact carries out the steps of transactional producers from standard input, and reports the error of each.
+func (d *driver) transact() error {
+	producers := map[string]*kgo.Client{}
+	for steps := json.NewDecoder(os.Stdin); steps.More(); {
+		var step transactionStep
+		if err := steps.Decode(&step); err != nil {
+			return err
+		}
+		answer := map[string]any{"error": nil}
+		if err := d.runStep(producers, step); err != nil {
+			answer["error"] = err.Error()
+		}
+		if err := d.emit(answer); err != nil {
+			return err
+		}
+		if err := d.out.Flush(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *driver) runStep(producers map[string]*kgo.Client, step transactionStep) error {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	producer := producers[step.Producer]
+	switch step.Do {
+	case "start":
+		started, err := d.client(
+			kgo.TransactionalID(step.TransactionalID),
+			kgo.TransactionTimeout(time.Duration(step.TimeoutMS)*time.Millisecond),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()),
+			kgo.ProducerBatchCompression(kgo.NoCompression()),
+		)
+		if err != nil {
+			return err
+		}
+		producers[step.Producer] = started
+		_, _, err = started.ProducerID(ctx)
+		return err
+	case "write":
+		if err := producer.BeginTransaction(); err != nil {
+			return err
+		}
+		return producer.ProduceSync(ctx, &kgo.Record{Topic: step.Topic, Value: []byte(step.Value)}).FirstErr()
+	default:
+		return producer.EndTransaction(ctx, kgo.TransactionEndTry(step.Do == "commit"))
+	}
 }
 
 func seenOf(record *kgo.Record) seen {

@@ -15,6 +15,8 @@ import java.util.HashMap;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
+import java.util.Scanner;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
@@ -24,6 +26,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
+import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.Metric;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.header.Header;
@@ -32,7 +35,7 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * Java's clients: ClientDriver create|produce|consume|sum|copy BOOTSTRAP FILE [RACK].
+ * Java's clients: ClientDriver create|produce|consume|sum|copy|transact BOOTSTRAP FILE [RACK].
  *
  * <p>The README beside this directory describes the lines of FILE and of the answers.
  */
@@ -60,6 +63,7 @@ public final class ClientDriver {
             case "consume" -> driver.consume(work);
             case "sum" -> driver.sum(work);
             case "copy" -> driver.copy(work);
+            case "transact" -> driver.transact();
             default -> throw new IllegalArgumentException(arguments[0]);
         }
         driver.out.flush();
@@ -313,6 +317,44 @@ public final class ClientDriver {
             producer.send(new ProducerRecord<>(target, record.partition(), record.key(), record.value()));
         }
         producer.sendOffsetsToTransaction(polled.nextOffsets(), consumer.groupMetadata());
+    }
+
+    /** Carries out the steps of transactional producers from standard input, and reports the error of each. */
+    private void transact() throws InterruptedException {
+        Map<String, KafkaProducer<byte[], byte[]>> producers = new HashMap<>();
+        Scanner input = new Scanner(System.in, StandardCharsets.UTF_8);
+        while (input.hasNextLine()) {
+            String error = null;
+            try {
+                runStep(producers, read(input.nextLine()));
+            } catch (KafkaException | ExecutionException failure) {
+                error = failure.toString();
+            }
+            out.println(JSON.createObjectNode().put("error", error));
+            out.flush();
+        }
+    }
+
+    private void runStep(Map<String, KafkaProducer<byte[], byte[]>> producers, JsonNode step)
+            throws ExecutionException, InterruptedException {
+        String name = step.get("producer").asText();
+        switch (step.get("do").asText()) {
+            case "start" -> {
+                Map<String, Object> settings = client(Map.of(
+                    "transactional.id", step.get("transactional_id").asText(),
+                    "transaction.timeout.ms", step.get("timeout_ms").asInt()));
+                producers.put(name, new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer()));
+                producers.get(name).initTransactions();
+            }
+            case "write" -> {
+                byte[] value = step.get("value").asText().getBytes(StandardCharsets.UTF_8);
+                producers.get(name).beginTransaction();
+                producers.get(name).send(new ProducerRecord<>(step.get("topic").asText(), 0, null, value)).get();
+            }
+            case "commit" -> producers.get(name).commitTransaction();
+            case "abort" -> producers.get(name).abortTransaction();
+            default -> throw new IllegalArgumentException(step.toString());
+        }
     }
 
     private static void add(MessageDigest digest, byte[] part) {

@@ -1,8 +1,9 @@
 'use strict';
-// kafkajs as administrator, producer and copier: driver.js create|produce|copy BOOTSTRAP FILE. The README beside this directory
+// kafkajs as administrator, producer and copier: driver.js create|produce|copy|transact BOOTSTRAP FILE. The README beside this directory
 // describes the lines of FILE and of the answers.
 
 const fs = require('node:fs');
+const readline = require('node:readline');
 const { Kafka, CompressionTypes, CompressionCodecs, logLevel } = require('kafkajs');
 
 CompressionCodecs[CompressionTypes.Snappy] = require('kafkajs-snappy');
@@ -94,6 +95,30 @@ async function copy(kafka, works) {
   }
 }
 
+/** Carries out the steps of transactional producers from standard input, and reports the error of each. */
+async function transact(kafka) {
+  const producers = new Map();
+  const transactions = new Map();
+  const steps = {
+    start: ({ producer, transactional_id: transactionalId, timeout_ms: transactionTimeout }) => {
+      const retry = { retries: 10 };
+      producers.set(producer, kafka.producer({ idempotent: true, maxInFlightRequests: 1, transactionalId, transactionTimeout, retry }));
+      return producers.get(producer).connect();
+    },
+    write: async ({ producer, topic, value }) => {
+      transactions.set(producer, await producers.get(producer).transaction());
+      await transactions.get(producer).send({ topic, acks: -1, messages: [{ partition: 0, value }] });
+    },
+    commit: ({ producer }) => transactions.get(producer).commit(),
+    abort: ({ producer }) => transactions.get(producer).abort(),
+  };
+  for await (const line of readline.createInterface({ input: process.stdin })) {
+    const step = JSON.parse(line);
+    emit({ error: await steps[step.do](step).then(() => null, String) });
+  }
+  await Promise.all([...producers.values()].map((producer) => producer.disconnect()));
+}
+
 /** The settings of a login, if the cluster wants one. */
 function security() {
   if (!process.env.KLAMM_LOGIN) return {};
@@ -104,8 +129,10 @@ function security() {
 async function main([command, bootstrap, path]) {
   const kafka = new Kafka({
     clientId: 'kafkajs', brokers: bootstrap.split(','), logLevel: logLevel.ERROR, ...security(),
+    // The default of one second is too short on a busy machine.
+    connectionTimeout: 30_000,
   });
-  const commands = { create, produce, copy };
+  const commands = { create, produce, copy, transact };
   if (!commands[command]) throw new Error(`no command ${command}`);
   await commands[command](kafka, lines(path));
 }

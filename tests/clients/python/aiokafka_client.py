@@ -5,12 +5,15 @@ import sys
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
+from aiokafka.errors import KafkaError
 from aiokafka.helpers import create_ssl_context
 
 PATIENCE_S = 60
 
 
 class Client:
+    ERRORS = KafkaError
+
     def __init__(self, bootstrap, login):
         self.settings = {"bootstrap_servers": bootstrap}
         if login:
@@ -126,6 +129,21 @@ class Client:
             left -= sum(len(messages) for messages in polled.values())
         await consumer.stop()
         await producer.stop()
+
+    def start_transactional(self, name, timeout_ms):
+        async def start():
+            producer = AIOKafkaProducer(**self.settings, transactional_id=name, transaction_timeout_ms=timeout_ms)
+            await producer.start()
+            return producer
+
+        return self.run(start())
+
+    def begin_and_write(self, producer, topic, value):
+        self.run(producer.begin_transaction())
+        self.run(producer.send_and_wait(topic, value=value, partition=0))
+
+    def end_transaction(self, producer, commits):
+        self.run(producer.commit_transaction() if commits else producer.abort_transaction())
 
     def close(self):
         self.run(self.reader.stop())

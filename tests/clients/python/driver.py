@@ -72,6 +72,24 @@ def consume(client, read):
     sys.stdout.flush()
 
 
+def transact(client):
+    """Carries out the steps of transactional producers from standard input, and reports the error of each."""
+    producers = {}
+    for line in sys.stdin:
+        step = json.loads(line)
+        try:
+            if step["do"] == "start":
+                producers[step["producer"]] = client.start_transactional(step["transactional_id"], step["timeout_ms"])
+            elif step["do"] == "write":
+                client.begin_and_write(producers[step["producer"]], step["topic"], step["value"].encode())
+            else:
+                client.end_transaction(producers[step["producer"]], step["do"] == "commit")
+        except client.ERRORS as error:
+            emit({"error": repr(error)})
+        else:
+            emit({"error": None})
+
+
 def main(name, command, bootstrap, path):
     client = importlib.import_module(MODULES[name]).Client(bootstrap, login())
     with open(path, encoding="utf-8") as lines:
@@ -92,9 +110,8 @@ def main(name, command, bootstrap, path):
     elif command == "keep-copying":
         for copy in work:
             client.keep_copying(copy, emit)
-    elif command == "end-late":
-        for work_line in work:
-            client.end_late(work_line, emit)
+    elif command == "transact":
+        transact(client)
     elif command == "load":
         client.load(work, emit)
     else:

@@ -5,12 +5,15 @@ import time
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import NewTopic
+from kafka.errors import KafkaError
 from kafka.structs import OffsetAndMetadata
 
 PATIENCE_S = 60
 
 
 class Client:
+    ERRORS = KafkaError
+
     def __init__(self, bootstrap, login):
         self.settings = {"bootstrap_servers": bootstrap.split(",")}
         if login:
@@ -101,6 +104,21 @@ class Client:
             left -= sum(len(messages) for messages in polled.values())
         consumer.close()
         producer.close()
+
+    def start_transactional(self, name, timeout_ms):
+        producer = KafkaProducer(**self.settings, transactional_id=name, transaction_timeout_ms=timeout_ms)
+        producer.init_transactions()
+        return producer
+
+    def begin_and_write(self, producer, topic, value):
+        producer.begin_transaction()
+        producer.send(topic, value=value, partition=0).get(PATIENCE_S)
+
+    def end_transaction(self, producer, commits):
+        if commits:
+            producer.commit_transaction()
+        else:
+            producer.abort_transaction()
 
     def close(self):
         self.reader.close()

@@ -14,6 +14,8 @@ WAIT_MS = 20
 
 
 class Client:
+    ERRORS = KafkaException
+
     def __init__(self, bootstrap, login):
         self.settings = {"bootstrap.servers": bootstrap}
         # What librdkafka says of itself, as in KLAMM_RDKAFKA_DEBUG=eos,cgrp,protocol.
@@ -192,45 +194,22 @@ class Client:
         retried(producer.abort_transaction)
         return False
 
-    def end_late(self, work, emit):
-        """Two producers that want to commit when they may not any more: one was replaced, one has taken too long."""
-        topic, name = work["topic"], work["transactional_id"]
+    def start_transactional(self, name, timeout_ms):
+        producer = Producer({**self.settings, "transactional.id": name, "transaction.timeout.ms": timeout_ms})
+        retried(producer.init_transactions)
+        return producer
 
-        def begin(name, value, timeout_ms):
-            producer = Producer({
-                **self.settings, "transactional.id": name, "transaction.timeout.ms": timeout_ms})
-            producer.init_transactions(PATIENCE_S)
-            producer.begin_transaction()
-            producer.produce(topic, value=value, partition=0)
-            producer.flush(PATIENCE_S)
-            return producer
+    def begin_and_write(self, producer, topic, value):
+        errors = []
+        producer.list_topics(topic, PATIENCE_S)
+        producer.begin_transaction()
+        producer.produce(topic, value=value, partition=0, on_delivery=lambda error, _: errors.append(error))
+        producer.flush()
+        if errors[0]:
+            raise KafkaException(errors[0])
 
-        def is_refused(producer):
-            try:
-                producer.commit_transaction(PATIENCE_S)
-                return False
-            except KafkaException:
-                return True
-
-        first = begin(name, b"of the first", 60_000)
-        second = begin(name, b"of the second", 60_000)
-        second.commit_transaction(PATIENCE_S)
-        emit({"replaced": is_refused(first)})
-        slow = begin(f"{name}-slow", b"too slow", 1_000)
-        plain = Producer(self.settings)
-        plain.produce(topic, value=b"the last", partition=0)
-        plain.flush(PATIENCE_S)
-        consumer = Consumer({
-            **self.settings, "group.id": "none", "isolation.level": "read_committed", "enable.auto.commit": False})
-        consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
-        values = []
-        while not values or values[-1] != "the last":
-            message = consumer.poll(PATIENCE_S)
-            if message is None or message.error():
-                sys.exit(f"{values}: {message and message.error()}")
-            values.append(message.value().decode())
-        consumer.close()
-        emit({"slow": is_refused(slow), "values": values})
+    def end_transaction(self, producer, commits):
+        retried(producer.commit_transaction if commits else producer.abort_transaction)
 
     def load(self, work, emit):
         """Writes the lines of text files, each file with a key of its own and into the partition that is said."""

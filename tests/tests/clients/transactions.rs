@@ -1,5 +1,7 @@
 //! A row of copy jobs: each client reads what the one before has committed, and writes it by transactions of its own.
 
+mod recovery;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -9,7 +11,6 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::{skip, workload};
 use klamm_types::Timestamp;
 use serde::Serialize;
-use serde_json::json;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
@@ -70,20 +71,6 @@ async fn every_client_copies_by_transactions() {
         assert_eq!(committed(&cluster, &target).await, first, "{target}");
         source = target;
     }
-}
-
-/// What a producer wrote that was replaced by another of its transactional id, or that took too long, is never read.
-#[tokio::test(flavor = "multi_thread")]
-async fn who_commits_too_late_is_refused() {
-    let test = "who_commits_too_late_is_refused";
-    let installed = spawn_blocking(|| LIBRDKAFKA.driver()).await.unwrap();
-    let Some(driver) = skip::unless(test, installed) else { return };
-    let cluster = Cluster::start(&three()).await.unwrap();
-    create(&cluster, "late").await;
-    let work = [json!({ "topic": "late", "transactional_id": "copier" })];
-    let output = driver.run::<serde_json::Value>("end-late", &bootstrap(&cluster), &work).await;
-    let values = ["of the second", "the last"];
-    assert_eq!(output, [json!({ "replaced": true }), json!({ "slow": true, "values": values })]);
 }
 
 async fn create(cluster: &Cluster, topic: &str) {
