@@ -66,7 +66,7 @@ pub(crate) fn check(evidence: &Evidence) -> CheckResult {
 fn check_partition(result: &mut CheckResult, partition: i32, source: &[Vec<u8>], target: &[Copied]) {
     let places: HashMap<&[u8], usize> = source.iter().map(Vec::as_slice).zip(0..).collect();
     let mut seen = vec![0; source.len()];
-    let mut last = None;
+    let (mut last, mut out_of_order) = (None, Vec::new());
     for copied in target {
         let Some(place) = places.get(copied.value.as_slice()).copied() else {
             result.find(format!("{partition}: {} wrote what the source does not have", copied.key));
@@ -74,12 +74,16 @@ fn check_partition(result: &mut CheckResult, partition: i32, source: &[Vec<u8>],
         };
         seen[place] += 1;
         if last.is_some_and(|last| place <= last) {
-            result.find(format!("{partition}: {} wrote input {place} after {last:?}", copied.key));
+            out_of_order.push(format!("{partition}: {} wrote input {place} after {last:?}", copied.key));
         }
         last = last.max(Some(place));
     }
     for (place, count) in seen.into_iter().enumerate().filter(|(_, count)| *count != 1) {
         result.find(format!("{partition}: input {place} was copied {count} times"));
+    }
+    // Last, because each duplicate is out of order as well, and only the first findings are quoted.
+    for finding in out_of_order {
+        result.find(finding);
     }
 }
 

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use klamm_client::{ClientError, ConsumedRecord, Isolation, OffsetSpec, PartitionOffset, ProducerOptions};
+use klamm_client::{
+    Admin, ClientError, ConsumedRecord, Isolation, OffsetSpec, PartitionOffset, ProducerOptions,
+};
 use klamm_tests::chance::Chance;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::skip;
@@ -117,6 +119,7 @@ impl Running {
 
 struct Campaign {
     cluster: Cluster,
+    admin: Admin,
     jobs: Vec<Running>,
     chance: Chance,
 }
@@ -164,7 +167,7 @@ async fn run(
     let writers = Writers::start(&client, &ProducerOptions::default(), &partitions(SOURCE), WRITE_PAUSE);
     let mut chance = Chance::new(seed);
     let faults = chance.shuffled(faults);
-    let mut campaign = Campaign { cluster, jobs, chance };
+    let mut campaign = Campaign { admin: cluster.admin(), cluster, jobs, chance };
     campaign.all_partitions_go_on().await;
     let end = time_max().map(|limit| Instant::now() + limit);
     for (number, fault) in faults.into_iter().enumerate() {
@@ -259,7 +262,7 @@ impl Campaign {
 
     /// The offsets that a job's group has committed.
     async fn offsets(&self, job: usize) -> Result<BTreeMap<i32, i64>, String> {
-        let offsets = self.cluster.admin().committed_offsets(&self.jobs[job].job.group()).await;
+        let offsets = self.admin.committed_offsets(&self.jobs[job].job.group()).await;
         let offsets = offsets.map_err(|error| error.to_string())?;
         Ok(offsets.into_iter().map(|(at, committed)| (at.partition.0, committed.offset.0)).collect())
     }
@@ -294,7 +297,7 @@ impl Campaign {
             for instance in instances.drain(..) {
                 instance.stop().await;
             }
-            let ends = ends_once_decided(&client, &job.target()).await;
+            let ends = ends_once_decided(&client, partitions(&job.target())).await;
             let followed = follower.take().unwrap().read_to(ends).await;
             let read =
                 read_logs(&client, partitions(&job.target()).into_iter(), Isolation::ReadCommitted).await;
@@ -312,8 +315,11 @@ impl Campaign {
 }
 
 /// The ends of all partitions, once no transaction is open in them any more.
-async fn ends_once_decided(client: &klamm_client::Cluster, topic: &str) -> BTreeMap<TopicPartition, Offset> {
-    let queries: Vec<_> = partitions(topic).into_iter().map(|at| (at, OffsetSpec::Latest)).collect();
+pub(super) async fn ends_once_decided(
+    client: &klamm_client::Cluster,
+    partitions: Vec<TopicPartition>,
+) -> BTreeMap<TopicPartition, Offset> {
+    let queries: Vec<_> = partitions.into_iter().map(|at| (at, OffsetSpec::Latest)).collect();
     let ended = wait_for("all transactions have ended", PATIENCE, async || {
         let stable = client.offsets(&queries, Isolation::ReadCommitted).await;
         let all = client.offsets(&queries, Isolation::ReadUncommitted).await;

@@ -3,10 +3,10 @@
 use std::fs;
 
 use klamm_client::{Connection, Isolation, OffsetSpec};
+use klamm_protocol::messages::ProduceRequest;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use klamm_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest, ProduceRequest};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
-use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::skip;
 use klamm_tests::tools::{Jars, workspace};
 use klamm_types::{BrokerId, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
@@ -14,6 +14,7 @@ use tokio::process::Command;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::timeout::init_producer;
 use super::{PATIENCE, bootstrap, create, three};
 
 const ID: &str = "copier";
@@ -81,24 +82,7 @@ async fn ends(cluster: &Cluster, isolation: Isolation) -> i64 {
 async fn open_transaction(cluster: &Cluster) -> ProducerId {
     let client = cluster.client();
     let connection: Connection = client.broker(BrokerId(1)).await.unwrap();
-    let find = FindCoordinatorRequest {
-        key_type: 1,
-        coordinator_keys: vec![ID.to_owned()],
-        ..FindCoordinatorRequest::default()
-    };
-    let init = InitProducerIdRequest {
-        transactional_id: Some(ID.to_owned()),
-        transaction_timeout_ms: 600_000,
-        producer_id: -1,
-        producer_epoch: -1,
-        ..InitProducerIdRequest::default()
-    };
-    let producer = wait_for("a producer id", PATIENCE, async || {
-        connection.call(&find).await.map_err(|error| error.to_string())?;
-        let answer = connection.call(&init).await.map_err(|error| error.to_string())?;
-        if answer.error_code == 0 { Ok(answer) } else { Err(format!("error {}", answer.error_code)) }
-    });
-    let producer = producer.await.unwrap();
+    let producer = init_producer(&client, ID, 600_000).await;
     let mut batch = BatchBuilder::new(Compression::NONE);
     batch.append(&NewRecord::new(Timestamp(1_700_000_000_000), None, Some(b"open"))).unwrap();
     let id = ProducerId(producer.producer_id);

@@ -8,7 +8,9 @@ mod committed;
 mod connect;
 mod copier;
 mod copy_job;
+mod kafka_files;
 mod kafka_tools;
+mod timeout;
 mod word_count;
 
 use std::time::Duration;

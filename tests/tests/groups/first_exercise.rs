@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::skip;
 
-use super::program::{Event, Program, python};
+use super::program::{Event, PATIENCE, Program, python};
 use super::{bootstrap, create, three};
 
 const TOPIC: &str = "demo_1";
@@ -22,6 +22,7 @@ async fn a_consumer_goes_on_where_it_stopped() {
     writer.until("100 records", |writer| (writer.numbers().len() >= 100).then_some(())).await.unwrap();
     let mut member = Program::start(&python, "member.py", &[&bootstrap, "demo_group", TOPIC]);
     member.until("50 records", |member| (member.numbers().len() >= 50).then_some(())).await.unwrap();
+    member.until("the first records", has_first_two).await.unwrap();
     let first = numbers(&member.stop().await);
     let mut member = Program::start(&python, "member.py", &[&bootstrap, "demo_group", TOPIC]);
     member.until("50 more", |member| (member.numbers().len() >= 50).then_some(())).await.unwrap();
@@ -49,9 +50,8 @@ async fn the_usual_first_exercise() {
     let mut first = member("demo_group");
     first.until("20 records", |first| (first.numbers().len() >= 20).then_some(())).await.unwrap();
     assert_eq!(first.assignment(), Some(vec![0, 1]));
-    // Ten records take a second: by then it has committed the first ones.
-    let seen = first.numbers().len();
-    first.until("10 more", |first| (first.numbers().len() >= seen + 10).then_some(())).await.unwrap();
+    first.until("the first records", has_first_two).await.unwrap();
+    wait_for_commit(&cluster, &first).await;
     let before = numbers(&first.kill().await);
     assert!(before.contains(&0) && before.contains(&1), "{before:?}");
 
@@ -68,9 +68,7 @@ async fn the_usual_first_exercise() {
 
     // Another group has offsets of its own.
     let mut other = member("another_group");
-    // Those of one partition may come before those of the other.
-    let first_two = |other: &Program| [0, 1].iter().all(|number| other.numbers().contains(number));
-    other.until("the first records", |other| first_two(other).then_some(())).await.unwrap();
+    other.until("the first records", has_first_two).await.unwrap();
     other.stop().await;
 
     // Two members have a partition each, and a third has none.
@@ -101,8 +99,7 @@ async fn the_usual_first_exercise() {
 
 /// Waits until the members have these numbers of partitions, in ascending order, and no partition has two members.
 async fn wait_for_shares(members: &mut [&mut Program], expected: &[usize]) {
-    let patience = std::time::Duration::from_secs(60);
-    let shared = wait_for("the partitions are shared", patience, async || {
+    let shared = wait_for("the partitions are shared", PATIENCE, async || {
         let shares: Vec<_> = members.iter().map(|member| member.assignment()).collect();
         let mut counts: Vec<_> = shares.iter().map(|share| share.as_ref().map_or(0, Vec::len)).collect();
         counts.sort_unstable();
@@ -111,6 +108,25 @@ async fn wait_for_shares(members: &mut [&mut Program], expected: &[usize]) {
         is_shared.then_some(()).ok_or_else(|| format!("{shares:?}"))
     });
     shared.await.unwrap();
+}
+
+/// The records of one partition may come before those of the other.
+fn has_first_two(member: &Program) -> Option<()> {
+    [0, 1].iter().all(|number| member.numbers().contains(number)).then_some(())
+}
+
+/// Waits until `demo_group` has committed all that this member has read so far.
+async fn wait_for_commit(cluster: &Cluster, member: &Program) {
+    let (admin, events) = (cluster.admin(), member.events());
+    let committed = wait_for("the commit", PATIENCE, async || {
+        let offsets = admin.committed_offsets("demo_group").await.map_err(|error| error.to_string())?;
+        let is_committed = |event: &Event| {
+            let Event::Record { partition, offset, .. } = event else { return true };
+            offsets.iter().any(|(at, found)| at.partition.0 == *partition && found.offset.0 > *offset)
+        };
+        events.iter().all(is_committed).then_some(()).ok_or_else(|| format!("{offsets:?}"))
+    });
+    committed.await.unwrap();
 }
 
 fn numbers(events: &[Event]) -> Vec<u64> {

@@ -5,6 +5,7 @@
 mod coordinator_kill;
 mod first_exercise;
 mod matrix;
+mod offsets;
 mod program;
 mod rebalance_kill;
 mod storm;
@@ -14,7 +15,10 @@ use klamm_tests::cluster::{Cluster, ClusterSpec};
 
 /// Three nodes that keep everything three times.
 fn three() -> ClusterSpec {
-    ClusterSpec::default().with("default.replication.factor", "3").with("min.insync.replicas", "2")
+    ClusterSpec::default()
+        .with("default.replication.factor", "3")
+        .with("min.insync.replicas", "2")
+        .with("offsets.topic.num.partitions", "6")
 }
 
 /// The addresses of all nodes, as clients take them.

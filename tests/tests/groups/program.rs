@@ -9,9 +9,10 @@ use klamm_tests::tools::{PythonEnvironment, ToolError, workspace};
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, Command};
+use tokio::task::JoinHandle;
 
 /// How long anything may take that a client does: a new member waits for a session timeout at most.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// An event reported by a program.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
@@ -29,6 +30,7 @@ pub(crate) struct Program {
     child: Child,
     input: Option<ChildStdin>,
     events: Arc<Mutex<Vec<Event>>>,
+    reader: JoinHandle<()>,
 }
 
 /// The pinned Python clients.
@@ -47,14 +49,14 @@ impl Program {
         let (input, output) = (child.stdin.take(), child.stdout.take().unwrap());
         let events = Arc::<Mutex<Vec<Event>>>::default();
         let seen = events.clone();
-        tokio::spawn(async move {
+        let reader = tokio::spawn(async move {
             let mut lines = BufReader::new(output).lines();
             while let Ok(Some(line)) = lines.next_line().await {
                 let event = serde_json::from_str(&line).unwrap_or_else(|error| panic!("{line}: {error}"));
                 seen.lock().unwrap().push(event);
             }
         });
-        Self { child, input, events }
+        Self { child, input, events, reader }
     }
 
     /// All reported events.
@@ -103,6 +105,7 @@ impl Program {
     /// Kills the process, so that it does not leave the group.
     pub(crate) async fn kill(mut self) -> Vec<Event> {
         self.child.kill().await.unwrap();
+        (&mut self.reader).await.unwrap();
         self.events()
     }
 
@@ -111,6 +114,7 @@ impl Program {
         drop(self.input.take());
         let status = tokio::time::timeout(PATIENCE, self.child.wait()).await.expect("it ends").unwrap();
         assert!(status.success(), "{status}");
+        (&mut self.reader).await.unwrap();
         self.events()
     }
 }

@@ -26,7 +26,7 @@ async fn groups_survive_their_coordinators_in_rebalances() {
 }
 
 /// The long form.
-#[ignore = "takes a quarter of an hour"]
+#[ignore = "takes minutes"]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_coordinators_are_killed_in_rebalances() {
     println!("{}", run(100).await);
@@ -36,6 +36,7 @@ async fn a_hundred_coordinators_are_killed_in_rebalances() {
 async fn run(kills: usize) -> String {
     let spec = three()
         .with("group.initial.rebalance.delay.ms", "0")
+        .with("group.consumer.assignment.interval.ms", "0")
         .with("group.consumer.min.heartbeat.interval.ms", "300")
         .with("group.consumer.heartbeat.interval.ms", "300");
     let mut cluster = Cluster::start(&spec).await.unwrap();
@@ -80,6 +81,8 @@ async fn run(kills: usize) -> String {
         regained.add(begun.elapsed());
         cluster.node(node(victim)).restart().unwrap();
         cluster.wait_ready().await.unwrap();
+        // With one more replica missing, no group could go on after the next kill.
+        super::offsets::until_in_sync(&cluster.admin()).await;
     }
     for (group, members) in groups.iter().zip(members) {
         let commits = group.view.borrow().commits;

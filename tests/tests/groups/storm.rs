@@ -15,8 +15,10 @@ use super::create;
 const MEMBERS: usize = 500;
 const GROUPS: usize = 100;
 const GROUP_MEMBERS: usize = 4;
-/// Members of the large group that restart one after the other.
+/// Members of the large group that restart in a settled group, before all restart.
 const RESTARTS: usize = 3;
+/// The time between two restarts when all members restart.
+const RESTART_INTERVAL: Duration = Duration::from_millis(20);
 /// No storm may last longer. An idle machine needs a few seconds.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 
@@ -41,7 +43,7 @@ async fn group(cluster: &Cluster, id: String, topic: &str, protocol: Protocol) -
     Arc::new(LightGroup::new(cluster.client(), id, topic, protocol).await.unwrap())
 }
 
-/// All members join at once; then some restart.
+/// All members join at once; then they restart.
 async fn large_group(group: &Arc<LightGroup>) {
     let begun = Instant::now();
     let mut members: Vec<_> = (0..MEMBERS).map(|number| group.join(number)).collect();
@@ -68,7 +70,26 @@ async fn large_group(group: &Arc<LightGroup>) {
     if group.protocol == Protocol::Consumer {
         assert!(moves <= 2 * RESTARTS, "{moves} partitions have moved in {RESTARTS} restarts");
     }
+    let members = restart_all(group, members).await;
     leave(group, members).await;
+}
+
+/// Restarts the members one by one, without waiting for the group in between, as a rolling deployment does.
+async fn restart_all(group: &Arc<LightGroup>, members: Vec<Running>) -> Vec<Running> {
+    let moved_before = group.view.borrow().moves;
+    let (mut restarted, mut turns) = (Vec::new(), tokio::time::interval(RESTART_INTERVAL));
+    for (number, member) in (MEMBERS + RESTARTS..).zip(members) {
+        turns.tick().await;
+        member.leave().await;
+        restarted.push(group.join(number));
+    }
+    let ended = Instant::now();
+    group.shared(MEMBERS, MEMBERS).await.unwrap();
+    // Each partition has to move once, to a new member.
+    let needless = group.view.borrow().moves - moved_before - MEMBERS;
+    let (id, time) = (&group.id, ended.elapsed());
+    println!("{id}: settled {time:.1?} after the last of {MEMBERS} restarts; {needless} moves without need");
+    restarted
 }
 
 async fn many_groups(cluster: &Cluster, protocol: Protocol) {

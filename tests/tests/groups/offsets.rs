@@ -1,0 +1,244 @@
+//! Committed offsets: their lag as metrics, their compaction, and a million of them.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::{Duration, UNIX_EPOCH};
+
+use bytes::Bytes;
+use klamm_client::{Admin, OwnedRecord, Producer, ProducerOptions};
+use klamm_protocol::messages::ConsumerGroupHeartbeatRequest;
+use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::light_group;
+use klamm_tests::requests::admin_page;
+use klamm_types::{BrokerId, Offset, PartitionId, Timestamp, TopicName, TopicPartition};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::coordinator_kill::find;
+use super::{create, three};
+
+const TOPIC: &str = "orders";
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+const PATIENCE: Duration = Duration::from_secs(120);
+const HOUR_MS: i64 = 3_600_000;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lag_of_a_group_is_a_metric_in_records_and_in_time() {
+    const NODES: u16 = 1;
+    let spec = ClusterSpec { nodes: NODES, ..ClusterSpec::default() };
+    let cluster = Cluster::start(&spec.with("offsets.topic.num.partitions", "1")).await.unwrap();
+    create(&cluster, TOPIC, 3, 1).await;
+    let (admin, producer) = (cluster.admin(), Producer::new(cluster.client(), ProducerOptions::default()));
+    let now = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+    for at in offsets(3, 0).keys() {
+        for hours in [30, 20, 10] {
+            let record =
+                OwnedRecord::of_value(Timestamp(now - hours * HOUR_MS), Bytes::from_static(b"value"));
+            producer.send(at, record).await.unwrap().wait().await.unwrap();
+        }
+    }
+    for (offset, records, hours) in [(1, 2, 20), (3, 0, 0)] {
+        commit(&admin, "readers", &offsets(3, offset)).await;
+        for partition in 0..3 {
+            let labels = format!(r#"{{group="readers",topic="{TOPIC}",partition="{partition}"}}"#);
+            let shown = wait_for(&labels, PATIENCE, async || {
+                let node = coordinator(&admin).await;
+                let millis = metric(&cluster, node, &format!("group_lag_milliseconds{labels}")).await?;
+                let lag = (metric(&cluster, node, &format!("group_lag{labels}")).await?, millis / HOUR_MS);
+                if lag == (records, hours) { Ok(()) } else { Err(format!("{lag:?}")) }
+            });
+            shown.await.unwrap();
+        }
+    }
+}
+
+/// A follower with an empty disk copies the topic while it is written and compacted, and then takes over.
+#[tokio::test(flavor = "multi_thread")]
+async fn offsets_survive_compaction_a_wiped_follower_and_a_killed_coordinator() {
+    const PARTITIONS: i32 = 4;
+    let spec = one_coordinator()
+        .with("offsets.topic.segment.bytes", "1048576")
+        .with("log.cleaner.backoff.ms", "100")
+        .with("log.cleaner.min.cleanable.ratio", "0.01");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    create(&cluster, TOPIC, PARTITIONS, 3).await;
+    let admin = cluster.admin();
+    for group in ["quiet", "deleted"] {
+        commit(&admin, group, &offsets(PARTITIONS, 7)).await;
+    }
+    admin.delete_group("deleted").await.unwrap();
+    // With so long a name, nine commits fill a segment.
+    let (busy, mut last) = ("b".repeat(30_000), 0);
+    let mut fill_segments = async || {
+        for _ in 0..20 {
+            last += 1;
+            commit(&admin, &busy, &offsets(PARTITIONS, last)).await;
+        }
+        last
+    };
+    fill_segments().await;
+    let (replicas, leader) = (until_in_sync(&admin).await, coordinator(&admin).await);
+    until_compacted(&cluster, leader).await;
+
+    // The first replica that is in sync is elected.
+    let wiped = replicas.into_iter().find(|replica| *replica != leader).unwrap();
+    cluster.node(wiped).kill().unwrap();
+    fs::remove_dir_all(cluster.home(wiped).join("data")).unwrap();
+    cluster.node(wiped).restart().unwrap();
+    fill_segments().await;
+    cluster.wait_ready().await.unwrap();
+    until_in_sync(&admin).await;
+    let last = fill_segments().await;
+    until_compacted(&cluster, wiped).await;
+
+    let elected = wait_for("the wiped node takes over", PATIENCE, async || {
+        until_in_sync(&admin).await;
+        let node = coordinator(&admin).await;
+        if node == wiped {
+            return Ok(());
+        }
+        cluster.node(node).kill().unwrap();
+        cluster.node(node).restart().unwrap();
+        cluster.wait_ready().await.unwrap();
+        Err(format!("node {node} coordinated"))
+    });
+    elected.await.unwrap();
+    assert_eq!(committed(&admin, "quiet").await, offsets(PARTITIONS, 7));
+    assert_eq!(committed(&admin, &busy).await, offsets(PARTITIONS, last));
+    assert_eq!(committed(&admin, "deleted").await, BTreeMap::new());
+}
+
+/// All offsets are in one partition, so that one node has to take over all of them.
+#[ignore = "a measurement"]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_coordinator_of_a_million_offsets_is_killed() {
+    const GROUPS: i64 = 10_000;
+    const PARTITIONS: i32 = 100;
+    const MEMBERS: i64 = 2_000;
+    let mut cluster = Cluster::start(&one_coordinator()).await.unwrap();
+    create(&cluster, TOPIC, PARTITIONS, 1).await;
+    let admin = cluster.admin();
+    commit_for_groups(&cluster, 100, 1).await;
+    let node = coordinator(&admin).await;
+    let pid = cluster.node(node).pid().unwrap();
+    let mut resident = resident_bytes(pid);
+    let mut print_growth = |what: &str, count: i64| {
+        let before = std::mem::replace(&mut resident, resident_bytes(pid));
+        println!("resident memory per {what}: {} bytes", (resident - before) / count);
+    };
+    commit_for_groups(&cluster, GROUPS, 1).await;
+    print_growth("group with one offset", GROUPS - 100);
+    join_members(&cluster, MEMBERS).await;
+    print_growth("member, in groups of 10", MEMBERS);
+    commit_for_groups(&cluster, GROUPS, PARTITIONS).await;
+    print_growth("further offset", GROUPS * i64::from(PARTITIONS - 1));
+
+    until_in_sync(&admin).await;
+    let begun = Instant::now();
+    cluster.node(node).kill().unwrap();
+    assert_eq!(committed(&admin, &format!("group-{}", GROUPS - 1)).await, offsets(PARTITIONS, 7));
+    println!("from the kill to the first OffsetFetch: {:.0?}", begun.elapsed());
+    let load_ms =
+        metric(&cluster, coordinator(&admin).await, "group_coordinator_load_milliseconds_max").await;
+    println!("from the election to service: {} ms", load_ms.unwrap());
+}
+
+async fn commit_for_groups(cluster: &Cluster, groups: i64, partitions: i32) {
+    let mut committers = JoinSet::new();
+    for first in 0..16 {
+        let (admin, offsets) = (cluster.admin(), offsets(partitions, 7));
+        committers.spawn(async move {
+            for group in (first..groups).step_by(16) {
+                commit(&admin, &format!("group-{group}"), &offsets).await;
+            }
+        });
+    }
+    committers.join_all().await;
+}
+
+async fn join_members(cluster: &Cluster, members: i64) {
+    let client = cluster.client();
+    let connection = light_group::coordinator(&client, "any").await.unwrap();
+    for number in 0..members {
+        let join = ConsumerGroupHeartbeatRequest {
+            group_id: format!("members-{}", number / 10),
+            member_id: format!("member-{number:015}"),
+            rebalance_timeout_ms: 300_000,
+            subscribed_topic_names: Some(vec![TOPIC.to_owned()]),
+            topic_partitions: Some(Vec::new()),
+            ..ConsumerGroupHeartbeatRequest::default()
+        };
+        assert_eq!(connection.call(&join).await.unwrap().error_code, 0);
+    }
+}
+
+fn resident_bytes(pid: u32) -> i64 {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+    line.trim_end_matches("kB").trim().parse::<i64>().unwrap() * 1024
+}
+
+/// Three nodes, one of which coordinates all groups.
+fn one_coordinator() -> ClusterSpec {
+    three().with("offsets.topic.num.partitions", "1").with("auto.leader.rebalance.enable", "false")
+}
+
+async fn coordinator(admin: &Admin) -> u16 {
+    node(wait_for("the coordinator", PATIENCE, async || find(admin.cluster(), "any").await).await.unwrap())
+}
+
+fn node(id: BrokerId) -> u16 {
+    u16::try_from(id.0).unwrap()
+}
+
+/// The same offset in the first partitions of the topic.
+fn offsets(partitions: i32, offset: i64) -> BTreeMap<TopicPartition, Offset> {
+    let at = |partition| TopicPartition::new(TopicName::new(TOPIC).unwrap(), PartitionId(partition));
+    (0..partitions).map(|partition| (at(partition), Offset(offset))).collect()
+}
+
+async fn commit(admin: &Admin, group: &str, offsets: &BTreeMap<TopicPartition, Offset>) {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        match admin.alter_committed_offsets(group, offsets).await {
+            Ok(outcomes) if outcomes.iter().all(|(_, outcome)| outcome.is_ok()) => return,
+            other => assert!(Instant::now() < deadline, "{other:?}"),
+        }
+    }
+}
+
+async fn committed(admin: &Admin, group: &str) -> BTreeMap<TopicPartition, Offset> {
+    let fetch = async || admin.committed_offsets(group).await.map_err(|error| error.to_string());
+    let offsets = wait_for("the offsets", PATIENCE, fetch).await.unwrap();
+    offsets.into_iter().map(|(at, found)| (at, found.offset)).collect()
+}
+
+/// Waits until all partitions of `__consumer_offsets` have three replicas in sync. Returns those of the first.
+pub(super) async fn until_in_sync(admin: &Admin) -> Vec<u16> {
+    let in_sync = wait_for("all replicas are in sync", PATIENCE, async || {
+        let view = admin.wait_for_leaders(OFFSETS_TOPIC).await.map_err(|error| error.to_string())?;
+        match view.partitions.iter().find(|partition| partition.in_sync_replicas.len() < 3) {
+            Some(partition) => Err(format!("{partition:?}")),
+            None => Ok(view.partitions[0].replicas.iter().copied().map(node).collect()),
+        }
+    });
+    in_sync.await.unwrap()
+}
+
+async fn until_compacted(cluster: &Cluster, node: u16) {
+    let compacted = wait_for("a compaction", PATIENCE, async || {
+        // The cleaner has the lowest priority, so leave the processor to it.
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let removed = metric(cluster, node, "broker_cleaner_removed_bytes_total").await?;
+        if removed > 0 { Ok(()) } else { Err(format!("node {node} has removed nothing")) }
+    });
+    compacted.await.unwrap();
+}
+
+async fn metric(cluster: &Cluster, node: u16, name: &str) -> Result<i64, String> {
+    let page =
+        admin_page(&cluster.admin_endpoint(node), "/metrics").await.map_err(|error| error.to_string())?;
+    let start = format!("klamm_{name} ");
+    let value = page.lines().find_map(|line| line.strip_prefix(&start)?.parse().ok());
+    value.ok_or_else(|| format!("node {node} has no {name}"))
+}
