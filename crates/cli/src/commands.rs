@@ -19,8 +19,6 @@ pub(crate) mod topic;
 mod txn;
 mod user;
 
-pub(crate) use log::dump_rows::{BatchRow, ControlRow, HeaderRow, RecordRow, Row};
-
 /// The commands for administration.
 #[derive(Debug, Subcommand)]
 pub enum AdminCommand {

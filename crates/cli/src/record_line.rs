@@ -9,8 +9,8 @@ use klamm_client::ConsumedRecord;
 use klamm_types::Timestamp;
 use serde::Serialize;
 
-use crate::commands::HeaderRow;
 use crate::output::bytes::Bytes as Shown;
+use crate::output::dump::HeaderRow;
 use crate::output::json;
 
 mod parse;

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use klamm_client::{Admin, ClientOptions, ClientSecurity, Cluster, Endpoint, EndpointError};
+use klamm_client::{Admin, ClientError, ClientOptions, ClientSecurity, Cluster, Endpoint, EndpointError};
 use klamm_types::Timestamp;
 use tokio::runtime::{Builder, Runtime};
+use tokio::time::Instant;
 
 use crate::contexts::Contexts;
 use crate::exit::Failure;
@@ -147,9 +148,17 @@ impl ConnectArgs {
         let mut options = self.options()?;
         adjust(&mut options);
         let cluster = Cluster::new(self.cluster.servers()?, options);
-        // A person who mistyped an address should not wait for it to appear.
-        cluster.metadata(Some(&[])).await?;
-        Ok(cluster)
+        let deadline = Instant::now() + self.timeout();
+        loop {
+            match cluster.metadata(Some(&[])).await {
+                Ok(_) => return Ok(cluster),
+                // A busy broker gets the whole time-out.
+                Err(ClientError::NoBroker { last })
+                    if matches!(*last, ClientError::Timeout { .. }) && Instant::now() < deadline => {}
+                // A person who mistyped an address should not wait for it to appear.
+                Err(error) => return Err(error.into()),
+            }
+        }
     }
 
     pub(crate) async fn admin(&self) -> Result<Admin, Failure> {

@@ -110,6 +110,9 @@ struct FormatArgs {
     /// Leave out directories that are formatted already.
     #[arg(long, short = 'g')]
     ignore_formatted: bool,
+    /// Not supported: the setting klamm.bootstrap.scram takes the same text.
+    #[arg(long, short = 'S')]
+    add_scram: Vec<String>,
     #[command(flatten)]
     idle: IdleArgs,
 }
@@ -174,6 +177,12 @@ fn tell(error: &NodeError) -> String {
 }
 
 fn format(args: &FormatArgs) -> Result<String, String> {
+    if !args.add_scram.is_empty() {
+        return Err(format!(
+            "--add-scram is not supported: set klamm.bootstrap.scram in {} to the same text, and the cluster creates the user at its first start.",
+            args.config.display()
+        ));
+    }
     let sources = sources(&args.config, Some(&args.cluster_id));
     let before = StorageReport::look(&sources).map_err(|error| tell(&error))?;
     if let Some(dir) = before.formatted.first().filter(|_| !args.ignore_formatted) {

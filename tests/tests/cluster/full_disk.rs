@@ -17,6 +17,8 @@ use klamm_tests::workload::{Writers, verify};
 use klamm_tests::{disk, skip};
 use klamm_types::Offset;
 
+use super::lag::metric;
+use super::verbs::Verbs;
 use super::{SECOND, broker, create, create_with, follower, three};
 
 /// How much room records leave on a disk of the harness: a twentieth of a gigabyte.
@@ -69,7 +71,7 @@ async fn a_node_whose_disk_its_records_have_filled_stays_a_controller() {
     hands_over(cluster, |path| fill_but(path, RESERVE / 2)).await;
 }
 
-async fn hands_over(cluster: Cluster, fill: impl FnOnce(&Path)) {
+async fn hands_over(mut cluster: Cluster, fill: impl FnOnce(&Path)) {
     let admin = cluster.admin();
     let partitions = create(&admin, "orders", 3).await;
     let hurt = follower(&cluster).await;
@@ -94,6 +96,7 @@ async fn hands_over(cluster: Cluster, fill: impl FnOnce(&Path)) {
         still.map_or(Ok(()), |partition| Err(format!("{partition:?}")))
     });
     waited_for.await.unwrap();
+    is_reported(&mut cluster, hurt).await;
     // The metadata log and the node continue.
     for number in 0..20 {
         create(&admin, &format!("payments-{number}"), 12).await;
@@ -112,6 +115,23 @@ async fn hands_over(cluster: Cluster, fill: impl FnOnce(&Path)) {
     let verification = verify(&client, &ledger).await.unwrap();
     assert_eq!((verification.finding_count, verification.refused), (0, 0), "{verification:?}");
     assert!(verification.acknowledged > 0, "{verification:?}");
+}
+
+/// The full disk of a node shows in its log, in its metrics and in `klamm cluster health`.
+async fn is_reported(cluster: &mut Cluster, id: u16) {
+    let reported = wait_for("the full disk is reported", 60 * SECOND, async || {
+        let log = cluster.node(id).log_end(usize::MAX);
+        let parts = ["WARN", "disk full", "dir=", "missing_bytes="];
+        let has_warned = log.lines().any(|line| parts.iter().all(|part| line.contains(part)));
+        let full_dirs = metric(&cluster.admin_endpoint(id), "klamm_broker_full_log_dirs").await?;
+        let health = Verbs::at(cluster, id).run(&["cluster", "health"]).await;
+        let health = String::from_utf8_lossy(&health.stdout);
+        if has_warned && full_dirs == 1 && health.contains(&format!("of broker {id} is full")) {
+            return Ok(());
+        }
+        Err(format!("warning: {has_warned}, metric: {full_dirs}, health: {health}"))
+    });
+    reported.await.unwrap();
 }
 
 /// New groups are refused with an error that clients retry. What was acknowledged stays, and the rest follows once there is

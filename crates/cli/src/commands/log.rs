@@ -10,8 +10,6 @@ use crate::exit::Exit;
 mod dump;
 mod verify;
 
-pub(crate) use dump::rows as dump_rows;
-
 /// Read and check the files of a log.
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use clap::Subcommand;
 
-use super::{complain, say};
+use super::complain;
 use crate::exit::{Exit, Failure};
 use crate::session::block_on;
 

@@ -4,12 +4,13 @@ use std::io::{self, BufRead as _, Write};
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use klamm_client::{ClientError, Secret, SecurityAdmin, UserDescription};
+use klamm_client::{ApiError, ClientError, Secret, SecurityAdmin, UserDescription};
+use klamm_protocol::ErrorCode;
 use serde::Serialize;
 
 use super::complain;
 use crate::exit::{Exit, Failure};
-use crate::output::rows;
+use crate::output::{Format, json, rows};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
 /// What can be done with users.
@@ -41,8 +42,13 @@ pub struct SetArgs {
     /// A file whose first line is the password. Default: standard input.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
+    /// Only show whether the user would be created or changed; no password is read.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     connect: ConnectArgs,
+    #[command(flatten)]
+    format: FormatArgs,
 }
 
 /// The users to delete.
@@ -51,8 +57,13 @@ pub struct DeleteArgs {
     /// Their names.
     #[arg(required = true, value_name = "USER")]
     users: Vec<String>,
+    /// Only check that they exist.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     connect: ConnectArgs,
+    #[command(flatten)]
+    format: FormatArgs,
 }
 
 /// A user, in JSON.
@@ -66,6 +77,22 @@ impl UserRow {
     fn new(user: UserDescription) -> Self {
         let mechanisms = user.mechanisms.iter().map(|mechanism| mechanism.name()).collect();
         Self { user: user.name, mechanisms }
+    }
+}
+
+/// A user that was changed or deleted, in JSON.
+#[derive(Serialize)]
+struct ChangeRow<'a> {
+    user: &'a str,
+    done: bool,
+}
+
+impl ChangeRow<'_> {
+    fn print(&self, stdout: &mut impl Write, format: Format, outcome: &str) -> io::Result<()> {
+        match format {
+            Format::Json => json::line(stdout, self),
+            Format::Table => writeln!(stdout, "{} {outcome}", self.user),
+        }
     }
 }
 
@@ -114,21 +141,44 @@ fn password(file: Option<&PathBuf>) -> Result<Secret, Failure> {
     Ok(Secret::new(password))
 }
 
+async fn exists(admin: SecurityAdmin<'_>, user: &str) -> Result<bool, ClientError> {
+    Ok(admin.list_users().await?.iter().any(|known| known.name == user))
+}
+
 async fn set(args: &SetArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let password = password(args.password_file.as_ref())?;
+    let password = if args.dry_run { None } else { Some(password(args.password_file.as_ref())?) };
     let admin = args.connect.admin().await?;
-    let answer = SecurityAdmin::new(&admin).set_password(&args.user, &password).await;
-    answer.map_err(|error| super::config::resource::refused(&format!("user {}", args.user), error))?;
-    writeln!(stdout, "{} can log in", args.user)?;
+    let admin = SecurityAdmin::new(&admin);
+    let outcome = match password {
+        Some(password) => {
+            let answer = admin.set_password(&args.user, &password).await;
+            answer
+                .map_err(|error| super::config::resource::refused(&format!("user {}", args.user), error))?;
+            "can log in"
+        }
+        None if exists(admin, &args.user).await? => "would get a new password",
+        None => "would be created",
+    };
+    ChangeRow { user: &args.user, done: !args.dry_run }.print(stdout, args.format.format(), outcome)?;
     Ok(Exit::Done)
 }
 
 async fn delete(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
+    let admin = SecurityAdmin::new(&admin);
     let mut exit = Exit::Done;
     for user in &args.users {
-        match SecurityAdmin::new(&admin).delete_user(user).await {
-            Ok(()) => writeln!(stdout, "{user} deleted")?,
+        let outcome = if !args.dry_run {
+            admin.delete_user(user).await.map(|()| "deleted")
+        } else if exists(admin, user).await? {
+            Ok("would be deleted")
+        } else {
+            Err(ApiError { code: ErrorCode::ResourceNotFound, message: None }.into())
+        };
+        match outcome {
+            Ok(outcome) => {
+                ChangeRow { user, done: !args.dry_run }.print(stdout, args.format.format(), outcome)?;
+            }
             Err(ClientError::Api(error)) => {
                 exit = exit.max(complain(&Failure::Refused { subject: format!("user {user}"), error }));
             }

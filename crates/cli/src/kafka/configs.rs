@@ -16,7 +16,9 @@ use crate::exit::Exit;
 use crate::properties::read_file;
 use crate::session::block_on;
 
-/// Describe and change settings of topics, brokers, groups and subscriptions to clients' metrics.
+mod users;
+
+/// Describe and change settings of topics, brokers, groups and subscriptions to clients' metrics, and passwords of users.
 #[derive(Debug, clap::Parser)]
 #[command(name = "kafka-configs.sh", infer_long_args = true)]
 struct Args {
@@ -31,7 +33,7 @@ struct Args {
     /// List all settings, not only those that were set while the cluster ran.
     #[arg(long)]
     all: bool,
-    /// topics, brokers, broker-loggers, groups or client-metrics.
+    /// topics, brokers, broker-loggers, groups, client-metrics or users.
     #[arg(long)]
     entity_type: Option<String>,
     /// The name of the topic, the id of the broker and the like.
@@ -58,6 +60,9 @@ struct Args {
     /// Short for --entity-type client-metrics --entity-name.
     #[arg(long)]
     client_metrics: Option<String>,
+    /// Short for --entity-type users --entity-name.
+    #[arg(long)]
+    user: Option<String>,
     /// Settings to set, as a=b,c=[d,e].
     #[arg(long)]
     add_config: Option<String>,
@@ -94,14 +99,12 @@ impl Entity {
             "client-metrics" => {
                 (ConfigResource::ClientMetrics(name.to_owned()), "client-metric", ConfigSource::ClientMetrics)
             }
-            "users" | "clients" | "ips" => {
-                return Err(Ended::err(format!(
-                    "Settings of {kind} are quotas and credentials, which there are none of yet"
-                )));
+            "clients" | "ips" => {
+                return Err(Ended::err(format!("Settings of {kind} are quotas, which are not supported")));
             }
             other => {
                 return Err(Ended::err(format!(
-                    "Invalid entity type {other}, the entity type must be one of topics, brokers, broker-loggers, groups, client-metrics"
+                    "Invalid entity type {other}, the entity type must be one of topics, brokers, broker-loggers, groups, client-metrics, users"
                 )));
             }
         };
@@ -129,6 +132,7 @@ impl Args {
             ("broker-loggers", &self.broker_logger),
             ("groups", &self.group),
             ("client-metrics", &self.client_metrics),
+            ("users", &self.user),
         ];
         let named = short.into_iter().find_map(|(kind, name)| Some((kind, name.as_deref()?)));
         match (named, &self.entity_type) {
@@ -184,9 +188,23 @@ impl Args {
 }
 
 pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exit, Ended> {
+    if arguments.iter().any(|argument| argument.to_string_lossy().starts_with("--bootstrap-controller")) {
+        return Err(Ended::err(
+            "Klamm's controllers do not serve the Kafka protocol; name a broker with --bootstrap-server",
+        ));
+    }
     let args: Args = parse(arguments)?;
     block_on(async {
         let admin = args.connect.admin().await?;
+        if let ("users", name) = args.kind_and_name()? {
+            let done = if args.describe {
+                users::describe(&admin, name, stdout).await
+            } else {
+                users::Change::new(name, &args.changes()?)?.apply(&admin, stdout).await
+            };
+            // The arguments are not repeated in an error, since they may hold a password.
+            return done.map(|()| Exit::Done).map_err(|error| refused(&[], error));
+        }
         let entities = args.entities(&admin).await?;
         if args.describe {
             for entity in &entities {
@@ -208,10 +226,16 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
     })
 }
 
-/// Why a description stops.
+/// Why a description or a change stops.
 enum Stopped {
     Client(ClientError),
     Output(std::io::Error),
+}
+
+impl From<ClientError> for Stopped {
+    fn from(error: ClientError) -> Self {
+        Self::Client(error)
+    }
 }
 
 impl From<std::io::Error> for Stopped {

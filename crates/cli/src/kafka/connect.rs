@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use klamm_client::{Admin, Cluster, Endpoint};
 
 use super::Ended;
+use super::properties::with_file;
 use crate::session::ConnectArgs;
 
 /// How long to try, in seconds.
@@ -33,6 +34,12 @@ impl Connect {
         Ok(ConnectArgs::of_servers(servers, TIMEOUT, self.command_config.clone()))
     }
 
+    /// The client's properties: those of `--command-config`, followed by `arguments`.
+    pub(super) fn properties(&self, arguments: &[(String, String)]) -> Result<Vec<(String, String)>, Ended> {
+        check_security(arguments)?;
+        Ok(with_file(self.command_config.as_deref(), arguments)?)
+    }
+
     pub(super) async fn cluster(&self) -> Result<Cluster, Ended> {
         Ok(self.args()?.cluster(|_| {}).await?)
     }
@@ -42,9 +49,8 @@ impl Connect {
     }
 }
 
-/// Fails for a security protocol among the arguments, where its passwords would be seen by others. Other settings of Java
-/// clients are ignored.
-pub(super) fn check_security(properties: &[(String, String)]) -> Result<(), Ended> {
+/// Fails for a security protocol among the arguments, where its passwords would be seen by others.
+fn check_security(properties: &[(String, String)]) -> Result<(), Ended> {
     let protocol = properties.iter().rfind(|(name, _)| name == "security.protocol");
     match protocol {
         Some((_, protocol)) if !protocol.eq_ignore_ascii_case("PLAINTEXT") => {

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::io::{self, Write};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use klamm_client::{
@@ -11,9 +12,9 @@ use klamm_client::{
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 use tokio::time::Instant;
 
-use super::connect::{Connect, check_security};
+use super::connect::Connect;
 use super::patterns::Pattern;
-use super::properties::property;
+use super::properties::{property, value, with_file};
 use super::{Ended, parse};
 use crate::exit::Exit;
 use crate::places::partitions_of;
@@ -56,14 +57,17 @@ struct Args {
     #[arg(long)]
     timeout_ms: Option<u64>,
     /// read_committed leaves out what transactions have not committed.
-    #[arg(long, default_value = "read_uncommitted")]
-    isolation_level: String,
+    #[arg(long)]
+    isolation_level: Option<String>,
     /// Output options: print.key, print.value, print.timestamp, print.offset, print.partition, print.headers,
     /// print.epoch, key.separator, line.separator, headers.separator, null.literal, key.deserializer and
     /// value.deserializer.
     #[arg(long, alias = "property", value_parser = property)]
     formatter_property: Vec<(String, String)>,
-    /// Properties of the client.
+    /// A file with output options; --formatter-property takes precedence.
+    #[arg(long)]
+    formatter_config: Option<PathBuf>,
+    /// Properties of the client, such as group.id, auto.offset.reset and isolation.level.
     #[arg(long, alias = "consumer-property", value_parser = property)]
     command_property: Vec<(String, String)>,
     /// The class of the deserializer for keys.
@@ -85,8 +89,6 @@ struct Idle {
     #[arg(long, hide = true)]
     formatter: Option<String>,
     #[arg(long, hide = true)]
-    formatter_config: Option<String>,
-    #[arg(long, hide = true)]
     skip_message_on_error: bool,
     #[arg(long, hide = true)]
     enable_systest_events: bool,
@@ -104,6 +106,48 @@ fn offset(text: &str) -> Result<Position, String> {
 }
 
 impl Args {
+    /// Applies the client's properties that have the meaning of an option.
+    fn apply(&mut self, properties: &[(String, String)]) -> Result<(), Ended> {
+        let given = |name| value(properties, name).map(str::trim).filter(|text| !text.is_empty());
+        if let Some(id) = given("group.id") {
+            let group = self.group.get_or_insert_with(|| id.to_owned());
+            if group != id {
+                return Err(Ended::err(format!(
+                    "The group ids provided in different places do not match. Detected group ids: '{group}', '{id}'"
+                )));
+            }
+            if self.partition.is_some() {
+                return Err(Ended::err("Options group and partition cannot be specified together."));
+            }
+        }
+        match given("auto.offset.reset") {
+            Some("earliest") => self.from_beginning = true,
+            Some(other) if self.from_beginning => {
+                return Err(Ended::err(format!(
+                    "Can't simultaneously specify --from-beginning and 'auto.offset.reset={other}', please remove one option"
+                )));
+            }
+            Some("latest") | None => {}
+            Some(other) => {
+                return Err(Ended::err(format!("auto.offset.reset must be earliest or latest, not {other}")));
+            }
+        }
+        if self.isolation_level.is_none() {
+            self.isolation_level = given("isolation.level").map(str::to_owned);
+        }
+        Ok(())
+    }
+
+    fn isolation(&self) -> Result<Isolation, Ended> {
+        match self.isolation_level.as_deref() {
+            Some("read_committed") => Ok(Isolation::ReadCommitted),
+            Some("read_uncommitted") | None => Ok(Isolation::ReadUncommitted),
+            Some(other) => Err(Ended::err(format!(
+                "isolation.level must be read_committed or read_uncommitted, not {other}"
+            ))),
+        }
+    }
+
     async fn topics(&self, cluster: &Cluster) -> Result<Vec<TopicName>, Ended> {
         let names: Vec<String> = match (&self.topic, &self.include) {
             (Some(name), _) => vec![name.clone()],
@@ -153,35 +197,32 @@ impl Args {
 }
 
 pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exit, Ended> {
-    let args: Args = parse(arguments)?;
-    check_security(&args.command_property)?;
+    let mut args: Args = parse(arguments)?;
+    args.apply(&args.connect.properties(&args.command_property)?)?;
+    let isolation = args.isolation()?;
     if let Some(class) = &args.idle.formatter
         && !class.ends_with("DefaultMessageFormatter")
     {
         return Err(Ended::err(format!("there is no formatter {class} here; the default one is")));
     }
-    let formatter =
-        Formatter::new(&args.formatter_property, &args.key_deserializer, &args.value_deserializer);
+    let format = with_file(args.formatter_config.as_deref(), &args.formatter_property)?;
+    let formatter = Formatter::new(&format, &args.key_deserializer, &args.value_deserializer);
     let count = block_on(async {
         let cluster = args.connect.cluster().await?;
-        let isolation = match args.isolation_level.as_str() {
-            "read_committed" => Isolation::ReadCommitted,
-            _ => Isolation::ReadUncommitted,
-        };
         // The value of auto.offset.reset in Kafka's tool.
         let reset = if args.from_beginning { Reset::Earliest } else { Reset::Latest };
         let options = ConsumerOptions { isolation, reset, ..ConsumerOptions::default() };
         let mut reader = args.reader(&cluster, options).await?;
         let mut count = 0;
         tokio::select! {
-            ended = read(&args, &mut reader, |record| {
-                count += 1;
-                formatter.print(stdout, record)
+            ended = read(&args, &mut reader, |records| {
+                count += records.len();
+                records.iter().try_for_each(|record| formatter.print(stdout, record))?;
+                stdout.flush()
             }) => ended?,
             // Print the number of messages, like Kafka's tool.
             _ = tokio::signal::ctrl_c() => {}
         }
-        stdout.flush()?;
         reader.close().await?;
         Ok::<_, Ended>(count)
     })?;
@@ -193,7 +234,7 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
 async fn read(
     args: &Args,
     reader: &mut Reader,
-    mut print: impl FnMut(&ConsumedRecord) -> io::Result<()>,
+    mut print: impl FnMut(&[ConsumedRecord]) -> io::Result<()>,
 ) -> Result<(), Ended> {
     let mut left = args.max_messages.unwrap_or(u64::MAX);
     let idle = args.timeout_ms.map(Duration::from_millis);
@@ -201,7 +242,7 @@ async fn read(
     while left > 0 {
         let patience = idle.map_or(PATIENCE, |idle| idle.saturating_sub(last.elapsed()).min(PATIENCE));
         // The client retries temporary errors, such as a missing partition, for the operation timeout.
-        let polled = match idle {
+        let mut polled = match idle {
             Some(idle) => {
                 let end = last + idle + PATIENCE;
                 match tokio::time::timeout_at(end, reader.poll(patience)).await {
@@ -211,8 +252,9 @@ async fn read(
             }
             None => reader.poll(patience).await?,
         };
-        for record in polled.iter().take(usize::try_from(left).unwrap_or(usize::MAX)) {
-            print(record)?;
+        polled.truncate(usize::try_from(left).unwrap_or(usize::MAX));
+        print(&polled)?;
+        for record in &polled {
             reader.printed(record);
             left -= 1;
         }

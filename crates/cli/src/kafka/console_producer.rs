@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _, Write};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,8 +12,8 @@ use klamm_client::{Acks, Delivered, OwnedRecord, ProduceError, Producer, Produce
 use klamm_record::Codec;
 use klamm_types::TopicName;
 
-use super::connect::{Connect, check_security};
-use super::properties::{property, value};
+use super::connect::Connect;
+use super::properties::{property, value, with_file};
 use super::{Ended, parse};
 use crate::clock::now;
 use crate::commands::topic::produce::{Partitioner, acks, lines_of_stdin};
@@ -51,6 +52,9 @@ struct Args {
     /// headers.key.separator, null.marker and ignore.error.
     #[arg(long, alias = "property", value_parser = property)]
     reader_property: Vec<(String, String)>,
+    /// A file with input options; --reader-property takes precedence.
+    #[arg(long)]
+    reader_config: Option<PathBuf>,
     /// Properties of the client.
     #[arg(long, alias = "producer-property", value_parser = property)]
     command_property: Vec<(String, String)>,
@@ -63,8 +67,6 @@ struct Args {
 struct Idle {
     #[arg(long, hide = true)]
     line_reader: Option<String>,
-    #[arg(long, hide = true)]
-    reader_config: Option<String>,
     #[arg(long, hide = true)]
     message_send_max_retries: Option<String>,
     #[arg(long, hide = true)]
@@ -172,9 +174,9 @@ fn split<'a>(text: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
 }
 
 impl Args {
-    fn options(&self) -> Result<ProducerOptions, Ended> {
+    fn options(&self, properties: &[(String, String)]) -> Result<ProducerOptions, Ended> {
         let bad = |name: &str| Ended::err(format!("{name} has a value that it cannot have"));
-        let given = |name| value(&self.command_property, name);
+        let given = |name| value(properties, name);
         let mut options = ProducerOptions::default();
         if let Some(text) = given("acks") {
             options.acks = acks(text).map_err(|_| bad("acks"))?;
@@ -199,10 +201,10 @@ impl Args {
 
 pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exit, Ended> {
     let args: Args = parse(arguments)?;
-    check_security(&args.command_property)?;
-    let options = args.options()?;
-    let largest = value(&args.command_property, "max.request.size").and_then(|text| text.parse().ok());
-    let reader = LineReader::new(&args.reader_property);
+    let properties = args.connect.properties(&args.command_property)?;
+    let options = args.options(&properties)?;
+    let largest = value(&properties, "max.request.size").and_then(|text| text.parse().ok());
+    let reader = LineReader::new(&with_file(args.reader_config.as_deref(), &args.reader_property)?);
     let topic = TopicName::new(&args.topic).map_err(|error| Ended::err(error.to_string()))?;
     let has_prompt = io::stdin().is_terminal();
     block_on(async {

@@ -1,5 +1,20 @@
 //! `name=value`, in arguments.
 
+use std::path::Path;
+
+use crate::exit::Failure;
+use crate::properties::read_file;
+
+/// The properties of a file, followed by those of the arguments, which take precedence.
+pub(super) fn with_file(
+    file: Option<&Path>,
+    arguments: &[(String, String)],
+) -> Result<Vec<(String, String)>, Failure> {
+    let mut properties = file.map(read_file).transpose()?.unwrap_or_default();
+    properties.extend_from_slice(arguments);
+    Ok(properties)
+}
+
 /// Reads one argument.
 pub(super) fn property(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').unwrap_or((text, ""));

@@ -6,7 +6,7 @@ use std::path::Path;
 use klamm_log::inspect::{Finding, VerifyReport};
 use serde::Serialize;
 
-use crate::commands::Row;
+use super::dump::Row;
 
 /// A row and its file.
 #[derive(Serialize)]

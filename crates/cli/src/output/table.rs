@@ -5,7 +5,7 @@ use std::path::Path;
 
 use klamm_log::inspect::{Finding, VerifyReport};
 
-use crate::commands::{BatchRow, ControlRow, RecordRow, Row};
+use super::dump::{BatchRow, ControlRow, RecordRow, Row};
 
 /// Prints the line above the rows of a file.
 pub(crate) fn title(out: &mut impl Write, file: &Path, kind: &str, bytes: u64) -> io::Result<()> {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 #![allow(clippy::disallowed_methods, reason = "a test measures how long it waits")]
 
+use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Output, Stdio};
@@ -12,8 +13,9 @@ use serde_json::Value;
 #[path = "../server/fixture.rs"]
 #[expect(dead_code, reason = "the tests of the server need more of it")]
 mod fixture;
+mod kafka_names;
 
-use fixture::{Alone, klamm, ports};
+use fixture::{Alone, Reaped, klamm, ports, wait_for};
 
 /// A node, and commands that find it by the environment.
 struct Cluster {
@@ -24,7 +26,8 @@ struct Cluster {
 impl Cluster {
     fn start() -> Self {
         let home = tempfile::tempdir().unwrap();
-        Self { node: Alone::start(&home.path().join("data")), home }
+        let settings = [("offsets.topic.num.partitions", "1")];
+        Self { node: Alone::start_by(klamm(), &home.path().join("data"), &settings), home }
     }
 
     fn with_input(&self, args: &[&str], input: &str) -> Output {
@@ -59,6 +62,10 @@ impl Cluster {
         assert_eq!(output.status.code(), Some(code), "{args:?}: {output:?}");
         String::from_utf8(output.stderr).unwrap()
     }
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
 }
 
 #[test]
@@ -183,6 +190,12 @@ fn a_context_stands_for_its_brokers() {
     };
     assert!(by_context(cluster.home.path()).status.success());
     assert_eq!(cluster.rows(&["context", "list"])[0]["bootstrap_server"], bootstrap);
+    let [unused_port] = ports();
+    cluster.done(&["context", "set", "nowhere", &format!("127.0.0.1:{unused_port}")]);
+    for (context, code) in [("nowhere", 3), ("here", 0)] {
+        cluster.done(&["context", "use", context]);
+        assert_eq!(by_context(cluster.home.path()).status.code(), Some(code), "{context}");
+    }
     cluster.done(&["context", "remove", "here"]);
     let error = cluster.refused(&["topic", "list", "--context", "here"], 2);
     assert!(error.contains("there is no context here"), "{error}");
@@ -211,4 +224,77 @@ fn the_manual_and_the_completions_know_all_commands() {
         let output = klamm().args(["completion", shell]).output().unwrap();
         assert!(String::from_utf8_lossy(&output.stdout).contains("add-partitions"), "{shell}");
     }
+}
+
+#[test]
+fn a_topic_is_altered_and_described_with_its_settings() {
+    let cluster = Cluster::start();
+    cluster.done(&words("topic create orders"));
+    for (change, expected) in [
+        ("-c retention.ms=7 --dry-run", "604800000"),
+        ("-c retention.ms=7", "7"),
+        ("--unset retention.ms", "604800000"),
+    ] {
+        cluster.done(&words(&format!("topic alter orders {change}")));
+        let rows = cluster.rows(&words("topic describe orders --settings"));
+        assert_eq!(rows.iter().find(|row| row["name"] == "retention.ms").unwrap()["value"], expected);
+    }
+    let error = cluster.refused(&words("topic alter nowhere -c retention.ms=7"), 1);
+    assert!(error.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{error}");
+}
+
+#[test]
+fn latency_and_keyed_loads_are_measured() {
+    let cluster = Cluster::start();
+    let load = words("--topic load --create 2 --rate 50 --duration 1 --timeout 60");
+    let latency = cluster.rows(&[words("perf latency"), load.clone()].concat());
+    assert_eq!(latency.iter().map(|row| &row["records"]).collect::<Vec<_>>(), [50, 50]);
+    let keyed = cluster.rows(&[words("perf keyed --producers 3"), load].concat());
+    assert!(keyed[0]["records"].as_u64().unwrap() > 0 && keyed[0]["errors"] == 0, "{keyed:?}");
+}
+
+#[test]
+fn a_group_is_reset_described_and_deleted() {
+    let cluster = Cluster::start();
+    let rows = |line| cluster.rows(&words(line));
+    cluster.done(&words("topic create orders other"));
+    cluster.done(&words("topic produce orders --value a --value b"));
+    rows("group reset-offsets billing --topic orders --topic other --to-earliest --execute");
+    assert_eq!(rows("group list")[0]["group"], "billing");
+    assert_eq!(rows("group reset-offsets billing --topic orders --to-latest")[0]["new_offset"], 2);
+    assert_eq!(rows("group delete-offsets billing --topic other --dry-run")[0]["deleted"], false);
+    assert_eq!(rows("group delete billing --dry-run")[0]["deleted"], false);
+    let lags = || rows("group describe billing").iter().map(|row| row["lag"].clone()).collect::<Vec<_>>();
+    assert_eq!(lags(), [2, 0], "nothing was changed");
+    assert_eq!(rows("group delete-offsets billing --topic other")[0]["deleted"], true);
+    assert_eq!(lags(), [2]);
+    assert_eq!(rows("group delete billing")[0]["deleted"], true);
+    for line in ["group describe billing", "group delete billing", "group delete billing --dry-run"] {
+        assert!(cluster.refused(&words(line), 1).contains("GROUP_ID_NOT_FOUND"), "{line}");
+    }
+}
+
+#[test]
+fn a_dry_run_changes_no_user() {
+    let cluster = Cluster::start();
+    assert_eq!(cluster.done(&words("user set bob --dry-run")), "bob would be created\n");
+    assert!(cluster.refused(&words("user delete bob --dry-run"), 1).contains("RESOURCE_NOT_FOUND"));
+    assert!(cluster.with_input(&words("user set bob"), "secret\n").status.success());
+    wait_for("the user", || cluster.rows(&words("user list")).len() == 1);
+    assert_eq!(cluster.done(&words("user delete bob --dry-run")), "bob would be deleted\n");
+    assert_eq!(cluster.done(&words("user set bob --dry-run")), "bob would get a new password\n");
+    assert_eq!(cluster.rows(&words("user delete bob"))[0]["done"], true);
+}
+
+#[test]
+fn watching_the_health_prints_each_change() {
+    let cluster = Cluster::start();
+    let output = cluster.home.path().join("output");
+    let mut command = klamm();
+    command.args(words("cluster health --watch --bootstrap-server")).arg(cluster.node.bootstrap());
+    let _watch = Reaped(command.stdout(File::create(&output).unwrap()).spawn().unwrap());
+    let shows = |text| wait_for(text, || fs::read_to_string(&output).unwrap().contains(text));
+    shows("1 brokers, 0 partitions");
+    cluster.done(&words("topic create orders --partitions 2"));
+    shows("1 brokers, 2 partitions");
 }

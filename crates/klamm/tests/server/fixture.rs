@@ -3,9 +3,10 @@
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// How long anything may take on a starved machine.
@@ -32,19 +33,35 @@ pub(crate) fn with_settings(mut command: Command, settings: &[(&str, &str)]) -> 
     command
 }
 
-/// Free ports on loopback that no other test of this process has. They are below the range that the system uses for
-/// outgoing connections, which might otherwise take them.
+/// Claims a block of `size` ports in `range` until this process ends, and returns all but the first. The first stays
+/// bound, which keeps other processes out of the block.
+fn claim(range: Range<u16>, size: u16) -> Range<u16> {
+    static CLAIMS: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());
+    let bind = |first| Some((first, TcpListener::bind((Ipv4Addr::LOCALHOST, first)).ok()?));
+    let (first, listener) = range.step_by(size.into()).find_map(bind).expect("a free block of ports");
+    CLAIMS.lock().unwrap().push(listener);
+    first + 1..first + size
+}
+
+/// Free ports on loopback that no other test has, in this process or beside it. The tests of this crate use 12000 to
+/// 19999, below the range that the system uses for outgoing connections, which might otherwise take them.
 pub(crate) fn ports<const N: usize>() -> [u16; N] {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    const FIRST: u16 = 12_000;
-    const COUNT: u16 = 8_000;
-    let offset = u16::try_from(std::process::id() % u32::from(COUNT)).unwrap();
+    static UNUSED: Mutex<Range<u16>> = Mutex::new(0..0);
+    let mut unused = UNUSED.lock().unwrap();
     [(); N].map(|()| {
-        let mut candidates = std::iter::repeat_with(|| {
-            FIRST + (offset + NEXT.fetch_add(1, Ordering::Relaxed) % COUNT) % COUNT
-        });
-        candidates.find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok()).unwrap()
+        loop {
+            match unused.next() {
+                Some(port) if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() => break port,
+                Some(_) => {}
+                None => *unused = claim(12_000..17_000, 200),
+            }
+        }
     })
+}
+
+/// A `--port` for `klamm dev`, which also takes ports 1000 and 2000 above it.
+pub(crate) fn dev_port() -> u16 {
+    claim(17_000..18_000, 20).start
 }
 
 /// A node that is broker and controller, alone.

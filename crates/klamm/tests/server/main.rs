@@ -4,13 +4,14 @@
 #![allow(clippy::disallowed_methods, reason = "a test measures how long it waits")]
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+mod dev;
 mod fixture;
 mod refounded;
 
@@ -489,48 +490,9 @@ fn a_port_in_use_is_reported_with_its_setting() {
 }
 
 #[test]
-fn a_local_cluster_starts_prints_its_addresses_and_leaves_nothing_behind() {
+fn records_in_a_directory_for_temporary_files_get_a_warning() {
     let dir = tempfile::tempdir().unwrap();
-    // It looks for free ports from there on, and a thousand above for the controllers: apart from the ports of other
-    // tests.
-    let port = 8_000 + std::process::id() % 1_000;
-    let mut dev = klamm()
-        .args(["dev", "--brokers", "2", "--port", &port.to_string(), "--data"])
-        .arg(dir.path().join("Tom's data"))
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut lines = BufReader::new(dev.stdout.take().unwrap()).lines();
-    let mut printed = Vec::new();
-    // Its output ends if it fails.
-    for line in lines.by_ref() {
-        printed.push(line.unwrap());
-        if printed.last().unwrap().starts_with("Ctrl-C") {
-            break;
-        }
-    }
-    let program = env!("CARGO_BIN_EXE_klamm");
-    let suggested: Vec<&String> =
-        printed.iter().filter(|line| line.trim_start().starts_with(program)).collect();
-    assert_eq!(suggested.len(), 4, "{printed:?}");
-    for command in suggested {
-        // Run the command as printed, but let one that follows records end after the first.
-        let command = command.replace("--follow", "--follow --count 1");
-        let output = Command::new("sh").args(["-c", &command]).stdin(Stdio::null()).output().unwrap();
-        assert!(output.status.success(), "{command}: {output:?}");
-    }
-    let printed = printed.join("\n");
-    let pids: Vec<&str> =
-        printed.split("  pid ").skip(1).map(|rest| rest.split_whitespace().next().unwrap()).collect();
-    assert_eq!(pids.len(), 2, "{printed}");
-    // The parent is killed, so the children get no signal.
-    dev.kill().unwrap();
-    dev.wait().unwrap();
-    let started = Instant::now();
-    for pid in pids {
-        while Path::new("/proc").join(pid).exists() {
-            assert!(started.elapsed() < PATIENCE, "node {pid} outlives its parent");
-            std::thread::sleep(TICK);
-        }
-    }
+    let node = Alone::start(&dir.path().join("data"));
+    let is_warning = |line: &str| line.contains("WARN") && line.contains("directory for temporary files");
+    wait_for("the warning", || node.logged().lines().any(is_warning));
 }

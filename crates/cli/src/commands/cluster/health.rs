@@ -78,7 +78,7 @@ impl Seen {
         })
     }
 
-    fn judge(&self, brokers_min: Option<usize>) -> HealthRow {
+    fn classify(&self, brokers_min: Option<usize>) -> HealthRow {
         let fenced: Vec<i32> =
             self.cluster.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| broker.id.0).collect();
         let brokers = self.cluster.brokers.len() - fenced.len();
@@ -158,7 +158,7 @@ pub(super) async fn run(args: &HealthArgs, stdout: &mut impl Write) -> Result<Ex
 
 /// A connection of its own each time: what is down now may have been up before.
 async fn look(args: &HealthArgs) -> Result<HealthRow, Failure> {
-    Ok(Seen::look(&args.connect.admin().await?).await?.judge(args.brokers))
+    Ok(Seen::look(&args.connect.admin().await?).await?.classify(args.brokers))
 }
 
 async fn watch(args: &HealthArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
@@ -243,11 +243,11 @@ mod tests {
 
     #[test]
     fn what_is_wrong_is_told() {
-        let well = seen(false, vec![(BrokerId(1), Ok(vec![dir(50 << 30)]))]).judge(Some(2));
+        let well = seen(false, vec![(BrokerId(1), Ok(vec![dir(50 << 30)]))]).classify(Some(2));
         assert!(well.healthy && well.problems.is_empty(), "{well:?}");
-        let full = seen(false, vec![(BrokerId(1), Ok(vec![dir(1 << 30)]))]).judge(None);
+        let full = seen(false, vec![(BrokerId(1), Ok(vec![dir(1 << 30)]))]).classify(None);
         assert_eq!(full.problems, ["the disk of /data of broker 1 is full: 1024 MiB are free"]);
-        let fenced = seen(true, Vec::new()).judge(Some(2));
+        let fenced = seen(true, Vec::new()).classify(Some(2));
         assert_eq!((fenced.fenced_brokers.as_slice(), fenced.problems.len()), (&[2][..], 2), "{fenced:?}");
     }
 }

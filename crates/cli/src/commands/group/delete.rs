@@ -2,7 +2,8 @@
 
 use std::io::Write;
 
-use klamm_client::ClientError;
+use klamm_client::{Admin, ApiError, ClientError};
+use klamm_protocol::ErrorCode;
 use serde::Serialize;
 
 use super::complain;
@@ -16,6 +17,9 @@ pub struct DeleteArgs {
     /// Ids of the groups. They must have no members.
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
+    /// Only check that they exist and have no members.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -33,9 +37,11 @@ pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Ex
     let admin = args.connect.admin().await?;
     let mut exit = Exit::Done;
     for group in &args.groups {
-        match admin.delete_group(group).await {
+        let outcome = if args.dry_run { check(&admin, group).await } else { admin.delete_group(group).await };
+        match outcome {
             Ok(()) => match args.format.format() {
-                Format::Json => json::line(stdout, &DeletedRow { group, deleted: true })?,
+                Format::Json => json::line(stdout, &DeletedRow { group, deleted: !args.dry_run })?,
+                Format::Table if args.dry_run => writeln!(stdout, "{group} would be deleted")?,
                 Format::Table => writeln!(stdout, "{group} deleted")?,
             },
             Err(ClientError::Api(error)) => {
@@ -45,4 +51,12 @@ pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Ex
         }
     }
     Ok(exit)
+}
+
+/// Fails as the deletion would, if the group does not exist or has members.
+async fn check(admin: &Admin, group: &str) -> Result<(), ClientError> {
+    if admin.describe_group(group).await?.members.is_empty() {
+        return Ok(());
+    }
+    Err(ApiError { code: ErrorCode::NonEmptyGroup, message: None }.into())
 }

@@ -18,6 +18,9 @@ pub struct DeleteOffsetsArgs {
     /// A topic that the group no longer subscribes to, or some of its partitions as TOPIC:0,1. May be repeated.
     #[arg(long = "topic", value_name = "TOPIC", required = true)]
     topics: Vec<TopicSelection>,
+    /// Only show which offsets are selected.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -44,14 +47,21 @@ pub(super) async fn run(args: &DeleteOffsetsArgs, stdout: &mut impl Write) -> Re
             hint: "`klamm group describe` shows those that it has",
         });
     }
+    let outcomes = if args.dry_run {
+        partitions.into_iter().map(|at| (at, Ok(()))).collect()
+    } else {
+        admin.delete_committed_offsets(&args.group, &partitions).await?
+    };
+    let deleted = !args.dry_run;
     let mut exit = Exit::Done;
-    for (at, outcome) in admin.delete_committed_offsets(&args.group, &partitions).await? {
+    for (at, outcome) in outcomes {
         match outcome {
             Ok(()) => match args.format.format() {
                 Format::Json => {
                     let (topic, partition) = (at.topic.as_str(), at.partition.0);
-                    json::line(stdout, &DeletedRow { group: &args.group, topic, partition, deleted: true })?;
+                    json::line(stdout, &DeletedRow { group: &args.group, topic, partition, deleted })?;
                 }
+                Format::Table if args.dry_run => writeln!(stdout, "{at} would be deleted")?,
                 Format::Table => writeln!(stdout, "{at} deleted")?,
             },
             Err(error) => {

@@ -12,11 +12,8 @@ use klamm_record::RecordBatch;
 
 use super::{complain, say};
 use crate::exit::{Exit, Failure};
+use crate::output::dump::{BatchRow, Row};
 use crate::output::{Format, json, table};
-
-pub(crate) mod rows;
-
-use rows::{BatchRow, Row};
 
 /// The files, and how to show them.
 #[derive(Debug, clap::Args)]

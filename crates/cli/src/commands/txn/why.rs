@@ -1,14 +1,22 @@
 //! `klamm txn why`.
+//!
+//! The Kafka protocol reports neither the client id nor the address of a producer, so its transactional id stands
+//! for the client.
 
-use std::io::Write;
+use std::io::{self, Write};
 
-use klamm_client::{Isolation, OffsetSpec};
-use klamm_types::{PartitionId, TopicName, TopicPartition};
+use klamm_client::{Admin, ClientError, Isolation, OffsetSpec, PartitionProducer, TransactionDescription};
+use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
+use serde::Serialize;
 
-use super::say;
+use crate::clock::{now, shown};
 use crate::commands::group::duration;
 use crate::exit::{Exit, Failure};
-use crate::session::{ConnectArgs, wall_clock};
+use crate::output::{Format, json};
+use crate::session::{ConnectArgs, FormatArgs};
+
+/// If so many transactions in a row end while they are looked up, none holds the partition back.
+const ATTEMPTS: usize = 5;
 
 /// Which partition to look at.
 #[derive(Debug, clap::Args)]
@@ -18,6 +26,8 @@ pub struct WhyArgs {
     partition: TopicPartition,
     #[command(flatten)]
     connect: ConnectArgs,
+    #[command(flatten)]
+    format: FormatArgs,
 }
 
 fn partition(text: &str) -> Result<TopicPartition, String> {
@@ -27,43 +37,174 @@ fn partition(text: &str) -> Result<TopicPartition, String> {
     Ok(TopicPartition::new(topic, PartitionId(number)))
 }
 
+/// The state of a transaction that is open in a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Status {
+    /// The coordinator waits for the producer.
+    Ongoing,
+    /// The outcome is decided, and the marker is on its way.
+    Completing,
+    /// No coordinator will send a marker to this partition.
+    Hanging,
+}
+
+/// The oldest open transaction of a partition, in JSON.
+#[derive(Serialize)]
+struct OpenRow {
+    status: Status,
+    first_offset: i64,
+    producer_id: i64,
+    producer_epoch: i32,
+    transactional_id: Option<String>,
+    /// Unknown for a hanging transaction.
+    start_timestamp_ms: Option<i64>,
+    last_timestamp_ms: i64,
+}
+
+/// A partition, in JSON.
+#[derive(Serialize)]
+struct WhyRow<'a> {
+    topic: &'a str,
+    partition: i32,
+    high_watermark: Option<i64>,
+    transaction: Option<OpenRow>,
+}
+
+impl OpenRow {
+    /// Combines what the leader of `at` and the coordinator know about a producer.
+    fn new(
+        at: &TopicPartition,
+        first: Offset,
+        open: &PartitionProducer,
+        known: Option<TransactionDescription>,
+    ) -> Self {
+        // The producer may have moved on to another transaction, whose markers go only to its own partitions.
+        let same = known.as_ref().filter(|known| known.partitions.contains(at));
+        let (status, started) = match same {
+            Some(same) if same.state == "Ongoing" => (Status::Ongoing, same.started),
+            Some(same) if same.state.starts_with("Prepare") => (Status::Completing, same.started),
+            _ => (Status::Hanging, None),
+        };
+        Self {
+            status,
+            first_offset: first.0,
+            producer_id: open.producer.0,
+            producer_epoch: open.producer.1,
+            transactional_id: known.map(|known| known.id),
+            start_timestamp_ms: started.map(|started| started.0),
+            last_timestamp_ms: open.last_write.0,
+        }
+    }
+
+    fn advice(&self, at: &TopicPartition) -> String {
+        match (self.status, &self.transactional_id) {
+            (Status::Ongoing, Some(id)) => {
+                format!("`klamm txn abort {id}` ends the transaction now; its time-out does so later")
+            }
+            (Status::Completing, _) => {
+                "its marker is being written; if this lasts, see `klamm cluster health`".to_owned()
+            }
+            _ => format!(
+                "the transaction hangs, unless you may not describe its transactional id; abort it with Kafka's \
+                 `kafka-transactions.sh abort --topic {} --partition {} --start-offset {}`",
+                at.topic, at.partition, self.first_offset
+            ),
+        }
+    }
+}
+
 pub(super) async fn run(args: &WhyArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let at = &args.partition;
     let admin = args.connect.admin().await?;
     let queries = [(at.clone(), OffsetSpec::Latest)];
-    let mut ends = Vec::new();
-    for isolation in [Isolation::ReadCommitted, Isolation::ReadUncommitted] {
-        for (_, found) in admin.cluster().offsets(&queries, isolation).await {
-            ends.extend(found?.offset);
-        }
+    let mut high_watermark = None;
+    for (_, found) in admin.cluster().offsets(&queries, Isolation::ReadUncommitted).await {
+        high_watermark = found?.offset.map(|offset| offset.0);
     }
-    let mut open = admin.describe_producers(at).await?;
-    open.retain(|producer| producer.open_since.is_some());
-    open.sort_by_key(|producer| producer.open_since);
-    let (Some(oldest), &[stable, end]) = (open.first(), ends.as_slice()) else {
-        writeln!(stdout, "{at}: no transaction is open; readers of committed records see everything")?;
-        return Ok(Exit::Done);
+    let transaction = oldest_transaction(&admin, at).await?;
+    let row = WhyRow { topic: at.topic.as_str(), partition: at.partition.0, high_watermark, transaction };
+    match args.format.format() {
+        Format::Json => json::line(stdout, &row)?,
+        Format::Table => print(at, &row, stdout)?,
+    }
+    Ok(if row.transaction.is_some() { Exit::Failed } else { Exit::Done })
+}
+
+async fn oldest_transaction(admin: &Admin, at: &TopicPartition) -> Result<Option<OpenRow>, ClientError> {
+    let mut suspect = None;
+    for _ in 0..ATTEMPTS {
+        let producers = admin.describe_producers(at).await?;
+        let open = producers.iter().filter_map(|producer| Some((producer.open_since?, producer)));
+        let Some((first, oldest)) = open.min_by_key(|(first, _)| *first) else { return Ok(None) };
+        if let Some(row) = suspect.filter(|row: &OpenRow| row.first_offset == first.0) {
+            return Ok(Some(row));
+        }
+        let ids = admin.list_transactions().await?;
+        let known = match ids.iter().find(|one| one.producer == oldest.producer.0) {
+            Some(one) => Some(admin.describe_transaction(&one.id).await?),
+            None => None,
+        };
+        let row = OpenRow::new(at, first, oldest, known);
+        if row.status != Status::Hanging {
+            return Ok(Some(row));
+        }
+        // It may have ended between the requests. It hangs only if the leader still reports it.
+        suspect = Some(row);
+    }
+    Ok(None)
+}
+
+fn print(at: &TopicPartition, row: &WhyRow<'_>, out: &mut impl Write) -> io::Result<()> {
+    let Some(open) = &row.transaction else {
+        return writeln!(out, "{at}: no transaction is open; readers of committed records see everything");
     };
-    let hidden = end.0.saturating_sub(stable.0);
-    let (producer, epoch) = oldest.producer;
-    let idle = wall_clock().millis_since(oldest.last_write);
-    writeln!(stdout, "{at}: committed records are read up to offset {stable}; {hidden} offsets wait")?;
-    writeln!(
-        stdout,
-        "  producer {producer} epoch {epoch} has a transaction open there, and wrote last {} ago",
-        duration(u64::try_from(idle).unwrap_or(0))
-    )?;
-    let ids = admin.list_transactions().await?;
-    match ids.iter().find(|one| one.producer == producer) {
-        Some(one) => {
-            writeln!(stdout, "  its transactional id is {}, {}", one.id, one.state)?;
-            say(&format!(
-                "`klamm txn abort {}` ends the transaction now; its time-out does so later",
-                one.id
-            ));
-        }
-        None => say("no coordinator knows this producer: its transaction hangs; abort it with Kafka's \
-                     kafka-transactions.sh abort"),
+    let time = |millis| {
+        let ago = u64::try_from(now().millis_since(Timestamp(millis))).unwrap_or(0);
+        format!("{} ({} ago)", shown(Some(Timestamp(millis))), duration(ago))
+    };
+    let stable = open.first_offset;
+    let hidden = row.high_watermark.map_or(0, |end| end.saturating_sub(stable).max(0));
+    writeln!(out, "{at}: committed records are read up to offset {stable}; {hidden} offsets wait")?;
+    writeln!(out, "  producer    {}, epoch {}", open.producer_id, open.producer_epoch)?;
+    if let Some(id) = &open.transactional_id {
+        writeln!(out, "  client      transactional.id={id}")?;
     }
-    Ok(Exit::Failed)
+    if let Some(started) = open.start_timestamp_ms {
+        writeln!(out, "  open since  {}", time(started))?;
+    }
+    writeln!(out, "  last write  {}", time(open.last_timestamp_ms))?;
+    writeln!(out, "  {}", open.advice(at))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn abort_is_advised_only_if_its_marker_reaches_the_partition() {
+        let at = partition("orders-0").unwrap();
+        let open =
+            PartitionProducer { producer: (7, 0), open_since: Some(Offset(5)), last_write: Timestamp(20) };
+        let known = |state: &str, place| TransactionDescription {
+            id: "billing".to_owned(),
+            state: state.to_owned(),
+            producer: (7, 0),
+            timeout_ms: 60_000,
+            started: Some(Timestamp(10)),
+            partitions: [partition(place).unwrap()].into(),
+        };
+        let by_offset = "abort --topic orders --partition 0 --start-offset 5";
+        for (known, started, advice) in [
+            (Some(known("Ongoing", "orders-0")), Some(10), "klamm txn abort billing"),
+            (Some(known("PrepareCommit", "orders-0")), Some(10), "marker is being written"),
+            (Some(known("Ongoing", "orders-1")), None, by_offset),
+            (Some(known("CompleteCommit", "orders-0")), None, by_offset),
+            (None, None, by_offset),
+        ] {
+            let row = OpenRow::new(&at, Offset(5), &open, known);
+            assert_eq!(row.start_timestamp_ms, started);
+            assert!(row.advice(&at).contains(advice), "{}", row.advice(&at));
+        }
+    }
 }

@@ -6,7 +6,7 @@ use klamm_record::{BatchError, ControlRecord, Record, RecordBatch, TimestampType
 use klamm_types::ProducerId;
 use serde::Serialize;
 
-use crate::output::bytes::Bytes;
+use super::bytes::Bytes;
 
 /// One row of a dump.
 #[derive(Debug, Serialize)]
@@ -129,7 +129,7 @@ pub(crate) struct ProducerRow {
 }
 
 impl BatchRow {
-    pub(super) fn new(batch: &FoundBatch) -> Self {
+    pub(crate) fn new(batch: &FoundBatch) -> Self {
         let header = &batch.header;
         let attributes = header.attributes();
         Self {
@@ -160,11 +160,11 @@ impl BatchRow {
 }
 
 impl<'a> Row<'a> {
-    pub(super) fn damage(position: u64, size: u64, reason: &BatchError) -> Self {
+    pub(crate) fn damage(position: u64, size: u64, reason: &BatchError) -> Self {
         Self::Damage { position, size, reason: reason.to_string() }
     }
 
-    pub(super) fn record(batch: &RecordBatch<'_>, record: &Record<'a>) -> Self {
+    pub(crate) fn record(batch: &RecordBatch<'_>, record: &Record<'a>) -> Self {
         let header = |(key, value)| HeaderRow { key: Bytes(Some(key)), value: Bytes(value) };
         Self::Record(RecordRow {
             offset: record.offset.0,
@@ -176,7 +176,7 @@ impl<'a> Row<'a> {
         })
     }
 
-    pub(super) fn producer(producer_id: ProducerId, entry: &ProducerEntry) -> Self {
+    pub(crate) fn producer(producer_id: ProducerId, entry: &ProducerEntry) -> Self {
         Self::Producer(ProducerRow {
             producer_id: producer_id.0,
             producer_epoch: entry.epoch.0,

@@ -1,0 +1,160 @@
+//! The program under the names of Kafka's tools: what the comparison with their recording does not cover.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use crate::fixture::{Reaped, get, klamm, ports, topic, wait_for};
+use crate::{Cluster, words};
+
+/// A call of each tool that prints what a cluster has.
+const READERS: [&str; 6] = [
+    "kafka-topics.sh --list",
+    "kafka-configs.sh --describe --topic orders",
+    "kafka-console-consumer.sh --topic orders --from-beginning",
+    "kafka-consumer-groups.sh --list",
+    "kafka-get-offsets.sh --topic orders",
+    "kafka-broker-api-versions.sh",
+];
+
+/// A command line that begins with the name of a tool, to be run in `dir`.
+fn tool(dir: &Path, line: &str) -> Command {
+    let (mut command, words) = (klamm(), words(line));
+    command.arg0(words[0]).args(&words[1..]).current_dir(dir);
+    command
+}
+
+fn done(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn refused(command: &mut Command, reason: &str) {
+    let output = command.output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{command:?}: {output:?}");
+    let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(printed.contains(reason) && !printed.contains("secret"), "{command:?}: {printed}");
+}
+
+impl Cluster {
+    fn tool(&self, line: &str) -> Command {
+        tool(self.home.path(), &format!("{line} --bootstrap-server {}", self.node.bootstrap()))
+    }
+}
+
+#[test]
+fn kafkas_quick_start_formats_and_starts_a_node() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = home.path();
+    let [client, controller, admin] = ports();
+    let settings = format!(
+        "node.id=1\nprocess.roles=broker,controller\nlog.dirs=data\ncontroller.listener.names=CONTROLLER\n\
+         listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller}\n\
+         controller.quorum.bootstrap.servers=127.0.0.1:{controller}\n"
+    );
+    fs::write(dir.join("server.properties"), settings).unwrap();
+    let id = done(&mut tool(dir, "kafka-storage.sh random-uuid")).trim().to_owned();
+    assert_eq!(id.len(), 22, "{id}");
+    let format = || tool(dir, &format!("kafka-storage.sh format --standalone -t {id} -c server.properties"));
+    refused(
+        format().args(["--add-scram", "SCRAM-SHA-256=[name=a,password=secret]"]),
+        "klamm.bootstrap.scram",
+    );
+    assert!(done(&mut format()).starts_with("Formatting "));
+    refused(&mut format(), "is already formatted");
+    assert!(done(format().arg("--ignore-formatted")).contains("already formatted"));
+    assert!(done(&mut tool(dir, "kafka-storage info -c server.properties")).contains(&id));
+
+    let mut start = tool(dir, "kafka-server-start.sh server.properties --override");
+    start.arg(format!("klamm.admin.listener=127.0.0.1:{admin}")).env_clear();
+    let _node = Reaped(start.stderr(File::create(dir.join("log")).unwrap()).spawn().unwrap());
+    wait_for("a ready node", || get(admin, "/readyz").starts_with("HTTP/1.1 200"));
+    let bootstrap = format!("127.0.0.1:{client}");
+    done(tool(dir, "kafka-topics --create --topic orders --bootstrap-server").arg(&bootstrap));
+    assert!(topic(&bootstrap, &words("produce orders --value a")).status.success());
+    assert_eq!(topic(&bootstrap, &words("consume orders")).stdout, b"a\n");
+}
+
+#[test]
+fn a_wrong_address_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let [unused_port] = ports();
+    let address = format!("127.0.0.1:{unused_port}");
+    for line in READERS.into_iter().chain(["kafka-console-producer.sh --topic orders"]) {
+        refused(tool(dir.path(), line).args(["--bootstrap-server", &address]), &address);
+    }
+    let line = "kafka-configs.sh --describe --broker 1 --bootstrap-controller";
+    refused(tool(dir.path(), line).arg(address), "name a broker with --bootstrap-server");
+}
+
+#[test]
+fn a_closed_pipe_is_no_failure() {
+    let cluster = Cluster::start();
+    cluster.done(&words("topic create orders"));
+    cluster.done(&words("topic produce orders --value a"));
+    cluster.done(&words("group reset-offsets billing --topic orders --to-earliest --execute"));
+    for line in READERS {
+        let (reader, mut writer) = io::pipe().unwrap();
+        drop(reader);
+        // A process that another test is starting may hold the reader for a moment.
+        wait_for("a closed pipe", || io::Write::write(&mut writer, b"x").is_err());
+        let mut child = Reaped(cluster.tool(line).stdout(writer).spawn().unwrap());
+        wait_for(line, || child.0.try_wait().unwrap().is_some());
+        assert!(child.0.wait().unwrap().success(), "{line}");
+    }
+}
+
+#[test]
+fn console_tools_take_properties_from_files_and_arguments() {
+    let cluster = Cluster::start();
+    cluster.done(&words("topic create orders"));
+    for (name, text) in [
+        ("input", "k1:a\nk2:b\n"),
+        ("reader", "parse.key=true\nkey.separator=:\n"),
+        ("formatter", "print.key=true\nkey.separator=-\n"),
+        ("client", "group.id=billing\nauto.offset.reset=earliest\n"),
+    ] {
+        fs::write(cluster.home.path().join(name), text).unwrap();
+    }
+    let input = File::open(cluster.home.path().join("input")).unwrap();
+    done(cluster.tool("kafka-console-producer.sh --topic orders --reader-config reader").stdin(input));
+    let consumer = |more: &str| {
+        let line = "kafka-console-consumer.sh --topic orders --max-messages 1 --timeout-ms 60000";
+        cluster.tool(&format!("{line} --formatter-config formatter {more}"))
+    };
+    assert_eq!(done(&mut consumer("--consumer.config client")), "k1-a\n");
+    assert_eq!(
+        done(&mut consumer("--consumer-property group.id=billing --property key.separator=+")),
+        "k2+b\n"
+    );
+    refused(&mut consumer("--consumer.config client --group other"), "do not match");
+    refused(&mut consumer("--from-beginning --consumer-property auto.offset.reset=latest"), "remove one");
+    refused(&mut consumer("--consumer-property isolation.level=all"), "must be read_committed");
+}
+
+#[test]
+fn kafka_configs_sets_describes_and_deletes_passwords() {
+    let cluster = Cluster::start();
+    let alter = |change: &str| cluster.tool(&format!("kafka-configs.sh --alter --user bob {change}"));
+    let shows = |credentials: &str| {
+        let expected = format!("SCRAM credential configs for user-principal 'bob' are {credentials}\n");
+        let mut describe = cluster.tool("kafka-configs.sh --describe --entity-type users");
+        wait_for(credentials, || done(&mut describe) == expected);
+    };
+    let added = done(&mut alter("--add-config SCRAM-SHA-256=[iterations=8192,password=secret]"));
+    assert_eq!(added, "Completed updating config for user bob.\n");
+    shows("SCRAM-SHA-256=iterations=8192, SCRAM-SHA-512=iterations=8192");
+    done(&mut alter("--delete-config SCRAM-SHA-256"));
+    shows("SCRAM-SHA-512=iterations=8192");
+    for (change, reason) in [
+        ("--delete-config SCRAM-SHA-256", "ResourceNotFoundException"),
+        ("--add-config producer_byte_rate=1", "quotas are not supported"),
+        ("--add-config SCRAM-SHA-256=[iterations=9000,password=secret]", "up to 8192"),
+        ("--add-config SCRAM-SHA-256=[password=secret],SCRAM-SHA-512=[password=x]", "same password"),
+    ] {
+        refused(&mut alter(change), reason);
+    }
+}

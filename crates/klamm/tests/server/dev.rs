@@ -1,0 +1,81 @@
+//! `klamm dev`: what it prints can be pasted into a shell.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use crate::fixture::{Reaped, dev_port, klamm, wait_for};
+
+/// A running `klamm dev` with three nodes.
+struct Dev {
+    process: Reaped,
+    output: PathBuf,
+}
+
+impl Dev {
+    fn start(dir: &Path, port: u16, more: &[&str]) -> Self {
+        let output = dir.join("output");
+        let mut command = klamm();
+        command.args(["dev", "--port", &port.to_string(), "--data"]).arg(dir.join("Tom's data")).args(more);
+        let process = Reaped(command.stdout(File::create(&output).unwrap()).spawn().unwrap());
+        let mut dev = Self { process, output };
+        wait_for("the last suggestion", || {
+            assert_eq!(dev.process.0.try_wait().unwrap(), None, "{}", dev.printed());
+            dev.printed().contains("Ctrl-C")
+        });
+        dev
+    }
+
+    fn printed(&self) -> String {
+        fs::read_to_string(&self.output).unwrap()
+    }
+
+    /// The words that follow `marker` in the output.
+    fn words_after(&self, marker: &str) -> Vec<String> {
+        let word = |rest: &str| rest.split_whitespace().next().unwrap().to_owned();
+        self.printed().split(marker).skip(1).map(word).collect()
+    }
+
+    /// Runs the printed command that contains `text`, with `more` arguments, and returns its output.
+    fn paste(&self, text: &str, more: &str) -> String {
+        let printed = self.printed();
+        let command = format!("{} {more}", printed.lines().find(|line| line.contains(text)).unwrap());
+        let output = Command::new("sh").args(["-c", &command]).stdin(Stdio::null()).output().unwrap();
+        assert!(output.status.success(), "{command}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Kills only the parent, so that the nodes get no signal, and waits for their end.
+    fn kill(mut self) {
+        self.process.0.kill().unwrap();
+        self.process.0.wait().unwrap();
+        for pid in [self.words_after("  pid "), self.words_after("as process ")].concat() {
+            wait_for("the end of a node", || !Path::new("/proc").join(&pid).exists());
+        }
+    }
+}
+
+#[test]
+fn what_a_local_cluster_prints_works_after_a_kill_and_at_the_second_start() {
+    const PATIENT: &str = "--timeout 60";
+    let (dir, port) = (tempfile::tempdir().unwrap(), dev_port());
+    let first = Dev::start(dir.path(), port, &["--set", "log.retention.ms=7654321"]);
+    assert_eq!(first.words_after("  pid ").len(), 3);
+    first.paste("topic create", PATIENT);
+    first.paste("topic produce", PATIENT);
+    assert_eq!(first.paste("topic consume", "--timeout 60 --count 1"), "the first\n");
+    assert!(first.paste("topic describe", "--timeout 60 --settings").contains("7654321"));
+    first.paste("kill -9", "");
+    wait_for("the report of the kill", || first.printed().contains("node 1 has ended"));
+    first.paste("topic describe", PATIENT);
+    wait_for("the restart", || first.printed().contains("node 1 runs again"));
+    let metrics = first.words_after("  http://");
+    assert_eq!(metrics.len(), 3);
+    first.kill();
+
+    let second = Dev::start(dir.path(), port, &[]);
+    assert_eq!(second.words_after("  http://"), metrics);
+    second.paste("topic create", PATIENT);
+    assert_eq!(second.paste("topic consume", "--timeout 60 --count 1"), "the first\n");
+    second.kill();
+}
