@@ -104,3 +104,30 @@ impl FileRange {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use klamm_log::fs::{LogFs as _, OpenMode, RealFs};
+
+    use super::*;
+
+    #[test]
+    fn only_a_blocking_read_reports_the_end_of_a_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "ab").unwrap();
+        let range =
+            FileRange { file: RealFs.open(file.path(), OpenMode::Read).unwrap(), position: 2, len: 2 };
+        // At the end of a file every kernel returns the 0 that Linux 5.9 and 5.10 also return before it.
+        let mut buffer = [0; 2];
+        let raw = rustix::io::preadv2(&file, &mut [IoSliceMut::new(&mut buffer)], 2, ReadWriteFlags::NOWAIT);
+        let expected = match raw {
+            Ok(_) | Err(Errno::AGAIN) => io::ErrorKind::WouldBlock,
+            // Without `RWF_NOWAIT` in this file system, the first read is the blocking one.
+            Err(_) => io::ErrorKind::UnexpectedEof,
+        };
+        assert_eq!(range.read_cached(&mut buffer).unwrap_err().kind(), expected);
+        assert_eq!(range.load(2).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+        std::fs::write(&file, "abcd").unwrap();
+        assert_eq!(range.load(2).unwrap(), b"cd");
+    }
+}

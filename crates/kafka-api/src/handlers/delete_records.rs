@@ -172,4 +172,13 @@ mod tests {
         test.set("cleanup.policy", "compact").await;
         assert_eq!(delete(&test, "t", 0, 1).await, (ErrorCode::PolicyViolation, -1));
     }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn every_cleanup_policy_but_compact_alone_allows_deletion() {
+        let test = bed_with_records().await;
+        for (policy, offset) in [("", 1), ("compact,delete", 2), ("delete", 3)] {
+            test.set("cleanup.policy", policy).await;
+            assert_eq!(delete(&test, "t", 0, offset).await, (ErrorCode::None, offset), "{policy:?}");
+        }
+    }
 }

@@ -129,6 +129,33 @@ async fn offsets_outside_of_the_log_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_offset_out_of_range_is_reported_in_a_full_response() {
+    let test = TestBroker::new().await;
+    append(&test, 0, &["a"]).await;
+    append(&test, 1, &["b"]).await;
+    let asked = FetchRequest { max_bytes: 1, ..request(vec![wanted(0, 0), wanted(1, 9)]) };
+    let response = ask(&test, LATEST, asked).await;
+    let found: Vec<_> = answers(&response).iter().map(|data| (code(data), offsets(data))).collect();
+    assert_eq!(found, [(ErrorCode::None, vec![0]), (ErrorCode::OffsetOutOfRange, Vec::new())]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn versions_that_do_not_know_the_storage_error_look_for_another_leader() {
+    let test = TestBroker::new().await;
+    // A file in the place of the partition's directory keeps its log from being created.
+    let dir = test.plane.replicas.log_dirs().statuses().remove(0).path;
+    std::fs::write(dir.join("u-0"), "").unwrap();
+    test.learn(&crate::test_cluster::topic(2, "u", &[&[1]])).await;
+    let mut asked = request(vec![wanted(0, 0)]);
+    asked.topics[0].topic = "u".to_owned();
+    let elsewhere = ErrorCode::NotLeaderOrFollower;
+    for (version, expected) in [(4, elsewhere), (5, elsewhere), (6, ErrorCode::KafkaStorageError)] {
+        let response = ask(&test, version, asked.clone()).await;
+        assert_eq!(code(&answers(&response)[0]), expected, "version {version}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn partitions_that_are_not_here_are_refused_one_by_one() {
     let test = TestBroker::new().await;
     append(&test, 0, &["a"]).await;

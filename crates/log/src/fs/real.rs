@@ -156,7 +156,7 @@ fn move_files(from: &Path, to: &Path) -> io::Result<()> {
         let entry = entry?;
         fs::rename(entry.path(), to.join(entry.file_name()))?;
     }
-    File::open(to)?.sync_all()?;
+    RealFs.sync_dir(to)?;
     fs::remove_dir(from)
 }
 
@@ -182,5 +182,32 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), expected);
         write_all_vectored_at(file.as_ref(), &mut [IoSlice::new(b"")], 0).unwrap();
         assert_eq!(fs::read(&path).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_file_system_that_cannot_sync_directories_is_no_error() {
+        // `fsync` of a directory of procfs returns `EINVAL`.
+        RealFs.sync_dir(Path::new("/proc")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let error = RealFs.sync_dir(&dir.path().join("missing")).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn a_directory_moves_file_by_file_also_after_an_interruption() {
+        let names = ["0.index", "0.log", "partition.metadata"];
+        for moved_before in 0..=names.len() {
+            let dir = tempfile::tempdir().unwrap();
+            let (from, to) = (dir.path().join("orders-0"), dir.path().join("orders-0-delete"));
+            fs::create_dir(&from).unwrap();
+            for (number, name) in names.iter().enumerate() {
+                let place = if number < moved_before { &to } else { &from };
+                fs::create_dir_all(place).unwrap();
+                fs::write(place.join(name), name).unwrap();
+            }
+            move_files(&from, &to).unwrap();
+            assert!(!from.exists());
+            assert_eq!(names.map(|name| fs::read_to_string(to.join(name)).unwrap()), names);
+        }
     }
 }
