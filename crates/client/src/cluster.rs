@@ -1,13 +1,13 @@
 //! The known metadata of a cluster, and one connection to each broker in use.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
 use klamm_protocol::messages::{MetadataRequest, MetadataResponse};
 use klamm_protocol::{ApiKey, ApiRequest};
-use klamm_types::{BrokerId, LeaderEpoch, TopicPartition};
+use klamm_types::{BrokerId, LeaderEpoch, TopicName, TopicPartition};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
@@ -17,6 +17,9 @@ use crate::endpoint::Endpoint;
 use crate::error::ClientError;
 use crate::options::ClientOptions;
 use crate::view::{ClusterView, Leader, TopicView};
+
+/// The most topics in one Metadata request of [`Cluster::topics`], so that the response arrives within the timeout.
+const TOPICS_PER_REQUEST: usize = 200;
 
 /// The connection to one endpoint. The lock ensures that only one caller opens it.
 type Slot = Arc<tokio::sync::Mutex<Option<Connection>>>;
@@ -202,6 +205,37 @@ impl Cluster {
             endpoint: lock(&self.shared.preferred).clone().unwrap_or_else(unknown_endpoint),
             api: ApiKey::Metadata,
         })
+    }
+
+    /// Like [`topic`](Self::topic) for several topics, which share requests. Returns a result for each name.
+    pub async fn topics(
+        &self,
+        names: &BTreeSet<TopicName>,
+    ) -> HashMap<TopicName, Result<Arc<TopicView>, ClientError>> {
+        let failure = self.load_missing(names).await.err();
+        let mut topics = HashMap::new();
+        for name in names {
+            let topic = match &failure {
+                Some(error) => self.view().topic(name.as_str()).ok_or_else(|| error.clone()),
+                None => self.topic(name.as_str()).await,
+            };
+            topics.insert(name.clone(), topic);
+        }
+        topics
+    }
+
+    async fn load_missing(&self, names: &BTreeSet<TopicName>) -> Result<(), ClientError> {
+        let missing: Vec<String> = {
+            let view = self.view();
+            names.iter().filter(|name| view.topic(name.as_str()).is_none()).map(ToString::to_string).collect()
+        };
+        // `topic` requests a single one, and shares the request with concurrent callers.
+        if missing.len() > 1 {
+            for chunk in missing.chunks(TOPICS_PER_REQUEST) {
+                self.metadata(Some(chunk)).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the leader of a partition with a connection to it. Tries once: call it again after a pause if the

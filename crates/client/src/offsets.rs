@@ -1,17 +1,17 @@
 //! Requests offsets by position or timestamp (ListOffsets).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use klamm_protocol::ApiKey;
+use futures_util::future::join_all;
+use klamm_protocol::messages::ListOffsetsRequest;
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
-use klamm_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use klamm_protocol::{ApiKey, ErrorCode};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicPartition};
 
 use crate::backoff::Backoff;
 use crate::cluster::Cluster;
 use crate::error::{ApiError, ClientError};
-use crate::view::Leader;
 
 /// The isolation level, which determines the visible records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -88,11 +88,7 @@ impl OffsetSpec {
 
 type Found = BTreeMap<TopicPartition, Result<PartitionOffset, ClientError>>;
 
-/// The queries for one leader.
-struct Share {
-    leader: Leader,
-    queries: Vec<(TopicPartition, OffsetSpec)>,
-}
+type Query = (TopicPartition, OffsetSpec);
 
 impl Cluster {
     /// Requests offsets from the leaders of all partitions. Retries temporary errors until the operation times out.
@@ -106,8 +102,20 @@ impl Cluster {
         let mut found = Found::new();
         let mut open = queries.to_vec();
         loop {
-            for share in self.by_leader(open, &mut found).await {
-                self.ask_leader(share, isolation, &mut found).await;
+            let by_leader = self.by_leader(open, &mut found).await;
+            let mut requests = Vec::new();
+            for (leader, queries) in &by_leader {
+                requests.push(self.list_offsets(*leader, queries, isolation));
+            }
+            let responses = join_all(requests).await;
+            for (queries, response) in by_leader.into_values().zip(responses) {
+                let results = response.unwrap_or_else(|error| vec![Err(error); queries.len()]);
+                found.extend(queries.into_iter().map(|(at, _)| at).zip(results));
+            }
+            for (at, result) in &found {
+                if result.as_ref().is_err_and(ClientError::is_stale_view) {
+                    self.mark_stale(at);
+                }
             }
             let passing = |at: &TopicPartition| match found.get(at) {
                 Some(Err(error)) => error.is_retryable(),
@@ -123,47 +131,55 @@ impl Cluster {
     }
 
     /// Groups the queries by leader. Stores an error for each partition whose leader is not available.
-    async fn by_leader(&self, open: Vec<(TopicPartition, OffsetSpec)>, found: &mut Found) -> Vec<Share> {
-        let mut shares: BTreeMap<BrokerId, Share> = BTreeMap::new();
+    async fn by_leader(&self, open: Vec<Query>, found: &mut Found) -> BTreeMap<BrokerId, Vec<Query>> {
+        let names = open.iter().map(|(at, _)| at.topic.clone()).collect();
+        let topics = self.topics(&names).await;
+        let brokers: BTreeSet<BrokerId> = self.brokers().into_iter().map(|(id, _)| id).collect();
+        let leader_of = |at: &TopicPartition| -> Result<BrokerId, ClientError> {
+            let unknown = || ClientError::UnknownPartition { partition: at.clone() };
+            let topic = topics.get(&at.topic).ok_or_else(unknown)?.as_ref().map_err(Clone::clone)?;
+            let leader = topic.partition(at.partition).ok_or_else(unknown)?.leader;
+            let leader = leader.filter(|id| brokers.contains(id));
+            Ok(leader.ok_or(ApiError { code: ErrorCode::LeaderNotAvailable, message: None })?)
+        };
+        let mut by_leader: BTreeMap<BrokerId, Vec<Query>> = BTreeMap::new();
         for (at, spec) in open {
-            match self.leader(&at).await {
-                Ok(leader) => {
-                    let share = shares.entry(leader.broker).or_insert(Share { leader, queries: Vec::new() });
-                    share.queries.push((at, spec));
-                }
+            match leader_of(&at) {
+                Ok(leader) => by_leader.entry(leader).or_default().push((at, spec)),
                 Err(error) => {
                     found.insert(at, Err(error));
                 }
             }
         }
-        shares.into_values().collect()
+        by_leader
     }
 
-    async fn ask_leader(&self, share: Share, isolation: Isolation, found: &mut Found) {
-        let connection = &share.leader.connection;
-        let needed = share.queries.iter().map(|(_, spec)| spec.version_min()).max().unwrap_or(1);
-        let answer = match connection.newest(ApiKey::ListOffsets, i16::MAX) {
-            Ok(version) if version >= needed => connection.call(&request(&share.queries, isolation)).await,
-            _ => Err(ClientError::Unsupported {
-                endpoint: connection.endpoint().clone(),
-                api: ApiKey::ListOffsets,
-            }),
-        };
-        for (at, _) in &share.queries {
-            let result = match &answer {
-                Ok(answer) => offset_of(answer, at).unwrap_or_else(|| {
-                    Err(ClientError::Mismatch {
-                        endpoint: connection.endpoint().clone(),
-                        api: ApiKey::ListOffsets,
-                    })
-                }),
-                Err(error) => Err(error.clone()),
-            };
-            if result.as_ref().is_err_and(ClientError::is_stale_view) {
-                self.mark_stale(at);
-            }
-            found.insert(at.clone(), result);
+    /// Sends one request to a leader. Returns the results in the order of the queries.
+    async fn list_offsets(
+        &self,
+        leader: BrokerId,
+        queries: &[Query],
+        isolation: Isolation,
+    ) -> Result<Vec<Result<PartitionOffset, ClientError>>, ClientError> {
+        let connection = self.broker(leader).await?;
+        let (endpoint, api) = (connection.endpoint(), ApiKey::ListOffsets);
+        let needed = queries.iter().map(|(_, spec)| spec.version_min()).max().unwrap_or(1);
+        if connection.newest(api, i16::MAX)? < needed {
+            return Err(ClientError::Unsupported { endpoint: endpoint.clone(), api });
         }
+        let response = connection.call(&request(queries, isolation)).await?;
+        let mut partitions = HashMap::with_capacity(queries.len());
+        for topic in &response.topics {
+            for partition in &topic.partitions {
+                partitions.insert((topic.name.as_str(), partition.partition_index), partition);
+            }
+        }
+        let results =
+            queries.iter().map(|(at, _)| match partitions.get(&(at.topic.as_str(), at.partition.0)) {
+                Some(partition) => from_wire(partition),
+                None => Err(ClientError::Mismatch { endpoint: endpoint.clone(), api }),
+            });
+        Ok(results.collect())
     }
 }
 
@@ -183,15 +199,6 @@ fn request(queries: &[(TopicPartition, OffsetSpec)], isolation: Isolation) -> Li
         topics: topics.into_iter().map(topic).collect(),
         timeout_ms: 5_000,
     }
-}
-
-fn offset_of(
-    answer: &ListOffsetsResponse,
-    at: &TopicPartition,
-) -> Option<Result<PartitionOffset, ClientError>> {
-    let topic = answer.topics.iter().find(|topic| topic.name == at.topic.as_str())?;
-    let partition = topic.partitions.iter().find(|found| found.partition_index == at.partition.0)?;
-    Some(from_wire(partition))
 }
 
 fn from_wire(partition: &ListOffsetsPartitionResponse) -> Result<PartitionOffset, ClientError> {

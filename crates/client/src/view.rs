@@ -49,7 +49,9 @@ pub struct Leader {
 }
 
 impl TopicView {
-    pub(crate) fn from_wire(topic: &MetadataResponseTopic) -> Self {
+    /// Converts a topic of a Metadata response. Does not check its error code.
+    #[must_use]
+    pub fn from_wire(topic: &MetadataResponseTopic) -> Self {
         let mut partitions: Vec<_> = topic.partitions.iter().map(PartitionView::from_wire).collect();
         partitions.sort_unstable_by_key(|partition| partition.partition);
         Self {

@@ -9,7 +9,9 @@ use klamm_protocol::messages::offset_commit_request::{
 use klamm_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use klamm_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
 use klamm_protocol::messages::{
     DeleteGroupsRequest, FindCoordinatorRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest,
     OffsetFetchRequest, OffsetFetchResponse,
@@ -58,6 +60,37 @@ pub(super) enum KeyType {
 
 /// The result for each partition.
 type PerPartition = Vec<(TopicPartition, Result<(), ApiError>)>;
+
+impl CommittedOffset {
+    /// Like [`Admin::committed_offsets`], but only for the given partitions.
+    ///
+    /// # Errors
+    /// [`ClientError`] if the coordinator does not respond or returns an error.
+    pub async fn of_partitions(
+        admin: &Admin,
+        group: &str,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, Self>, ClientError> {
+        let choose = |version| {
+            let topics = super::partitions::by_topic(partitions.iter().map(|at| (at, at.partition.0)));
+            let (group_id, topics) = (group.to_owned(), topics.into_iter());
+            if version < 8 {
+                let topics = topics
+                    .map(|(name, partition_indexes)| OffsetFetchRequestTopic { name, partition_indexes });
+                return OffsetFetchRequest { group_id, topics: Some(topics.collect()), ..Default::default() };
+            }
+            let topics = topics.map(|(name, partition_indexes)| OffsetFetchRequestTopics {
+                name,
+                partition_indexes,
+                ..Default::default()
+            });
+            let group =
+                OffsetFetchRequestGroup { group_id, topics: Some(topics.collect()), ..Default::default() };
+            OffsetFetchRequest { groups: vec![group], ..Default::default() }
+        };
+        admin.ask_coordinator(group, 9, choose, committed).await
+    }
+}
 
 impl Admin {
     /// Returns all groups of the cluster, sorted by id. Requests them from all brokers, since each one lists only the

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::{Admin, TopicDescription};
 
 /// The timeout for a leader. It responds from memory, so a short one is enough.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A follower's lag, as reported by its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,9 +68,9 @@ impl Admin {
         let request = DescribeQuorumRequest { topics };
         let asked = async {
             let connection = self.cluster.broker(leader).await.ok()?;
-            connection.call_within(&request, PATIENCE).await.ok()
+            connection.call_within(&request, LEADER_TIMEOUT).await.ok()
         };
-        timeout(PATIENCE, asked).await.ok().flatten()
+        timeout(LEADER_TIMEOUT, asked).await.ok().flatten()
     }
 }
 

@@ -98,7 +98,7 @@ impl PartitionSender {
             }
             tokio::select! {
                 biased;
-                answer = self.window.answer(), if !self.window.is_empty() => self.on_answer(answer).await,
+                response = self.window.response(), if !self.window.is_empty() => self.on_response(response).await,
                 Some(item) = self.records.recv(), if has_room => self.gather(item).await,
                 else => {}
             }
@@ -159,7 +159,7 @@ impl PartitionSender {
             return;
         }
         let deadline = Instant::now() + self.options.delivery_timeout;
-        let mut batch = Batch { bytes: Bytes::new(), deadline, waiters, answer: None };
+        let mut batch = Batch { bytes: Bytes::new(), deadline, waiters, response: None };
         match builder.build() {
             Ok(bytes) => batch.bytes = bytes.into(),
             Err(error) => {
@@ -186,14 +186,14 @@ impl PartitionSender {
         let mut backoff =
             Backoff::new(self.cluster.options(), Instant::now() + self.options.delivery_timeout);
         loop {
-            let answer = self.cluster.ask_any(&request, limit).await;
-            let answer =
-                answer.and_then(|answer| Ok(ApiError::check(answer.error_code, None).map(|()| answer)?));
-            match answer {
-                Ok(answer) => {
+            let response = self.cluster.ask_any(&request, limit).await;
+            let response = response
+                .and_then(|response| Ok(ApiError::check(response.error_code, None).map(|()| response)?));
+            match response {
+                Ok(response) => {
                     self.identity = Some(Identity {
-                        id: ProducerId(answer.producer_id),
-                        epoch: ProducerEpoch(answer.producer_epoch),
+                        id: ProducerId(response.producer_id),
+                        epoch: ProducerEpoch(response.producer_epoch),
                         next_sequence: 0,
                         is_known: false,
                     });
@@ -223,18 +223,18 @@ impl PartitionSender {
                     batch.complete(&PartitionProduceResponse { base_offset: -1, ..Default::default() });
                 }
             } else {
-                let answer = leader.connection.start(&request, version, timeout + GRACE).await?;
-                batch.answer = Some(Box::pin(answer.wait()));
+                let response = leader.connection.start(&request, version, timeout + GRACE).await?;
+                batch.response = Some(Box::pin(response.wait()));
             }
         }
         Ok(())
     }
 
     /// Handles the response to the first batch.
-    async fn on_answer(&mut self, answer: Result<ProduceResponse, ClientError>) {
-        let (answer, partition) = match answer {
-            Ok(mut answer) => match take_partition(&mut answer) {
-                Some(partition) => (answer, partition),
+    async fn on_response(&mut self, response: Result<ProduceResponse, ClientError>) {
+        let (response, partition) = match response {
+            Ok(mut response) => match take_partition(&mut response) {
+                Some(partition) => (response, partition),
                 None => return self.retry(missing(), false).await,
             },
             Err(error) => return self.retry(error, false).await,
@@ -243,7 +243,7 @@ impl PartitionSender {
             Ok(()) => self.complete(&partition),
             Err(error) if error.code == ErrorCode::DuplicateSequenceNumber => self.complete(&partition),
             Err(error) if error.is_retryable() => {
-                let has_news = self.learn_leader(&answer, &partition);
+                let has_news = self.learn_leader(&response, &partition);
                 self.retry(error.into(), has_news).await;
             }
             Err(error) => {
@@ -252,20 +252,20 @@ impl PartitionSender {
         }
     }
 
-    fn complete(&mut self, answer: &PartitionProduceResponse) {
+    fn complete(&mut self, response: &PartitionProduceResponse) {
         self.backoff = None;
         if let Some(identity) = &mut self.identity {
             identity.is_known = true;
         }
         if let Some(batch) = self.window.pop() {
-            batch.complete(answer);
+            batch.complete(response);
         }
     }
 
     /// Applies the current leader from an error response (KIP-951). Returns whether it is new.
-    fn learn_leader(&self, answer: &ProduceResponse, partition: &PartitionProduceResponse) -> bool {
+    fn learn_leader(&self, response: &ProduceResponse, partition: &PartitionProduceResponse) -> bool {
         let hint = &partition.current_leader;
-        let endpoint = answer.node_endpoints.iter().find(|node| node.node_id == hint.leader_id);
+        let endpoint = response.node_endpoints.iter().find(|node| node.node_id == hint.leader_id);
         let endpoint = endpoint.map(|node| (node.host.as_str(), node.port));
         self.cluster.learn_leader(&self.at, hint.leader_id, hint.leader_epoch, endpoint)
     }
@@ -299,9 +299,9 @@ impl PartitionSender {
             return;
         }
         while !self.window.is_empty() {
-            let was_sent = self.window.front().is_some_and(|batch| batch.answer.is_some());
-            let answer = if was_sent { self.window.answer().await.ok() } else { None };
-            let partition = answer.and_then(|mut answer| take_partition(&mut answer));
+            let was_sent = self.window.front().is_some_and(|batch| batch.response.is_some());
+            let response = if was_sent { self.window.response().await.ok() } else { None };
+            let partition = response.and_then(|mut response| take_partition(&mut response));
             let Some(batch) = self.window.pop() else { return };
             match partition {
                 Some(partition) if partition.error_code == 0 => batch.complete(&partition),
@@ -316,8 +316,8 @@ fn missing() -> ClientError {
         .into()
 }
 
-fn take_partition(answer: &mut ProduceResponse) -> Option<PartitionProduceResponse> {
-    answer.responses.first_mut().and_then(|topic| topic.partition_responses.pop())
+fn take_partition(response: &mut ProduceResponse) -> Option<PartitionProduceResponse> {
+    response.responses.first_mut().and_then(|topic| topic.partition_responses.pop())
 }
 
 fn request(

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::{Delivered, ProduceError};
 use crate::error::ClientError;
 
-pub(super) type Answer = Pin<Box<dyn Future<Output = Result<ProduceResponse, ClientError>> + Send>>;
+pub(super) type ResponseFuture = Pin<Box<dyn Future<Output = Result<ProduceResponse, ClientError>> + Send>>;
 
 /// The caller that waits for a record, and the buffer space that the record uses until then.
 pub(super) struct Waiter {
@@ -27,7 +27,7 @@ pub(super) struct Batch {
     pub(super) deadline: Instant,
     pub(super) waiters: Vec<Waiter>,
     /// `None` while the batch must be sent, for the first time or again.
-    pub(super) answer: Option<Answer>,
+    pub(super) response: Option<ResponseFuture>,
 }
 
 /// The batches in flight. Sent batches come before unsent ones.
@@ -38,8 +38,8 @@ pub(super) struct Window {
 
 impl Batch {
     /// Reports the records' offsets to the waiting callers.
-    pub(super) fn complete(self, answer: &PartitionProduceResponse) {
-        let base = (answer.base_offset >= 0).then_some(Offset(answer.base_offset));
+    pub(super) fn complete(self, response: &PartitionProduceResponse) {
+        let base = (response.base_offset >= 0).then_some(Offset(response.base_offset));
         for (i, waiter) in (0..).zip(self.waiters) {
             let offset = base.and_then(|base| base.checked_plus(i));
             // The caller may have stopped waiting.
@@ -78,20 +78,20 @@ impl Window {
     }
 
     pub(super) fn next_unsent(&mut self) -> Option<&mut Batch> {
-        self.batches.iter_mut().find(|batch| batch.answer.is_none())
+        self.batches.iter_mut().find(|batch| batch.response.is_none())
     }
 
     /// Drops all pending responses, so that all batches are sent again in order.
     pub(super) fn rewind(&mut self) {
         for batch in &mut self.batches {
-            batch.answer = None;
+            batch.response = None;
         }
     }
 
     /// Waits for the response to the first batch. Never returns if that batch was not sent.
-    pub(super) async fn answer(&mut self) -> Result<ProduceResponse, ClientError> {
-        match self.batches.front_mut().and_then(|batch| batch.answer.as_mut()) {
-            Some(answer) => answer.await,
+    pub(super) async fn response(&mut self) -> Result<ProduceResponse, ClientError> {
+        match self.batches.front_mut().and_then(|batch| batch.response.as_mut()) {
+            Some(response) => response.await,
             None => std::future::pending().await,
         }
     }

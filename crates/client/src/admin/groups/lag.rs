@@ -7,12 +7,15 @@ use klamm_types::{Offset, Timestamp, TopicPartition};
 use tokio::time::Instant;
 
 use super::{Admin, CommittedOffset};
+use crate::cluster::Cluster;
 use crate::consumer::{Consumer, ConsumerOptions, Position, Reset};
 use crate::error::ClientError;
 use crate::offsets::{Isolation, OffsetSpec};
 
 /// How long to search for the next unread records. Partitions whose record is not found in time have no lag in time.
 const SEARCH_MAX: Duration = Duration::from_secs(3);
+/// How often the search checks for partitions that have no record left.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The lag of a group in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,19 +80,21 @@ impl Admin {
                 PartitionLag { partition, committed, log_start, log_end, next_unread: None }
             })
             .collect();
-        self.find_unread(&mut lags).await;
+        PartitionLag::find_unread(&self.cluster, &mut lags).await;
         Ok(lags)
     }
+}
 
-    /// Fetches the next unread record of each partition.
-    async fn find_unread(&self, lags: &mut [PartitionLag]) {
+impl PartitionLag {
+    /// Sets `next_unread`. This fetches a batch from each partition that has a lag.
+    pub async fn find_unread(cluster: &Cluster, lags: &mut [Self]) {
         let options = ConsumerOptions {
             reset: Reset::Earliest,
             partition_bytes_max: 1,
             bytes_max: 1 << 20,
             ..ConsumerOptions::default()
         };
-        let mut consumer = Consumer::new(&self.cluster, options);
+        let mut consumer = Consumer::new(cluster, options);
         let mut open = BTreeMap::new();
         for (index, lag) in lags.iter().enumerate().filter(|(_, lag)| lag.records().unwrap_or(0) > 0) {
             let committed = lag.committed.as_ref().map_or(Offset::ZERO, |committed| committed.offset);
@@ -98,13 +103,15 @@ impl Admin {
         }
         let deadline = Instant::now() + SEARCH_MAX;
         while !open.is_empty() && Instant::now() < deadline {
-            let Ok(records) = consumer.poll(deadline - Instant::now()).await else { return };
+            let Ok(records) = consumer.poll(POLL_INTERVAL).await else { return };
             for record in records {
                 if let Some(lag) = open.remove(&record.partition).and_then(|index| lags.get_mut(index)) {
                     consumer.unassign(&record.partition);
                     lag.next_unread = Some(record.timestamp);
                 }
             }
+            // The unread offsets may all be transaction markers.
+            open.retain(|at, index| lags.get(*index).is_some_and(|lag| consumer.position(at) < lag.log_end));
         }
     }
 }
