@@ -46,6 +46,36 @@ function switchTheme() {
   setTheme(theme);
 }
 
+/**
+ * Makes `old` equal to `fresh`. Unchanged nodes stay, with their focus, selection and scroll position.
+ * @param {ChildNode} old
+ * @param {ChildNode} fresh
+ */
+function patch(old, fresh) {
+  if (old.isEqualNode(fresh)) return;
+  const children = [...fresh.childNodes];
+  if (old.childNodes.length !== children.length || !old.cloneNode().isEqualNode(fresh.cloneNode())) old.replaceWith(fresh);
+  else [...old.childNodes].forEach((child, index) => patch(child, children[index]));
+}
+
+/**
+ * Updates the parts that are marked as fresh. The focus stays on its link, or else in its row.
+ * @param {Document} page
+ */
+function update(page) {
+  const focused = document.activeElement;
+  const row = selectedRow();
+  for (const old of document.querySelectorAll("[data-fresh]")) {
+    const fresh = page.getElementById(old.id);
+    if (fresh) patch(old, fresh);
+  }
+  if (!focused || focused.isConnected) return;
+  const controls = [...document.querySelectorAll("[data-fresh] :is(a, button)")];
+  const same = controls.find((control) => control.cloneNode().isEqualNode(focused.cloneNode()));
+  if (same instanceof HTMLElement) same.focus({ preventScroll: true });
+  else if (row >= 0) select(row, { preventScroll: true });
+}
+
 /** Replaces the parts that are marked as fresh every few seconds, if they changed. Hidden tabs rest. */
 function keepFresh() {
   const isBroken = find("[data-retry]") !== null;
@@ -55,6 +85,9 @@ function keepFresh() {
     try {
       if (document.hidden) return;
       const { response, page } = await load(location.href);
+      if (document.hidden) return;
+      // The session has ended.
+      if (response.redirected) return location.reload();
       if (isBroken) {
         if (response.ok) location.reload();
         return;
@@ -63,12 +96,7 @@ function keepFresh() {
       const tag = response.headers.get("etag") ?? "";
       if (!response.ok || tag === known) return;
       known = tag;
-      for (const old of document.querySelectorAll("[data-fresh]")) {
-        const fresh = page.getElementById(old.id);
-        if (!fresh || fresh.isEqualNode(old) || old.contains(document.activeElement)) continue;
-        old.replaceWith(fresh);
-      }
-      select(selected);
+      update(page);
     } catch {
       say("The console does not answer. Is it still running? Trying again.");
     } finally {
@@ -110,34 +138,55 @@ const LIVE_ROWS = 500;
 /** @type {EventSource | null} */
 let tail = null;
 
+/** @type {{ button: HTMLElement, url: string, leftOut: number, connects: number } | null} Set while Live is pressed. */
+let live = null;
+
 /** @param {HTMLElement} button */
 function toggleLive(button) {
-  const list = find("#messages tbody");
-  if (!list) return;
-  button.setAttribute("aria-pressed", String(!tail));
-  if (tail) {
-    tail.close();
-    tail = null;
-    say("Paused.");
-    return;
-  }
   const form = /** @type {HTMLFormElement} */ (find("#search"));
   const query = new URLSearchParams(/** @type {any} */ (new FormData(form)));
-  tail = new EventSource(`${location.pathname}/live?${query}`);
-  say("Live: new messages appear at the top.");
+  if (button.dataset.block) query.set("block", button.dataset.block);
+  live = live ? null : { button, url: `${location.pathname}/live?${query}`, leftOut: 0, connects: 0 };
+  button.setAttribute("aria-pressed", String(live !== null));
+  say(live ? "Connecting…" : "Paused.");
+  syncTail();
+}
+
+/** Has a stream open only while Live is pressed and the tab is visible. */
+function syncTail() {
+  tail?.close();
+  tail = null;
+  const state = live;
+  const list = find("#messages tbody");
+  if (!state || !list || document.hidden) return;
+  const report = () => {
+    const leftOut = state.leftOut ? ` ${state.leftOut} came too fast to be shown.` : "";
+    const gap = state.connects > 1 ? " Those that arrived while this tab was hidden or disconnected are not shown." : "";
+    say(`Live: new messages appear at the top.${leftOut}${gap}`);
+  };
+  const stop = (/** @type {string} */ reason) => {
+    toggleLive(state.button);
+    say(`Stopped: ${reason}`);
+  };
+  tail = new EventSource(state.url);
+  tail.addEventListener("open", () => {
+    state.connects += 1;
+    report();
+  });
   tail.addEventListener("rows", (event) => {
+    state.leftOut += parseInt(event.data, 10);
     // Rows parse only inside of a table.
-    const page = new DOMParser().parseFromString(`<table>${event.data}</table>`, "text/html");
+    const page = new DOMParser().parseFromString(`<table>${event.data.replace(/^\d+/, "")}</table>`, "text/html");
     list.prepend(...page.querySelectorAll("tr"));
     find("#messages")?.removeAttribute("hidden");
     find("#nothing")?.remove();
-    while (list.rows.length > LIVE_ROWS) list.rows[list.rows.length - 1].remove();
-    const leftOut = Number(event.lastEventId);
-    say(leftOut ? `Live: ${leftOut} messages came too fast to be shown.` : "Live: new messages appear at the top.");
+    while (list.children.length > LIVE_ROWS) list.lastElementChild?.remove();
+    report();
   });
-  tail.addEventListener("problem", (event) => {
-    toggleLive(button);
-    say(`Stopped: ${event.data}`);
+  tail.addEventListener("problem", (event) => stop(event.data));
+  tail.addEventListener("error", () => {
+    if (tail?.readyState === EventSource.CLOSED) stop("the console rejected the request. Search shows why.");
+    else say("Connecting…");
   });
 }
 
@@ -154,17 +203,37 @@ function toggleStar(button) {
   button.setAttribute("aria-pressed", String(names.has(name)));
 }
 
-/** The row that the keys have chosen. */
-let selected = -1;
+const rows = () => /** @type {HTMLElement[]} */ ([...document.querySelectorAll("tbody.rows > tr:not(.opened)")]);
 
-/** @param {number} index */
-function select(index) {
-  const rows = document.querySelectorAll("tbody.rows > tr:not(.opened)");
-  document.querySelectorAll("tr.selected").forEach((row) => row.classList.remove("selected"));
-  if (index < 0 || !rows.length) return;
-  selected = Math.min(index, rows.length - 1);
-  rows[selected].classList.add("selected");
-  rows[selected].scrollIntoView({ block: "nearest" });
+/** The index of the row that has the focus, or -1. */
+const selectedRow = () => rows().findIndex((row) => row.contains(document.activeElement));
+
+/**
+ * Moves the focus to a row, so that a screen reader reads it and Enter follows its link.
+ * @param {number} index
+ * @param {FocusOptions} [options]
+ */
+function select(index, options) {
+  const row = rows()[index] ?? rows().at(-1);
+  if (!row) return;
+  const link = find("a", row);
+  if (!link) row.tabIndex = -1;
+  (link ?? row).focus(options);
+}
+
+/**
+ * Copies a whole value. The page may show only its beginning, and has codes in place of control characters.
+ * @param {string} url
+ */
+async function copy(url) {
+  try {
+    const response = await fetch(url, { redirect: "error" });
+    if (!response.ok) throw new Error(response.statusText);
+    await navigator.clipboard.writeText(await response.text());
+    say("Copied.");
+  } catch {
+    say("The value was not copied. Download it instead.");
+  }
 }
 
 let isGoing = false;
@@ -180,9 +249,8 @@ function onKey(event) {
   isGoing = false;
   if (wasGoing && PLACES[event.key]) location.href = PLACES[event.key];
   else if (event.key === "g") isGoing = true;
-  else if (event.key === "j") select(selected + 1);
-  else if (event.key === "k") select(Math.max(selected - 1, 0));
-  else if (event.key === "Enter" && !target.matches("a, button, summary")) find("tr.selected a")?.click();
+  else if (event.key === "j") select(selectedRow() + 1);
+  else if (event.key === "k") select(Math.max(selectedRow() - 1, 0));
   else if (event.key === "?") /** @type {HTMLDialogElement} */ (find("#help")).showModal();
   else if (event.key === "/" && find("[data-search]")) {
     event.preventDefault();
@@ -205,10 +273,7 @@ function onClick(event) {
   if (action.dataset.action === "theme") switchTheme();
   else if (action.dataset.action === "live") toggleLive(action);
   else if (action.dataset.action === "help") /** @type {HTMLDialogElement} */ (find("#help")).showModal();
-  else if (action.dataset.action === "copy") {
-    const text = action.closest("section")?.querySelector("pre")?.textContent ?? "";
-    navigator.clipboard.writeText(text).then(() => say("Copied."));
-  }
+  else if (action.dataset.action === "copy") copy(action.dataset.source ?? "");
 }
 
 document.addEventListener("DOMContentLoaded", () => {
@@ -221,5 +286,6 @@ document.addEventListener("DOMContentLoaded", () => {
     const field = /** @type {HTMLInputElement} */ (event.target);
     if (field.dataset.submits !== undefined) field.form?.requestSubmit();
   });
+  document.addEventListener("visibilitychange", syncTail);
   keepFresh();
 });

@@ -1,23 +1,23 @@
 //! The cluster: what is wrong first, then its brokers.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use askama::Template;
 use axum::response::Response;
-use futures_util::future::join_all;
-use klamm_client::{ConfigResource, TopicView};
-use klamm_types::BrokerId;
+use klamm_client::TopicView;
+use klamm_types::{BrokerId, PartitionId};
 
+use crate::cached::age_text;
 use crate::failure::Failure;
 use crate::page::{self, Frame, Section};
+use crate::picture::Picture;
 use crate::server::App;
 use crate::snapshot::Disk;
 use crate::text::bytes;
 
 /// A disk with less free space than one part in so many is nearly full.
 const FREE_PART_MIN: u64 = 10;
-/// Topics whose `min.insync.replicas` is looked up: only those that lack replicas.
-const ASKED_MAX: usize = 50;
 /// Partitions that one problem names.
 const NAMED_MAX: usize = 6;
 
@@ -51,13 +51,19 @@ impl Problem {
     }
 }
 
+#[derive(Clone, Copy, Default)]
+struct ReplicaCounts {
+    leads: u64,
+    replicas: u64,
+    out_of_sync: u64,
+}
+
 struct BrokerRow {
     id: i32,
     state: &'static str,
     address: String,
     rack: String,
-    leads: usize,
-    replicas: usize,
+    counts: ReplicaCounts,
     used: String,
     /// How full its fullest disk is, in hundredths.
     full: Option<u64>,
@@ -73,6 +79,8 @@ struct ClusterPage {
     partitions: usize,
     problems: Vec<Problem>,
     rows: Vec<BrokerRow>,
+    rate: Option<Picture>,
+    age: Option<String>,
 }
 
 impl ClusterPage {
@@ -89,15 +97,14 @@ impl ClusterPage {
 pub(crate) async fn show(app: App) -> Result<Response, Failure> {
     let admin = app.admin();
     let (cluster, topics, quorum) =
-        tokio::join!(admin.describe_cluster(), app.snapshot().topics(admin), admin.describe_quorum());
-    let (cluster, topics) = (cluster?, topics?);
-    let active: Vec<BrokerId> =
-        cluster.brokers.iter().filter(|broker| !broker.is_fenced).map(|broker| broker.id).collect();
-    let disks = app.snapshot().disks(admin, &active).await;
-    let minimum = minimums(&app, &topics).await;
-    let mut problems = of_partitions(&topics, &minimum);
+        tokio::join!(admin.describe_cluster(), app.snapshot().topics(), admin.describe_quorum());
+    let (cluster, snapshot) = (cluster?, topics?);
+    let topics = &snapshot.value.all;
+    let disks = app.snapshot().disks().await;
+    let mut problems = of_partitions(topics, &snapshot.value.minimums);
+    let counts = replica_counts(topics);
     let rows = cluster.brokers.iter().map(|broker| {
-        let disks = disks.get(&broker.id);
+        let disks = disks.as_ref().and_then(|disks| disks.value.by_broker.get(&broker.id));
         if broker.is_fenced {
             problems.push(Problem {
                 severity: Severity::Endangered,
@@ -107,14 +114,12 @@ pub(crate) async fn show(app: App) -> Result<Response, Failure> {
             });
         }
         problems.extend(disks.into_iter().flatten().filter_map(|disk| of_disk(broker.id, disk)));
-        let views = || topics.iter().flat_map(|topic| &topic.partitions);
         BrokerRow {
             id: broker.id.0,
             state: if broker.is_fenced { "offline" } else { "up" },
             address: format!("{}:{}", broker.host, broker.port),
             rack: broker.rack.clone().unwrap_or_default(),
-            leads: views().filter(|one| one.leader == Some(broker.id)).count(),
-            replicas: views().filter(|one| one.replicas.contains(&broker.id)).count(),
+            counts: counts.get(&broker.id).copied().unwrap_or_default(),
             used: disks.map(|disks| bytes(disks.iter().map(|disk| disk.log_bytes).sum())).unwrap_or_default(),
             full: disks.and_then(|disks| disks.iter().filter_map(used_part).max()),
         }
@@ -129,27 +134,28 @@ pub(crate) async fn show(app: App) -> Result<Response, Failure> {
         partitions: topics.iter().map(|topic| topic.partitions.len()).sum(),
         problems,
         rows,
+        rate: app.sampler().cluster_rate(topics),
+        age: age_text(disks.map_or(snapshot.age, |disks| disks.age.max(snapshot.age))),
     }))
 }
 
-/// `min.insync.replicas` of topics that lack replicas.
-async fn minimums(app: &App, topics: &[TopicView]) -> BTreeMap<String, usize> {
-    let lacks = |topic: &&TopicView| {
-        topic.partitions.iter().any(|one| one.in_sync_replicas.len() < one.replicas.len())
-    };
-    let asked = topics.iter().filter(lacks).take(ASKED_MAX).map(|topic| async {
-        let entries = app.admin().describe_configs(&ConfigResource::Topic(topic.name.clone())).await.ok()?;
-        let minimum = entries.into_iter().find(|entry| entry.name == "min.insync.replicas")?;
-        Some((topic.name.clone(), minimum.value?.parse().ok()?))
-    });
-    join_all(asked).await.into_iter().flatten().collect()
+fn replica_counts(topics: &[Arc<TopicView>]) -> BTreeMap<BrokerId, ReplicaCounts> {
+    let mut all: BTreeMap<BrokerId, ReplicaCounts> = BTreeMap::new();
+    for partition in topics.iter().flat_map(|topic| &topic.partitions) {
+        for broker in &partition.replicas {
+            let counts = all.entry(*broker).or_default();
+            counts.replicas += 1;
+            counts.leads += u64::from(partition.leader == Some(*broker));
+            counts.out_of_sync += u64::from(!partition.in_sync_replicas.contains(broker));
+        }
+    }
+    all
 }
 
-fn of_partitions(topics: &[TopicView], minimum: &BTreeMap<String, usize>) -> Vec<Problem> {
+fn of_partitions(topics: &[Arc<TopicView>], minimum: &BTreeMap<String, usize>) -> Vec<Problem> {
     let (mut offline, mut refusing, mut behind, mut moved) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for topic in topics {
         for one in &topic.partitions {
-            let name = format!("{}-{}", topic.name, one.partition);
             let in_sync = one.in_sync_replicas.len();
             let list = if one.leader.is_none() {
                 &mut offline
@@ -161,13 +167,14 @@ fn of_partitions(topics: &[TopicView], minimum: &BTreeMap<String, usize>) -> Vec
             } else {
                 continue;
             };
-            list.push(name);
+            list.push((topic.name.as_str(), one.partition));
         }
     }
-    let problem = |severity, names: Vec<String>, what: &str, why: &str, command| {
+    let problem = |severity, names: Vec<(&str, PartitionId)>, what: &str, why: &str, command| {
         (!names.is_empty()).then(|| {
             let (count, noun) = (names.len(), if names.len() == 1 { "partition" } else { "partitions" });
-            let mut named = names[..count.min(NAMED_MAX)].join(", ");
+            let named = names.iter().take(NAMED_MAX).map(|(topic, number)| format!("{topic}-{number}"));
+            let mut named = named.collect::<Vec<_>>().join(", ");
             if count > NAMED_MAX {
                 named.push_str(", …");
             }
@@ -240,7 +247,7 @@ fn used_part(dir: &Disk) -> Option<u64> {
 mod tests {
     use super::*;
     use klamm_client::PartitionView;
-    use klamm_types::{LeaderEpoch, PartitionId};
+    use klamm_types::LeaderEpoch;
 
     fn partition(number: i32, leader: Option<i32>, replicas: &[i32], in_sync: &[i32]) -> PartitionView {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
@@ -269,7 +276,7 @@ mod tests {
             is_internal: false,
             partitions,
         };
-        let found = of_partitions(&[topic], &BTreeMap::from([("t".to_owned(), 2)]));
+        let found = of_partitions(&[Arc::new(topic)], &BTreeMap::from([("t".to_owned(), 2)]));
         let texts: Vec<&str> = found.iter().map(|problem| problem.what.as_str()).collect();
         assert_eq!(
             texts,

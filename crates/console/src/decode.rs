@@ -146,7 +146,7 @@ fn is_json(text: &str) -> bool {
 pub(crate) fn indented(json: &str, max: usize) -> (String, bool) {
     let mut text = String::with_capacity(json.len().min(max) + 64);
     let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
-    let mut chars = json.trim().chars().filter(|c| !c.is_control()).peekable();
+    let mut chars = json.trim().chars().peekable();
     while let Some(c) = chars.next() {
         if text.len() >= max {
             return (text, true);
@@ -227,6 +227,11 @@ mod tests {
         let found = shown(br#" {"id":9007199254740993, "t":"a, \"b\": {c}\\", "e":{ }, "l":[1,2.50]}"#);
         let expected = "{\n  \"id\": 9007199254740993,\n  \"t\": \"a, \\\"b\\\": {c}\\\\\",\n  \"e\": {},\n  \"l\": [\n    1,\n    2.50\n  ]\n}";
         assert_eq!((found.kind, found.text.as_str()), ("json", expected));
+    }
+
+    #[test]
+    fn json_keeps_control_characters_in_strings() {
+        assert_eq!(shown("[\r\n\"a\u{7f}\u{85}\"]".as_bytes()).text, "[\n  \"a\u{7f}\u{85}\"\n]");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::page::{self, Section};
 use crate::schemas::registry::RegistryError;
 
 /// The error as the page shows it.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// There is no such thing.
     #[error("there is no {what}")]
@@ -29,6 +29,9 @@ pub(crate) enum Failure {
     /// A record did not arrive, or may not have.
     #[error(transparent)]
     Produce(#[from] ProduceError),
+    /// A background task ended without a result.
+    #[error("the console could not finish loading this page")]
+    Interrupted,
 }
 
 /// A field that cannot be understood.
@@ -65,12 +68,14 @@ impl Failure {
             | Self::Client(ClientError::Api(_))
             | Self::Produce(ProduceError::Refused { .. }) => StatusCode::BAD_REQUEST,
             Self::Client(_) | Self::Registry(_) | Self::Produce(_) => StatusCode::BAD_GATEWAY,
+            Self::Interrupted => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
 
     fn advice(&self) -> &'static str {
         match self {
             Self::NotFound { .. } => "It may have been deleted. The lists show what there is.",
+            Self::Interrupted => "Load the page again.",
             Self::Form(_) => "Go back, change the field and try again.",
             Self::Client(error) if error.is_unreachable() => {
                 "Is the cluster running? This page tries again by itself."

@@ -1,14 +1,15 @@
 //! One group: who reads what, and how far behind it is.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use askama::Template;
 use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::{GroupMember, PartitionLag};
+use klamm_types::{Timestamp, TopicName};
 use serde::Deserialize;
 
+use crate::cached::age_text;
 use crate::failure::Failure;
+use crate::lag::LagSum;
 use crate::page::{self, Cut, Frame, Section};
 use crate::picture::Picture;
 use crate::server::App;
@@ -24,6 +25,8 @@ pub(crate) struct GroupQuery {
 
 /// Members on the page.
 const MEMBERS_MAX: usize = 50;
+/// Topics on the page: those with the largest lag.
+const TOPICS_MAX: usize = 10;
 
 struct Row {
     topic: String,
@@ -38,15 +41,15 @@ struct Row {
     host: String,
 }
 
-struct MemberRow {
-    member: GroupMember,
+struct MemberRow<'a> {
+    member: &'a GroupMember,
     partitions: usize,
     lag: String,
 }
 
 #[derive(Template)]
 #[template(path = "group.html")]
-struct GroupPage {
+struct GroupPage<'a> {
     frame: Frame,
     id: String,
     kind: &'static str,
@@ -57,30 +60,31 @@ struct GroupPage {
     lag_time: String,
     /// Partitions without a commit, and those whose leader does not answer.
     uncommitted: usize,
-    silent: usize,
+    unavailable: usize,
     picture: Option<Picture>,
     cut: Cut,
     rows: Vec<Row>,
     /// How many there are; the page has the first.
     member_count: usize,
-    members: Vec<MemberRow>,
+    members: Vec<MemberRow<'a>>,
+    topic_count: usize,
+    topics: Vec<(TopicName, LagSum)>,
+    age: Option<String>,
 }
 
 /// `GET /group?id=`
 pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Response, Failure> {
     let id = query.id;
-    let group = app.admin().describe_group(&id).await?;
-    let owned: BTreeSet<_> =
-        group.members.iter().flat_map(|member| member.partitions.iter().cloned()).collect();
-    let lags = app.admin().group_lag(&id, &owned).await?;
-    let owners: BTreeMap<_, _> = group
-        .members
-        .iter()
-        .flat_map(|member| member.partitions.iter().map(move |at| (at, member)))
-        .collect();
-    let now = now();
-    let row = |lag: &PartitionLag| {
-        let owner = owners.get(&lag.partition);
+    let snapshot = app.snapshot().group(&id).await?;
+    let (all, group) = (&snapshot.value, &snapshot.value.group);
+    let mut shown: Vec<_> = all.partitions.iter().collect();
+    let cut = Cut::of(&mut shown, query.page);
+    let (mut lags, owners): (Vec<_>, Vec<_>) = shown.into_iter().cloned().unzip();
+    PartitionLag::find_unread(app.cluster(), &mut lags).await;
+    // The offsets are as old as the snapshot, so the lag in time is computed for that moment.
+    let now = Timestamp(now().0 - i64::try_from(snapshot.age.as_millis()).unwrap_or(0));
+    let row = |(lag, owner): (&PartitionLag, Option<usize>)| {
+        let owner = owner.and_then(|index| group.members.get(index));
         Row {
             topic: lag.partition.topic.to_string(),
             partition: lag.partition.partition.0,
@@ -93,21 +97,14 @@ pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Re
             host: owner.map(|member| member.host.trim_start_matches('/').to_owned()).unwrap_or_default(),
         }
     };
-    let sum = |lags: &mut dyn Iterator<Item = &PartitionLag>| {
-        count(lags.filter_map(PartitionLag::records).sum::<u64>())
-    };
-    let members = group.members.iter().take(MEMBERS_MAX).map(|member| MemberRow {
-        partitions: member.partitions.len(),
-        lag: sum(&mut lags.iter().filter(|lag| member.partitions.contains(&lag.partition))),
-        member: member.clone(),
-    });
-    let mut shown: Vec<&PartitionLag> = lags.iter().collect();
-    let cut = Cut::of(&mut shown, query.page);
+    let members = group.members.iter().zip(&all.members).take(MEMBERS_MAX);
+    let members =
+        members.map(|(member, lag)| MemberRow { member, partitions: lag.partitions, lag: lag.text() });
     Ok(page::show(&GroupPage {
         frame: app.frame(Section::Groups),
         kind: group.kind,
         assignor: group.assignor.clone(),
-        lag: sum(&mut lags.iter()),
+        lag: count(all.total.records),
         lag_time: lags
             .iter()
             .filter_map(|lag| lag.millis(now))
@@ -115,14 +112,17 @@ pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Re
             .filter(|millis| *millis > 0)
             .map(span)
             .unwrap_or_default(),
-        uncommitted: lags.iter().filter(|lag| lag.committed.is_none()).count(),
-        silent: lags.iter().filter(|lag| lag.log_end.is_none()).count(),
-        picture: app.sampler().group_lag(&id),
-        rows: shown.into_iter().map(row).collect(),
+        uncommitted: all.uncommitted,
+        unavailable: all.unavailable,
+        picture: app.sampler().group_lag(&id, all.partitions.iter().map(|(lag, _)| lag.partition.clone())),
+        rows: lags.iter().zip(owners).map(row).collect(),
+        topic_count: all.topics.len(),
+        topics: all.topics.iter().take(TOPICS_MAX).cloned().collect(),
+        age: age_text(snapshot.age),
         cut,
         member_count: group.members.len(),
         members: members.collect(),
-        state: group.state,
+        state: group.state.clone(),
         id,
     }))
 }

@@ -6,6 +6,7 @@ use axum::response::Response;
 use klamm_client::GroupSummary;
 use serde::Deserialize;
 
+use crate::cached::age_text;
 use crate::failure::Failure;
 use crate::page::{self, Cut, Frame, Section};
 use crate::server::App;
@@ -27,16 +28,25 @@ struct GroupsPage {
     rows: Vec<GroupSummary>,
     bootstrap: String,
     total: usize,
+    age: Option<String>,
 }
 
 /// `GET /groups`
 pub(crate) async fn list(app: App, Query(query): Query<ListQuery>) -> Result<Response, Failure> {
-    let mut rows = app.admin().list_groups().await?;
+    let groups = app.snapshot().group_list().await?;
+    let mut rows: Vec<_> = groups.value.iter().collect();
     let total = rows.len();
     let wanted = query.name.trim().to_lowercase();
     rows.retain(|group| group.group.to_lowercase().contains(&wanted));
     let cut = Cut::of(&mut rows, query.page);
-    let bootstrap =
-        app.cluster().brokers().first().map(|(_, endpoint)| endpoint.to_string()).unwrap_or_default();
-    Ok(page::show(&GroupsPage { frame: app.frame(Section::Groups), query, cut, rows, bootstrap, total }))
+    let (rows, age) = (rows.into_iter().cloned().collect(), age_text(groups.age));
+    let bootstrap = app
+        .snapshot()
+        .admin()
+        .cluster()
+        .brokers()
+        .first()
+        .map(|(_, endpoint)| endpoint.to_string())
+        .unwrap_or_default();
+    Ok(page::show(&GroupsPage { frame: app.frame(Section::Groups), query, cut, rows, bootstrap, total, age }))
 }

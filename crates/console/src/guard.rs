@@ -71,10 +71,10 @@ pub(crate) async fn check(State(site): State<Site>, request: Request, next: Next
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let mut response = match admit(&site, request).await {
         Ok(request) => next.run(request).await,
-        Err(Refused::NoLogin { to }) => {
+        Err(Rejection::NoLogin { to }) => {
             Redirect::to(&format!("/login?to={}", urlencoded(&to))).into_response()
         }
-        Err(Refused::Foreign(problem)) => {
+        Err(Rejection::Foreign(problem)) => {
             page::problem(StatusCode::FORBIDDEN, Section::None, problem, "Nothing was changed.")
         }
     };
@@ -92,18 +92,18 @@ pub(crate) async fn check(State(site): State<Site>, request: Request, next: Next
 }
 
 /// Why a request reaches no page.
-enum Refused {
+enum Rejection {
     NoLogin { to: String },
     Foreign(&'static str),
 }
 
-impl From<&'static str> for Refused {
+impl From<&'static str> for Rejection {
     fn from(problem: &'static str) -> Self {
         Self::Foreign(problem)
     }
 }
 
-async fn admit(site: &Site, mut request: Request) -> Result<Request, Refused> {
+async fn admit(site: &Site, mut request: Request) -> Result<Request, Rejection> {
     let headers = request.headers();
     let host = text(headers, &header::HOST).filter(|host| !site.is_open() || is_this_machine(host));
     let host = host.ok_or("This address is not one of the console's: open it as localhost or 127.0.0.1.")?;
@@ -121,7 +121,7 @@ async fn admit(site: &Site, mut request: Request) -> Result<Request, Refused> {
         None if PUBLIC.contains(&request.uri().path()) => site.token.clone(),
         None => {
             let to = request.uri().path_and_query().filter(|_| is_read).map(ToString::to_string);
-            return Err(Refused::NoLogin { to: to.unwrap_or_default() });
+            return Err(Rejection::NoLogin { to: to.unwrap_or_default() });
         }
     };
     if is_read {

@@ -10,6 +10,7 @@
 //! HTML is made here and escaped by its templates; the browser gets one small script that needs no build. Every request
 //! passes [`guard`] first.
 
+mod bounds;
 mod cached;
 mod cluster;
 mod decode;
@@ -18,6 +19,7 @@ mod filter;
 mod group;
 mod groups;
 mod guard;
+mod lag;
 mod live;
 mod login;
 mod messages;
@@ -34,7 +36,6 @@ mod server;
 mod sessions;
 mod snapshot;
 mod subjects;
-mod survey;
 mod text;
 mod topic;
 mod topics;

@@ -10,12 +10,14 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::stream;
 use klamm_client::{Consumer, ConsumerOptions, Position, Reset};
-use klamm_types::{TopicName, TopicPartition};
+use klamm_types::TopicPartition;
+use tokio::time::{Instant, sleep_until};
 
+use crate::bounds::Bounds;
 use crate::failure::Failure;
 use crate::filter::Filter;
 use crate::messages::SearchForm;
-use crate::scan::Row;
+use crate::scan::{Row, size};
 use crate::schemas::Schemas;
 use crate::server::App;
 
@@ -23,6 +25,11 @@ use crate::server::App;
 const WAIT: Duration = Duration::from_secs(5);
 /// How many messages one event brings at most: the newest. More cannot be read at this pace anyway.
 const ROWS_MAX: usize = 100;
+/// The pace of a stream, so that a busy topic is not read at full speed.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const BYTES_PER_SECOND: u64 = 2 << 20;
+/// A partition with more unread records continues at its end, and the page shows how many were skipped.
+const BACKLOG_MAX: u64 = 1_000;
 
 #[derive(Template)]
 #[template(path = "live_rows.html")]
@@ -34,6 +41,8 @@ struct LiveRows<'a> {
 struct Tail {
     topic: String,
     consumer: Consumer,
+    partitions: Vec<TopicPartition>,
+    next_fetch_at: Instant,
     filter: Filter,
     schemas: Arc<Schemas>,
 }
@@ -45,13 +54,21 @@ pub(crate) async fn stream(
     Query(form): Query<SearchForm>,
 ) -> Result<Response, Failure> {
     let topic = app.topic(&name).await?;
-    let topic_name = TopicName::new(&name).map_err(|_| Failure::no_topic(&name))?;
-    let options = ConsumerOptions { reset: Reset::Latest, ..ConsumerOptions::default() };
+    let filter = form.filter()?;
+    let partitions = form.partitions(&topic, &filter)?;
+    let options = ConsumerOptions {
+        reset: Reset::Latest,
+        bytes_max: 1 << 20,
+        partition_bytes_max: 128 << 10,
+        ..ConsumerOptions::default()
+    };
     let mut consumer = Consumer::new(app.cluster(), options);
-    for partition in form.partitions(&topic)? {
-        consumer.assign(TopicPartition::new(topic_name.clone(), partition), Position::End);
+    // Before the response starts: once the page says "live", no new message may be missed.
+    for (at, (_, end)) in Bounds::of(app.cluster(), &partitions).await.found {
+        consumer.assign(at, Position::Offset(end));
     }
-    let tail = Tail { topic: name, consumer, filter: form.filter()?, schemas: Arc::clone(app.schemas()) };
+    let schemas = Arc::clone(app.schemas());
+    let tail = Tail { topic: name, consumer, partitions, next_fetch_at: Instant::now(), filter, schemas };
     let events = stream::unfold(Some(tail), |tail| async {
         let mut tail = tail?;
         Some(match tail.next().await {
@@ -63,9 +80,14 @@ pub(crate) async fn stream(
 }
 
 impl Tail {
-    /// The next messages as rows, the newest first; without any, a comment that the browser passes over.
+    /// A line with the number of messages that are left out, then the next messages as rows, the newest first. Without
+    /// either, a comment that the browser ignores.
     async fn next(&mut self) -> Result<Event, String> {
+        sleep_until(self.next_fetch_at).await;
         let records = self.consumer.poll(WAIT).await.map_err(|error| error.to_string())?;
+        let bytes: u64 = records.iter().map(size).sum();
+        self.next_fetch_at =
+            Instant::now() + PAUSE_MIN.max(Duration::from_millis(bytes * 1000 / BYTES_PER_SECOND));
         let mut wanted = Vec::new();
         for record in records {
             let decodings = self.schemas.of(&record).await;
@@ -74,13 +96,27 @@ impl Tail {
             }
         }
         wanted.sort_by_key(|(record, _)| std::cmp::Reverse((record.timestamp, record.offset)));
-        let left_out = wanted.len().saturating_sub(ROWS_MAX);
+        let left_out = wanted.len().saturating_sub(ROWS_MAX) as u64 + self.skip_backlog();
         wanted.truncate(ROWS_MAX);
-        if wanted.is_empty() {
+        if wanted.is_empty() && left_out == 0 {
             return Ok(Event::default().comment("nothing new"));
         }
         let rows = wanted.iter().map(|(record, decodings)| Row::of(record, decodings)).collect();
         let html = LiveRows { topic: &self.topic, rows }.render().map_err(|error| error.to_string())?;
-        Ok(Event::default().event("rows").id(left_out.to_string()).data(html))
+        Ok(Event::default().event("rows").data(format!("{left_out}\n{html}")))
+    }
+
+    /// Moves the partitions that are far behind to their ends. Returns the number of skipped offsets.
+    fn skip_backlog(&mut self) -> u64 {
+        let mut skipped = 0;
+        for at in &self.partitions {
+            if let (Some(next), Some(end)) = (self.consumer.position(at), self.consumer.high_watermark(at))
+                && next.distance_to(end) > BACKLOG_MAX
+            {
+                skipped += next.distance_to(end);
+                self.consumer.assign(at.clone(), Position::Offset(end));
+            }
+        }
+        skipped
     }
 }

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use askama::Template;
 use axum::extract::{Path, Query};
 use axum::response::Response;
-use klamm_client::{Isolation, OffsetSpec, TopicView, partition_of_key};
+use klamm_client::{TopicView, partition_of_key};
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 use serde::Deserialize;
 
+use crate::bounds::Bounds;
 use crate::failure::Failure;
 use crate::filter::Filter;
 use crate::page::{self, Frame, Section};
@@ -20,8 +21,16 @@ use crate::topic::Head;
 /// Messages on a page.
 const ROWS: usize = 50;
 
-/// Partitions that cannot be read and are named.
-const NOTES_MAX: usize = 5;
+/// How many partitions a page merges. It fetches from each, and the address of "go on" has an offset for each.
+const BLOCK_PARTITIONS: usize = 500;
+
+/// The partitions that a page reads of a topic with more than [`BLOCK_PARTITIONS`].
+#[derive(Clone, Copy, Debug)]
+struct Block {
+    number: usize,
+    first: usize,
+    last: usize,
+}
 
 /// The form above the messages, as it stands in the address.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -38,6 +47,8 @@ pub(crate) struct SearchForm {
     pub(crate) text: String,
     /// Where to go on, as `partition:offset,...`.
     next: String,
+    /// Which block of partitions to read, from 0.
+    block: Option<usize>,
 }
 
 /// Where to begin.
@@ -61,6 +72,8 @@ struct MessagesPage {
     /// Partitions that cannot be read, and why.
     notes: Vec<String>,
     next: Option<String>,
+    /// `None` if the page covers all requested partitions.
+    block: Option<Block>,
     is_search: bool,
     is_empty_topic: bool,
 }
@@ -89,17 +102,48 @@ impl SearchForm {
         Filter::read(&self.field, &self.path, &self.how, &self.text)
     }
 
-    /// The partitions that are read: one, or all that have a leader.
-    pub(crate) fn partitions(&self, topic: &TopicView) -> Result<Vec<PartitionId>, Failure> {
-        let all = || topic.partitions.iter();
+    /// The partitions that are read: one, a block, or all.
+    pub(crate) fn partitions(
+        &self,
+        topic: &TopicView,
+        filter: &Filter,
+    ) -> Result<Vec<TopicPartition>, Failure> {
+        let name = TopicName::new(&topic.name).map_err(|_| Failure::no_topic(&topic.name))?;
         if self.reads_all() {
-            return Ok(all().filter(|one| one.leader.is_some()).map(|one| one.partition).collect());
+            let first = self.block(topic, filter).map_or(0, |block| block.first);
+            let views = topic.partitions.iter().skip(first).take(BLOCK_PARTITIONS);
+            return Ok(views.map(|one| TopicPartition::new(name.clone(), one.partition)).collect());
         }
-        let wanted = self.partition.trim().parse().map(PartitionId).ok();
-        let found = all().find(|one| Some(one.partition) == wanted);
+        let found =
+            self.partition.trim().parse().ok().and_then(|number| topic.partition(PartitionId(number)));
         let found =
             found.ok_or_else(|| Failure::NotFound { what: format!("partition {}", self.partition) })?;
-        Ok(vec![found.partition])
+        Ok(vec![TopicPartition::new(name, found.partition)])
+    }
+
+    /// The chosen block, or the one with the partition of the key, or the first.
+    fn block(&self, topic: &TopicView, filter: &Filter) -> Option<Block> {
+        let count = topic.partitions.len();
+        (self.reads_all() && count > BLOCK_PARTITIONS).then(|| {
+            let of_key = filter.whole_key().map(|key| partition_of_key(key, count) / BLOCK_PARTITIONS);
+            let number = self.block.or(of_key).unwrap_or(0).min((count - 1) / BLOCK_PARTITIONS);
+            let first = number * BLOCK_PARTITIONS;
+            Block { number, first, last: count.min(first + BLOCK_PARTITIONS) - 1 }
+        })
+    }
+
+    /// The search as a query string, for links that continue it.
+    fn query(&self) -> String {
+        let fields = [
+            ("from", &self.from),
+            ("at", &self.at),
+            ("partition", &self.partition),
+            ("field", &self.field),
+            ("path", &self.path),
+            ("how", &self.how),
+            ("text", &self.text),
+        ];
+        fields.map(|(name, value)| format!("{name}={}", text::urlencoded(value))).join("&")
     }
 
     fn reads_all(&self) -> bool {
@@ -129,37 +173,6 @@ impl SearchForm {
     }
 }
 
-/// The log of each partition: where it begins and ends.
-pub(crate) struct Bounds {
-    pub(crate) found: BTreeMap<TopicPartition, (Offset, Offset)>,
-    /// Partitions that did not answer, and why.
-    pub(crate) notes: Vec<String>,
-}
-
-/// Asks the leaders where the logs of partitions begin and end.
-pub(crate) async fn bounds(app: &App, partitions: &[TopicPartition]) -> Bounds {
-    let of = |spec| partitions.iter().map(|at| (at.clone(), spec)).collect::<Vec<_>>();
-    let (earliest, latest) = (of(OffsetSpec::Earliest), of(OffsetSpec::Latest));
-    let (mut starts, ends) = tokio::join!(
-        app.cluster().offsets(&earliest, Isolation::ReadUncommitted),
-        app.cluster().offsets(&latest, Isolation::ReadUncommitted),
-    );
-    let mut bounds = Bounds { found: BTreeMap::new(), notes: Vec::new() };
-    for (at, end) in ends {
-        match (starts.remove(&at), end) {
-            (Some(Ok(start)), Ok(end)) => {
-                let (start, end) = (start.offset.unwrap_or_default(), end.offset.unwrap_or_default());
-                bounds.found.insert(at, (start, end));
-            }
-            (Some(Err(error)), _) | (_, Err(error)) => {
-                bounds.notes.push(format!("partition {} does not answer: {error}", at.partition));
-            }
-            (None, Ok(_)) => {}
-        }
-    }
-    bounds
-}
-
 /// `GET /topics/{name}`
 pub(crate) async fn show(
     app: App,
@@ -168,22 +181,16 @@ pub(crate) async fn show(
 ) -> Result<Response, Failure> {
     let topic = app.topic(&name).await?;
     let (start, filter, resumed) = (form.start()?, form.filter()?, form.resumed()?);
-    let topic_name = TopicName::new(&name).map_err(|_| Failure::no_topic(&name))?;
-    let at = |partition| TopicPartition::new(topic_name.clone(), partition);
-    let partitions: Vec<_> = form.partitions(&topic)?.into_iter().map(at).collect();
-    let mut bounds = bounds(&app, &partitions).await;
-    let leaderless = topic.partitions.iter().filter(|one| one.leader.is_none());
-    bounds.notes.extend(leaderless.map(|one| format!("partition {} has no leader", one.partition)));
-    let notes = bounds.notes.len();
-    bounds.notes.truncate(NOTES_MAX);
-    if notes > NOTES_MAX {
-        bounds.notes.push(format!("and {} more partitions", notes - NOTES_MAX));
+    let (partitions, block) = (form.partitions(&topic, &filter)?, form.block(&topic, &filter));
+    let mut bounds = Bounds::of(app.cluster(), &partitions).await;
+    let total = bounds.records();
+    if let (Start::Time(time), None) = (start, &resumed) {
+        bounds.start_at(app.cluster(), time).await;
     }
-    let total: u64 = bounds.found.values().map(|(start, end)| start.distance_to(*end)).sum();
     let direction = if start == Start::Newest { Direction::Backward } else { Direction::Forward };
     let (first, others) = match resumed {
         Some(places) => (resume(&bounds, direction, &places), Vec::new()),
-        None => home_first(&filter, &topic, begin(&app, &bounds, start).await),
+        None => home_first(&filter, &topic, begin(&bounds, start)),
     };
     let is_search = filter.is_search();
     let mut outcome = Scan::new(&app, direction, filter.clone(), first).run(ROWS).await?;
@@ -208,10 +215,11 @@ pub(crate) async fn show(
         head: Head::new(&topic, "messages"),
         rows: outcome.rows,
         progress,
-        notes: bounds.notes,
+        notes: bounds.notes(),
+        block,
         next: (!next.is_empty()).then(|| next.join(",")),
         is_search,
-        is_empty_topic: total == 0,
+        is_empty_topic: total == 0 && bounds.failed.is_empty() && partitions.len() == topic.partitions.len(),
         form,
     }))
 }
@@ -230,18 +238,11 @@ fn home_first(
 }
 
 /// The whole logs, or what of them begins at `start`.
-async fn begin(app: &App, bounds: &Bounds, start: Start) -> Vec<PartitionRange> {
-    let mut found = BTreeMap::new();
-    if let Start::Time(time) = start {
-        let queries: Vec<_> = bounds.found.keys().map(|at| (at.clone(), OffsetSpec::At(time))).collect();
-        found = app.cluster().offsets(&queries, Isolation::ReadUncommitted).await;
-    }
+fn begin(bounds: &Bounds, start: Start) -> Vec<PartitionRange> {
     let range = |(at, (first, end)): (&TopicPartition, &(Offset, Offset))| {
         let from = match start {
-            Start::Newest | Start::Oldest => *first,
+            Start::Newest | Start::Oldest | Start::Time(_) => *first,
             Start::Offset(offset) => offset.clamp(*first, (*end).max(*first)),
-            // No record is as late: nothing is read.
-            Start::Time(_) => found.get(at).and_then(|one| one.as_ref().ok()?.offset).unwrap_or(*end),
         };
         PartitionRange::new(at.clone(), from, *end)
     };

@@ -16,6 +16,9 @@ use crate::server::App;
 use crate::text::now;
 use crate::topic::Head;
 
+/// A larger record is sent again as it is, without passing through the form.
+const EDITABLE_BYTES_MAX: u64 = 16 << 10;
+
 /// The record to begin with.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -87,9 +90,11 @@ impl ProduceForm {
             is_plain.then(|| format!("{name}: {value}\n"))
         };
         let headers: Option<String> = record.headers.iter().map(header).collect();
-        let is_key_plain = record.key.as_ref().is_none_or(|key| !key.is_empty());
+        // The field for the key has one line, and an empty one means null.
+        let is_key_plain = record.key.as_ref().is_none_or(|key| !key.is_empty() && !key.contains(&b'\n'));
+        let is_small = crate::scan::size(record) <= EDITABLE_BYTES_MAX;
         match (text(&record.key), text(&record.value), headers) {
-            (Some(key), Some(value), Some(headers)) if is_key_plain => {
+            (Some(key), Some(value), Some(headers)) if is_key_plain && is_small => {
                 let tombstone = if record.value.is_none() { "on" } else { "" }.to_owned();
                 Self { key, value, headers, tombstone, ..Self::default() }
             }

@@ -1,63 +1,93 @@
-//! The groups that read a topic.
+//! The groups that read each topic. The protocol has no request for this, so the offsets of every group are fetched.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
-use klamm_client::{Isolation, OffsetSpec, TopicView};
-use klamm_types::{PartitionId, TopicName, TopicPartition};
+use klamm_client::{Admin, GroupSummary};
+use klamm_types::TopicPartition;
 
-use crate::failure::Failure;
-use crate::server::App;
+use crate::bounds::Bounds;
+use crate::cached::Loaded;
+use crate::lag::LagSum;
+use crate::page::Cut;
 use crate::text::count;
 
-/// How many groups are asked whether they read a topic: each costs a request.
-const ASKED_MAX: usize = 200;
+/// How many groups are requested at a time.
+const GROUPS_AT_ONCE: usize = 16;
+/// The requests for a group cost a broker about as much as this many partitions.
+const GROUP_COST: usize = 50;
 
 /// A group with a commit for the topic.
+#[derive(Clone, Debug)]
 pub(crate) struct Reader {
-    pub(crate) group: String,
-    pub(crate) state: String,
-    /// How many partitions have a commit.
-    pub(crate) partitions: usize,
-    pub(crate) lag: String,
+    pub(crate) group: Arc<GroupSummary>,
+    pub(crate) lag: LagSum,
 }
 
-/// The groups that were found.
+/// One page of the groups that read a topic.
 pub(crate) struct Readers {
     pub(crate) rows: Vec<Reader>,
-    /// Groups that were not asked, or did not answer.
+    pub(crate) cut: Cut,
+    /// Groups whose offsets could not be fetched.
     pub(crate) unknown: usize,
 }
 
-/// Asks the groups for their commits.
-pub(crate) async fn of_topic(app: &App, topic: &TopicView) -> Result<Readers, Failure> {
-    let name = TopicName::new(&topic.name).map_err(|_| Failure::no_topic(&topic.name))?;
-    let groups = app.admin().list_groups().await?;
-    let asked = groups.iter().take(ASKED_MAX);
-    let answers = join_all(asked.map(|group| app.admin().committed_offsets(&group.group))).await;
-    let at = |number: PartitionId| TopicPartition::new(name.clone(), number);
-    let led = topic.partitions.iter().filter(|one| one.leader.is_some());
-    let queries: Vec<_> = led.map(|one| (at(one.partition), OffsetSpec::Latest)).collect();
-    let ends = app.cluster().offsets(&queries, Isolation::ReadUncommitted).await;
-    let mut readers = Readers { rows: Vec::new(), unknown: groups.len().saturating_sub(ASKED_MAX) };
-    for (group, answer) in groups.iter().zip(answers) {
-        let Ok(offsets) = answer else {
-            readers.unknown += 1;
-            continue;
-        };
-        let own: Vec<_> = offsets.iter().filter(|(at, _)| at.topic == name).collect();
-        if own.is_empty() {
-            continue;
+#[derive(Debug, Default)]
+pub(crate) struct AllReaders {
+    by_topic: HashMap<String, Vec<Reader>>,
+    unknown: usize,
+}
+
+impl AllReaders {
+    pub(crate) async fn load(admin: Admin) -> Loaded<Self> {
+        let groups = admin.list_groups().await?;
+        let (mut all, mut cost) = (Self::default(), groups.len() * GROUP_COST);
+        for chunk in groups.chunks(GROUPS_AT_ONCE) {
+            let requests: Vec<_> = chunk.iter().map(|group| admin.committed_offsets(&group.group)).collect();
+            let results = join_all(requests).await;
+            let partitions: BTreeSet<_> = results.iter().flatten().flat_map(BTreeMap::keys).collect();
+            let partitions: Vec<TopicPartition> = partitions.into_iter().cloned().collect();
+            let bounds = Bounds::of(admin.cluster(), &partitions).await;
+            for (group, result) in chunk.iter().zip(results) {
+                let Ok(commits) = result else {
+                    all.unknown += 1;
+                    continue;
+                };
+                cost += commits.len();
+                let mut lags: BTreeMap<&str, LagSum> = BTreeMap::new();
+                for (at, committed) in &commits {
+                    lags.entry(at.topic.as_str()).or_default().add(bounds.lag(at, committed.offset));
+                    // Pages are served by the same thread.
+                    tokio::task::coop::consume_budget().await;
+                }
+                let group = Arc::new(group.clone());
+                for (topic, lag) in lags {
+                    all.by_topic
+                        .entry(topic.to_owned())
+                        .or_default()
+                        .push(Reader { group: Arc::clone(&group), lag });
+                }
+            }
         }
-        let behind = own.iter().map(|(at, committed)| {
-            let end = ends.get(*at)?.as_ref().ok()?.offset?;
-            Some(committed.offset.distance_to(end))
-        });
-        let lag: Option<u64> = behind.sum();
-        readers.rows.push(Reader {
-            group: group.group.clone(),
-            state: group.state.clone(),
-            partitions: own.len(),
-            lag: lag.map_or_else(|| "unknown".to_owned(), count),
-        });
+        Ok((all, cost))
     }
-    Ok(readers)
+
+    pub(crate) fn of_topic(&self, topic: &str, page: usize) -> Readers {
+        let mut rows = self.by_topic.get(topic).cloned().unwrap_or_default();
+        Readers { cut: Cut::of(&mut rows, page), rows, unknown: self.unknown }
+    }
+
+    /// The number of groups and the largest lag, for the list of topics.
+    pub(crate) fn summary(&self, topic: &str) -> String {
+        let Some(readers) = self.by_topic.get(topic) else {
+            return if self.unknown == 0 { "none" } else { "unknown" }.to_owned();
+        };
+        let groups = format!("{}{}", readers.len(), if self.unknown == 0 { "" } else { " or more" });
+        match readers.iter().map(|reader| reader.lag.records).max().unwrap_or(0) {
+            _ if readers.iter().any(|reader| reader.lag.unknown > 0) => groups,
+            0 => format!("{groups}, up to date"),
+            lag => format!("{groups}, {} behind", count(lag)),
+        }
+    }
 }

@@ -11,16 +11,19 @@ use serde::Deserialize;
 use std::time::Duration;
 use tokio::time::Instant;
 
+use crate::bounds::Bounds;
 use crate::decode::{Form, SHOWN_BYTES_MAX, Shown};
 use crate::failure::Failure;
-use crate::page::{self, Frame, Section};
+use crate::page::{self, Cut, Frame, Section};
 use crate::schemas::Decoding;
 use crate::server::App;
 use crate::text::time;
 use crate::topic::Head;
 
 /// How long to wait for a record.
-const PATIENCE: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+/// How much of the name and of the value of a header is shown in the table.
+const HEADER_BYTES_MAX: usize = 200;
 
 /// Which record, and how to show it.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -34,9 +37,16 @@ pub(crate) struct RecordQuery {
     part: String,
     /// After it was sent from here.
     sent: bool,
+    /// The page of the headers.
+    page: usize,
+    /// The index of the header that is shown in full.
+    header: Option<usize>,
+    /// Downloads the whole text that the page shows instead of the bytes.
+    decoded: bool,
 }
 
 struct HeaderRow {
+    index: usize,
     name: Shown,
     value: Shown,
 }
@@ -52,6 +62,7 @@ struct RecordPage {
     key: Shown,
     value: Shown,
     headers: Vec<HeaderRow>,
+    cut: Cut,
 }
 
 impl RecordPage {
@@ -101,7 +112,10 @@ pub(crate) async fn read(
     if known.partition(at.partition).is_none() || offset < 0 {
         return Err(missing());
     }
-    let bounds = crate::messages::bounds(app, std::slice::from_ref(&at)).await;
+    let mut bounds = Bounds::of(app.cluster(), std::slice::from_ref(&at)).await;
+    if let Some(error) = bounds.failed.remove(&at) {
+        return Err(error.into());
+    }
     let range = bounds.found.get(&at).copied().unwrap_or_default();
     if !(range.0.0..range.1.0).contains(&offset) {
         return Err(missing());
@@ -109,7 +123,7 @@ pub(crate) async fn read(
     let options = ConsumerOptions { partition_bytes_max: 1, ..ConsumerOptions::default() };
     let mut consumer = Consumer::new(app.cluster(), options);
     consumer.assign(at.clone(), Position::Offset(Offset(offset)));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + FETCH_TIMEOUT;
     while Instant::now() < deadline {
         let records = consumer.poll(Duration::from_millis(250)).await?;
         if let Some(record) = records.into_iter().find(|record| record.offset.0 == offset) {
@@ -136,10 +150,17 @@ pub(crate) async fn show(
         let max = if query.part == part { usize::MAX } else { SHOWN_BYTES_MAX };
         Shown::of(bytes.map(AsRef::as_ref), decoding, query.form(), max)
     };
-    let header = |(name, value): &(Bytes, Option<Bytes>)| HeaderRow {
-        name: Shown::of(Some(name), None, None, SHOWN_BYTES_MAX),
-        value: Shown::of(value.as_deref(), None, None, SHOWN_BYTES_MAX),
-    };
+    let mut headers: Vec<_> = record.headers.iter().enumerate().collect();
+    let cut = Cut::of(&mut headers, query.page);
+    let headers = headers.into_iter().map(|(index, (name, value))| {
+        let max = if query.header == Some(index) { usize::MAX } else { HEADER_BYTES_MAX };
+        HeaderRow {
+            index,
+            name: Shown::of(Some(name), None, None, max),
+            value: Shown::of(value.as_deref(), None, None, max),
+        }
+    });
+    let headers = headers.collect();
     Ok(page::show(&RecordPage {
         frame: app.frame(Section::Topics),
         head: Head::new(&topic, "messages"),
@@ -147,7 +168,8 @@ pub(crate) async fn show(
         leader_epoch: record.leader_epoch.0,
         key: shown("key", record.key.as_ref(), decodings.key.as_ref()),
         value: shown("value", record.value.as_ref(), decodings.value.as_ref()),
-        headers: record.headers.iter().map(header).collect(),
+        headers,
+        cut,
         query,
     }))
 }
@@ -159,9 +181,16 @@ pub(crate) async fn download(
     Query(query): Query<RecordQuery>,
 ) -> Result<Response, Failure> {
     let record = read(&app, &name, query.p, query.o).await?;
-    let (part, bytes) = if query.part == "key" { ("key", record.key) } else { ("value", record.value) };
-    let bytes =
+    let decodings = if query.decoded { app.schemas().of(&record).await } else { Default::default() };
+    let (part, bytes, decoding) = match query.part.as_str() {
+        "key" => ("key", record.key, decodings.key),
+        _ => ("value", record.value, decodings.value),
+    };
+    let mut bytes =
         bytes.ok_or_else(|| Failure::NotFound { what: format!("{part} in this record: it is null") })?;
+    if query.decoded {
+        bytes = Shown::of(Some(&bytes), decoding.as_ref(), query.form(), usize::MAX).text.into();
+    }
     // The letters of topic names need no quoting.
     let disposition = format!("attachment; filename=\"{name}-{}-{}-{part}.bin\"", query.p, query.o);
     let mut response = bytes.into_response();

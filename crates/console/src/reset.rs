@@ -6,13 +6,13 @@ use askama::Template;
 use axum::Form;
 use axum::extract::Query;
 use axum::response::{IntoResponse as _, Redirect, Response};
-use klamm_client::{Isolation, OffsetSpec};
+use klamm_client::CommittedOffset;
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 use serde::Deserialize;
 
+use crate::bounds::{Bounds, partitions_of};
 use crate::failure::Failure;
 use crate::guard::Token;
-use crate::messages::bounds;
 use crate::page::{self, Frame, Section};
 use crate::server::App;
 use crate::text::{self, count};
@@ -31,7 +31,9 @@ pub(crate) struct ResetForm {
 
 /// Partitions that a form can reset at once, and those that the preview lists.
 const CHANGES_MAX: usize = 1_000;
-const SHOWN_MAX: usize = 100;
+const SHOWN_MAX: usize = 50;
+/// The most bytes of offsets in a form.
+const OFFSETS_BYTES_MAX: usize = 50_000;
 
 struct Change {
     partition: TopicPartition,
@@ -55,7 +57,7 @@ impl Change {
 
     /// How many records are read again, or passed over.
     fn effect(&self) -> String {
-        let old = self.old.unwrap_or(self.new);
+        let Some(old) = self.old else { return "first commit".to_owned() };
         match self.new.0 - old.0 {
             0 => "no change".to_owned(),
             again if again < 0 => format!("{} read again", count(-again)),
@@ -70,6 +72,7 @@ struct ResetPage {
     frame: Frame,
     token: Token,
     form: ResetForm,
+    /// Suggestions for the field; it takes any topic.
     topics: Vec<String>,
     members: usize,
     changes: Vec<Change>,
@@ -81,10 +84,6 @@ struct ResetPage {
 }
 
 impl ResetForm {
-    fn is_of(&self, topic: &str) -> bool {
-        self.topic == topic
-    }
-
     fn is_to(&self, to: &str) -> bool {
         self.to == to
     }
@@ -93,87 +92,76 @@ impl ResetForm {
 /// `GET /group/reset?id=`: without `to` only the form.
 pub(crate) async fn preview(app: App, Query(form): Query<ResetForm>) -> Result<Response, Failure> {
     let group = app.admin().describe_group(&form.id).await?;
-    let committed = app.admin().committed_offsets(&form.id).await?;
-    let committed: BTreeMap<_, _> = committed.into_iter().map(|(at, found)| (at, found.offset)).collect();
-    let mut topics: Vec<String> = committed.keys().map(|at| at.topic.to_string()).collect();
-    topics.dedup();
-    let mut notes = Vec::new();
-    let mut changes = Vec::new();
+    let known = app.snapshot().group(&form.id).await?.value;
+    let (mut changes, mut notes) = (Vec::new(), Vec::new());
     if !form.to.is_empty() {
-        (changes, notes) = changes_of(&app, &form, &committed).await?;
-    }
-    let change_count = changes.len();
-    if change_count > CHANGES_MAX {
-        notes.push(format!(
-            "{change_count} partitions are too many for a page: choose one topic, or use klamm group reset-offsets"
-        ));
-        changes.clear();
+        if form.topic.is_empty() && known.partitions.len() > CHANGES_MAX {
+            return Err(too_many(known.partitions.len()));
+        }
+        (changes, notes) = changes_of(&app, &form).await?;
     }
     let offset = |change: &Change| format!("{}:{}", change.partition, change.new);
+    let offsets = changes.iter().map(offset).collect::<Vec<_>>().join(",");
+    if offsets.len() > OFFSETS_BYTES_MAX {
+        return Err(too_many(changes.len()));
+    }
     Ok(page::show(&ResetPage {
         frame: app.frame(Section::Groups),
         token: app.token(),
-        topics,
+        topics: known.topics.iter().take(SHOWN_MAX).map(|(topic, _)| topic.to_string()).collect(),
         members: group.members.len(),
-        offsets: changes.iter().map(offset).collect::<Vec<_>>().join(","),
-        change_count,
+        offsets,
+        change_count: changes.len(),
         changes: changes.into_iter().take(SHOWN_MAX).collect(),
         notes,
         form,
     }))
 }
 
-async fn changes_of(
-    app: &App,
-    form: &ResetForm,
-    committed: &BTreeMap<TopicPartition, Offset>,
-) -> Result<(Vec<Change>, Vec<String>), Failure> {
-    let mut partitions: Vec<TopicPartition> = committed.keys().cloned().collect();
-    if !form.topic.is_empty() {
+fn too_many(partitions: usize) -> Failure {
+    let advice = "choose one topic, or use klamm group reset-offsets";
+    Failure::form("Topic", format!("{partitions} partitions are too many for a page: {advice}"))
+}
+
+/// The changes, from current offsets, and notes on the partitions that are left out.
+async fn changes_of(app: &App, form: &ResetForm) -> Result<(Vec<Change>, Vec<String>), Failure> {
+    let (committed, partitions) = if form.topic.is_empty() {
+        let committed = app.admin().committed_offsets(&form.id).await?;
+        let partitions: Vec<_> = committed.keys().cloned().collect();
+        (committed, partitions)
+    } else {
         // All partitions of the topic, also those without a commit.
-        let topic = app.topic(&form.topic).await?;
-        let name = TopicName::new(&form.topic).map_err(|_| Failure::no_topic(&form.topic))?;
-        partitions =
-            topic.partitions.iter().map(|one| TopicPartition::new(name.clone(), one.partition)).collect();
+        let partitions = partitions_of(&app.topic(form.topic.trim()).await?.view);
+        (CommittedOffset::of_partitions(app.admin(), &form.id, &partitions).await?, partitions)
+    };
+    if partitions.len() > CHANGES_MAX {
+        return Err(too_many(partitions.len()));
     }
-    let bounds = bounds(app, &partitions).await;
-    let by_time = times(app, form, &partitions).await?;
+    let mut bounds = Bounds::of(app.cluster(), &partitions).await;
+    if form.to == "time" {
+        let time = text::read_time(&form.at, text::now()).ok_or_else(|| {
+            Failure::form("Time", "write it in UTC as 2026-05-01 12:00, or as 15m, 2h or 3d ago")
+        })?;
+        bounds.start_at(app.cluster(), time).await;
+    }
+    let notes = bounds.notes();
     let number = || {
         let number = form.at.trim().parse::<i64>();
         number.map_err(|_| Failure::form("Offset", "write a number, as 1200, or -100 to shift back"))
     };
     let mut changes = Vec::new();
     for (partition, (start, end)) in bounds.found {
-        let old = committed.get(&partition).copied();
+        let old = committed.get(&partition).map(|committed| committed.offset);
         let wanted = match form.to.as_str() {
-            "earliest" => start,
+            "earliest" | "time" => start,
             "latest" => end,
             "offset" => Offset(number()?),
             "shift" => Offset(old.unwrap_or(start).0.saturating_add(number()?)),
-            "time" => by_time.get(&partition).copied().unwrap_or(end),
             _ => return Err(Failure::form("To", "choose earliest, latest, time, offset or shift")),
         };
         changes.push(Change { partition, old, new: wanted.clamp(start, end.max(start)), end });
     }
-    Ok((changes, bounds.notes))
-}
-
-/// The first offset at or after the wanted time, where there is one.
-async fn times(
-    app: &App,
-    form: &ResetForm,
-    partitions: &[TopicPartition],
-) -> Result<BTreeMap<TopicPartition, Offset>, Failure> {
-    if form.to != "time" {
-        return Ok(BTreeMap::new());
-    }
-    let time = text::read_time(&form.at, text::now());
-    let time = time.ok_or_else(|| {
-        Failure::form("Time", "write it in UTC as 2026-05-01 12:00, or as 15m, 2h or 3d ago")
-    })?;
-    let queries: Vec<_> = partitions.iter().map(|at| (at.clone(), OffsetSpec::At(time))).collect();
-    let found = app.cluster().offsets(&queries, Isolation::ReadUncommitted).await;
-    Ok(found.into_iter().filter_map(|(at, one)| Some((at, one.ok()?.offset?))).collect())
+    Ok((changes, notes))
 }
 
 /// The offsets that were shown.
@@ -194,7 +182,9 @@ pub(crate) async fn apply(app: App, Form(form): Form<ApplyForm>) -> Result<Respo
     let offsets: Option<BTreeMap<_, _>> = form.offsets.split(',').map(read).collect();
     let offsets =
         offsets.ok_or_else(|| Failure::form("Offsets", "this form is damaged: preview the reset again"))?;
-    for (at, result) in app.admin().alter_committed_offsets(&form.id, &offsets).await? {
+    let results = app.admin().alter_committed_offsets(&form.id, &offsets).await;
+    app.snapshot().on_offsets_reset(&form.id);
+    for (at, result) in results? {
         if let Err(error) = result {
             return Err(Failure::form("Offsets", format!("{at}: {}", error.text())));
         }

@@ -24,7 +24,12 @@ const READ_BYTES_MAX: u64 = 256 << 20;
 /// How many records of one partition are read at a time, at most.
 const STEP_MAX: i64 = 20_000;
 /// How long to wait for a leader before looking at the clock.
-const PATIENCE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The first piece is small, since the size of the records is not known yet.
+const STEP_FIRST: i64 = 2;
+/// How many bytes the pieces of all partitions should have together. A piece that is not finished within the budget is
+/// read again by "go on", so pieces must be much smaller than the budget.
+const ROUND_BYTES: u64 = 16 << 20;
 
 /// From new to old, or from old to new.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +104,7 @@ impl PartitionRange {
         Self { at, start: start.0, end: end.0, found: VecDeque::new() }
     }
 
-    fn is_hungry(&self) -> bool {
+    fn needs_fetch(&self) -> bool {
         self.found.is_empty() && self.start < self.end
     }
 
@@ -152,8 +157,8 @@ impl Scan {
     pub(crate) fn new(app: &App, direction: Direction, filter: Filter, ranges: Vec<PartitionRange>) -> Self {
         let options = ConsumerOptions {
             reset: Reset::Earliest,
-            wait_max: Duration::from_millis(100),
-            partition_bytes_max: 256 << 10,
+            wait_max: POLL_INTERVAL,
+            partition_bytes_max: ((8 << 20) / ranges.len().max(1)).clamp(32 << 10, 256 << 10) as i32,
             ..ConsumerOptions::default()
         };
         Self {
@@ -162,7 +167,7 @@ impl Scan {
             direction,
             filter,
             ranges,
-            step: 0,
+            step: STEP_FIRST,
             deadline: Instant::now() + TIME_MAX,
             read: 0,
             read_bytes: 0,
@@ -173,11 +178,12 @@ impl Scan {
     /// Up to `limit` records that the filter takes.
     pub(crate) async fn run(mut self, limit: usize) -> Result<Outcome, ClientError> {
         let share = limit.div_ceil(self.ranges.len().max(1)).max(5);
-        self.step = i64::try_from(2 * share).unwrap_or(STEP_MAX);
+        let page_step = i64::try_from(2 * share).unwrap_or(STEP_MAX);
         let mut rows = Vec::new();
         while rows.len() < limit {
-            if !self.is_spent() && self.ranges.iter().any(PartitionRange::is_hungry) {
-                self.feed().await?;
+            if !self.is_over_budget() && self.ranges.iter().any(PartitionRange::needs_fetch) {
+                self.fetch_pieces().await?;
+                self.step = self.next_step(page_step);
                 continue;
             }
             match self.take_next() {
@@ -190,7 +196,16 @@ impl Scan {
         Ok(Outcome { rows, read: self.read, reached: self.reached, rest: rest.collect() })
     }
 
-    fn is_spent(&self) -> bool {
+    /// How many records the next piece of each partition has.
+    fn next_step(&self, page_step: i64) -> i64 {
+        // Where little is found, larger pieces cost fewer requests.
+        let wanted = if self.filter.is_search() { page_step.max(self.step * 4) } else { page_step };
+        let partitions = self.ranges.iter().filter(|range| range.needs_fetch()).count().max(1) as u64;
+        let record_bytes = (self.read_bytes / self.read.max(1)).max(1);
+        wanted.min((ROUND_BYTES / record_bytes / partitions).cast_signed()).clamp(1, STEP_MAX)
+    }
+
+    fn is_over_budget(&self) -> bool {
         Instant::now() >= self.deadline || self.read_bytes >= READ_BYTES_MAX
     }
 
@@ -205,16 +220,16 @@ impl Scan {
         range?.found.pop_front()
     }
 
-    /// Reads the next piece of every range that has nothing to offer.
-    async fn feed(&mut self) -> Result<(), ClientError> {
+    /// Reads the next piece of every range that has no found records left.
+    async fn fetch_pieces(&mut self) -> Result<(), ClientError> {
         let mut wanted = BTreeMap::new();
-        for (index, range) in self.ranges.iter().enumerate().filter(|(_, range)| range.is_hungry()) {
+        for (index, range) in self.ranges.iter().enumerate().filter(|(_, range)| range.needs_fetch()) {
             let piece = range.piece(self.direction, self.step);
             self.consumer.assign(range.at.clone(), Position::Offset(Offset(piece.0)));
             wanted.insert(range.at.clone(), (index, piece, Vec::new()));
         }
-        while !wanted.is_empty() && !self.is_spent() {
-            for record in self.consumer.poll(PATIENCE).await? {
+        while !wanted.is_empty() && !self.is_over_budget() {
+            for record in self.consumer.poll(POLL_INTERVAL).await? {
                 let Some((_, (_, end), rows)) = wanted.get_mut(&record.partition) else { continue };
                 if record.offset.0 < *end {
                     self.read += 1;
@@ -241,10 +256,6 @@ impl Scan {
                 }
             }
         }
-        // Where little is found, larger pieces cost fewer requests.
-        if self.filter.is_search() {
-            self.step = (self.step * 4).min(STEP_MAX);
-        }
         Ok(())
     }
 
@@ -257,14 +268,17 @@ impl Scan {
     }
 }
 
-fn size(record: &ConsumedRecord) -> u64 {
+/// About how many bytes a record has.
+pub(crate) fn size(record: &ConsumedRecord) -> u64 {
     let length = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
-    (64 + length(&record.key) + length(&record.value)) as u64
+    let headers: usize = record.headers.iter().map(|(name, value)| name.len() + length(value)).sum();
+    (64 + headers + length(&record.key) + length(&record.value)) as u64
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::Connecting;
 
     fn row(offset: i64) -> Row {
         let nothing = Shown::line(None, None);
@@ -275,6 +289,19 @@ mod tests {
             key: nothing.clone(),
             value: nothing,
             headers: 0,
+        }
+    }
+
+    #[tokio::test]
+    async fn pieces_of_large_records_are_small() {
+        let connecting =
+            Connecting { bootstrap: Vec::new(), security: Default::default(), schemas: Arc::default() };
+        let app = App::new(&connecting, Default::default(), None);
+        let mut scan =
+            Scan::new(&app, Direction::Backward, Filter::read("", "", "", "").unwrap(), Vec::new());
+        for (record_bytes, step) in [(100, 100), (5 << 20, 3), (100 << 20, 1)] {
+            (scan.read, scan.read_bytes) = (2, 2 * record_bytes);
+            assert_eq!(scan.next_step(100), step);
         }
     }
 

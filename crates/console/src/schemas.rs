@@ -21,7 +21,7 @@ use self::avro::AvroDecoder;
 use self::protobuf::ProtobufDecoder;
 use self::registry::{Registry, RegistryError, Schema};
 
-/// How long a schema that cannot be had is not asked for again.
+/// How long to wait before a schema that failed to load is requested again.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(10);
 /// Schemas that are kept. After that all are forgotten, which costs a request each.
 const KNOWN_MAX: usize = 1_000;

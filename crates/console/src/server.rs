@@ -12,9 +12,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{get, post};
 use axum::{Router, middleware};
-use klamm_client::{
-    Admin, ClientOptions, ClientSecurity, Cluster, Endpoint, Producer, ProducerOptions, TopicView,
-};
+use klamm_client::{Admin, ClientOptions, ClientSecurity, Cluster, Endpoint, Producer, ProducerOptions};
 use tokio::net::TcpListener;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -26,11 +24,13 @@ use crate::schemas::Schemas;
 use crate::schemas::registry::{Registry, RegistryAddress};
 use crate::sessions::Site;
 use crate::snapshot::Snapshot;
-use crate::survey::Survey;
+use crate::topic::Topic;
 use crate::{cluster, group, groups, live, login, messages, produce, record, reset, subjects, topic, topics};
 
 /// How long the console tries before a page says that the cluster does not answer.
-const PATIENCE: Duration = Duration::from_secs(4);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a metadata request, with the login before it, waits for one broker.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Which cluster to show, and where.
 #[derive(Clone, Debug)]
@@ -84,7 +84,7 @@ pub enum ConsoleError {
         /// Where it was to listen.
         listen: SocketAddr,
     },
-    /// The address cannot be had.
+    /// The address is not available.
     #[error("the console cannot listen on {listen}: {source}")]
     Listen {
         /// The address.
@@ -105,7 +105,9 @@ pub struct Console {
 /// The cluster as one user sees it, with what all pages share. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct App {
+    /// The same for all sessions of a user.
     shared: Arc<Shared>,
+    token: Token,
 }
 
 #[derive(Debug)]
@@ -114,9 +116,7 @@ struct Shared {
     producer: Producer,
     snapshot: Snapshot,
     sampler: Sampler,
-    survey: Survey,
     schemas: Arc<Schemas>,
-    token: Token,
     /// Who has logged in.
     user: Option<String>,
 }
@@ -140,7 +140,7 @@ impl Console {
     /// Listens. The cluster need not run yet.
     ///
     /// # Errors
-    /// [`ConsoleError`] if the address cannot be had, or is open to others.
+    /// [`ConsoleError`] if the address is not available, or is open to others.
     pub async fn bind(options: ConsoleOptions) -> Result<Self, ConsoleError> {
         options.check()?;
         let listen = options.listen;
@@ -172,15 +172,14 @@ impl Console {
     }
 }
 
-/// Looks at the cluster from time to time, as each of those who look at the console.
+/// Takes the samples for the charts of each user.
 async fn sample(site: &Site) -> Infallible {
     let mut ticks = interval(SAMPLE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         for app in site.visitors() {
-            app.sampler().sample(app.admin()).await;
-            app.shared.survey.refresh(app.admin()).await;
+            app.sampler().sample(app.snapshot().admin()).await;
         }
     }
 }
@@ -198,23 +197,33 @@ impl App {
     pub(crate) fn new(connecting: &Connecting, security: ClientSecurity, user: Option<String>) -> Self {
         let client = ClientOptions {
             client_id: "klamm-console".to_owned(),
-            operation_timeout: PATIENCE,
+            operation_timeout: OPERATION_TIMEOUT,
+            metadata_timeout: METADATA_TIMEOUT,
             security,
             ..ClientOptions::default()
         };
         let cluster = Cluster::new(connecting.bootstrap.clone(), client);
-        let delivery = ProducerOptions { delivery_timeout: 3 * PATIENCE, ..ProducerOptions::default() };
+        let delivery =
+            ProducerOptions { delivery_timeout: 3 * OPERATION_TIMEOUT, ..ProducerOptions::default() };
         let shared = Shared {
             producer: Producer::new(cluster.apart(), delivery),
+            snapshot: Snapshot::new(&cluster),
             admin: Admin::new(cluster),
-            snapshot: Snapshot::default(),
             sampler: Sampler::default(),
-            survey: Survey::default(),
             schemas: Arc::clone(&connecting.schemas),
-            token: Token::random(),
             user,
         };
-        Self { shared: Arc::new(shared) }
+        Self { shared: Arc::new(shared), token: Token::random() }
+    }
+
+    /// Another session with the same connections and cached data.
+    pub(crate) fn with_new_token(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), token: Token::random() }
+    }
+
+    /// The same for two sessions only if they share their data.
+    pub(crate) fn identity(&self) -> usize {
+        Arc::as_ptr(&self.shared).addr()
     }
 
     pub(crate) fn admin(&self) -> &Admin {
@@ -237,16 +246,12 @@ impl App {
         &self.shared.sampler
     }
 
-    pub(crate) fn survey(&self) -> &Survey {
-        &self.shared.survey
-    }
-
     pub(crate) fn schemas(&self) -> &Arc<Schemas> {
         &self.shared.schemas
     }
 
     pub(crate) fn token(&self) -> Token {
-        self.shared.token.clone()
+        self.token.clone()
     }
 
     pub(crate) fn frame(&self, section: Section) -> Frame {
@@ -254,14 +259,14 @@ impl App {
         Frame { section, has_schemas: self.schemas().registry().is_some(), user }
     }
 
-    /// A topic as the last look at the cluster has it.
-    pub(crate) async fn topic(&self, name: &str) -> Result<TopicView, Failure> {
-        let found = self.snapshot().topic(self.admin(), name).await?;
+    /// The current metadata of a topic.
+    pub(crate) async fn topic(&self, name: &str) -> Result<Topic, Failure> {
+        let found = Topic::describe(self.cluster(), name).await?;
         found.ok_or_else(|| Failure::no_topic(name))
     }
 
     /// A topic that people may change: those of the cluster itself are locked.
-    pub(crate) async fn changeable(&self, name: &str) -> Result<TopicView, Failure> {
+    pub(crate) async fn changeable(&self, name: &str) -> Result<Topic, Failure> {
         let topic = self.topic(name).await?;
         if topic.is_internal {
             return Err(Failure::form(

@@ -73,14 +73,16 @@ impl Site {
         }
     }
 
-    /// The cluster as each visitor sees it. Sessions that have expired are forgotten, with their passwords.
+    /// The cluster as each user sees it. Sessions that have expired are forgotten, with their passwords.
     pub(crate) fn visitors(&self) -> Vec<App> {
         match &*self.access {
             Access::Open(app) => vec![app.clone()],
             Access::Login(sessions) => {
                 let mut sessions = sessions.lock();
                 sessions.retain(|_, session| session.is_alive());
-                sessions.values().map(|session| session.app.clone()).collect()
+                let users: BTreeMap<_, _> =
+                    sessions.values().map(|session| (session.app.identity(), &session.app)).collect();
+                users.into_values().cloned().collect()
             }
         }
     }
@@ -107,6 +109,9 @@ impl Site {
         let name = Token::random().to_string();
         if let Access::Login(sessions) = &*self.access {
             let mut sessions = sessions.lock();
+            // The password must match too: after a change, the old one cannot open connections.
+            let same = sessions.values().find(|session| credentials(&session.app) == credentials(&app));
+            let app = same.map(|session| session.app.with_new_token()).unwrap_or(app);
             sessions.insert(name.clone(), Session { app, used: Instant::now() });
             if sessions.len() > SESSIONS_MAX {
                 let oldest = sessions.iter().min_by_key(|(_, session)| session.used);
@@ -122,4 +127,9 @@ impl Site {
             sessions.lock().remove(session);
         }
     }
+}
+
+fn credentials(app: &App) -> Option<(&str, &[u8])> {
+    let login = app.cluster().options().security.login.as_ref()?;
+    Some((&login.user, login.password.expose()))
 }

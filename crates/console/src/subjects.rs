@@ -14,6 +14,7 @@ use crate::page::{self, Cut, Frame, Section};
 use crate::schemas::registry::{Compatibility, NewSchema, Registry, Schema};
 use crate::server::App;
 use crate::text::urlencoded;
+use crate::topic::Topic;
 
 /// Comparing longer schemas would take too long for a page.
 const COMPARED_BYTES_MAX: usize = 256 << 10;
@@ -104,7 +105,7 @@ pub(crate) async fn show(app: App, Query(query): Query<SubjectQuery>) -> Result<
     let compatibility = registry.compatibility(&subject).await.unwrap_or_else(|error| error.to_string());
     let name = subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key"));
     let topic = match name {
-        Some(name) => app.snapshot().topic(app.admin(), name).await?.map(|topic| topic.name),
+        Some(name) => Topic::describe(app.cluster(), name).await?.map(|topic| topic.view.name),
         None => None,
     };
     Ok(page::show(&SubjectPage {

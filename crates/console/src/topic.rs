@@ -1,21 +1,78 @@
 //! One topic: its partitions, the groups that read it, its settings, and its end.
 
+use std::ops::Deref;
+use std::time::Duration;
+
 use askama::Template;
 use axum::Form;
 use axum::extract::{Path, Query};
 use axum::response::{IntoResponse as _, Redirect, Response};
-use klamm_client::{ApiError, ConfigEntry, ConfigOperation, ConfigResource, ConfigSource, TopicView};
+use klamm_client::{
+    ApiError, Cluster, ConfigEntry, ConfigOperation, ConfigResource, ConfigSource, Operation, TopicView,
+};
+use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::MetadataRequest;
+use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 use serde::Deserialize;
+use tokio::time::{Instant, sleep};
 
+use crate::bounds::{Bounds, partitions_of};
+use crate::cached::age_text;
 use crate::failure::Failure;
 use crate::guard::Token;
-use crate::messages::bounds;
 use crate::page::{self, Cut, Frame, Section};
 use crate::picture::Picture;
-use crate::readers::{self, Readers};
+use crate::readers::Readers;
 use crate::server::App;
 use crate::text::{count, span};
+
+/// The metadata of a topic, with the user's rights.
+#[derive(Debug)]
+pub(crate) struct Topic {
+    pub(crate) view: TopicView,
+    /// A bit for each authorized operation; negative if the broker does not report them.
+    operations: i32,
+}
+
+impl Topic {
+    /// Requests only this topic. Returns `None` if it does not exist, or if the user may not see it.
+    pub(crate) async fn describe(cluster: &Cluster, name: &str) -> Result<Option<Self>, Failure> {
+        if TopicName::new(name).is_err() {
+            return Ok(None);
+        }
+        let request = MetadataRequest {
+            topics: Some(vec![MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() }]),
+            allow_auto_topic_creation: false,
+            include_topic_authorized_operations: true,
+            ..MetadataRequest::default()
+        };
+        let response = cluster.ask_any(&request, cluster.options().request_timeout).await?;
+        let Some(topic) = response.topics.first() else { return Ok(None) };
+        match ApiError::check(topic.error_code, None) {
+            Ok(()) => Ok(Some(Self {
+                view: TopicView::from_wire(topic),
+                operations: topic.topic_authorized_operations,
+            })),
+            Err(error) => match error.code {
+                ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed => Ok(None),
+                _ => Err(error.into()),
+            },
+        }
+    }
+
+    fn allows(&self, operation: Operation) -> bool {
+        self.operations < 0 || self.operations & (1 << operation.code()) != 0
+    }
+}
+
+impl Deref for Topic {
+    type Target = TopicView;
+
+    fn deref(&self) -> &TopicView {
+        &self.view
+    }
+}
 
 /// The head of all pages of a topic.
 #[derive(Clone, Debug)]
@@ -23,18 +80,43 @@ pub(crate) struct Head {
     pub(crate) name: String,
     pub(crate) partitions: usize,
     pub(crate) is_internal: bool,
+    pub(crate) may_write: bool,
+    pub(crate) may_delete: bool,
+    may_grow: bool,
+    may_configure: bool,
     tab: &'static str,
 }
 
 impl Head {
-    pub(crate) fn new(topic: &TopicView, tab: &'static str) -> Self {
-        let TopicView { name, partitions, .. } = topic;
-        Self { name: name.clone(), partitions: partitions.len(), is_internal: topic.is_internal, tab }
+    pub(crate) fn new(topic: &Topic, tab: &'static str) -> Self {
+        Self {
+            name: topic.name.clone(),
+            partitions: topic.partitions.len(),
+            is_internal: topic.is_internal,
+            may_write: topic.allows(Operation::Write),
+            may_delete: topic.allows(Operation::Delete),
+            may_grow: topic.allows(Operation::Alter),
+            may_configure: topic.allows(Operation::AlterConfigs),
+            tab,
+        }
     }
 
     /// For `aria-current` of a tab.
     pub(crate) fn current(&self, tab: &str) -> &'static str {
         if self.tab == tab { "page" } else { "false" }
+    }
+}
+
+/// Waits until the broker shows a change that the controller has accepted, so that the next page shows it too. A
+/// deleted topic has no count.
+async fn wait_for_partition_count(app: &App, name: &str, count: Option<usize>) {
+    let deadline = Instant::now() + app.cluster().options().operation_timeout;
+    while let Ok(topic) = Topic::describe(app.cluster(), name).await {
+        if topic.as_ref().map(|topic| topic.partitions.len()) == count || Instant::now() >= deadline {
+            app.snapshot().on_topic_changed(name, topic.map(|topic| topic.view));
+            return;
+        }
+        sleep(Duration::from_millis(50)).await;
     }
 }
 
@@ -74,11 +156,11 @@ pub(crate) async fn partitions(
     let topic = app.topic(&name).await?;
     let topic_name = TopicName::new(&name).map_err(|_| Failure::no_topic(&name))?;
     let at = |number: PartitionId| TopicPartition::new(topic_name.clone(), number);
-    let mut views = topic.partitions.clone();
+    let mut views = topic.partitions.iter().collect::<Vec<_>>();
     let cut = Cut::of(&mut views, query.page);
     let asked: Vec<_> =
         views.iter().filter(|one| one.leader.is_some()).map(|one| at(one.partition)).collect();
-    let found = bounds(&app, &asked).await.found;
+    let found = Bounds::of(app.cluster(), &asked).await.found;
     let ids =
         |ids: &[klamm_types::BrokerId]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let rows = views.iter().map(|one| PartitionRow {
@@ -112,16 +194,22 @@ struct GroupsPage {
     frame: Frame,
     head: Head,
     readers: Readers,
+    age: Option<String>,
 }
 
 /// `GET /topics/{name}/groups`
-pub(crate) async fn groups(app: App, Path(name): Path<String>) -> Result<Response, Failure> {
+pub(crate) async fn groups(
+    app: App,
+    Path(name): Path<String>,
+    Query(query): Query<PageQuery>,
+) -> Result<Response, Failure> {
     let topic = app.topic(&name).await?;
-    let readers = readers::of_topic(&app, &topic).await?;
+    let readers = app.snapshot().readers().await?;
     Ok(page::show(&GroupsPage {
         frame: app.frame(Section::Topics),
         head: Head::new(&topic, "groups"),
-        readers,
+        readers: readers.value.of_topic(&name, query.page),
+        age: age_text(readers.age),
     }))
 }
 
@@ -219,7 +307,7 @@ pub(crate) async fn grow(
 ) -> Result<Response, Failure> {
     app.changeable(&name).await?;
     app.admin().create_partitions(&name, form.partitions, &[]).await?;
-    app.snapshot().forget().await;
+    wait_for_partition_count(&app, &name, usize::try_from(form.partitions).ok()).await;
     Ok(Redirect::to(&format!("/topics/{name}/partitions")).into_response())
 }
 
@@ -232,24 +320,22 @@ struct DeletePage {
     records: String,
     notes: Vec<String>,
     readers: Readers,
+    age: Option<String>,
 }
 
 /// `GET /topics/{name}/delete`
 pub(crate) async fn ask_delete(app: App, Path(name): Path<String>) -> Result<Response, Failure> {
     let topic = app.changeable(&name).await?;
-    let topic_name = TopicName::new(&name).map_err(|_| Failure::no_topic(&name))?;
-    let led = topic.partitions.iter().filter(|one| one.leader.is_some());
-    let partitions: Vec<_> = led.map(|one| TopicPartition::new(topic_name.clone(), one.partition)).collect();
-    let bounds = bounds(&app, &partitions).await;
-    let records: u64 = bounds.found.values().map(|(start, end)| start.distance_to(*end)).sum();
-    let readers = readers::of_topic(&app, &topic).await?;
+    let bounds = Bounds::of(app.cluster(), &partitions_of(&topic)).await;
+    let readers = app.snapshot().readers().await?;
     Ok(page::show(&DeletePage {
         frame: app.frame(Section::Topics),
         head: Head::new(&topic, "delete"),
         token: app.token(),
-        records: count(records),
-        notes: bounds.notes,
-        readers,
+        records: count(bounds.records()),
+        notes: bounds.notes(),
+        readers: readers.value.of_topic(&name, 1),
+        age: age_text(readers.age),
     }))
 }
 
@@ -272,9 +358,9 @@ pub(crate) async fn delete(
             format!("to delete this topic, write {name}; nothing was deleted"),
         ));
     }
-    for (_, result) in app.admin().delete_topics(&[name]).await? {
+    for (_, result) in app.admin().delete_topics(std::slice::from_ref(&name)).await? {
         result.map_err(|error: ApiError| Failure::from(error))?;
     }
-    app.snapshot().forget().await;
+    wait_for_partition_count(&app, &name, None).await;
     Ok(Redirect::to("/topics").into_response())
 }

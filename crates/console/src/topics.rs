@@ -1,6 +1,7 @@
 //! The list of topics, and new ones.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use askama::Template;
 use axum::Form;
@@ -8,15 +9,15 @@ use axum::extract::Query;
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use klamm_client::{ConfigEntry, NewTopic, TopicView};
-use klamm_types::{TopicName, TopicPartition};
+use klamm_types::TopicName;
 use serde::Deserialize;
 
+use crate::bounds::{Bounds, partitions_of};
+use crate::cached::age_text;
 use crate::failure::Failure;
 use crate::guard::{Token, cookie};
-use crate::messages::bounds;
 use crate::page::{self, Cut, Frame, Section};
 use crate::server::App;
-use crate::survey::TopicReaders;
 use crate::text::{bytes, count, span};
 
 /// How many partitions are asked for their offsets to fill one page.
@@ -55,7 +56,9 @@ struct Row {
     /// How long records are kept.
     kept: String,
     /// The groups that read it, and the largest lag.
-    readers: String,
+    readers: Option<String>,
+    /// Whether the registry has a subject for its values.
+    has_schema: bool,
     is_starred: bool,
 }
 
@@ -68,6 +71,7 @@ struct TopicsPage {
     rows: Vec<Row>,
     /// How many topics there are, internal ones aside.
     own: usize,
+    age: Option<String>,
 }
 
 /// `GET /topics`
@@ -76,7 +80,8 @@ pub(crate) async fn list(
     headers: HeaderMap,
     Query(query): Query<ListQuery>,
 ) -> Result<Response, Failure> {
-    let topics = app.snapshot().topics(app.admin()).await?;
+    let snapshot = app.snapshot().topics().await?;
+    let topics = &snapshot.value.all;
     let stars = stars(&headers);
     let wanted = query.name.trim().to_lowercase();
     let is_shown = |topic: &&TopicView| {
@@ -84,13 +89,20 @@ pub(crate) async fn list(
             && (query.starred.is_empty() || stars.contains(topic.name.as_str()))
             && topic.name.to_lowercase().contains(&wanted)
     };
-    let mut shown: Vec<&TopicView> = topics.iter().filter(is_shown).collect();
+    let mut shown: Vec<&TopicView> = topics.iter().map(Arc::as_ref).filter(is_shown).collect();
     if query.sort == "partitions" {
         shown.sort_by_key(|topic| std::cmp::Reverse(topic.partitions.len()));
     }
     let cut = Cut::of(&mut shown, query.page);
-    let (records, sizes, kept) = tokio::join!(records(&app, &shown), sizes(&app, &shown), kept(&app, &shown));
-    let readers = app.survey().readers();
+    let (records, kept) = tokio::join!(records(&app, &shown), kept(&app, &shown));
+    // Last, so that the loads that these may start do not delay the requests above.
+    let (disks, readers, subjects) = tokio::join!(
+        app.snapshot().disks(),
+        app.snapshot().readers_if_ready(),
+        app.snapshot().subjects(app.schemas().registry())
+    );
+    let ages = [disks.as_ref().map(|disks| disks.age), readers.as_ref().map(|readers| readers.age)];
+    let age = age_text(ages.into_iter().flatten().fold(snapshot.age, Ord::max));
     let rows = shown.iter().map(|topic| Row {
         name: topic.name.clone(),
         is_internal: topic.is_internal,
@@ -103,60 +115,27 @@ pub(crate) async fn list(
             .then(|| app.sampler().topic_rate(topic))
             .flatten()
             .map(|picture| picture.now),
-        size: sizes.get(&topic.name).copied().map(bytes),
+        size: disks.as_ref().and_then(|disks| disks.value.topic_bytes.get(&topic.name)).copied().map(bytes),
         kept: kept.get(&topic.name).cloned().unwrap_or_default(),
-        readers: match readers.as_ref().map(|readers| readers.get(&topic.name)) {
-            None => String::new(),
-            Some(None) => "none".to_owned(),
-            Some(Some(TopicReaders { groups, lag_max: Some(0) })) => format!("{groups}, up to date"),
-            Some(Some(TopicReaders { groups, lag_max: Some(lag) })) => {
-                format!("{groups}, {} behind", count(*lag))
-            }
-            Some(Some(TopicReaders { groups, lag_max: None })) => groups.to_string(),
-        },
+        readers: readers.as_ref().map(|readers| readers.value.summary(&topic.name)),
+        has_schema: subjects.as_ref().is_some_and(|all| all.value.contains(&format!("{}-value", topic.name))),
         is_starred: stars.contains(topic.name.as_str()),
     });
     let own = topics.iter().filter(|topic| !topic.is_internal).count();
-    Ok(page::show(&TopicsPage { frame: app.frame(Section::Topics), rows: rows.collect(), query, cut, own }))
+    Ok(page::show(&TopicsPage {
+        frame: app.frame(Section::Topics),
+        rows: rows.collect(),
+        query,
+        cut,
+        own,
+        age,
+    }))
 }
 
 /// The topics with a star. The browser keeps them, and the script changes them.
 fn stars(headers: &HeaderMap) -> BTreeSet<&str> {
     let found = cookie(headers, "klamm-stars").unwrap_or_default();
     found.split('/').filter(|name| !name.is_empty()).collect()
-}
-
-/// All partitions of these topics, without the topics that would make it too many.
-fn partitions_of<'a>(topics: impl Iterator<Item = &'a TopicView>) -> Vec<TopicPartition> {
-    let mut partitions = Vec::new();
-    for topic in topics {
-        let Ok(name) = TopicName::new(&topic.name) else { continue };
-        if partitions.len() + topic.partitions.len() <= ASKED_MAX {
-            let at = topic.partitions.iter().map(|one| TopicPartition::new(name.clone(), one.partition));
-            partitions.extend(at);
-        }
-    }
-    partitions
-}
-
-/// The size of one replica of each topic: the largest of each partition.
-async fn sizes(app: &App, topics: &[&TopicView]) -> BTreeMap<String, u64> {
-    let partitions = partitions_of(topics.iter().copied());
-    let brokers: BTreeSet<_> =
-        topics.iter().flat_map(|topic| &topic.partitions).flat_map(|one| one.replicas.clone()).collect();
-    let brokers: Vec<_> = brokers.into_iter().collect();
-    let answers = app.admin().describe_log_dirs(&brokers, Some(&partitions)).await;
-    let dirs = answers.into_iter().filter_map(|(_, dirs)| dirs.ok()).flatten();
-    let mut largest = BTreeMap::new();
-    for replica in dirs.flat_map(|dir| dir.replicas) {
-        let size = largest.entry((replica.topic, replica.partition)).or_insert(0);
-        *size = replica.size.max(*size);
-    }
-    let mut sizes: BTreeMap<String, u64> = BTreeMap::new();
-    for ((topic, _), size) in largest {
-        *sizes.entry(topic).or_default() += size;
-    }
-    sizes
 }
 
 /// How long each topic keeps its records, in words.
@@ -181,20 +160,20 @@ async fn kept(app: &App, topics: &[&TopicView]) -> BTreeMap<String, String> {
 
 /// How many records topics hold: those whose partitions all answer.
 async fn records(app: &App, topics: &[&TopicView]) -> BTreeMap<String, u64> {
-    let is_whole = |topic: &&TopicView| topic.partitions.iter().all(|one| one.leader.is_some());
-    let partitions = partitions_of(topics.iter().copied().filter(is_whole));
-    let found = bounds(app, &partitions).await.found;
-    let mut records: BTreeMap<String, u64> = BTreeMap::new();
-    let mut missing = Vec::new();
-    for at in &partitions {
-        match found.get(at) {
-            Some((start, end)) => {
-                *records.entry(at.topic.to_string()).or_default() += start.distance_to(*end);
-            }
-            None => missing.push(at.topic.to_string()),
+    let mut partitions = Vec::new();
+    for topic in topics {
+        if partitions.len() + topic.partitions.len() <= ASKED_MAX {
+            partitions.extend(partitions_of(topic));
         }
     }
-    records.retain(|name, _| !missing.contains(name));
+    let bounds = Bounds::of(app.cluster(), &partitions).await;
+    let mut records: BTreeMap<String, u64> = BTreeMap::new();
+    for (at, (start, end)) in &bounds.found {
+        *records.entry(at.topic.to_string()).or_default() += start.distance_to(*end);
+    }
+    for at in bounds.failed.keys() {
+        records.remove(at.topic.as_str());
+    }
     records
 }
 
@@ -278,7 +257,7 @@ pub(crate) async fn create(app: App, Form(form): Form<CreateForm>) -> Result<Res
         }
     }
     // The broker that shows it may hear of it a moment later.
-    let _ = app.admin().wait_for_leaders(&name).await;
-    app.snapshot().forget().await;
+    let created = app.admin().wait_for_leaders(&name).await;
+    app.snapshot().on_topic_changed(&name, created.ok());
     Ok(Redirect::to(&format!("/topics/{name}")).into_response())
 }

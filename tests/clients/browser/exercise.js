@@ -1,4 +1,4 @@
-// What people do in the console, from the empty cluster to the deleted topic, in a real browser.
+// What people do in the console, from the empty cluster to the deleted topic, in a real browser and with keys only.
 //
 // exercise.js CONSOLE CHROMIUM [DIRECTORY]: with a directory, each page is kept there as a picture.
 //
@@ -14,32 +14,66 @@ const axe = require("axe-core");
 const puppeteer = require("puppeteer-core");
 
 const [, , CONSOLE, CHROMIUM, PICTURES] = process.argv;
-const PATIENCE = 30_000;
+const TIMEOUT = 120_000;
+const POLLING = { polling: 100 };
 const PHONE = { width: 390, height: 800 };
 const DESK = { width: 1280, height: 800 };
 const MARKUP = '<img src=x onerror="document.title=1">';
+/** How the page must show the hostile client id and headers. */
+const DRAWN = "<script>alert(1)</script>⟨U+202E⟩\"'&⟨U+0007⟩";
 
 const lines = readline.createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
 /** Has the test do something to the cluster, and returns its answer. */
-async function ask(wish) {
-  console.log(wish);
+async function ask(request) {
+  console.log(request);
   const { value, done } = await lines.next();
-  assert(!done, `${wish}: the test has ended`);
+  assert(!done, `${request}: the test has ended`);
   return value;
 }
 
 /** Waits until the page has this text. */
 const see = (page, text) =>
   page
-    .waitForFunction((wanted) => document.body.innerText.includes(wanted), { timeout: PATIENCE }, text)
+    .waitForFunction((wanted) => document.body.innerText.includes(wanted), POLLING, text)
     .catch(async () => assert.fail(`no "${text}" in\n${await page.evaluate(() => document.body.innerText)}`));
 
-/** Clicks and waits for the page that follows. */
-async function follow(page, selector) {
-  const element = await page.waitForSelector(selector, { timeout: PATIENCE });
-  await Promise.all([page.waitForNavigation({ timeout: PATIENCE }), element.click()]);
+/** Presses Tab until the element has the focus. */
+async function tabTo(page, selector) {
+  await page.waitForSelector(selector);
+  // The browser applies `autofocus` when it draws the page.
+  await page.evaluate(() => new Promise(requestAnimationFrame));
+  for (let presses = 0; presses < 200; presses++) {
+    if (await page.evaluate((selector) => document.activeElement.matches(selector), selector)) return;
+    await press(page, "Tab");
+  }
+  assert.fail(`Tab does not reach ${selector}`);
 }
+
+async function fill(page, name, text) {
+  await tabTo(page, `[name="${name}"]`);
+  await page.keyboard.type(text);
+}
+
+async function activate(page, selector) {
+  await tabTo(page, selector);
+  await press(page, "Enter");
+}
+
+/** Presses a key and waits for the page that follows. */
+const navigate = (page, key) => Promise.all([page.waitForNavigation(), press(page, key)]);
+
+async function follow(page, selector, key = "Enter") {
+  await tabTo(page, selector);
+  await navigate(page, key);
+}
+
+/** Makes the page believe that its tab is hidden, or visible again. */
+const setHidden = (page, value) =>
+  page.evaluate((value) => {
+    Object.defineProperty(document, "hidden", { value, configurable: true });
+    document.dispatchEvent(new Event("visibilitychange"));
+  }, value);
 
 async function press(page, ...keys) {
   for (const key of keys) await page.keyboard.press(key);
@@ -50,9 +84,11 @@ const findings = [];
 
 /** Nothing serious for axe-core, in both themes; nothing wider than a phone. */
 async function inspect(page, name) {
+  // A refresh must not replace elements while axe-core reads them.
+  await setHidden(page, true);
+  await page.evaluate(axe.source);
   for (const theme of ["light", "dark"]) {
     await page.evaluate((theme) => (document.documentElement.dataset.theme = theme), theme);
-    await page.evaluate(axe.source);
     const found = await page.evaluate(async () => (await window.axe.run({ resultTypes: ["violations"] })).violations);
     const serious = found.filter(({ impact }) => impact === "serious" || impact === "critical");
     const report = serious.map(({ id, nodes }) => `${id}: ${nodes.map((node) => node.html).slice(0, 3).join("\n")}`);
@@ -63,63 +99,78 @@ async function inspect(page, name) {
   const width = await page.evaluate(() => document.documentElement.scrollWidth);
   await keep(page, `${name}-phone`);
   await page.setViewport(DESK);
+  await setHidden(page, false);
   if (width > PHONE.width) findings.push(`${name} is ${width} pixels wide on a phone`);
 }
 
 async function keep(page, name) {
-  if (PICTURES) await page.screenshot({ path: path.join(PICTURES, `${name}.webp`), type: "webp", quality: 60 });
+  if (PICTURES) await page.screenshot({ path: path.join(PICTURES, `${name}.png`) });
 }
 
-const open = (page, address) => page.goto(CONSOLE + address, { timeout: PATIENCE });
+/** Loads a page until it has this text. On a busy machine, a partition may be without a leader for a moment. */
+async function open(page, address, text) {
+  for (const deadline = Date.now() + TIMEOUT; ; ) {
+    await page.goto(new URL(address, CONSOLE).href);
+    const found = await page.evaluate(() => document.body.innerText);
+    if (found.includes(text)) return;
+    assert(Date.now() < deadline, `no "${text}" in\n${found}`);
+    await new Promise((resolve) => setTimeout(resolve, 500));
+  }
+}
 
-/** With keys only: the first topic and its first message. */
+/** The first topic and its first message. */
 async function create(page) {
-  await open(page, "/");
-  await see(page, "There is no topic yet");
+  await open(page, "/", "There is no topic yet");
   await inspect(page, "empty");
   await follow(page, 'a[href="/new-topic"]');
   await inspect(page, "new-topic");
-  await page.keyboard.type("demo_1");
-  await press(page, "Tab");
-  await page.keyboard.type("2");
-  await Promise.all([page.waitForNavigation({ timeout: PATIENCE }), press(page, "Enter")]);
-  await see(page, "This topic is empty");
+  await fill(page, "name", "demo_1");
+  await fill(page, "partitions", "2");
+  await navigate(page, "Enter");
+  await open(page, "/topics/demo_1", "This topic is empty");
   await follow(page, 'a[href="/topics/demo_1/produce"]');
-  await page.type('input[name="key"]', MARKUP);
-  await page.type('textarea[name="value"]', `{"id": 9007199254740993, "text": ${JSON.stringify(MARKUP)}}`);
+  await fill(page, "value", `{"id": 9007199254740993, "text": ${JSON.stringify(MARKUP)}}`);
+  await fill(page, "key", MARKUP);
   await inspect(page, "produce");
   await follow(page, "form.tall button.main");
-  await see(page, "Sent: this is the record");
+  await open(page, page.url(), "Sent: this is the record");
   await see(page, "9007199254740993");
   await inspect(page, "record");
+  await activate(page, '[data-action="copy"]');
+  await see(page, "Copied.");
+  assert.match(await page.evaluate(() => navigator.clipboard.readText()), /"id": 9007199254740993/);
 }
 
 async function read(page) {
-  await open(page, "/topics/demo_1");
-  await see(page, MARKUP);
-  await page.click('button[data-action="live"]');
+  await open(page, "/topics/demo_1", MARKUP);
+  await activate(page, '[data-action="live"]');
   await see(page, "Live: new messages appear");
   await ask("produce");
   await see(page, "message 19");
-  await page.click('button[data-action="live"]');
-  await open(page, "/topics/demo_1");
+  await setHidden(page, true);
+  await setHidden(page, false);
+  await see(page, "while this tab was hidden");
+  await press(page, "Enter");
+  await see(page, "Paused.");
+  await open(page, "/topics/demo_1", "read 21 of 21");
   await inspect(page, "messages");
-  // The keys: search, choose a row, open it.
+  await press(page, "j", "j", "j", "k");
+  assert.match(await page.evaluate(() => document.activeElement.closest("tr").innerText), /message 18/);
   await press(page, "/");
   await page.keyboard.type("message 7");
-  await Promise.all([page.waitForNavigation({ timeout: PATIENCE }), press(page, "Enter")]);
-  await see(page, "1 found");
+  await navigate(page, "Enter");
+  await open(page, page.url(), "1 found");
   await press(page, "j", "Enter");
-  await page.waitForSelector("tr.opened #record", { timeout: PATIENCE });
-  await open(page, "/topics/demo_1?field=path&path=number&how=is&text=12");
-  await see(page, "1 found");
+  await see(page, DRAWN);
+  await inspect(page, "opened");
+  await open(page, "/topics/demo_1?field=path&path=number&how=is&text=12", "1 found");
   await press(page, "?");
-  await page.waitForSelector("dialog[open]", { timeout: PATIENCE });
+  await page.waitForSelector("dialog[open]");
   await press(page, "Escape", "g");
-  await Promise.all([page.waitForNavigation({ timeout: PATIENCE }), press(page, "t")]);
-  await see(page, "demo_1");
-  await page.click('button[data-star="demo_1"]');
-  await Promise.all([page.waitForNavigation({ timeout: PATIENCE }), page.click('input[name="starred"]')]);
+  await navigate(page, "t");
+  await open(page, page.url(), "Name contains");
+  await activate(page, 'button[data-star="demo_1"]');
+  await follow(page, 'input[name="starred"]', "Space");
   await see(page, "demo_1");
   await inspect(page, "topics");
 }
@@ -127,65 +178,105 @@ async function read(page) {
 /** Two consumers share the partitions; then the group begins anew. */
 async function share(page) {
   await ask("consume");
-  await open(page, "/groups");
-  await see(page, "billing");
+  await open(page, "/groups", "billing");
   await inspect(page, "groups");
-  await open(page, "/group?id=billing");
-  await page.waitForFunction(
-    () => document.querySelectorAll("#group h2 + .card tbody tr").length === 4 && document.body.innerText.includes("0 records"),
-    { timeout: PATIENCE },
-  );
+  await open(page, "/group?id=billing", "demo_1");
+  // The page is refreshed although a row has the focus.
+  await press(page, "j");
+  await page.waitForFunction(() => {
+    const members = [...document.querySelectorAll("#members tbody tr")];
+    return members.length === 2 && members.every(({ cells }) => cells[3].innerText === "1" && cells[4].innerText === "0");
+  }, POLLING);
+  await see(page, DRAWN);
   await inspect(page, "group");
   await ask("leave");
-  await open(page, "/group/reset?id=billing&topic=demo_1&to=earliest");
-  await see(page, "read again");
+  await page.waitForFunction(() => !document.querySelector("#members"), POLLING);
+  assert(await page.evaluate(() => document.activeElement.matches("#group a")), "the focus was lost");
+  await follow(page, 'a[href^="/group/reset"]');
+  await fill(page, "topic", "demo_1");
+  await follow(page, "button.main");
+  await open(page, page.url(), "read again");
   await inspect(page, "reset");
   await follow(page, "button.danger");
   await see(page, "21 records");
 }
 
-/** The page of the cluster stays open while a node dies and comes back. */
+async function change(page) {
+  for (const [tab, text] of Object.entries({ partitions: "Grow to", groups: "billing", settings: "Set by" })) {
+    await open(page, `/topics/demo_1/${tab}`, text);
+    await inspect(page, `topic-${tab}`);
+  }
+  await fill(page, "name", "retention.ms");
+  await fill(page, "value", "18000000");
+  await follow(page, 'button[value="set"]');
+  await see(page, "5 h");
+  await follow(page, 'a[href="/topics/demo_1/delete"]');
+  await see(page, "21 records will be gone");
+  await inspect(page, "delete");
+  await fill(page, "confirm", "demo");
+  await follow(page, "button.danger");
+  await see(page, "nothing was deleted");
+  await inspect(page, "error");
+  await open(page, "/topics/demo_1/delete", "will be gone");
+  await fill(page, "confirm", "demo_1");
+  await follow(page, "button.danger");
+  await see(page, "There is no topic yet");
+}
+
+/** The remaining pages, and the switch of the theme. */
+async function others(page) {
+  const background = () => page.evaluate(() => getComputedStyle(document.body).backgroundColor);
+  await open(page, "/nowhere", "no such page");
+  const light = await background();
+  await activate(page, '[data-action="theme"]');
+  await open(page, "/schemas", "orders-value");
+  assert.notEqual(await background(), light, "the choice outlasts the page");
+  await activate(page, '[data-action="theme"]');
+  assert.equal(await background(), light);
+  await inspect(page, "schemas");
+  await open(page, "/schema?subject=orders-value", "note");
+  await inspect(page, "schema");
+  await open(page, "/new-schema?subject=orders-value", "New schema");
+  await inspect(page, "new-schema");
+  await open(page, await ask("login"), "Password");
+  await inspect(page, "login");
+}
+
+/**
+ * The page of the cluster stays open while a node dies and comes back. It may list other problems at any time: the
+ * machine's disk may be nearly full, and leaders may have moved.
+ */
 async function lose(page) {
-  await open(page, "/cluster");
-  await see(page, "All is well");
+  await open(page, "/cluster", "3 of 3");
   const lost = await ask("kill");
   await see(page, `broker ${lost} is offline`);
+  await see(page, "under-replicated");
   await inspect(page, "cluster");
   await ask("restart");
   await see(page, "3 of 3");
 }
 
-async function change(page) {
-  for (const tab of ["partitions", "groups", "settings"]) {
-    await open(page, `/topics/demo_1/${tab}`);
-    await inspect(page, `topic-${tab}`);
-  }
-  await page.type('input[name="name"]', "retention.ms");
-  await page.type('input[name="value"]', "3600000");
-  await follow(page, 'button[value="set"]');
-  await see(page, "1 h");
-  await follow(page, 'a[href="/topics/demo_1/delete"]');
-  await see(page, "21 records will be gone");
-  await inspect(page, "delete");
-  await page.type('input[name="confirm"]', "demo");
-  await follow(page, "button.danger");
-  await see(page, "nothing was deleted");
-  await open(page, "/topics/demo_1/delete");
-  await page.type('input[name="confirm"]', "demo_1");
-  await follow(page, "button.danger");
-  await see(page, "There is no topic yet");
-}
-
 async function main() {
   if (PICTURES) fs.mkdirSync(PICTURES, { recursive: true });
-  const browser = await puppeteer.launch({ executablePath: CHROMIUM, args: ["--no-sandbox", "--disable-gpu"] });
+  const browser = await puppeteer.launch({
+    executablePath: CHROMIUM,
+    args: ["--no-sandbox", "--disable-gpu"],
+    timeout: TIMEOUT,
+  });
   try {
     const page = await browser.newPage();
+    page.setDefaultTimeout(TIMEOUT);
+    // During a transition, axe-core would measure the contrast of colours between the two themes.
+    await page.emulateMediaFeatures([
+      { name: "prefers-reduced-motion", value: "reduce" },
+      { name: "prefers-color-scheme", value: "light" },
+    ]);
+    await browser.defaultBrowserContext().overridePermissions(CONSOLE, ["clipboard-read", "clipboard-sanitized-write"]);
     const problems = [];
     page.on("pageerror", (error) => problems.push(String(error)));
     page.on("dialog", (dialog) => problems.push(`a dialog: ${dialog.message()}`));
     await page.setViewport(DESK);
-    for (const part of [create, read, share, lose, change]) await part(page);
+    for (const part of [create, read, share, change, others, lose]) await part(page);
     assert.deepEqual([...problems, ...findings], []);
     console.log("done");
   } finally {

@@ -1,14 +1,16 @@
 //! Acts as a browser: plain HTTP with the headers that browsers send.
 
 use klamm_console::{Console, ConsoleOptions, Endpoint};
+use klamm_tests::cluster::wait_for;
 use std::net::SocketAddr;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-/// An answer of the console.
+/// A response of the console.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) status: u16,
     /// The header lines, in lower case as far as their names go.
     pub(crate) head: String,
@@ -22,12 +24,15 @@ pub(crate) struct Browser {
     pub(crate) host: String,
     pub(crate) origin: String,
     pub(crate) token: String,
-    serving: JoinHandle<()>,
+    /// `None` for a console in another process.
+    serving: Option<JoinHandle<()>>,
 }
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        self.serving.abort();
+        if let Some(serving) = &self.serving {
+            serving.abort();
+        }
     }
 }
 
@@ -38,14 +43,20 @@ impl Browser {
         Self::of(ConsoleOptions::open(bootstrap, listen)).await
     }
 
+    /// Reads the pages of a running console.
+    pub(crate) fn at(address: SocketAddr) -> Self {
+        let (host, origin) = (address.to_string(), format!("http://{address}"));
+        Self { address, host, origin, token: String::new(), serving: None }
+    }
+
     /// Opens a console with these options.
     pub(crate) async fn of(options: ConsoleOptions) -> Self {
         let has_login = options.has_login;
         let console = Console::bind(options).await.unwrap();
         let address = console.address();
         let serving = tokio::spawn(async move { console.run().await.unwrap() });
-        let (host, origin) = (address.to_string(), format!("http://{address}"));
-        let mut browser = Self { address, host, origin, token: String::new(), serving };
+        let mut browser = Self::at(address);
+        browser.serving = Some(serving);
         if has_login {
             return browser;
         }
@@ -56,12 +67,26 @@ impl Browser {
         browser
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> Response {
         self.send(&format!("GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", self.host)).await
     }
 
+    /// Loads a page until it contains `text`: some of its data is loaded in the background.
+    pub(crate) async fn see(&self, path: &str, text: &str) -> String {
+        let attempt = async || {
+            let body = self.get(path).await.body;
+            if body.contains(text) {
+                return Ok(body);
+            }
+            // Leaves the processor to the load.
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            Err(body)
+        };
+        wait_for(&format!("{text} on {path}"), Duration::from_secs(180), attempt).await.unwrap()
+    }
+
     /// A page as the owner of a session sees it.
-    pub(crate) async fn get_as(&self, cookie: &str, path: &str) -> Answer {
+    pub(crate) async fn get_as(&self, cookie: &str, path: &str) -> Response {
         let head = format!("GET {path} HTTP/1.1\r\nHost: {}\r\nCookie: {cookie}\r\n", self.host);
         self.send(&format!("{head}Connection: close\r\n\r\n")).await
     }
@@ -73,13 +98,13 @@ impl Browser {
         token: &str,
         path: &str,
         fields: &[(&str, &str)],
-    ) -> Answer {
+    ) -> Response {
         let host = format!("{}\r\nCookie: {cookie}", self.host);
         self.post_as((&host, &self.origin, token), path, fields).await
     }
 
     /// Sends a form as the console's own pages do.
-    pub(crate) async fn post(&self, path: &str, fields: &[(&str, &str)]) -> Answer {
+    pub(crate) async fn post(&self, path: &str, fields: &[(&str, &str)]) -> Response {
         self.post_as((&self.host, &self.origin, &self.token), path, fields).await
     }
 
@@ -89,7 +114,7 @@ impl Browser {
         (host, origin, token): (&str, &str, &str),
         path: &str,
         fields: &[(&str, &str)],
-    ) -> Answer {
+    ) -> Response {
         let mut form = format!("token={token}");
         for (name, value) in fields {
             form.push_str(&format!("&{name}={}", encoded(value)));
@@ -102,7 +127,7 @@ impl Browser {
         self.send(&format!("{head}{form}")).await
     }
 
-    async fn send(&self, request: &str) -> Answer {
+    async fn send(&self, request: &str) -> Response {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut bytes = Vec::new();
@@ -110,7 +135,7 @@ impl Browser {
         let text = String::from_utf8_lossy(&bytes);
         let (head, body) = text.split_once("\r\n\r\n").unwrap();
         let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        Answer { status, head: head.to_owned(), body: body.to_owned() }
+        Response { status, head: head.to_owned(), body: body.to_owned() }
     }
 }
 

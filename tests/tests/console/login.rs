@@ -1,13 +1,17 @@
 //! People log in to the console with users of the cluster, which decides what they may do.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use klamm_client::Endpoint;
+use klamm_client::{
+    AclBinding, AclEntry, Endpoint, Operation, PatternType, Permission, ResourcePattern, ResourceType,
+    SecurityAdmin,
+};
 use klamm_console::ConsoleOptions;
-use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::ports;
 
-use super::browser::{Answer, Browser, encoded};
+use super::browser::{Browser, Response, encoded};
 
 /// With characters that a form has to encode.
 const PASSWORD: &str = "geheimß &1";
@@ -54,29 +58,62 @@ async fn people_log_in_as_users_of_the_cluster() {
     assert_eq!(foreign.status, 403, "a form needs the token of its session");
     assert_eq!(console.post_with(&anna, &token, "/new-topic", &create).await.status, 303);
 
+    assert!(console.get_as(&anna, "/topics").await.body.contains("orders"));
+
     // Ben has no right to anything, and sees that.
     let ben = cookie(&log_in(&console, "ben", PASSWORD).await);
     assert!(!console.get_as(&ben, "/topics").await.body.contains("orders"));
     let form = console.get_as(&ben, "/topics/orders").await;
     assert_eq!(form.status, 404, "{}", form.body);
+    forbidden_actions_are_disabled(&cluster, &console, &ben).await;
+    assert!(!console.get_as(&anna, "/topics/orders/settings").await.body.contains(" disabled"));
+
+    let second = cookie(&log_in(&console, "anna", PASSWORD).await);
+    assert_eq!(console.post_with(&second, &token, "/logout", &[]).await.status, 403);
 
     assert_eq!(console.post_with(&anna, &token, "/logout", &[]).await.status, 303);
     assert_eq!(console.get_as(&anna, "/topics").await.status, 303, "the session has ended");
 }
 
-async fn log_in(console: &Browser, user: &str, password: &str) -> Answer {
+async fn forbidden_actions_are_disabled(cluster: &Cluster, console: &Browser, ben: &str) {
+    let read = AclBinding {
+        pattern: ResourcePattern {
+            resource: ResourceType::Topic,
+            pattern: PatternType::Literal,
+            name: "orders".to_owned(),
+        },
+        entry: AclEntry {
+            principal: "User:ben".to_owned(),
+            host: "*".to_owned(),
+            operation: Operation::Read,
+            permission: Permission::Allow,
+        },
+    };
+    SecurityAdmin::new(&cluster.admin()).create_acls(&[read]).await.unwrap();
+    let attempt = async || {
+        let page = console.get_as(ben, "/topics/orders/partitions").await;
+        if page.status == 200 { Ok(page.body) } else { Err(page.body) }
+    };
+    let page = wait_for("ben sees the topic", Duration::from_secs(60), attempt).await.unwrap();
+    for operation in ["Write", "Delete", "Alter"] {
+        assert!(page.contains(&format!("disabled title=\"Needs the ACL operation {operation} ")), "{page}");
+    }
+}
+
+async fn log_in(console: &Browser, user: &str, password: &str) -> Response {
     let token = token(&console.get("/login").await);
     let fields = [("user", user), ("password", password), ("to", "/topics")];
     console.post_with("", &token, "/login", &fields).await
 }
 
-fn token(page: &Answer) -> String {
+fn token(page: &Response) -> String {
     let rest = page.body.split("name=\"token\" value=\"").nth(1).expect(&page.body);
     rest.split('"').next().unwrap().to_owned()
 }
 
-fn cookie(answer: &Answer) -> String {
-    let line = answer.head.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect(&answer.head);
+fn cookie(response: &Response) -> String {
+    let line =
+        response.head.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect(&response.head);
     line.split(';').next().unwrap().to_owned()
 }
 

@@ -3,9 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod browser;
+mod large_broker;
 mod login;
+mod measurement;
 mod pages;
 mod registry;
+mod scale;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,6 +20,8 @@ use klamm_console::ConsoleOptions;
 use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::{skip, tools};
 use klamm_types::{Offset, Timestamp, TopicPartition};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Markup, and a character that turns the direction of what follows.
@@ -25,7 +30,10 @@ const HOSTILE: &str = "<script>alert(1)</script>\u{202e}\"'&\u{7}";
 const DRAWN: &str = "&lt;script&gt;alert(1)&lt;/script&gt;⟨U+202E⟩&quot;&#39;&amp;⟨U+0007⟩";
 
 async fn one_node() -> Cluster {
-    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() };
+    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
+        // The records have timestamps from 1970.
+        .with("log.retention.ms", "-1")
+        .with("offsets.topic.num.partitions", "1");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_ready().await.unwrap();
     cluster
@@ -42,7 +50,7 @@ async fn produce(admin: &Admin, at: &TopicPartition, timestamp: i64, key: &str, 
     producer.send(at, record).await.unwrap().wait().await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_seen_and_changed_in_the_browser() {
     let cluster = one_node().await;
     let admin = cluster.admin();
@@ -57,6 +65,8 @@ async fn a_cluster_is_seen_and_changed_in_the_browser() {
 
     messages_show_what_they_are(&browser, &admin).await;
     groups_are_reset_as_previewed(&browser, &admin).await;
+    large_records_are_cut_visibly(&browser, &admin).await;
+    live_shows_or_counts_every_record(&browser, &admin).await;
     others_change_nothing(&browser).await;
 
     let kept = browser.post("/topics/orders/delete", &[("confirm", "order")]).await;
@@ -89,6 +99,11 @@ async fn values_are_decoded_by_their_schemas() {
     let path = "/topics/orders?field=path&path=id&how=is&text=9007199254740993";
     assert!(browser.get(path).await.body.contains("1 found"));
 
+    produce(&cluster.admin(), &at, 3_000, "json", b"\0\0\0\0\x0b{\"id\":-9223372036854775807}").await;
+    let json = browser.see("/topics/orders/record?p=0&o=2", "schema 11").await;
+    assert!(json.contains("&quot;id&quot;: -9223372036854775807") && !json.contains("Not decoded"), "{json}");
+    browser.see("/topics", "/schema?subject=orders-value").await;
+
     assert!(browser.get("/schemas").await.body.contains("orders-value"));
     let schema = browser.get("/schema?subject=orders-value").await.body;
     assert!(
@@ -103,7 +118,7 @@ async fn values_are_decoded_by_their_schemas() {
 }
 
 /// What Chromium makes of a page of hostile messages: our script runs, and nothing else does.
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_real_browser_runs_only_our_script() {
     let Some(chromium) = skip::unless("a_real_browser_runs_only_our_script", tools::on_path("chromium"))
     else {
@@ -119,10 +134,12 @@ async fn a_real_browser_runs_only_our_script() {
 
     let profile = tempfile::tempdir().unwrap();
     let mut command = tokio::process::Command::new(chromium);
-    command.args(["--headless", "--no-sandbox", "--disable-gpu", "--dump-dom"]).kill_on_drop(true);
+    command
+        .args(["--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--dump-dom"])
+        .kill_on_drop(true);
     command.arg(format!("--user-data-dir={}", profile.path().display()));
     command.arg(format!("http://{}/topics/orders", browser.address));
-    let output = timeout(Duration::from_secs(50), command.output()).await.unwrap().unwrap();
+    let output = timeout(Duration::from_secs(300), command.output()).await.unwrap().unwrap();
     let page = String::from_utf8_lossy(&output.stdout);
     assert!(
         page.contains("<title>orders · Klamm</title>"),
@@ -138,7 +155,7 @@ async fn messages_show_what_they_are(browser: &Browser, admin: &Admin) {
     produce(admin, &partition(0), 1_000, HOSTILE, HOSTILE.as_bytes()).await;
     produce(admin, &partition(1), 2_000, "number", br#"{"id":9007199254740993}"#).await;
     produce(admin, &partition(0), 3_000, "bytes", &[0xff, 0xfe, 0]).await;
-    produce(admin, &partition(1), 4_000, "long", "x".repeat(3 << 20).as_bytes()).await;
+    produce(admin, &partition(1), 4_000, "long", "x".repeat(5 << 20).as_bytes()).await;
 
     let page = browser.get("/topics/orders").await.body;
     let places: Vec<usize> = ["long", "ff fe 00", "9007199254740993", DRAWN]
@@ -153,8 +170,8 @@ async fn messages_show_what_they_are(browser: &Browser, admin: &Admin) {
     let record = browser.get("/topics/orders/record?p=0&o=0").await.body;
     assert!(record.matches(DRAWN).count() >= 4 && !record.contains("<script>alert"), "{record}");
     let long = browser.get("/topics/orders/record?p=1&o=1").await.body;
-    assert!(long.contains("Show all 3.0 MiB") && long.len() < 100_000);
-    assert!(browser.get("/topics/orders/record?p=1&o=1&part=value").await.body.len() > 3 << 20);
+    assert!(long.contains("Show all 5.0 MiB") && long.len() < 100_000);
+    assert!(browser.get("/topics/orders/record?p=1&o=1&part=value").await.body.len() > 5 << 20);
     let download = browser.get("/topics/orders/download?p=1&o=0&part=value").await;
     assert!(download.head.contains("content-disposition: attachment"), "{}", download.head);
     assert_eq!(download.body, r#"{"id":9007199254740993}"#);
@@ -165,13 +182,70 @@ async fn messages_show_what_they_are(browser: &Browser, admin: &Admin) {
     assert_eq!(browser.get("/topics/orders/record?p=1&o=3").await.status, 404);
 }
 
+async fn large_records_are_cut_visibly(browser: &Browser, admin: &Admin) {
+    let at = TopicPartition::parse_dir_name("orders-0").unwrap();
+    produce(admin, &at, 5_000, "two\nlines", b"value").await;
+    for (query, source) in [("p=0&o=2", "0:2"), ("p=1&o=1", "1:1")] {
+        let form = browser.get(&format!("/topics/orders/produce?{query}")).await.body;
+        assert!(form.contains(&format!("name=\"source\" value=\"{source}\"")) && form.len() < 100_000);
+    }
+    assert_eq!(browser.get("/topics/orders/download?p=1&o=1&decoded=true").await.body.len(), 5 << 20);
+
+    let long = format!("{}end", "h".repeat(1_021));
+    let mut headers = vec![(Bytes::from(long.clone()), Some(Bytes::from(long.clone()))); 999];
+    headers.push((Bytes::from("binary"), Some(Bytes::from_static(&[0xff, 0xfe]))));
+    let record = OwnedRecord { timestamp: Timestamp(6_000), key: None, value: None, headers };
+    let producer = Producer::new(admin.cluster().clone(), ProducerOptions::default());
+    producer.send(&at, record).await.unwrap().wait().await.unwrap();
+    let page = browser.get("/topics/orders/record?p=0&o=3").await.body;
+    assert!(page.contains("Headers 1–50 of 1000") && page.len() < 100_000, "{page}");
+    assert_eq!(page.matches("… <span class=\"badge\">1.0 KiB").count(), 100);
+    let last = browser.get("/topics/orders/record?p=0&o=3&page=20&header=998").await.body;
+    assert!(last.matches(&long).count() == 2 && last.contains("ff fe"), "{last}");
+}
+
+async fn live_shows_or_counts_every_record(browser: &Browser, admin: &Admin) {
+    const RECORDS: u64 = 3_000;
+    let mut stream = TcpStream::connect(browser.address).await.unwrap();
+    // With HTTP/1.0 the body is not chunked.
+    stream.write_all(b"GET /topics/orders/live HTTP/1.0\r\nHost: localhost\r\n\r\n").await.unwrap();
+    let mut lines = BufReader::new(stream).lines();
+    assert!(lines.next_line().await.unwrap().unwrap().contains("200"));
+    let at = TopicPartition::parse_dir_name("orders-0").unwrap();
+    let producer = Producer::new(admin.cluster().clone(), ProducerOptions::default());
+    let mut deliveries = Vec::new();
+    for _ in 0..RECORDS {
+        let record = OwnedRecord {
+            timestamp: Timestamp(7_000),
+            key: None,
+            value: Some(scale::value()),
+            headers: Vec::new(),
+        };
+        deliveries.push(producer.send(&at, record).await.unwrap());
+    }
+    for delivery in deliveries {
+        delivery.wait().await.unwrap();
+    }
+    let count = async {
+        let mut seen = 0;
+        while seen < RECORDS {
+            seen += match lines.next_line().await.unwrap().unwrap().strip_prefix("data: ") {
+                Some(data) => data.parse().unwrap_or(u64::from(data.contains("data-opens"))),
+                None => 0,
+            };
+        }
+        seen
+    };
+    assert_eq!(timeout(Duration::from_secs(120), count).await.unwrap(), RECORDS);
+}
+
 async fn groups_are_reset_as_previewed(browser: &Browser, admin: &Admin) {
     let group = format!("a/b?{HOSTILE}");
     let at = TopicPartition::parse_dir_name("orders-0").unwrap();
     let commits = BTreeMap::from([(at.clone(), Offset(1))]);
     admin.alter_committed_offsets(&group, &commits).await.unwrap();
 
-    let list = browser.get("/groups").await.body;
+    let list = browser.see("/groups", DRAWN).await;
     assert!(list.contains(DRAWN) && !list.contains("<script>alert"), "{list}");
     let id = encoded(&group);
     let page = browser.get(&format!("/group?id={id}")).await.body;

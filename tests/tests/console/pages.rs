@@ -5,7 +5,8 @@ use std::env;
 use std::process::Stdio;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use klamm_client::{ConsumerOptions, GroupConsumer, Position, Subscription};
+use klamm_client::{ClientOptions, ConsumerOptions, GroupConsumer, Position, Subscription};
+use klamm_console::ConsoleOptions;
 use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::tools::NodePackages;
 use klamm_tests::{skip, tools};
@@ -17,12 +18,12 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::browser::Browser;
-use super::produce;
+use super::{HOSTILE, produce, registry};
 
-const TEST: &str = "people_find_their_way_with_mouse_and_keys";
+const TEST: &str = "people_find_their_way_with_keys_only";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn people_find_their_way_with_mouse_and_keys() {
+async fn people_find_their_way_with_keys_only() {
     let source = tools::workspace().join("tests/clients/browser");
     let packages = {
         let source = source.clone();
@@ -32,10 +33,14 @@ async fn people_find_their_way_with_mouse_and_keys() {
     let Some(chromium) = skip::unless(TEST, tools::on_path("chromium")) else { return };
     let spec = ClusterSpec { nodes: 3, ..ClusterSpec::default() }
         .with("group.initial.rebalance.delay.ms", "0")
-        .with("default.replication.factor", "3");
+        .with("default.replication.factor", "3")
+        .with("offsets.topic.num.partitions", "3");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_ready().await.unwrap();
-    let console = Browser::open(cluster.bootstrap()).await;
+    let options = ConsoleOptions::open(cluster.bootstrap(), ([127, 0, 0, 1], 0).into());
+    let with_login = Browser::of(ConsoleOptions { has_login: true, ..options.clone() }).await;
+    let schema_registry = Some(format!("http://{}", registry::start().await).parse().unwrap());
+    let console = Browser::of(ConsoleOptions { schema_registry, ..options }).await;
 
     let mut command = Command::from(packages.command());
     command.arg(source.join("exercise.js")).arg(format!("http://{}", console.address)).arg(chromium);
@@ -44,13 +49,13 @@ async fn people_find_their_way_with_mouse_and_keys() {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
     let mut script = command.spawn().unwrap();
     let mut answers = script.stdin.take().unwrap();
-    let mut wishes = BufReader::new(script.stdout.take().unwrap()).lines();
+    let mut requests = BufReader::new(script.stdout.take().unwrap()).lines();
     let mut consumers: Vec<Reader> = Vec::new();
-    while let Some(wish) = wishes.next_line().await.unwrap() {
-        let answer = match wish.as_str() {
+    while let Some(request) = requests.next_line().await.unwrap() {
+        let answer = match request.as_str() {
             "produce" => send_messages(&cluster).await,
             "consume" => {
-                consumers = (0..2).map(|_| Reader::start(&cluster)).collect();
+                consumers = ["billing-1", HOSTILE].map(|id| Reader::start(&cluster, id)).into();
                 String::new()
             }
             "leave" => {
@@ -69,6 +74,7 @@ async fn people_find_their_way_with_mouse_and_keys() {
                 cluster.wait_ready().await.unwrap();
                 String::new()
             }
+            "login" => with_login.origin.clone(),
             "done" => break,
             other => panic!("{other}"),
         };
@@ -97,8 +103,13 @@ struct Reader {
 }
 
 impl Reader {
-    fn start(cluster: &Cluster) -> Self {
-        let client = cluster.client();
+    fn start(cluster: &Cluster, client_id: &str) -> Self {
+        let options = ClientOptions {
+            client_id: client_id.to_owned(),
+            operation_timeout: Duration::from_secs(120),
+            ..ClientOptions::default()
+        };
+        let client = klamm_client::Cluster::new(cluster.bootstrap(), options);
         let (stop, stopped) = oneshot::channel();
         let subscription = Subscription {
             group: "billing".to_owned(),

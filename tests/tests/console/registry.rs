@@ -40,6 +40,7 @@ async fn serve(stream: TcpStream) {
     let path = request.split(' ').nth(1).unwrap();
     let (status, answer) = match path.split('?').next().unwrap() {
         "/schemas/ids/7" => ("200 OK", format!(r#"{{"schema":"{FIRST}"}}"#)),
+        "/schemas/ids/11" => ("200 OK", r#"{"schemaType":"JSON","schema":"{}"}"#.to_owned()),
         "/subjects" => ("200 OK", r#"["orders-value"]"#.to_owned()),
         "/subjects/orders%2Dvalue/versions" if request.starts_with("GET") => ("200 OK", "[1,2]".to_owned()),
         "/subjects/orders%2Dvalue/versions" => {

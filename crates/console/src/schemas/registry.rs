@@ -17,7 +17,7 @@ use super::SchemaId;
 use crate::text::urlencoded;
 
 /// How long a request may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Schemas that refer to others, and those to others again: how many are followed.
 const REFERENCES_MAX: usize = 200;
 
@@ -150,7 +150,7 @@ impl Registry {
             .unversioned_rustls_crypto_provider(provider)
             .build();
         let config = Agent::config_builder()
-            .timeout_global(Some(PATIENCE))
+            .timeout_global(Some(REQUEST_TIMEOUT))
             .http_status_as_error(false)
             .tls_config(tls)
             .build();

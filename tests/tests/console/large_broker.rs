@@ -1,0 +1,225 @@
+//! A mock of a large cluster that needs no disk, and counts the requests that it gets.
+//!
+//! Every partition has the offsets 10 to 29, and every commit is at 5. The last partition of `wide` has no leader, and
+//! requests by timestamp fail.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use klamm_client::Endpoint;
+use klamm_protocol::messages::api_versions_response::ApiVersion;
+use klamm_protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use klamm_protocol::messages::describe_groups_response::DescribedGroup;
+use klamm_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use klamm_protocol::messages::list_groups_response::ListedGroup;
+use klamm_protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+};
+use klamm_protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use klamm_protocol::messages::offset_fetch_response::{
+    OffsetFetchResponsePartition, OffsetFetchResponseTopic,
+};
+use klamm_protocol::messages::{
+    ApiVersionsResponse, DescribeClusterResponse, DescribeConfigsResponse, DescribeGroupsResponse,
+    FetchRequest, FetchResponse, FindCoordinatorResponse, ListGroupsResponse, ListOffsetsRequest,
+    ListOffsetsResponse, MetadataRequest, MetadataResponse, OffsetFetchRequest, OffsetFetchResponse,
+};
+use klamm_protocol::{
+    ApiKey, Budget, ErrorCode, Reader, Request, RequestHead, Response, Writer, encode_response_header,
+};
+use klamm_record::{BatchBuilder, Compression, NewRecord};
+use klamm_types::{Offset, Timestamp};
+use parking_lot::Mutex;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::scale::{WIDE_PARTITIONS, groups, partition_count, topics, topics_of_group, value};
+
+const SERVED: [(ApiKey, i16); 10] = [
+    (ApiKey::ApiVersions, 4),
+    (ApiKey::Metadata, 12),
+    (ApiKey::Fetch, 12),
+    (ApiKey::ListOffsets, 9),
+    (ApiKey::OffsetFetch, 7),
+    (ApiKey::FindCoordinator, 3),
+    (ApiKey::ListGroups, 5),
+    (ApiKey::DescribeGroups, 5),
+    (ApiKey::DescribeCluster, 2),
+    (ApiKey::DescribeConfigs, 4),
+];
+const LOG_START: i64 = 10;
+const LOG_END: i64 = 30;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RequestCounts {
+    /// Metadata requests for all topics.
+    pub(crate) full_metadata: u64,
+    /// OffsetFetch requests for all offsets of the group `all`.
+    pub(crate) full_offset_fetch: u64,
+    /// The most partitions in a Fetch or ListOffsets request.
+    pub(crate) partitions_max: usize,
+}
+
+pub(crate) struct LargeBroker {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) counts: Mutex<RequestCounts>,
+}
+
+impl LargeBroker {
+    pub(crate) async fn start() -> Arc<Self> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = listener.local_addr().unwrap().to_string().parse().unwrap();
+        let broker = Arc::new(Self { endpoint, counts: Mutex::default() });
+        let serving = Arc::clone(&broker);
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(Arc::clone(&serving).serve(stream));
+            }
+        });
+        broker
+    }
+
+    async fn serve(self: Arc<Self>, mut stream: TcpStream) -> std::io::Result<()> {
+        stream.set_nodelay(true)?;
+        loop {
+            let mut frame = vec![0; stream.read_u32().await? as usize];
+            stream.read_exact(&mut frame).await?;
+            let frame = Bytes::from(frame);
+            let mut reader = Reader::shared(&frame, Budget::for_request(frame.len()));
+            let head = RequestHead::decode(&mut reader).unwrap();
+            let response = self.respond(Request::decode(head.key, head.version, reader).unwrap());
+            let mut writer = Writer::framed();
+            encode_response_header(head.key, head.version, head.correlation_id, &mut writer).unwrap();
+            response.encode(head.version, &mut writer).unwrap();
+            stream.write_all(&writer.finish().unwrap().into_bytes().unwrap()).await?;
+        }
+    }
+
+    fn respond(&self, request: Request) -> Response {
+        match request {
+            Request::ApiVersions(_) => {
+                let api_keys = SERVED.map(|(key, max_version)| ApiVersion {
+                    api_key: key.code(),
+                    min_version: key.versions().min(),
+                    max_version,
+                });
+                ApiVersionsResponse { api_keys: api_keys.into(), ..Default::default() }.into()
+            }
+            Request::Metadata(request) => self.metadata(&request).into(),
+            Request::Fetch(request) => self.fetch(&request).into(),
+            Request::ListOffsets(request) => self.list_offsets(&request).into(),
+            Request::OffsetFetch(request) => self.offset_fetch(&request).into(),
+            Request::FindCoordinator(_) => {
+                FindCoordinatorResponse { node_id: 1, ..Default::default() }.into()
+            }
+            Request::ListGroups(_) => {
+                let groups = groups().map(|group_id| ListedGroup { group_id, ..Default::default() });
+                ListGroupsResponse { groups: groups.collect(), ..Default::default() }.into()
+            }
+            Request::DescribeGroups(_) => {
+                DescribeGroupsResponse { groups: vec![DescribedGroup::default()], ..Default::default() }
+                    .into()
+            }
+            Request::DescribeCluster(_) => {
+                let brokers = vec![DescribeClusterBroker { broker_id: 1, ..Default::default() }];
+                DescribeClusterResponse { brokers, ..Default::default() }.into()
+            }
+            Request::DescribeConfigs(_) => DescribeConfigsResponse::default().into(),
+            other => panic!("not served: {other:?}"),
+        }
+    }
+
+    fn metadata(&self, request: &MetadataRequest) -> MetadataResponse {
+        self.counts.lock().full_metadata += u64::from(request.topics.is_none());
+        let names: Vec<String> = match &request.topics {
+            Some(wanted) => wanted.iter().filter_map(|topic| topic.name.clone()).collect(),
+            None => topics().collect(),
+        };
+        let partition = |partition_index| MetadataResponsePartition {
+            partition_index,
+            leader_id: if partition_index == WIDE_PARTITIONS - 1 { -1 } else { 1 },
+            replica_nodes: vec![1],
+            isr_nodes: vec![1],
+            ..Default::default()
+        };
+        let topics = names.into_iter().map(|name| MetadataResponseTopic {
+            error_code: if name == "missing" { ErrorCode::UnknownTopicOrPartition.code() } else { 0 },
+            partitions: (0..partition_count(&name)).map(partition).collect(),
+            name: Some(name),
+            ..Default::default()
+        });
+        let Endpoint { host, port } = self.endpoint.clone();
+        let brokers = vec![MetadataResponseBroker { node_id: 1, host, port: port.into(), rack: None }];
+        MetadataResponse { brokers, topics: topics.collect(), ..Default::default() }
+    }
+
+    fn fetch(&self, request: &FetchRequest) -> FetchResponse {
+        self.count_partitions(request.topics.iter().map(|topic| topic.partitions.len()).sum());
+        let responses = request.topics.iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|wanted| PartitionData {
+                partition_index: wanted.partition,
+                high_watermark: LOG_END,
+                records: Some(batch(wanted.fetch_offset.max(LOG_START)).into()),
+                ..Default::default()
+            });
+            FetchableTopicResponse {
+                topic: topic.topic.clone(),
+                partitions: partitions.collect(),
+                ..Default::default()
+            }
+        });
+        FetchResponse { responses: responses.collect(), ..Default::default() }
+    }
+
+    fn list_offsets(&self, request: &ListOffsetsRequest) -> ListOffsetsResponse {
+        self.count_partitions(request.topics.iter().map(|topic| topic.partitions.len()).sum());
+        let topics = request.topics.iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|wanted| ListOffsetsPartitionResponse {
+                partition_index: wanted.partition_index,
+                error_code: if wanted.timestamp >= 0 { ErrorCode::UnknownServerError.code() } else { 0 },
+                offset: if wanted.timestamp == -1 { LOG_END } else { LOG_START },
+                ..Default::default()
+            });
+            ListOffsetsTopicResponse { name: topic.name.clone(), partitions: partitions.collect() }
+        });
+        ListOffsetsResponse { topics: topics.collect(), ..Default::default() }
+    }
+
+    fn offset_fetch(&self, request: &OffsetFetchRequest) -> OffsetFetchResponse {
+        self.counts.lock().full_offset_fetch +=
+            u64::from(request.group_id == "all" && request.topics.is_none());
+        let names = match &request.topics {
+            Some(wanted) => wanted.iter().map(|topic| topic.name.clone()).collect(),
+            None => topics_of_group(&request.group_id),
+        };
+        let partition = |partition_index| OffsetFetchResponsePartition {
+            partition_index,
+            committed_offset: 5,
+            ..Default::default()
+        };
+        let topics = names.into_iter().map(|name| OffsetFetchResponseTopic {
+            partitions: (0..partition_count(&name)).map(partition).collect(),
+            name,
+        });
+        OffsetFetchResponse { topics: topics.collect(), ..Default::default() }
+    }
+
+    fn count_partitions(&self, partitions: usize) {
+        let mut counts = self.counts.lock();
+        counts.partitions_max = counts.partitions_max.max(partitions);
+    }
+}
+
+/// The records from `first` to the end of the log.
+fn batch(first: i64) -> Bytes {
+    if first >= LOG_END {
+        return Bytes::new();
+    }
+    let (mut builder, value) = (BatchBuilder::new(Compression::NONE).base_offset(Offset(first)), value());
+    for offset in first..LOG_END {
+        builder.append(&NewRecord::new(Timestamp(offset), Some(&value), Some(&value))).unwrap();
+    }
+    builder.build().unwrap().into()
+}
