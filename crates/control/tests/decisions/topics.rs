@@ -59,6 +59,7 @@ fn impossible_topics_are_refused() {
         (new("t", 0, 1), ErrorCode::InvalidPartitions),
         (new("t", -1, 1), ErrorCode::InvalidPartitions),
         (new("t", 1, 0), ErrorCode::InvalidReplicationFactor),
+        (new("t", 0, 0), ErrorCode::InvalidReplicationFactor),
         (new("t", 1, -2), ErrorCode::InvalidReplicationFactor),
         (new("t", 1, 4), ErrorCode::InvalidReplicationFactor),
         (new("t", 10_000, 1), ErrorCode::PolicyViolation),
