@@ -8,10 +8,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use klamm_client::{Admin, NewTopic};
+use klamm_client::{Admin, Endpoint, NewTopic};
 use klamm_tests::cluster::wait_for;
 use klamm_tests::containers::{self, Builder, Deployment, WORKBENCH};
 use klamm_tests::node_process::binary;
+use klamm_tests::requests::admin_page;
 use klamm_tests::skip;
 use klamm_tests::tools::{debian_tree, workspace};
 use klamm_tests::workload::read_all;
@@ -71,6 +72,7 @@ async fn deploy(test: &str, builder: &Builder) {
     deployment.compose(&["up", "-d"]).unwrap();
     deployment.wait_for_ready_service().await.unwrap();
     is_confined(&deployment);
+    replaces_the_apache_image(&deployment).await;
     let written = write_between_containers(&deployment, &clients).await;
 
     let plan = plan(Counts::of(&[
@@ -100,6 +102,62 @@ async fn deploy(test: &str, builder: &Builder) {
         assert_eq!(count_between_containers(&server, &clients), written, "after {leave}");
         println!("{leave} and {}: all data are there", come_back.join(" "));
     }
+    publishes_metrics_on_request(containers_of(&server)).await;
+}
+
+/// Checks what scripts for the Apache image rely on: mounted settings, `CLUSTER_ID`, its tools and a shell.
+async fn replaces_the_apache_image(deployment: &Deployment) {
+    let engine = deployment.engine();
+    let run = |command: &[&str]| {
+        engine.docker(["run", "--rm", "--network", "deploy_default", "klamm"].iter().chain(command)).unwrap()
+    };
+    assert!(run(&["--version"]).starts_with("klamm "));
+    assert_eq!(run(&["sh", "-c", "id -u"]), "1000");
+    let versions = run(&["/opt/kafka/bin/kafka-broker-api-versions.sh", "--bootstrap-server", INSIDE]);
+    assert!(versions.contains("klamm-3:19092 (id: 3"), "{versions}");
+
+    let config = engine.path().join("config");
+    let settings = "process.roles=broker,controller\nnode.id=7\ncontroller.listener.names=CONTROLLER\n\
+                    listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n\
+                    controller.quorum.voters=7@127.0.0.1:9093\n";
+    std::fs::create_dir(&config).unwrap();
+    std::fs::write(config.join("server.properties"), settings).unwrap();
+    let mount = format!("--volume={}:/mnt/shared/config:ro", config.display());
+    engine
+        .docker([
+            "run",
+            "--detach",
+            "--name=single",
+            "--network=none",
+            "--env=CLUSTER_ID=mine",
+            &mount,
+            "klamm",
+        ])
+        .unwrap();
+    let check =
+        ["exec", "single", "/opt/kafka/bin/kafka-topics.sh", "--bootstrap-server=127.0.0.1:9092", "--list"];
+    let serves = wait_for("the node serves", PATIENCE, async || {
+        engine.docker(check).map_err(|error| error.to_string())
+    });
+    serves.await.unwrap();
+    // The settings have no `log.dirs`.
+    let meta = engine.docker(["exec", "single", "cat", "/var/lib/klamm/meta.properties"]).unwrap();
+    assert!(meta.contains("node.id=7") && meta.contains("cluster.id=mine"), "{meta}");
+    engine.docker(["rm", "--force", "--volumes", "single"]).unwrap();
+}
+
+/// Checks that metrics can be read from outside a container with `KLAMM_METRICS=0.0.0.0`, and only then.
+async fn publishes_metrics_on_request(deployment: &Deployment) {
+    let has_metrics = async || {
+        let container = deployment.container("klamm-1").unwrap();
+        let address = deployment.engine().docker(["port", &container, "9190"]).unwrap();
+        let page = admin_page(&Endpoint::parse_list(&address).unwrap()[0], "/metrics").await;
+        page.is_ok_and(|page| page.contains("klamm_broker_"))
+    };
+    assert!(!has_metrics().await);
+    deployment.compose_with(&[("KLAMM_METRICS", "0.0.0.0")], &["up", "-d", "klamm-1"]).unwrap();
+    deployment.wait_ready().await.unwrap();
+    assert!(has_metrics().await);
 }
 
 fn containers_of(server: &Server) -> &Deployment {

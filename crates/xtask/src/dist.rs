@@ -33,16 +33,15 @@ const COMPLETIONS: [(&str, &str); 3] = [
 
 /// The verb.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
-    for file in make(workspace, &options.profile)? {
+    for file in make(workspace, &build(workspace, &options.profile)?)? {
         println!("{}", file.display());
     }
     Ok(())
 }
 
 /// Makes the tarball and, where there is `dpkg-deb`, the package. Gives the files.
-pub(crate) fn make(workspace: &Workspace, profile: &str) -> anyhow::Result<Vec<PathBuf>> {
-    let program = build(workspace, profile)?;
-    let version = stdout_of(Command::new(&program).arg("--version"))?;
+pub(crate) fn make(workspace: &Workspace, program: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let version = stdout_of(Command::new(program).arg("--version"))?;
     let version = version.split_whitespace().last().context("the program does not tell its version")?;
     let dist = workspace.target.join("dist");
     let name = format!("klamm-{version}-{}-linux", std::env::consts::ARCH);
@@ -50,7 +49,7 @@ pub(crate) fn make(workspace: &Workspace, profile: &str) -> anyhow::Result<Vec<P
     if dist.exists() {
         fs::remove_dir_all(&dist)?;
     }
-    lay_out(&workspace.root, &program, &tree)?;
+    lay_out(&workspace.root, program, &tree)?;
 
     let tarball = dist.join(format!("{name}.tar.gz"));
     let mut tar = Command::new("tar");

@@ -57,7 +57,20 @@ impl Deployment {
     /// # Errors
     /// [`HarnessError::Io`] with its error output.
     pub fn compose(&self, arguments: &[&str]) -> Result<String, HarnessError> {
+        self.compose_with(&[], arguments)
+    }
+
+    /// The same, with values for variables of the compose file.
+    ///
+    /// # Errors
+    /// [`HarnessError::Io`] with its error output.
+    pub fn compose_with(
+        &self,
+        variables: &[(&str, &str)],
+        arguments: &[&str],
+    ) -> Result<String, HarnessError> {
         let mut command = self.engine.command("docker-compose");
+        command.envs(variables.iter().copied());
         let file = Path::new("deploy").join("docker-compose.yml");
         run(command.arg("--no-ansi").arg("--file").arg(file).args(arguments).current_dir(&self.sources))
     }

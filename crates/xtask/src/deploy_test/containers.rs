@@ -18,7 +18,7 @@ const COMPILED_INSIDE: &str = "containers_of_the_image_as_users_build_it_keep_wh
 const COMPILED_HERE: &str = "containers_with_the_program_of_this_build_keep_what_they_acknowledged";
 
 /// Installs what is missing, and runs it.
-pub(super) fn check(workspace: &Workspace, compile: bool) -> anyhow::Result<()> {
+pub(super) fn check(workspace: &Workspace, program: &Path, compile: bool) -> anyhow::Result<()> {
     let packages = missing(|tool| on_path(tool).is_some() || Path::new("/usr/sbin").join(tool).is_file());
     if !packages.is_empty() {
         println!("this machine lacks {}", packages.join(", "));
@@ -29,7 +29,8 @@ pub(super) fn check(workspace: &Workspace, compile: bool) -> anyhow::Result<()> 
     }
     let test = if compile { COMPILED_INSIDE } else { COMPILED_HERE };
     let mut cargo = cargo(&workspace.root);
-    cargo.args(["test", "--locked", "--profile", "ci", "-p", "klamm-tests", "--test", "chaos", "--"]);
+    cargo.env("KLAMM_BIN", program);
+    cargo.args(["test", "--locked", "-p", "klamm-tests", "--test", "chaos", "--"]);
     cargo.args(["--ignored", "--nocapture", "--exact", &format!("containers::{test}")]);
     // This test was requested explicitly, so a skip is an error. The profile has the service `ready`, which it waits for.
     command::run(cargo.env("KLAMM_NO_SKIPS", "1").env("COMPOSE_PROFILES", "ready"))

@@ -7,7 +7,6 @@ use std::process::Command;
 
 use super::tools;
 use crate::command::{self, on_path};
-use crate::dist;
 use crate::workspace::Workspace;
 
 const MANIFEST: &str = "deploy/kubernetes/klamm.yaml";
@@ -15,7 +14,7 @@ const COMPOSE: &str = "deploy/docker-compose.yml";
 /// The oldest version of Kubernetes that the manifest is for, and a new one.
 const KUBERNETES: [&str; 2] = ["1.25", "1.37"];
 
-pub(super) fn check(workspace: &Workspace) -> anyhow::Result<()> {
+pub(super) fn check(workspace: &Workspace, program: &Path) -> anyhow::Result<()> {
     let root = &workspace.root;
     let python = tools::python(workspace)?;
     for version in KUBERNETES {
@@ -24,9 +23,8 @@ pub(super) fn check(workspace: &Workspace) -> anyhow::Result<()> {
         command::run(validate.current_dir(root))?;
     }
 
-    let program = dist::build(workspace, "dev")?;
     let checker = workspace.target.join("tools/deploy-check");
-    write_checker(&checker, &program)?;
+    write_checker(&checker, program)?;
     let mut settings = Command::new(python.join("python"));
     settings.arg("crates/xtask/src/deploy_test/settings.py").arg(&checker).args([MANIFEST, COMPOSE]);
     command::run(settings.current_dir(root))?;
@@ -35,7 +33,7 @@ pub(super) fn check(workspace: &Workspace) -> anyhow::Result<()> {
     for check in [["check", "config", "prometheus.yml"], ["test", "rules", "alerts_test.yml"]] {
         command::run(Command::new(&promtool).args(check).current_dir(root.join("deploy/monitoring")))?;
     }
-    check_unit(root, &program, &checker)
+    check_unit(root, program, &checker)
 }
 
 /// Puts a `klamm` into `directory` that only reads its settings, whatever it is asked to do.

@@ -1,18 +1,17 @@
 //! Has Prometheus watch a node under load, and asks it what each panel of the dashboard asks.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use serde_json::Value;
 
+use super::node::{Node, Running, free_ports};
 use super::tools;
 use crate::command;
-use crate::dist;
 use crate::workspace::Workspace;
 
 /// After so much load each panel shows something.
@@ -20,81 +19,30 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Grafana makes its own of this, by the interval between scrapes.
 const RATE_INTERVAL: (&str, &str) = ("$__rate_interval", "10s");
 
-/// A program that ends with its owner.
-struct Running(Child);
-
-impl Running {
-    fn start(command: &mut Command, log: &Path) -> anyhow::Result<Self> {
-        let file = fs::File::create(log)?;
-        let command = command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
-        Ok(Self(command.spawn().with_context(|| format!("{command:?}"))?))
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // If it has ended already, that is as good.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-pub(super) fn check(workspace: &Workspace) -> anyhow::Result<()> {
+pub(super) fn check(workspace: &Workspace, program: &Path) -> anyhow::Result<()> {
     let queries = queries(&workspace.root.join("deploy/monitoring/grafana/klamm.json"))?;
     let prometheus = tools::prometheus(workspace)?;
-    let program = dist::build(workspace, "dev")?;
     let place = workspace.target.join("tools/deploy-monitoring");
     if place.exists() {
         fs::remove_dir_all(&place)?;
     }
     fs::create_dir_all(&place)?;
-    let [clients, controller, admin, web] = free_ports()?;
-
-    let settings = [
-        "process.roles=broker,controller".to_owned(),
-        "node.id=1".to_owned(),
-        format!("listeners=PLAINTEXT://127.0.0.1:{clients},CONTROLLER://127.0.0.1:{controller}"),
-        "controller.listener.names=CONTROLLER".to_owned(),
-        format!("controller.quorum.voters=1@127.0.0.1:{controller}"),
-        format!("klamm.admin.listener=127.0.0.1:{admin}"),
-        format!("log.dirs={}", place.join("data").display()),
-    ];
-    let mut node = Command::new(&program);
-    node.arg("server").args(settings.iter().flat_map(|setting| ["--override", setting]));
-    let _node = Running::start(node.env_clear(), &place.join("node.log"))?;
-    let bootstrap = format!("127.0.0.1:{clients}");
-    let klamm = |arguments: &[&str]| {
-        let mut command = Command::new(&program);
-        command.args(arguments).args(["--bootstrap-server", &bootstrap]);
-        command
-    };
-    command::run(&mut klamm(&["cluster", "health", "--wait", "30"]))?;
+    let node = Node::start(program, &workspace.root.join("deploy/server.properties"), &place)?;
+    let klamm = |arguments: &[&str]| node.klamm(arguments);
     command::run(&mut klamm(&["topic", "create", "load", "--partitions", "4", "--if-not-exists"]))?;
     let group = ["group", "reset-offsets", "readers", "--topic", "load", "--to-earliest", "--execute"];
     command::run(&mut klamm(&group))?;
     let load = ["perf", "produce", "--topic", "load", "--rate", "2000", "--duration", "120"];
     let _load = Running::start(&mut klamm(&load), &place.join("load.log"))?;
 
-    write_configuration(&workspace.root.join("deploy/monitoring"), &place, admin)?;
+    write_configuration(&workspace.root.join("deploy/monitoring"), &place, node.admin_port)?;
+    let [web] = free_ports()?;
     let mut watch = Command::new(prometheus.join("prometheus"));
     watch.arg("--config.file").arg(place.join("prometheus.yml"));
     watch.arg("--storage.tsdb.path").arg(place.join("series"));
     watch.arg(format!("--web.listen-address=127.0.0.1:{web}"));
     let _watch = Running::start(&mut watch, &place.join("prometheus.log"))?;
     wait_for_data(&prometheus.join("promtool"), web, queries)
-}
-
-/// Free ports of this machine.
-fn free_ports<const N: usize>() -> anyhow::Result<[u16; N]> {
-    let mut listeners = Vec::with_capacity(N);
-    for _ in 0..N {
-        listeners.push(TcpListener::bind(("127.0.0.1", 0))?);
-    }
-    let mut ports = [0; N];
-    for (port, listener) in ports.iter_mut().zip(&listeners) {
-        *port = listener.local_addr()?.port();
-    }
-    Ok(ports)
 }
 
 /// Our configuration, but for the node of this test and with less time between scrapes.
@@ -135,7 +83,9 @@ fn wait_for_data(promtool: &Path, web: u16, mut queries: Vec<(String, String)>) 
     loop {
         queries.retain(|(_, query)| {
             let asked = Command::new(promtool).args(["query", "instant", &server, query]).output();
-            !asked.is_ok_and(|answer| answer.status.success() && !answer.stdout.trim_ascii().is_empty())
+            !asked.is_ok_and(|answer| {
+                answer.status.success() && has_number(&String::from_utf8_lossy(&answer.stdout))
+            })
         });
         if queries.is_empty() {
             println!("all {count} queries of the dashboard have data");
@@ -145,5 +95,19 @@ fn wait_for_data(promtool: &Path, web: u16, mut queries: Vec<(String, String)>) 
             bail!("no data after a minute of load: {queries:#?}");
         }
         thread::sleep(Duration::from_millis(500));
+    }
+}
+
+/// Whether a result of `promtool query instant` has a value that a panel can draw.
+fn has_number(result: &str) -> bool {
+    let value = |line: &str| line.rsplit_once("=> ")?.1.split(' ').next()?.parse::<f64>().ok();
+    result.lines().filter_map(value).any(f64::is_finite)
+}
+
+#[test]
+fn only_finite_values_are_data() {
+    assert!(has_number("{a=\"1\"} => NaN @[1.5]\n{a=\"2\"} => 0 @[1.5]\n"));
+    for result in ["\n", "{} => NaN @[1.5]\n", "{} => +Inf @[1.5]\n"] {
+        assert!(!has_number(result), "{result}");
     }
 }

@@ -1,12 +1,13 @@
-//! Unpacks what `dist` makes, and uses it from there.
+//! Installs the program outside the checkout in each supported way, and uses it from there.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, ensure};
 
-use crate::command::{self, stdout_of};
+use super::node::Node;
+use crate::command::{self, cargo, stdout_of};
 use crate::dist;
 use crate::workspace::Workspace;
 
@@ -19,13 +20,9 @@ const FILES: [&str; 5] = [
     "usr/share/man/man1/klamm-topic-create.1",
 ];
 
-pub(super) fn check(workspace: &Workspace) -> anyhow::Result<()> {
-    let unpacked = workspace.target.join("dist/unpacked");
-    for file in dist::make(workspace, "dev")? {
-        if unpacked.exists() {
-            fs::remove_dir_all(&unpacked)?;
-        }
-        fs::create_dir_all(&unpacked)?;
+pub(super) fn check(workspace: &Workspace, program: &Path) -> anyhow::Result<()> {
+    for file in dist::make(workspace, program)? {
+        let unpacked = outside_the_checkout()?;
         let is_package = file.extension().is_some_and(|extension| extension == "deb");
         let mut unpack = Command::new(if is_package { "dpkg-deb" } else { "tar" });
         if is_package {
@@ -35,8 +32,35 @@ pub(super) fn check(workspace: &Workspace) -> anyhow::Result<()> {
         }
         command::run(&mut unpack)?;
         works(&unpacked).with_context(|| file.display().to_string())?;
+        fs::remove_dir_all(unpacked)?;
     }
-    Ok(fs::remove_dir_all(unpacked)?)
+    Ok(())
+}
+
+/// Installs the last commit with cargo. Dependencies that are compiled in the target directory are reused.
+pub(super) fn check_cargo_install(workspace: &Workspace, profile: &str) -> anyhow::Result<()> {
+    let root = outside_the_checkout()?;
+    let url = format!("file://{}", workspace.root.display());
+    let mut install = cargo(&workspace.root);
+    install.args(["install", "--locked", "--git", &url, "klamm", "--profile", profile]);
+    command::run(install.arg("--root").arg(&root).arg("--target-dir").arg(&workspace.target))?;
+    carries_a_record(&root.join("bin/klamm"), &workspace.root.join("deploy/server.properties"), &root)?;
+    Ok(fs::remove_dir_all(root)?)
+}
+
+/// A new directory, which a failed check leaves behind for inspection.
+fn outside_the_checkout() -> anyhow::Result<PathBuf> {
+    let made = stdout_of(Command::new("mktemp").args(["--directory", "--tmpdir", "klamm-installed-XXXXXX"]))?;
+    Ok(made.trim_end().into())
+}
+
+fn carries_a_record(program: &Path, settings: &Path, directory: &Path) -> anyhow::Result<()> {
+    let node = Node::start(program, settings, directory)?;
+    command::run(&mut node.klamm(&["topic", "create", "orders"]))?;
+    command::run(&mut node.klamm(&["topic", "produce", "orders", "--value", "first"]))?;
+    let read = stdout_of(&mut node.klamm(&["topic", "consume", "orders"]))?;
+    ensure!(read == "first\n", "the topic holds {read:?}");
+    Ok(())
 }
 
 fn works(tree: &Path) -> anyhow::Result<()> {
@@ -45,7 +69,7 @@ fn works(tree: &Path) -> anyhow::Result<()> {
     }
     let settings = tree.join("etc/klamm/server.properties");
     let mut server = Command::new(tree.join("usr/bin/klamm"));
-    let said = stdout_of(server.env_clear().arg("server").arg(settings).arg("--check"))?;
+    let said = stdout_of(server.env_clear().arg("server").arg(&settings).arg("--check"))?;
     ensure!(said.contains("node 1 can start"), "{said}");
     let tools = fs::read_dir(tree.join("usr/lib/klamm/kafka/bin"))?;
     let mut count = 0;
@@ -57,5 +81,5 @@ fn works(tree: &Path) -> anyhow::Result<()> {
         count += 1;
     }
     ensure!(count > 0, "there are no names of Kafka's tools");
-    Ok(())
+    carries_a_record(&tree.join("usr/bin/klamm"), &settings, tree)
 }
