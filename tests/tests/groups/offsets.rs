@@ -114,8 +114,12 @@ async fn offsets_survive_compaction_a_wiped_follower_and_a_killed_coordinator() 
 async fn a_coordinator_of_a_million_offsets_is_killed() {
     const GROUPS: i64 = 10_000;
     const PARTITIONS: i32 = 100;
-    const MEMBERS: i64 = 2_000;
-    let mut cluster = Cluster::start(&one_coordinator()).await.unwrap();
+    const MEMBERS: i64 = 20_000;
+    // The members send no heartbeats, and must not free their memory.
+    let spec = one_coordinator()
+        .with("group.consumer.max.session.timeout.ms", "600000")
+        .with("group.consumer.session.timeout.ms", "600000");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
     create(&cluster, TOPIC, PARTITIONS, 1).await;
     let admin = cluster.admin();
     commit_for_groups(&cluster, 100, 1).await;
@@ -128,7 +132,8 @@ async fn a_coordinator_of_a_million_offsets_is_killed() {
     };
     commit_for_groups(&cluster, GROUPS, 1).await;
     print_growth("group with one offset", GROUPS - 100);
-    join_members(&cluster, MEMBERS).await;
+    let joining = (0..20).map(|part| join_members(cluster.admin(), part * MEMBERS / 20, MEMBERS / 20));
+    joining.collect::<JoinSet<_>>().join_all().await;
     print_growth("member, in groups of 10", MEMBERS);
     commit_for_groups(&cluster, GROUPS, PARTITIONS).await;
     print_growth("further offset", GROUPS * i64::from(PARTITIONS - 1));
@@ -156,10 +161,9 @@ async fn commit_for_groups(cluster: &Cluster, groups: i64, partitions: i32) {
     committers.join_all().await;
 }
 
-async fn join_members(cluster: &Cluster, members: i64) {
-    let client = cluster.client();
-    let connection = light_group::coordinator(&client, "any").await.unwrap();
-    for number in 0..members {
+async fn join_members(admin: Admin, first: i64, members: i64) {
+    let connection = light_group::coordinator(admin.cluster(), "any").await.unwrap();
+    for number in first..first + members {
         let join = ConsumerGroupHeartbeatRequest {
             group_id: format!("members-{}", number / 10),
             member_id: format!("member-{number:015}"),
