@@ -98,7 +98,7 @@ impl Bed {
         Ok(())
     }
 
-    fn data_directories(&self, system: System) -> Vec<PathBuf> {
+    pub(crate) fn data_directories(&self, system: System) -> Vec<PathBuf> {
         match system {
             System::Kafka => self.kafka.ids().map(|id| self.kafka.data(id)).collect(),
             System::Klamm => self.klamm.ids().map(|id| self.klamm.home(id).join("data")).collect(),

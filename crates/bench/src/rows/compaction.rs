@@ -1,14 +1,18 @@
 //! K1: the compaction of a topic in which each key has ten values.
 
+use std::cell::Cell;
+use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use bytes::Bytes;
 use klamm_client::{ConfigOperation, ConfigResource, OwnedRecord, Producer, ProducerOptions};
 use klamm_record::{Codec, Compression};
 use klamm_tests::cluster::wait_for;
 use klamm_types::{BrokerId, PartitionId, Timestamp, TopicName, TopicPartition};
-use tokio::time::Instant;
+use klamm_tests::distribution::Distribution;
+use tokio::time::{Instant, interval, sleep};
 
 use super::Run;
 use crate::bed::{Side, System};
@@ -25,6 +29,9 @@ const SEGMENTS: u64 = 64;
 const SEGMENT_BYTES_MIN: u64 = 1 << 20;
 /// How often both look for logs to compact, so that the pause between two looks hardly counts.
 const BACKOFF_MS: &str = "100";
+const PRODUCE_INTERVAL: Duration = Duration::from_millis(5);
+/// How long the producer runs without compaction, for comparison.
+const USUAL_TIME: Duration = Duration::from_secs(4);
 
 pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
     // With fewer, nearly everything would be in the active segment.
@@ -34,19 +41,25 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         let change = [("log.cleaner.backoff.ms".to_owned(), ConfigOperation::Set(BACKOFF_MS.to_owned()))];
         run.bed.side(system).admin.alter_configs(&ConfigResource::AllBrokers, &change).await?;
     }
+    let mib = (records * RECORD_LEN as u64) as f64 / (1 << 20) as f64;
     for codec in [Codec::None, Codec::Lz4] {
-        let [mut rates, mut cpu]: [[Vec<f64>; 2]; 2] = Default::default();
+        let mut found: [Vec<Pass>; 2] = Default::default();
         for _ in 0..run.options.passes.min(2) {
-            for (place, system) in SYSTEMS.into_iter().enumerate() {
+            for (found, system) in found.iter_mut().zip(SYSTEMS) {
                 run.ballast.fill()?;
-                let (topic, side) = (run.topic_name(), run.bed.side(system));
+                let (topic, other, side) = (run.topic_name(), run.topic_name(), run.bed.side(system));
                 side.create(&topic, 1, 1, &[("segment.bytes", &segment_bytes)]).await?;
+                side.create(&other, 1, 1, &[]).await?;
                 write(&side, &topic, records, codec).await?;
-                let (time, cpu_seconds) = compact(&side, &topic).await?;
-                let mib = (records * RECORD_LEN as u64) as f64 / (1 << 20) as f64;
-                rates[place].push(mib / time.as_secs_f64());
-                cpu[place].push(cpu_seconds / mib * 1024.0);
+                // Kafka has not flushed them, and its cleaner is not to pay for that.
+                rustix::fs::sync();
+                let (_, usual) = produce_during(&side, &other, sleep(USUAL_TIME)).await?;
+                let compaction = Box::pin(compact(&side, &topic, run.bed.data_directories(system)));
+                let (compacted, meanwhile) = produce_during(&side, &other, compaction).await?;
+                let (time, cpu_seconds) = compacted?;
+                found.push(Pass { time, cpu_seconds, usual, meanwhile });
                 run.bed.delete(system, &topic).await?;
+                run.bed.delete(system, &other).await?;
             }
         }
         let what = |text: &str| {
@@ -54,12 +67,56 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
                 "{text}: {records} records of 1 KiB, {VALUES_PER_KEY} values of each key, codec {codec:?}"
             )
         };
-        let [klamm, kafka] = rates;
-        run.report.rate(row, &what("MiB/s of records compacted"), &[("Klamm", klamm), ("Kafka", kafka)])?;
-        let [klamm, kafka] = cpu;
-        run.report.figure(row, &what("s of CPU per GiB"), &[("Klamm", klamm), ("Kafka", kafka)])?;
+        let values = |value: &dyn Fn(&Pass) -> f64| {
+            let [klamm, kafka] = found.each_ref().map(|passes| passes.iter().map(value).collect::<Vec<_>>());
+            [("Klamm", klamm), ("Kafka", kafka)]
+        };
+        let p99 = |times: &Distribution| times.quantile(0.99).as_secs_f64() * 1000.0;
+        let report = &mut *run.report;
+        report.rate(row, &what("MiB/s of records compacted"), &values(&|pass| mib / pass.time.as_secs_f64()))?;
+        report.figure(row, &what("s of CPU per GiB"), &values(&|pass| pass.cpu_seconds / mib * 1024.0))?;
+        report.figure(row, &what("ms p99 of a producer before"), &values(&|pass| p99(&pass.usual)))?;
+        report.figure(row, &what("ms p99 of a producer meanwhile"), &values(&|pass| p99(&pass.meanwhile)))?;
     }
     Ok(())
+}
+
+/// One compaction, and the latencies of a producer of another topic.
+struct Pass {
+    time: Duration,
+    cpu_seconds: f64,
+    usual: Distribution,
+    meanwhile: Distribution,
+}
+
+/// Sends records by the clock until `work` is done. Returns the times from when each was due to its acknowledgement.
+async fn produce_during<T>(
+    side: &Side,
+    topic: &str,
+    work: impl Future<Output = T>,
+) -> anyhow::Result<(T, Distribution)> {
+    let at = TopicPartition::new(TopicName::new(topic)?, PartitionId(0));
+    let producer = Producer::new(side.admin.cluster().clone(), ProducerOptions::default());
+    let record = OwnedRecord::of_value(Timestamp(0), Bytes::from(vec![0; RECORD_LEN]));
+    // The first one also gets a producer id.
+    producer.send(&at, record.clone()).await?.wait().await?;
+    let is_done = Cell::new(false);
+    let working = async {
+        let result = work.await;
+        is_done.set(true);
+        result
+    };
+    let producing = async {
+        let (mut times, mut clock) = (Distribution::default(), interval(PRODUCE_INTERVAL));
+        while !is_done.get() {
+            let due = clock.tick().await;
+            producer.send(&at, record.clone()).await?.wait().await?;
+            times.add(due.elapsed());
+        }
+        anyhow::Ok(times)
+    };
+    let (result, times) = tokio::join!(working, producing);
+    Ok((result, times?))
 }
 
 /// Writes records whose values compress to about a half.
@@ -87,19 +144,25 @@ async fn write(side: &Side, topic: &str, records: u64, codec: Codec) -> anyhow::
     Ok(())
 }
 
-/// Has the topic compacted. Returns the time until most of it is gone, and the broker's CPU time.
-async fn compact(side: &Side, topic: &str) -> anyhow::Result<(Duration, f64)> {
+/// Has the topic compacted. Returns the time until the pass has ended, and the broker's CPU time.
+async fn compact(side: &Side, topic: &str, directories: Vec<PathBuf>) -> anyhow::Result<(Duration, f64)> {
     let before = size(side, topic).await?;
     let set = |name: &str, value: &str| (name.to_owned(), ConfigOperation::Set(value.to_owned()));
     let changes = [set("cleanup.policy", "compact"), set("min.cleanable.dirty.ratio", "0.01")];
     let (begun, cpu) = (Instant::now(), machine::cpu_of(&side.pids)?);
     side.admin.alter_configs(&ConfigResource::Topic(topic.to_owned()), &changes).await?;
-    // The active segment stays, and so does one value of each key.
+    // Both write the first dirty offset to this file at the end of a pass.
+    let checkpoint = directories.first().context("a log directory")?.join("cleaner-offset-checkpoint");
+    let prefix = format!("{topic} 0 ");
+    let is_cleaned = |line: &str| line.strip_prefix(&prefix).is_some_and(|offset| offset != "0");
     wait_for("the topic is compacted", CLEANED_WITHIN, async || {
-        let now = size(side, topic).await.map_err(|error| error.to_string())?;
-        if now * 3 < before { Ok(()) } else { Err(format!("{now} of {before} bytes are left")) }
+        let text = fs::read_to_string(&checkpoint).map_err(|error| error.to_string())?;
+        if text.lines().any(is_cleaned) { Ok(()) } else { Err(text) }
     })
     .await?;
+    // The active segment stays, and so does one value of each key.
+    let after = size(side, topic).await?;
+    ensure!(after * 4 < before, "{after} of {before} bytes are left after a pass");
     Ok((begun.elapsed(), machine::cpu_of(&side.pids)? - cpu))
 }
 

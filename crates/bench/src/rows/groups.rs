@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
-use klamm_protocol::messages::OffsetCommitRequest;
+use klamm_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use klamm_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -23,7 +23,7 @@ const SYSTEMS: [System; 2] = [System::Klamm, System::Kafka];
 const MEMBERS: usize = 100;
 const PARTITIONS: usize = 200;
 /// Short, so that the coordinator's part of the time counts, and not the members'.
-const HEARTBEAT: Duration = Duration::from_millis(100);
+const HEARTBEAT: Duration = Duration::from_millis(20);
 /// The groups of G2, each with a connection that commits so often.
 const COMMITTERS: usize = 100;
 const COMMIT_INTERVAL: Duration = Duration::from_millis(10);
@@ -114,9 +114,7 @@ async fn commit(side: &Side, topic: &str, time: Duration) -> anyhow::Result<(Dis
             let answer = connection.start(&request(&group, &topic, 0), BY_NAME, PATIENCE).await;
             let answer = answer.map_err(|error| error.to_string())?.wait().await;
             let answer = answer.map_err(|error| error.to_string())?;
-            let is_done =
-                answer.topics.iter().flat_map(|topic| &topic.partitions).all(|at| at.error_code == 0);
-            if is_done { Ok(connection) } else { Err(format!("{answer:?}")) }
+            if is_committed(&answer) { Ok(connection) } else { Err(format!("{answer:?}")) }
         });
         committers.push((found.await?, group, topic));
     }
@@ -132,7 +130,9 @@ async fn commit(side: &Side, topic: &str, time: Duration) -> anyhow::Result<(Dis
                 if due >= deadline {
                     break;
                 }
-                connection.start(&request(&group, &topic, offset), BY_NAME, PATIENCE).await?.wait().await?;
+                let sent = connection.start(&request(&group, &topic, offset), BY_NAME, PATIENCE).await?;
+                let response = sent.wait().await?;
+                ensure!(is_committed(&response), "{response:?}");
                 times.push(due.elapsed());
             }
             anyhow::Ok(times)
@@ -145,6 +145,10 @@ async fn commit(side: &Side, topic: &str, time: Duration) -> anyhow::Result<(Dis
     let cpu = machine::cpu_of(&side.pids)? - before;
     let count = times.len() as f64;
     Ok((times, cpu * 1e6 / count))
+}
+
+fn is_committed(response: &OffsetCommitResponse) -> bool {
+    response.topics.iter().flat_map(|topic| &topic.partitions).all(|at| at.error_code == 0)
 }
 
 fn request(group: &str, topic: &str, offset: i64) -> OffsetCommitRequest {

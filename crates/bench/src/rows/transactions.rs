@@ -16,8 +16,9 @@ struct Rate {
     per_second: f64,
     /// The same records without transactions, acknowledged as often.
     plain_per_second: f64,
-    commit_p50_ms: f64,
-    commit_p99_ms: f64,
+    /// A transaction of one record, from its beginning until it is committed.
+    small_p50_ms: f64,
+    small_p99_ms: f64,
     /// From the call of the commit until a consumer has the last record.
     visible_p50_ms: f64,
 }
@@ -48,8 +49,8 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
     report.rate(row, "transactions of 100 records of 1 KiB per second", &values(|rate| rate.per_second))?;
     let cost = |rate: &Rate| (rate.plain_per_second / rate.per_second - 1.0) * 100.0;
     report.figure(row, "percent more time than without transactions", &values(cost))?;
-    report.figure(row, "commit, p50 in ms", &values(|rate| rate.commit_p50_ms))?;
-    report.figure(row, "commit, p99 in ms", &values(|rate| rate.commit_p99_ms))?;
+    report.figure(row, "a transaction of one record, p50 in ms", &values(|rate| rate.small_p50_ms))?;
+    report.figure(row, "a transaction of one record, p99 in ms", &values(|rate| rate.small_p99_ms))?;
     report.figure(
         row,
         "from the commit until a consumer of committed records has them, p50 in ms",
