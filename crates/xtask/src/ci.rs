@@ -34,6 +34,14 @@ struct Context<'a> {
     workspace: &'a Workspace,
     skips: Skips,
     fuzz_time: Duration,
+    /// The chosen steps; all if empty.
+    only: &'a [&'static str],
+}
+
+impl Context<'_> {
+    fn includes(&self, step: &str) -> bool {
+        self.only.is_empty() || self.only.contains(&step)
+    }
 }
 
 /// How a step went.
@@ -49,8 +57,9 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
         workspace,
         skips: Skips::new(workspace, options.no_skips)?,
         fuzz_time: Duration::from_secs(options.fuzz_seconds),
+        only: &options.only,
     };
-    let chosen = STEPS.iter().filter(|step| options.only.is_empty() || options.only.contains(&step.name));
+    let chosen = STEPS.iter().filter(|step| context.includes(step.name));
     let mut outcomes: Vec<(&Step, Outcome)> = Vec::new();
     for step in chosen {
         let failed = outcomes.iter().any(|(_, outcome)| matches!(outcome, Outcome::Failed(..)));

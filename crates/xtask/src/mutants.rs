@@ -23,7 +23,7 @@ pub(crate) use self::table::MUTANTS;
 use self::table::Mutant;
 use crate::side_by_side::{processors, side_by_side};
 use crate::test_programs::{self, TestProgram};
-use crate::verdict::{Verdict, judge};
+use crate::verdict::{Verdict, classify};
 use crate::workspace::Workspace;
 
 /// The command line of `mutants`.
@@ -119,7 +119,7 @@ fn write_table(workspace: &Workspace, programs: &[TestProgram], mutants: &[&Muta
 fn check_without_mutant(programs: &[TestProgram], mutants: &[&Mutant]) -> anyhow::Result<()> {
     let runs: BTreeSet<_> = mutants.iter().map(|mutant| (mutant.package, mutant.tests)).collect();
     for (package, tests) in runs {
-        match judge(&test_programs::run(programs, package, &tests, None)?) {
+        match classify(&test_programs::run(programs, package, &tests, None)?) {
             Verdict::Survived { tests: count } => {
                 println!("without a mutant: {package}: {count} tests pass ({tests})");
             }
@@ -133,7 +133,7 @@ fn try_mutant(programs: &[TestProgram], mutant: &Mutant) -> (Verdict, Duration) 
     #[expect(clippy::disallowed_methods, reason = "the table tells how long a mutant took")]
     let start = Instant::now();
     let verdict = match test_programs::run(programs, mutant.package, &mutant.tests, Some(mutant.id)) {
-        Ok(runs) => judge(&runs),
+        Ok(runs) => classify(&runs),
         Err(error) => Verdict::Broken { reason: error.to_string() },
     };
     (verdict, start.elapsed())

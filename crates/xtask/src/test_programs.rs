@@ -39,7 +39,7 @@ pub(crate) struct TestProgram {
     /// Whether it is an integration test target. Unit tests are sorted first.
     is_integration: bool,
     /// The name of its target.
-    name: String,
+    pub(crate) name: String,
     file: PathBuf,
     /// The directory in which cargo would run it.
     directory: PathBuf,
@@ -98,7 +98,7 @@ pub(crate) fn run(
     };
     let mut runs = Vec::new();
     for program in programs.iter().filter(is_chosen) {
-        let mut command = program.command(false);
+        let mut command = program.command();
         if let Some(mutant) = mutant {
             command.env(MUTANT, mutant);
         }
@@ -120,12 +120,9 @@ impl fmt::Display for TestProgram {
 }
 
 impl TestProgram {
-    /// The command to run it, at normal or at lowest priority.
-    pub(crate) fn command(&self, in_background: bool) -> Command {
-        let mut command = Command::new(if in_background { Path::new("nice") } else { &self.file });
-        if in_background {
-            command.args(["-n", "19"]).arg(&self.file);
-        }
+    /// The command that runs it as cargo would.
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(&self.file);
         command.current_dir(&self.directory).env("CARGO_MANIFEST_DIR", &self.directory).env_remove(MUTANT);
         // Tests that start nodes would otherwise ask cargo for the program, one by one.
         let server = self.file.ancestors().nth(2).map(|profile| profile.join("klamm"));

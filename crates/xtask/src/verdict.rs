@@ -7,7 +7,6 @@ use crate::command::Ended;
 /// The exit code of a Rust test program with a failed test.
 const TESTS_FAILED: i32 = 101;
 
-/// The judgement.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
     /// A test failed by a panic.
@@ -48,8 +47,8 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// Judges runs that ended at the first failure.
-pub(crate) fn judge(runs: &[Ended]) -> Verdict {
+/// Classifies runs that ended at the first failure.
+pub(crate) fn classify(runs: &[Ended]) -> Verdict {
     let passed: usize = runs.iter().map(|run| count_passed(&run.output)).sum();
     let Some(failed) = runs.iter().find(|run| !run.status.success()) else {
         return if passed == 0 { Verdict::NoTests } else { Verdict::Survived { tests: passed } };
@@ -100,31 +99,31 @@ mod tests {
 
     #[test]
     fn a_failed_assertion_catches() {
-        let verdict = judge(&[ended(0, PASSED), ended(101, FAILED)]);
+        let verdict = classify(&[ended(0, PASSED), ended(101, FAILED)]);
         assert_eq!(verdict, Verdict::Caught { by: "b".to_owned(), output: FAILED.to_owned() });
     }
 
     #[test]
     fn passing_tests_do_not_catch() {
-        assert_eq!(judge(&[ended(0, PASSED), ended(0, PASSED)]), Verdict::Survived { tests: 4 });
+        assert_eq!(classify(&[ended(0, PASSED), ended(0, PASSED)]), Verdict::Survived { tests: 4 });
     }
 
     #[test]
     fn a_filter_that_meets_no_test_proves_nothing() {
         let none = "running 0 tests\n\ntest result: ok. 0 passed; 0 failed; 0 ignored; 2 filtered out\n";
-        assert_eq!(judge(&[ended(0, none)]), Verdict::NoTests);
+        assert_eq!(classify(&[ended(0, none)]), Verdict::NoTests);
     }
 
     #[test]
     fn a_killed_program_proves_nothing() {
         let killed =
             Ended { status: ExitStatus::from_raw(6), output: "thread has overflowed its stack\n".to_owned() };
-        let Verdict::Broken { reason } = judge(&[killed]) else { panic!("a signal is no assertion") };
+        let Verdict::Broken { reason } = classify(&[killed]) else { panic!("a signal is no assertion") };
         assert!(reason.ends_with("thread has overflowed its stack"), "{reason}");
     }
 
     #[test]
     fn a_program_that_fails_without_a_failed_test_proves_nothing() {
-        assert!(matches!(judge(&[ended(101, "error: no such option\n")]), Verdict::Broken { .. }));
+        assert!(matches!(classify(&[ended(101, "error: no such option\n")]), Verdict::Broken { .. }));
     }
 }

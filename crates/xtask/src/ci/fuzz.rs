@@ -54,12 +54,8 @@ pub(super) fn run(context: &Context<'_>) -> anyhow::Result<()> {
         return context.skips.add("fuzz", "g++");
     }
     let host = host(&workspace.root)?;
-    let directory = workspace.target.join("fuzz");
-    // Naming the target keeps the flags off build scripts.
-    let mut build = cargo(&workspace.root);
-    build.args(["build", "--release", "--locked", "--bins", "--manifest-path", MANIFEST, "--target", &host]);
-    command::run(build.arg("--target-dir").arg(&directory).env("RUSTFLAGS", RUSTFLAGS))?;
-    let programs = directory.join(&host).join("release");
+    command::run(&mut build(workspace, &host))?;
+    let programs = workspace.target.join("fuzz").join(&host).join("release");
     let runs = runs(corpora(&workspace.root.join(SEEDS))?, context.fuzz_time)?;
     let mut failed = Vec::new();
     side_by_side(
@@ -76,6 +72,21 @@ pub(super) fn run(context: &Context<'_>) -> anyhow::Result<()> {
     );
     ensure!(failed.is_empty(), "fuzzing found something: {}", failed.join(", "));
     Ok(())
+}
+
+/// Compiles the targets with the idle time of an earlier step. If that fails, this step compiles again and reports why.
+pub(super) fn build_in_background(workspace: &Workspace) {
+    if let Ok(host) = host(&workspace.root) {
+        let _ = command::in_background(&build(workspace, &host)).output();
+    }
+}
+
+fn build(workspace: &Workspace, host: &str) -> Command {
+    let mut build = cargo(&workspace.root);
+    // Naming the target keeps the flags off build scripts.
+    build.args(["build", "--release", "--locked", "--bins", "--manifest-path", MANIFEST, "--target", host]);
+    build.arg("--target-dir").arg(workspace.target.join("fuzz")).env("RUSTFLAGS", RUSTFLAGS);
+    build
 }
 
 /// The directories with seeds, one for each run.

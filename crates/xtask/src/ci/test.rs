@@ -1,22 +1,29 @@
 //! The step `test`: every test program of the workspace.
 //!
-//! Tests that start nodes mostly wait: for elections, sessions, clients. Two of their programs run at a time, the longest
-//! first. The programs that only compute and look at no clock run beside them, on what they leave of the processors.
+//! Tests that start nodes mostly wait: for elections, sessions, clients. Two of their programs run at a time. The
+//! tests of services follow one program at a time: they take seconds, and have short timeouts. The programs that only compute
+//! and look at no clock run beside all of them, on what they leave of the processors.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 
-use super::Context;
+use super::{Context, fuzz};
 use crate::command;
 use crate::side_by_side::side_by_side;
 use crate::test_programs::{self, TestProgram};
 use crate::tidy::is_pure;
-use crate::verdict::{Verdict, judge};
+use crate::verdict::{Verdict, classify};
 
 /// How long one program may run before it counts as hanging.
-const RUN_TIME_MAX: Duration = Duration::from_secs(2700);
+const RUN_TIME_MAX: Duration = Duration::from_secs(900);
+/// The same for a program in the background, which may get little of the processors.
+const BACKGROUND_TIME_MAX: Duration = Duration::from_secs(2700);
+
+/// The program that runs first and alone. Stored clusters need the ports that they had, which a connection of another
+/// test could take.
+const FIRST: &str = "released";
 
 /// How many programs run at a time whose tests wait. More would slow one another down.
 const WAITING_AT_ONCE: usize = 2;
@@ -33,22 +40,28 @@ pub(super) fn run(context: &Context<'_>) -> anyhow::Result<()> {
     let computes = |program: &&TestProgram| {
         is_pure(&program.package) || WITHOUT_CLOCK.contains(&program.package.as_str())
     };
-    let (computing, waiting): (Vec<_>, Vec<_>) = programs.iter().partition(computes);
+    let (first, others): (Vec<_>, Vec<_>) = programs.iter().partition(|program| program.name == FIRST);
+    let (computing, waiting): (Vec<_>, Vec<_>) = others.into_iter().partition(computes);
     let (long, short): (Vec<_>, Vec<_>) =
         waiting.into_iter().partition(|program| program.package == WITH_CLUSTERS);
-    let waiting = [long, short].concat();
-    let mut failed = Vec::new();
+    let fails = |program: &&TestProgram| !passes(context, program, false);
+    let mut failed: Vec<_> = first.into_iter().filter(fails).map(ToString::to_string).collect();
     thread::scope(|scope| {
         let background = scope.spawn(|| {
             let fails = |program: &&TestProgram| !passes(context, program, true);
-            computing.into_iter().filter(fails).map(ToString::to_string).collect::<Vec<_>>()
+            let failed: Vec<_> = computing.into_iter().filter(fails).map(ToString::to_string).collect();
+            if context.includes("fuzz") {
+                fuzz::build_in_background(context.workspace);
+            }
+            failed
         });
         let run = |program: &&TestProgram| passes(context, program, false);
-        side_by_side(WAITING_AT_ONCE, &waiting, run, |program, passed| {
+        side_by_side(WAITING_AT_ONCE, &long, run, |program, passed| {
             if !passed {
                 failed.push(program.to_string());
             }
         });
+        failed.extend(short.into_iter().filter(fails).map(ToString::to_string));
         failed.extend(background.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
     });
     ensure!(failed.is_empty(), "{} test programs failed: {}", failed.len(), failed.join(", "));
@@ -58,9 +71,13 @@ pub(super) fn run(context: &Context<'_>) -> anyhow::Result<()> {
 fn passes(context: &Context<'_>, program: &TestProgram, in_background: bool) -> bool {
     #[expect(clippy::disallowed_methods, reason = "the line tells how long a program took")]
     let start = Instant::now();
-    let mut command = program.command(in_background);
-    let (verdict, output) = match command::run_within(context.skips.pass_to(&mut command), RUN_TIME_MAX) {
-        Ok(ended) => (judge(std::slice::from_ref(&ended)), ended.output),
+    let (mut command, time_max) = if in_background {
+        (command::in_background(&program.command()), BACKGROUND_TIME_MAX)
+    } else {
+        (program.command(), RUN_TIME_MAX)
+    };
+    let (verdict, output) = match command::run_within(context.skips.pass_to(&mut command), time_max) {
+        Ok(ended) => (classify(std::slice::from_ref(&ended)), ended.output),
         Err(error) => (Verdict::Broken { reason: error.to_string() }, String::new()),
     };
     let passes = matches!(verdict, Verdict::Survived { .. } | Verdict::NoTests);

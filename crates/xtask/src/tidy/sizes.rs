@@ -101,13 +101,13 @@ pub(super) fn excesses(sources: &Sources<'_>) -> BTreeMap<Subject, Excess> {
 pub(super) fn check(sources: &Sources<'_>, ratchet: &Ratchet) -> Vec<Finding> {
     let excesses = excesses(sources);
     let mut findings: Vec<_> =
-        excesses.iter().filter_map(|(subject, excess)| judge(subject, *excess, ratchet)).collect();
+        excesses.iter().filter_map(|(subject, excess)| compare_with_ratchet(subject, *excess, ratchet)).collect();
     findings.extend(ratchet.unused(&excesses));
     findings.extend(ratchet.unreadable());
     findings
 }
 
-fn judge(subject: &Subject, excess: Excess, ratchet: &Ratchet) -> Option<Finding> {
+fn compare_with_ratchet(subject: &Subject, excess: Excess, ratchet: &Ratchet) -> Option<Finding> {
     let Excess { number, line } = excess;
     let kind = subject.kind;
     let name = subject.name.split_once('#').map_or("the file", |(_, function)| function);
