@@ -57,7 +57,9 @@ class Node:
     def run(self, *arguments, errors=False):
         """What a Java program prints; with `errors` followed by what it has to complain of."""
         command = self.java(*arguments)
-        done = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=RUN_LIMIT_S)
+        done = subprocess.run(
+            command, capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=RUN_LIMIT_S, check=False
+        )
         if done.returncode:
             raise SystemExit(f"{' '.join(map(str, arguments))} ended with {done.returncode}:\n{done.stdout}{done.stderr}")
         return done.stdout + done.stderr if errors else done.stdout

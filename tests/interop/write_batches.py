@@ -70,21 +70,6 @@ def write_with_librdkafka():
             yield name, codec, record_set, produce_with_librdkafka(codec, kind, record_set)
 
 
-def librdkafka_settings(codec, kind):
-    settings = {
-        "compression.type": codec,
-        "linger.ms": 200,
-        "batch.num.messages": 10_000,
-        "test.mock.num.brokers": 1,
-        "log_level": 3,
-    }
-    if kind == "idempotent":
-        settings["enable.idempotence"] = True
-    if kind == "transactional":
-        settings["transactional.id"] = "interop"
-    return settings
-
-
 def produce_with_librdkafka(codec, kind, record_set):
     """Produces to the broker that librdkafka itself emulates on a loopback port, and fetches the bytes it kept."""
     from confluent_kafka import Producer

@@ -55,4 +55,12 @@ impl NodePackages {
         command.env("NODE_PATH", &self.modules).env_remove("NODE_OPTIONS");
         command
     }
+
+    /// A command that runs a program of one of the packages.
+    #[must_use]
+    pub fn program(&self, name: &str) -> Command {
+        let mut command = self.command();
+        command.arg(self.modules.join(".bin").join(name));
+        command
+    }
 }

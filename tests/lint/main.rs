@@ -1,0 +1,41 @@
+//! The Python and JavaScript of this repository: a linter for all of it, and a type checker for what is not a test.
+
+#![allow(clippy::unwrap_used, reason = "a test may unwrap")]
+
+use std::process::Command;
+
+use klamm_tests::skip;
+use klamm_tests::tools::{self, NodePackages, PythonEnvironment};
+
+#[test]
+fn python_passes_ruff_and_mypy() {
+    let python = PythonEnvironment::with("lint", &["ruff==0.17.8", "mypy==2.5.0"]);
+    let Some(python) = skip::unless("python_passes_ruff_and_mypy", python) else { return };
+    let ruff = ["-m", "ruff", "check", "--no-cache", "--config", "tests/lint/ruff.toml"];
+    check(python.command().args(ruff), "*.py");
+    let mypy = ["-m", "mypy", "--strict", "--ignore-missing-imports", "--cache-dir", "/dev/null"];
+    check(python.command().args(mypy), "crates/*.py");
+}
+
+#[test]
+fn javascript_passes_eslint_and_typescript() {
+    let node = NodePackages::of_lock("lint", &tools::workspace().join("tests/lint"));
+    let Some(node) = skip::unless("javascript_passes_eslint_and_typescript", node) else { return };
+    check(node.program("eslint").args(["--config", "tests/lint/eslint.config.js"]), "*.js");
+    let tsc = ["--noEmit", "--checkJs", "--strict", "--skipLibCheck", "--target", "es2022"];
+    check(node.program("tsc").args(tsc), "crates/*.js");
+}
+
+/// Runs a checker on the tracked files that match `pattern`.
+fn check(checker: &mut Command, pattern: &str) {
+    let files = run(Command::new("git").args(["ls-files", pattern]));
+    assert!(!files.is_empty(), "no file matches {pattern}");
+    run(checker.args(files.lines()));
+}
+
+fn run(command: &mut Command) -> String {
+    let output = command.current_dir(tools::workspace()).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    text
+}
