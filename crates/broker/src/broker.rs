@@ -39,7 +39,7 @@ use crate::partition::{PartitionContext, SessionLease};
 use crate::producer_ids::{ControllerBlocks, ProducerIds};
 use crate::replica_manager::ReplicaManager;
 use crate::replica_service::ReplicaService;
-use crate::transactions::{MarkerSender, MarkerWriter, TransactionPeers, Transactions};
+use crate::transactions::{BrokerPeers, MarkerSender, MarkerWriter, Transactions};
 
 #[derive(Debug)]
 pub struct BrokerOptions {
@@ -381,18 +381,20 @@ impl Links {
     ) -> (GroupCoordinator, Transactions) {
         let replicas = || Arc::clone(&self.replicas);
         let metadata = || (self.controller.clone(), Arc::clone(&self.metadata));
-        let groups = GroupCoordinator::new(options.groups.clone(), replicas(), self.clock, metadata());
+        let peers = BrokerPeers {
+            identity: self.identity.clone(),
+            channels: options.channels.clone(),
+            metadata: Arc::clone(&self.metadata),
+            listener: options.inter_broker_listener.as_str().into(),
+        };
+        let groups =
+            GroupCoordinator::new(options.groups.clone(), replicas(), self.clock, metadata(), peers.clone());
         tasks.spawn_on(groups.maintain_topic(), &options.control);
         let config = options.transactions.clone();
         let transactions = Transactions {
             coordinator: TransactionCoordinator::new(config, replicas(), self.clock, metadata()),
             markers: MarkerWriter { replicas: replicas(), groups: groups.clone(), clock: self.clock },
-            peers: TransactionPeers {
-                identity: self.identity.clone(),
-                channels: options.channels.clone(),
-                metadata: Arc::clone(&self.metadata),
-                listener: options.inter_broker_listener.as_str().into(),
-            },
+            peers,
         };
         tasks.spawn_on(transactions.coordinator.maintain_topic(), &options.control);
         let sender = MarkerSender::new(transactions.clone());

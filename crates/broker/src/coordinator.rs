@@ -33,6 +33,7 @@ mod transaction_coordinator;
 
 pub use error::CoordinatorError;
 pub use group_coordinator::{GroupCoordinator, GroupCoordinatorConfig, Groups};
+pub(crate) use group_lag::measure_lags;
 pub use group_lag::{GroupLag, GroupOverview};
 pub use internal_topic::InternalTopicConfig;
 pub use metrics::{CoordinatorCounts, CoordinatorMetrics};

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_server::{Replication, ReplicationServer};
 use klamm_rpc::{NodeIdentity, TrafficClass, status};
-use klamm_types::{BrokerEpoch, BrokerId, PartitionId, TopicId};
+use klamm_types::{BrokerEpoch, BrokerId, Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -29,6 +29,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::coordinator::measure_lags;
 use crate::fetcher::throttle::{self, Throttle};
 use crate::partition::PartitionHandle;
 use crate::replica_manager::ReplicaManager;
@@ -167,5 +168,29 @@ impl Replication for ReplicaService {
         while sessions.try_join_next().is_some() {}
         sessions.spawn(task);
         Ok(Response::new(ReceiverStream::new(receiver)))
+    }
+
+    async fn measure_lags(
+        &self,
+        request: Request<pb::MeasureLagsRequest>,
+    ) -> Result<Response<pb::MeasureLagsResponse>, Status> {
+        let request = request.into_inner();
+        self.shared.identity.admit_node(&request.cluster_id, request.from_broker)?;
+        let (mut indexes, mut replicas) = (Vec::new(), Vec::new());
+        for (index, asked) in (0_u32..).zip(&request.offsets) {
+            let Ok(topic) = <[u8; 16]>::try_from(&asked.topic_id[..]) else {
+                return Err(Status::invalid_argument("a topic id has 16 bytes"));
+            };
+            if let Some(replica) =
+                self.shared.context.hosted.hosted(TopicId(topic), PartitionId(asked.partition))
+            {
+                indexes.push(index);
+                replicas.push((replica, Offset(asked.offset)));
+            }
+        }
+        let lags = indexes.into_iter().zip(measure_lags(replicas).await);
+        let lags =
+            lags.map(|(index, (records, millis))| pb::MeasuredLag { index, records, millis }).collect();
+        Ok(Response::new(pb::MeasureLagsResponse { lags }))
     }
 }

@@ -27,9 +27,9 @@ pub(crate) use marker_sender::MarkerSender;
 pub use marker_writer::{Marker, MarkerOutcome, MarkerWriter};
 pub use service::TransactionService;
 
-/// The way to other brokers' transaction services.
+/// The way to other brokers' gRPC services.
 #[derive(Clone, Debug)]
-pub(crate) struct TransactionPeers {
+pub(crate) struct BrokerPeers {
     pub(crate) identity: NodeIdentity,
     pub(crate) channels: ChannelPool,
     pub(crate) metadata: Arc<MetadataCache>,
@@ -37,8 +37,8 @@ pub(crate) struct TransactionPeers {
     pub(crate) listener: Arc<str>,
 }
 
-impl TransactionPeers {
-    fn address(&self, broker: BrokerId) -> Option<NodeAddress> {
+impl BrokerPeers {
+    pub(crate) fn address(&self, broker: BrokerId) -> Option<NodeAddress> {
         let image = self.metadata.image();
         let endpoint = image.cluster.broker(broker)?.endpoint(&self.listener)?;
         Some(NodeAddress::new(endpoint.host.clone(), endpoint.port))
@@ -52,5 +52,5 @@ pub struct Transactions {
     pub coordinator: TransactionCoordinator,
     /// Writes markers to partitions of this broker.
     pub markers: MarkerWriter,
-    pub(crate) peers: TransactionPeers,
+    pub(crate) peers: BrokerPeers,
 }

@@ -24,7 +24,8 @@ const HOUR_MS: i64 = 3_600_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lag_of_a_group_is_a_metric_in_records_and_in_time() {
-    const NODES: u16 = 1;
+    // Each node has the only replica of one partition.
+    const NODES: u16 = 3;
     let spec = ClusterSpec { nodes: NODES, ..ClusterSpec::default() };
     let cluster = Cluster::start(&spec.with("offsets.topic.num.partitions", "1")).await.unwrap();
     create(&cluster, TOPIC, 3, 1).await;

@@ -20,6 +20,7 @@ use crate::clock::Clock;
 use crate::controller_client::ControllerClient;
 use crate::metadata::MetadataCache;
 use crate::replica_manager::ReplicaManager;
+use crate::transactions::BrokerPeers;
 
 /// The topic with the state of all groups.
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -88,6 +89,7 @@ pub struct GroupCoordinator {
     runtime: CoordinatorRuntime<GroupShard>,
     topic: Arc<InternalTopic>,
     metadata: Arc<MetadataCache>,
+    pub(super) peers: BrokerPeers,
 }
 
 impl GroupCoordinator {
@@ -98,6 +100,7 @@ impl GroupCoordinator {
         replicas: Arc<ReplicaManager>,
         clock: Clock,
         (controller, metadata): (ControllerClient, Arc<MetadataCache>),
+        peers: BrokerPeers,
     ) -> Self {
         let GroupCoordinatorConfig { groups, topic, commit_timeout } = config;
         let runtime = CoordinatorConfig {
@@ -109,6 +112,7 @@ impl GroupCoordinator {
             runtime: CoordinatorRuntime::new(runtime, empty, replicas, clock),
             topic: Arc::new(InternalTopic::new(topic, controller)),
             metadata,
+            peers,
         }
     }
 

@@ -3,11 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
 use klamm_coordinator::group::{Caller, GroupQuery, GroupResponse};
 use klamm_log::{FetchIsolation, Log};
+use klamm_pb::replication::v1 as pb;
 use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use klamm_record::BatchHeader;
-use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
+use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
+use klamm_rpc::{Deadline, TrafficClass};
+use klamm_types::{BrokerId, Offset, PartitionId, Timestamp, TopicId, TopicName, TopicPartition};
 
 use super::group_coordinator::{GroupCoordinator, Groups as _};
 use crate::clock::Clock;
@@ -15,6 +20,8 @@ use crate::partition::PartitionHandle;
 
 /// How long logs may be read for one overview. The remaining partitions have a lag in records only.
 const READ_TIME_MAX: Duration = Duration::from_millis(500);
+/// How long another broker may take to respond. Its partitions are left out after that.
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many markers and empty batches are skipped in the search for the next unread record.
 const SKIPPED_BATCHES_MAX: usize = 100;
 
@@ -47,15 +54,15 @@ struct Position {
 }
 
 impl Position {
-    fn with_lag(self, (records, millis): (u64, Option<u64>)) -> GroupLag {
+    fn with_lag(&self, (records, millis): (u64, Option<u64>)) -> GroupLag {
         let (topic, partition) = (self.at.topic.to_string(), self.at.partition.0);
-        GroupLag { group: self.group, topic, partition, records, millis }
+        GroupLag { group: self.group.clone(), topic, partition, records, millis }
     }
 }
 
 impl GroupCoordinator {
-    /// Counts the groups, and determines the lag in up to `lags_max` of their partitions. Includes only partitions
-    /// that have a replica on this broker.
+    /// Counts the groups, and determines the lag in up to `lags_max` of their partitions. For a partition without
+    /// a replica on this broker, its leader is asked.
     pub async fn overview(&self, lags_max: usize) -> GroupOverview {
         // Groups of a partition that is loading are left out.
         let groups = self.list(Vec::new(), Vec::new()).await.unwrap_or_default();
@@ -65,23 +72,59 @@ impl GroupCoordinator {
         }
         let (empty, active): (Vec<_>, Vec<_>) =
             groups.into_iter().partition(|group| group.group_state == "Empty");
-        let (mut positions, mut replicas) = (Vec::new(), Vec::new());
-        'groups: for group in active.into_iter().chain(empty) {
-            for position in self.positions_of(group.group_id).await {
-                if positions.len() >= lags_max {
-                    break 'groups;
-                }
-                if let Ok(replica) =
-                    self.replicas().partition_by_name(&position.at.topic, position.at.partition)
-                {
-                    replicas.push((replica, position.offset));
-                    positions.push(position);
-                }
+        let mut positions = Vec::new();
+        for group in active.into_iter().chain(empty) {
+            if positions.len() >= lags_max {
+                break;
+            }
+            positions.extend(self.positions_of(group.group_id).await);
+        }
+        positions.truncate(lags_max);
+        overview.lags = self.lags_of(positions).await;
+        overview
+    }
+
+    async fn lags_of(&self, positions: Vec<Position>) -> Vec<GroupLag> {
+        let image = self.replicas().image();
+        let (mut local, mut replicas) = (Vec::new(), Vec::new());
+        let mut remote: BTreeMap<BrokerId, Vec<(TopicId, Position)>> = BTreeMap::new();
+        for position in positions {
+            let Some(topic) = image.topics.topic_by_name(&position.at.topic) else { continue };
+            if let Ok(replica) = self.replicas().partition(topic.id, position.at.partition) {
+                replicas.push((replica, position.offset));
+                local.push(position);
+            } else if let Some(leader) = topic.partition(position.at.partition).and_then(|found| found.leader)
+            {
+                remote.entry(leader).or_default().push((topic.id, position));
             }
         }
-        let lags = positions.into_iter().zip(measure_lags(replicas).await);
-        overview.lags.extend(lags.map(|(position, lag)| position.with_lag(lag)));
-        overview
+        let asked = join_all(remote.into_iter().map(|(leader, positions)| self.lags_at(leader, positions)));
+        let (measured, answers) = join(measure_lags(replicas), asked).await;
+        let local = local.iter().zip(measured).map(|(position, lag)| position.with_lag(lag));
+        local.chain(answers.into_iter().flatten().flatten()).collect()
+    }
+
+    async fn lags_at(&self, leader: BrokerId, positions: Vec<(TopicId, Position)>) -> Option<Vec<GroupLag>> {
+        let address = self.peers.address(leader)?;
+        let channel = self.peers.channels.channel(&address, TrafficClass::Control).ok()?;
+        let offset = |(topic, position): &(TopicId, Position)| pb::ConsumedOffset {
+            topic_id: Bytes::copy_from_slice(&topic.0),
+            partition: position.at.partition.0,
+            offset: position.offset.0,
+        };
+        let request = pb::MeasureLagsRequest {
+            cluster_id: self.peers.identity.cluster_id().to_owned(),
+            from_broker: self.peers.identity.node_id().0,
+            offsets: positions.iter().map(offset).collect(),
+        };
+        let (mut client, deadline) = (ReplicationClient::new(channel), Deadline::after(REMOTE_TIMEOUT));
+        let answer = deadline.run(client.measure_lags(deadline.request(request))).await;
+        let answer = answer.inspect_err(|error| tracing::debug!(%leader, %error, "cannot get lags")).ok()?;
+        let lags = answer.lags.iter().filter_map(|lag| {
+            let (_, position) = positions.get(usize::try_from(lag.index).ok()?)?;
+            Some(position.with_lag((lag.records, lag.millis)))
+        });
+        Some(lags.collect())
     }
 
     async fn positions_of(&self, group: String) -> Vec<Position> {
@@ -102,7 +145,7 @@ impl GroupCoordinator {
 }
 
 /// The lag of each offset in its replica, in records and in milliseconds.
-async fn measure_lags(offsets: Vec<(PartitionHandle, Offset)>) -> Vec<(u64, Option<u64>)> {
+pub(crate) async fn measure_lags(offsets: Vec<(PartitionHandle, Offset)>) -> Vec<(u64, Option<u64>)> {
     let clock = Clock::start();
     let deadline = clock.after(READ_TIME_MAX);
     let measure = move |(replica, offset): (PartitionHandle, Offset)| {

@@ -13,7 +13,7 @@ use klamm_rpc::stubs::transaction::v1::transactions_client::TransactionsClient;
 use klamm_rpc::{Deadline, TrafficClass};
 use klamm_types::{BrokerId, CoordinatorEpoch, TopicPartition, mutant};
 
-use super::{Marker, MarkerOutcome, TransactionPeers, Transactions};
+use super::{BrokerPeers, Marker, MarkerOutcome, Transactions};
 
 /// How often to look for transactions that were aborted by their timeout, for which no request wakes this task.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -259,7 +259,7 @@ async fn deliver(transactions: Transactions, leader: BrokerId, parcels: Vec<Parc
 }
 
 /// The results in the order of the parcels and their partitions; `None` without a response.
-async fn send(peers: &TransactionPeers, leader: BrokerId, parcels: &[Parcel]) -> Option<Vec<MarkerOutcome>> {
+async fn send(peers: &BrokerPeers, leader: BrokerId, parcels: &[Parcel]) -> Option<Vec<MarkerOutcome>> {
     let address = peers.address(leader)?;
     let channel = peers.channels.channel(&address, TrafficClass::Control).ok()?;
     let partition =
