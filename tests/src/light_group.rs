@@ -310,7 +310,6 @@ impl Member {
             joined = self.ask(9, &request).await?;
         }
         check(joined.error_code)?;
-        self.epoch = joined.generation_id;
         let partitions = self.group.client.topic(&self.group.topic).await?.partitions.len();
         let count = joined.members.len();
         let assignments = joined.members.into_iter().enumerate().map(|(place, member)| {
@@ -323,7 +322,7 @@ impl Member {
         });
         let request = SyncGroupRequest {
             group_id: self.group.id.clone(),
-            generation_id: self.epoch,
+            generation_id: joined.generation_id,
             member_id: self.id.clone(),
             protocol_type: Some("consumer".to_owned()),
             protocol_name: Some("range".to_owned()),
@@ -332,6 +331,8 @@ impl Member {
         };
         let synced = self.ask(5, &request).await?;
         check(synced.error_code)?;
+        // Only now: a member that has lost the response with its assignment must join again.
+        self.epoch = joined.generation_id;
         let mut assignment = synced.assignment;
         Ok((0..assignment.len() / 8).filter_map(|_| i32::try_from(assignment.get_u64()).ok()).collect())
     }
