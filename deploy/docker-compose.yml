@@ -24,6 +24,8 @@ x-node: &node
   stop_grace_period: 40s
   mem_limit: ${KLAMM_MEMORY:-2g}
   cpus: ${KLAMM_CPUS:-1}
+  depends_on:
+    secret: {condition: service_completed_successfully}
   logging:
     driver: json-file
     options: {max-size: 10m, max-file: "5"}
@@ -39,6 +41,7 @@ x-settings: &settings
   KAFKA_LOG_DIRS: /var/lib/klamm
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
+  KAFKA_KLAMM_NODE_SECRET_FILE: /run/klamm/secret
   KAFKA_KLAMM_ADMIN_LISTENER: ${KLAMM_METRICS:-127.0.0.1}:9190
 
 services:
@@ -46,7 +49,7 @@ services:
     <<: *node
     hostname: klamm-1
     ports: ["127.0.0.1:9092:9092", "127.0.0.1::9190"]
-    volumes: ["data-1:/var/lib/klamm"]
+    volumes: ["data-1:/var/lib/klamm", "secret:/run/klamm:ro"]
     environment:
       <<: *settings
       KAFKA_NODE_ID: 1
@@ -56,7 +59,7 @@ services:
     <<: *node
     hostname: klamm-2
     ports: ["127.0.0.1:9093:9092", "127.0.0.1::9190"]
-    volumes: ["data-2:/var/lib/klamm"]
+    volumes: ["data-2:/var/lib/klamm", "secret:/run/klamm:ro"]
     environment:
       <<: *settings
       KAFKA_NODE_ID: 2
@@ -66,11 +69,23 @@ services:
     <<: *node
     hostname: klamm-3
     ports: ["127.0.0.1:9094:9092", "127.0.0.1::9190"]
-    volumes: ["data-3:/var/lib/klamm"]
+    volumes: ["data-3:/var/lib/klamm", "secret:/run/klamm:ro"]
     environment:
       <<: *settings
       KAFKA_NODE_ID: 3
       KAFKA_ADVERTISED_LISTENERS: INTERNAL://klamm-3:19092,HOST://127.0.0.1:9094
+
+  # Creates the cluster secret at the first start. With it, the nodes authenticate and encrypt their links.
+  secret:
+    <<: *node
+    restart: "no"
+    depends_on: {}
+    # At this path, the image gives a new volume to the user of the nodes.
+    volumes: ["secret:/var/lib/klamm"]
+    working_dir: /var/lib/klamm
+    entrypoint: [sh, -ec, "umask 077; test -s secret || head -c 32 /dev/urandom | base64 > secret"]
+    healthcheck:
+      disable: true
 
   # It has no login: publish its port on this machine only.
   console:
@@ -103,3 +118,4 @@ volumes:
   data-1:
   data-2:
   data-3:
+  secret:

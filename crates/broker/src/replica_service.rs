@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_server::{Replication, ReplicationServer};
-use klamm_rpc::{NodeIdentity, TrafficClass, status};
+use klamm_rpc::{LinkPeer, NodeIdentity, TrafficClass, status};
 use klamm_types::{BrokerEpoch, BrokerId, PartitionId, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -133,12 +133,13 @@ impl ReplicaService {
 /// Checks the follower's identity and limits.
 fn check_opening(
     identity: &NodeIdentity,
+    peer: LinkPeer,
     request: Option<&pb::FetchRequest>,
 ) -> Result<(BrokerId, usize), Status> {
     let Some(opening) = request.and_then(|request| request.opening.as_ref()) else {
         return Err(Status::invalid_argument("the first message does not open the stream"));
     };
-    let from = identity.admit_node(&opening.cluster_id, opening.from_broker)?;
+    let from = identity.admit_node(peer, &opening.cluster_id, opening.from_broker)?;
     match u64::try_from(opening.to_broker) {
         Ok(_) if opening.to_broker == identity.node_id().0 => {}
         Ok(to) => return Err(status::wrong_node(to, identity.node_id())),
@@ -156,9 +157,9 @@ impl Replication for ReplicaService {
         &self,
         request: Request<Streaming<pb::FetchRequest>>,
     ) -> Result<Response<Self::FetchStream>, Status> {
-        let mut requests = request.into_inner();
+        let (peer, mut requests) = LinkPeer::split(request);
         let first = requests.message().await?;
-        let (follower, partition_bytes_max) = check_opening(&self.shared.identity, first.as_ref())?;
+        let (follower, partition_bytes_max) = check_opening(&self.shared.identity, peer, first.as_ref())?;
         let (responses, receiver) = mpsc::channel(RESPONSES_WAITING_MAX);
         let session =
             FollowerSession::new(Arc::clone(&self.shared.context), follower, partition_bytes_max, responses);

@@ -12,7 +12,7 @@ use klamm_broker::lifecycle::BrokerPhase;
 use klamm_kafka_api::{ListenerSecurity, SocketServer};
 use klamm_log::fs::LogFs;
 use klamm_metadata::{Endpoint, IncarnationId, SecurityProtocol};
-use klamm_rpc::{ChannelPool, Deadline, KnownQuorum, NodeAddress};
+use klamm_rpc::{Deadline, KnownQuorum, NodeAddress};
 use tokio::runtime::Handle;
 
 use crate::client_listeners::{BoundSockets, ServedListeners};
@@ -23,6 +23,7 @@ use crate::first_user::FirstUser;
 use crate::handlers::{HandlerDependencies, socket_server};
 use crate::listener_security;
 use crate::node_config::NodeConfig;
+use crate::node_links::NodeLinks;
 use crate::origin::Origin;
 use crate::sockets::host_name;
 use crate::telemetry::Telemetry;
@@ -48,6 +49,7 @@ pub(crate) struct BrokerStart<'a> {
     pub(crate) fs: Arc<dyn LogFs>,
     pub(crate) runtimes: Runtimes,
     pub(crate) telemetry: Arc<Telemetry>,
+    pub(crate) links: Arc<NodeLinks>,
     pub(crate) open_files_max: usize,
 }
 
@@ -81,9 +83,10 @@ impl BrokerRole {
             fs,
             runtimes,
             telemetry,
+            links,
             open_files_max,
         } = start;
-        let bound = BoundSockets::bind(config, derived.socket_server.listen_backlog).await?;
+        let bound = BoundSockets::bind(config, derived.socket_server.listen_backlog, links.clone()).await?;
         let options = BrokerOptions {
             config: derived::broker(config, cluster_id, open_files_max),
             quorum: quorum(config),
@@ -97,7 +100,7 @@ impl BrokerRole {
             fetchers: derived.fetcher.clone(),
             groups: derived.groups.clone(),
             transactions: derived.transactions.clone(),
-            channels: ChannelPool::default(),
+            channels: links.channels(),
             control: runtimes.control,
         };
         let broker = Arc::new(Broker::start_on(fs, options).await?);

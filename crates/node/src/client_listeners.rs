@@ -7,7 +7,7 @@ use std::sync::Arc;
 use klamm_kafka_api::{
     BoxFuture, Drained, Listener, ListenerSecurity, ProtocolRouter, RunningListener, SocketServer,
 };
-use klamm_rpc::{Protocol, ServerConfig, first_bytes, serve};
+use klamm_rpc::{Link, Protocol, ServerConfig, first_bytes, serve};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -20,6 +20,7 @@ use crate::controller_role::{FIRST_BYTES_TIMEOUT, STOP_PATIENCE};
 use crate::endpoint::Endpoint;
 use crate::error::NodeError;
 use crate::node_config::NodeConfig;
+use crate::node_links::NodeLinks;
 use crate::sockets::ListenAt;
 
 /// Connections of other brokers that wait to be served.
@@ -31,6 +32,7 @@ pub(crate) struct BoundSockets {
     /// With the name of the listener, which may have several.
     sockets: Vec<(String, TcpListener, SocketAddr)>,
     inter_broker: String,
+    links: Arc<NodeLinks>,
 }
 
 /// Listeners at work.
@@ -47,7 +49,11 @@ impl BoundSockets {
     ///
     /// # Errors
     /// An address that cannot be had.
-    pub(crate) async fn bind(config: &NodeConfig, backlog: u32) -> Result<Self, NodeError> {
+    pub(crate) async fn bind(
+        config: &NodeConfig,
+        backlog: u32,
+        links: Arc<NodeLinks>,
+    ) -> Result<Self, NodeError> {
         let mut sockets = Vec::new();
         for endpoint in &config.listeners.clients {
             let Endpoint { name, host, port } = endpoint;
@@ -57,7 +63,7 @@ impl BoundSockets {
                 sockets.push((name.clone(), socket, local));
             }
         }
-        Ok(Self { sockets, inter_broker: config.listeners.inter_broker.clone() })
+        Ok(Self { sockets, inter_broker: config.listeners.inter_broker.clone(), links })
     }
 
     /// The port of a listener; 0 if there is no such listener.
@@ -85,15 +91,16 @@ impl BoundSockets {
                 tracing::error!(%error, "cannot serve requests from other brokers");
             }
         });
-        let sorter: Arc<dyn ProtocolRouter> = Arc::new(BrokerSorter { calls: sender });
         let mut running = Vec::new();
         for (name, socket, _) in self.sockets {
             let listener = Listener::of_socket(socket_server.clone(), socket);
             let listener = listener.map_err(|source| NodeError::Listener { name: name.clone(), source })?;
             let security = security.get(&name).cloned().unwrap_or_default();
+            let is_plain = security.tls.is_none() && security.sasl.is_none();
             let mut listener = listener.named(&name).secured(security);
             if name == self.inter_broker {
-                listener = listener.shared(sorter.clone());
+                let sorter = BrokerSorter { calls: sender.clone(), links: self.links.clone(), is_plain };
+                listener = listener.shared(Arc::new(sorter));
             }
             running.push((name, listener.start(runtime)));
         }
@@ -147,20 +154,25 @@ impl ServedCalls {
     }
 }
 
-/// Hands connections that speak HTTP/2 to the server for other brokers.
+/// Hands connections of other brokers to their server.
+#[derive(Clone)]
 struct BrokerSorter {
-    calls: mpsc::Sender<std::io::Result<TcpStream>>,
+    calls: mpsc::Sender<std::io::Result<Link>>,
+    links: Arc<NodeLinks>,
+    /// Whether the listener is `PLAINTEXT`.
+    is_plain: bool,
 }
 
 impl ProtocolRouter for BrokerSorter {
     fn sort(&self, socket: TcpStream) -> BoxFuture<Option<TcpStream>> {
-        let calls = self.calls.clone();
+        let Self { calls, links, is_plain } = self.clone();
         Box::pin(async move {
             match first_bytes(&socket, FIRST_BYTES_TIMEOUT).await {
                 Ok(Protocol::Kafka) => Some(socket),
-                Ok(Protocol::Http2) => {
+                Ok(protocol) => {
+                    let link = links.accept(socket, protocol, is_plain).await?;
                     // An error means that the server has stopped.
-                    drop(calls.send(Ok(socket)).await);
+                    drop(calls.send(Ok(link)).await);
                     None
                 }
                 Err(error) => {

@@ -9,8 +9,8 @@ use klamm_controller::{Controller, ControllerMetrics, ControllerOptions, Control
 use klamm_log::fs::LogFs;
 use klamm_log::{FileCache, LogDir};
 use klamm_rpc::{
-    Deadline, KnownQuorum, LogLimiter, NodeAddress, Protocol, ServerConfig, first_bytes, likely_protocol,
-    serve,
+    Deadline, KnownQuorum, Link, LogLimiter, NodeAddress, Protocol, ServerConfig, first_bytes,
+    likely_protocol, serve,
 };
 use klamm_types::BrokerId;
 use tokio::net::{TcpListener, TcpStream};
@@ -23,13 +23,14 @@ use crate::derived::DerivedSettings;
 use crate::endpoint::Endpoint;
 use crate::error::NodeError;
 use crate::node_config::NodeConfig;
+use crate::node_links::NodeLinks;
 use crate::schema::TableSchema;
 use crate::sockets::{BACKLOG, ListenAt};
 use crate::storage::controller_dir;
 
 /// How long a connection may take to show what it speaks.
 pub(crate) const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
-/// Connections that have not yet shown it; more wait to be accepted.
+/// Connections that have not yet shown it, or are in their TLS handshake; more wait to be accepted.
 const UNSORTED_MAX: usize = 256;
 /// How long connections of other nodes may take to end when the node stops, beyond the grace that they have anyway.
 pub(crate) const STOP_PATIENCE: Duration = Duration::from_secs(3);
@@ -59,12 +60,14 @@ impl ControllerRole {
         derived: &DerivedSettings,
         (cluster_id, known_quorum): (&str, KnownQuorum),
         fs: Arc<dyn LogFs>,
+        links: &Arc<NodeLinks>,
     ) -> Result<Self, NodeError> {
         let mut sockets = Vec::new();
         for endpoint in &config.listeners.controller {
             let Endpoint { name, host, port } = endpoint;
             let listen = ListenAt { host, port: *port, name, setting: "listeners" };
-            sockets.extend(listen.bind(BACKLOG).await?);
+            let is_plain = config.listeners.is_plain(endpoint);
+            sockets.extend(listen.bind(BACKLOG).await?.into_iter().map(|socket| (socket, is_plain)));
         }
         let dir = controller_dir(config);
         let may_be_new = !holds_partitions(fs.as_ref(), config);
@@ -75,6 +78,7 @@ impl ControllerRole {
         options.may_be_new = may_be_new;
         options.control = derived.control.clone();
         options.timing = derived.timing;
+        options.channels = links.channels();
         options.quorum = known_quorum;
         options.inter_broker_listener = Some(config.listeners.inter_broker.clone());
         options.leader_rebalance_enabled = settings.boolean("auto.leader.rebalance.enable");
@@ -82,10 +86,10 @@ impl ControllerRole {
         let shutdown = CancellationToken::new();
         let mut serving = Vec::new();
         let mut addresses = Vec::new();
-        for socket in sockets {
+        for (socket, is_plain) in sockets {
             addresses.extend(socket.local_addr());
             let (sender, incoming) = mpsc::channel(UNSORTED_MAX);
-            serving.push(tokio::spawn(accept(socket, sender, shutdown.clone())));
+            serving.push(tokio::spawn(accept(socket, is_plain, links.clone(), sender, shutdown.clone())));
             let until_shutdown = shutdown.clone().cancelled_owned();
             let routes = controller.routes();
             serving.push(tokio::spawn(async move {
@@ -165,7 +169,9 @@ fn open_dir(fs: Arc<dyn LogFs>, path: &Path) -> Result<Arc<LogDir>, NodeError> {
 /// metadata quorum has no Kafka clients.
 async fn accept(
     socket: TcpListener,
-    sender: mpsc::Sender<std::io::Result<TcpStream>>,
+    is_plain: bool,
+    links: Arc<NodeLinks>,
+    sender: mpsc::Sender<std::io::Result<Link>>,
     shutdown: CancellationToken,
 ) {
     let unsorted = Arc::new(Semaphore::new(UNSORTED_MAX));
@@ -177,14 +183,16 @@ async fn accept(
             accepted = accept_one(&socket, &unsorted) => accepted,
         };
         let Some((stream, peer, permit)) = accepted else { continue };
-        let (sender, strangers) = (sender.clone(), Arc::clone(&strangers));
+        let (sender, links, strangers) = (sender.clone(), links.clone(), Arc::clone(&strangers));
         tokio::spawn(async move {
-            let protocol = first_bytes(&stream, FIRST_BYTES_TIMEOUT).await;
-            drop(permit);
-            match protocol {
-                // An error means that the server has stopped.
-                Ok(Protocol::Http2) => drop(sender.send(Ok(stream)).await),
+            match first_bytes(&stream, FIRST_BYTES_TIMEOUT).await {
                 Ok(Protocol::Kafka) => tell_stranger(&stream, peer, &strangers),
+                Ok(protocol) => {
+                    let Some(link) = links.accept(stream, protocol, is_plain).await else { return };
+                    drop(permit);
+                    // An error means that the server has stopped.
+                    drop(sender.send(Ok(link)).await);
+                }
                 Err(error) => {
                     tracing::debug!(%peer, %error, "closed a connection to the controller listener");
                 }
@@ -200,7 +208,7 @@ fn tell_stranger(stream: &TcpStream, peer: SocketAddr, budget: &LogLimiter) {
             speaks = likely_protocol(stream),
             held_back,
             "closed a connection to the controllers' listener: it takes only calls of other nodes, which are gRPC over \
-             HTTP/2 in plain text; clients connect to a listener of a broker"
+             HTTP/2; clients connect to a listener of a broker"
         );
     }
 }

@@ -30,6 +30,7 @@ mod handlers;
 mod listener_security;
 mod metrics;
 mod node_config;
+mod node_links;
 mod origin;
 mod schema;
 mod server;

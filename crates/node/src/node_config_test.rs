@@ -116,10 +116,6 @@ fn what_does_not_fit_is_refused_with_what_to_do() {
         ("listeners=PLAINTEXT://:9092", "lacks the listener of the controllers; add CONTROLLER://:9093"),
         ("listeners=CONTROLLER://:9093", "lacks a listener for clients"),
         ("listeners=CLIENTS://:9092,CONTROLLER://:9093", "lacks listener CLIENTS; add CLIENTS:PLAINTEXT"),
-        (
-            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL",
-            "the protocol SSL, and only PLAINTEXT is built yet",
-        ),
         ("listener.security.protocol.map=PLAINTEXT", "which is not NAME:PROTOCOL"),
         ("listener.security.protocol.map=PLAINTEXT:TLS,CONTROLLER:PLAINTEXT", "unknown protocol \"TLS\""),
         ("listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://:9093", "write advertised.listeners as well"),

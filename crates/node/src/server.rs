@@ -25,6 +25,7 @@ use crate::derived::DerivedSettings;
 use crate::error::{ForeignDirectories, NodeError};
 use crate::metrics::{BrokerView, ControllerView, Observed};
 use crate::node_config::{AdminAddress, NodeConfig};
+use crate::node_links::{self, NodeLinks};
 use crate::signals::stop_reason;
 use crate::sockets::{BACKLOG, ListenAt, is_missing};
 use crate::sources::{LoadedSettings, Sources};
@@ -77,6 +78,7 @@ impl CheckedSettings {
             origin: loaded.origin("klamm.log.level"),
             problem: format!("cannot be used: {error}"),
         })?;
+        node_links::Mode::read(&loaded, &config)?;
         Ok(Self { loaded, config, derived, levels })
     }
 
@@ -94,8 +96,10 @@ impl CheckedSettings {
 /// Why it did not start, or stopped by itself.
 pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
     let CheckedSettings { loaded, config, derived, levels } = CheckedSettings::read(sources)?;
+    let links = Arc::new(NodeLinks::read(&loaded, &config)?);
     let telemetry = Arc::new(Telemetry::start(config.log_format, levels));
     log_panics();
+    warn_of_open_links(&config, &links);
     tell(&config, &loaded, &derived);
     let fs: Arc<dyn LogFs> = Arc::new(RealFs);
     let identity = format_directories(&*fs, &config)?;
@@ -117,6 +121,7 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
         fs: Arc::clone(&fs),
         telemetry,
         runtimes,
+        links,
         observed: Observed::new(),
     };
     let outcome = control.block_on(node.live(options, shutdown_timeout));
@@ -153,11 +158,6 @@ fn tell(config: &NodeConfig, loaded: &LoadedSettings, derived: &DerivedSettings)
                 listener = %endpoint,
                 "listener is unencrypted and unauthenticated: anyone who can connect to it can read and change all data"
             );
-        } else if endpoint.name == config.listeners.inter_broker {
-            tracing::warn!(
-                listener = %endpoint,
-                "calls between nodes are not encrypted on this listener either; let only nodes and clients reach it"
-            );
         }
     }
     let own_voter = config.quorum.voters.iter().find(|voter| voter.id == config.node_id.0);
@@ -171,6 +171,18 @@ fn tell(config: &NodeConfig, loaded: &LoadedSettings, derived: &DerivedSettings)
     let (node_id, roles) = (config.node_id, config.roles);
     let version = env!("CARGO_PKG_VERSION");
     tracing::info!(%node_id, broker = roles.broker, controller = roles.controller, version, "starting");
+}
+
+/// Securing the clients' listeners is of little use while the controller accepts changes from anyone.
+fn warn_of_open_links(config: &NodeConfig, links: &NodeLinks) {
+    let listeners = &config.listeners;
+    let has_secured_clients = listeners.clients.iter().any(|endpoint| !listeners.is_plain(endpoint));
+    if has_secured_clients && links.accepts_plain_text() {
+        tracing::warn!(
+            "links between nodes are not authenticated: anyone who can connect to a controller can change users and \
+             ACLs; set klamm.node.secret.file and klamm.node.tls=enforced"
+        );
+    }
 }
 
 /// Records are to stay, and systems empty their directory for temporary files.
@@ -272,6 +284,7 @@ struct Node {
     fs: Arc<dyn LogFs>,
     telemetry: Arc<Telemetry>,
     runtimes: Runtimes,
+    links: Arc<NodeLinks>,
     observed: Observed,
 }
 
@@ -408,7 +421,8 @@ impl Node {
         if self.config.roles.controller {
             let belongs = (cluster_id.as_str(), self.quorum.clone());
             let controller =
-                ControllerRole::start(&self.config, &self.derived, belongs, self.fs.clone()).await?;
+                ControllerRole::start(&self.config, &self.derived, belongs, self.fs.clone(), &self.links)
+                    .await?;
             tracing::info!(addresses = ?controller.addresses(), "controller joined the metadata quorum");
             let status = controller.status();
             let view = ControllerView { status: status.clone(), metrics: controller.metrics() };
@@ -457,7 +471,7 @@ impl Node {
     async fn start_broker(&self) -> Result<BrokerRole, NodeError> {
         let (config, derived) = (self.config.clone(), self.derived.clone());
         let (cluster_id, fs) = (self.identity.cluster_id.clone(), self.fs.clone());
-        let known_quorum = self.quorum.clone();
+        let (known_quorum, links) = (self.quorum.clone(), self.links.clone());
         let (runtimes, telemetry) = (self.runtimes.clone(), self.telemetry.clone());
         let starting = self.runtimes.data.spawn(async move {
             let start = BrokerStart {
@@ -468,6 +482,7 @@ impl Node {
                 fs,
                 runtimes,
                 telemetry,
+                links,
                 open_files_max: open_files_max(),
             };
             BrokerRole::start(start).await

@@ -29,7 +29,7 @@ impl NodeAddress {
         Self { host: host.into(), port }
     }
 
-    /// The address as the target of gRPC calls, unencrypted.
+    /// The address as the target of gRPC calls.
     pub(crate) fn uri(&self) -> Result<Uri, AddressError> {
         let error = || AddressError { address: self.clone() };
         // The authority is parsed alone, so that a host with a slash in it cannot become a path.

@@ -7,7 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::{AddressError, NodeAddress, TrafficClass};
+use crate::link::LinkConnector;
+use crate::{AddressError, LinkTls, NodeAddress, TrafficClass};
 
 /// The longest HTTP/2 frame that is accepted, 1 MiB: a sixteenth of the frames, and less work for each byte.
 pub(crate) const FRAME_BYTES_MAX: u32 = 1 << 20;
@@ -15,15 +16,17 @@ pub(crate) const FRAME_BYTES_MAX: u32 = 1 << 20;
 pub(crate) const HEADER_BYTES_MAX: u32 = 16 << 10;
 
 /// Settings of a [`ChannelPool`].
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub struct ChannelConfig {
     /// How long making a connection may take. Default 1 s.
     pub connect_timeout: Duration,
+    /// `None`, the default, connects in plain text.
+    pub tls: Option<LinkTls>,
 }
 
 impl Default for ChannelConfig {
     fn default() -> Self {
-        Self { connect_timeout: Duration::from_secs(1) }
+        Self { connect_timeout: Duration::from_secs(1), tls: None }
     }
 }
 
@@ -60,7 +63,16 @@ impl ChannelPool {
         if let Some(channel) = channels.get(&key) {
             return Ok(channel.clone());
         }
-        let channel = self.endpoint(address, traffic_class)?.connect_lazy();
+        let endpoint = Self::endpoint(address, traffic_class)?;
+        let ChannelConfig { connect_timeout, tls } = self.config.clone();
+        let channel = match tls {
+            Some(tls) => endpoint.connect_with_connector_lazy(LinkConnector {
+                tls,
+                address: address.clone(),
+                connect_timeout,
+            }),
+            None => endpoint.connect_timeout(connect_timeout).connect_lazy(),
+        };
         channels.insert(key, channel.clone());
         Ok(channel)
     }
@@ -79,10 +91,9 @@ impl ChannelPool {
         channels.retain(|(address, _), _| keep(address));
     }
 
-    fn endpoint(&self, address: &NodeAddress, traffic_class: TrafficClass) -> Result<Endpoint, AddressError> {
+    fn endpoint(address: &NodeAddress, traffic_class: TrafficClass) -> Result<Endpoint, AddressError> {
         let limits = traffic_class.limits();
         let endpoint = Endpoint::from(address.uri()?)
-            .connect_timeout(self.config.connect_timeout)
             .tcp_nodelay(true)
             .initial_stream_window_size(limits.stream_window_bytes)
             .initial_connection_window_size(limits.connection_window_bytes)

@@ -9,12 +9,16 @@ use tokio::net::TcpStream;
 
 /// With what every HTTP/2 connection begins (RFC 9113, 3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// What a node sends before its TLS handshake. Clients may use TLS on the same port, with other certificates.
+pub(crate) const TLS_PREFACE: &[u8; 12] = b"KLAMM TLS 1\n";
 
 /// The protocol of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Protocol {
-    /// Calls of another node.
+    /// Calls of another node, in plain text.
     Http2,
+    /// Calls of another node, with mutual TLS.
+    NodeTls,
     /// Everything else: requests of Kafka clients, or invalid bytes, which the Kafka server rejects.
     Kafka,
 }
@@ -39,7 +43,7 @@ pub enum FirstBytesError {
 /// Detects the protocol by the first bytes, which stay in the socket for the server. Waits up to `timeout` until
 /// there are enough.
 ///
-/// A Kafka request starts with its length, so one that starts like the preface of HTTP/2 would be 1.3 GB long.
+/// A Kafka request starts with its length, so one that starts like either preface would be 1.3 GB long.
 ///
 /// # Errors
 /// [`FirstBytesError`]; the caller should close the connection then.
@@ -99,6 +103,8 @@ fn peek(stream: &TcpStream) -> io::Result<Peeked> {
     let seen = buffer.get(..length).unwrap_or(&buffer);
     Ok(match PREFACE.strip_prefix(seen) {
         _ if seen.is_empty() => Peeked::Closed,
+        None if seen.starts_with(TLS_PREFACE) => Peeked::Is(Protocol::NodeTls),
+        None if TLS_PREFACE.starts_with(seen) => Peeked::Undecided,
         None => Peeked::Is(Protocol::Kafka),
         Some([]) => Peeked::Is(Protocol::Http2),
         Some(_) => Peeked::Undecided,

@@ -8,13 +8,14 @@ use klamm_pb::raft::v1::RaftHeader;
 use klamm_types::{BrokerId, QuorumId};
 use tonic::Status;
 
-use crate::{KnownQuorum, status};
+use crate::{KnownQuorum, LinkPeer, status};
 
 /// The identity that this node sends with every call, and with which it checks its callers.
 ///
 /// A call from another cluster is rejected before anything else is read, so that two clusters that share an address
 /// by mistake do not mix their metadata. The same applies to a node with the metadata of another quorum, which may
-/// have been created again under the same cluster id.
+/// have been created again under the same cluster id. On a link with TLS, a caller must use the node id of its
+/// certificate.
 #[derive(Clone, Debug)]
 pub struct NodeIdentity {
     cluster_id: Arc<str>,
@@ -88,11 +89,11 @@ impl NodeIdentity {
     /// # Errors
     /// A status if the call has no caller, another cluster or quorum, or an invalid id, or if this node does not know
     /// yet whether it belongs to the caller's quorum.
-    pub fn admit(&self, caller: Option<&Caller>) -> Result<BrokerId, Status> {
+    pub fn admit(&self, peer: LinkPeer, caller: Option<&Caller>) -> Result<BrokerId, Status> {
         let Some(caller) = caller else {
             return Err(Status::invalid_argument("the call names no caller"));
         };
-        let node = self.admit_node(&caller.cluster_id, caller.node_id)?;
+        let node = self.admit_node(peer, &caller.cluster_id, caller.node_id)?;
         self.admit_taker(&caller.quorum_id)?;
         Ok(node)
     }
@@ -101,8 +102,8 @@ impl NodeIdentity {
     ///
     /// # Errors
     /// As [`admit`](Self::admit).
-    pub fn admit_follower(&self, request: &FollowRequest) -> Result<BrokerId, Status> {
-        let node = self.admit_node(&request.cluster_id, request.node_id)?;
+    pub fn admit_follower(&self, peer: LinkPeer, request: &FollowRequest) -> Result<BrokerId, Status> {
+        let node = self.admit_node(peer, &request.cluster_id, request.node_id)?;
         self.admit_taker(&request.quorum_id)?;
         Ok(node)
     }
@@ -112,11 +113,12 @@ impl NodeIdentity {
     /// # Errors
     /// A status if the call has no header, comes from another cluster or quorum, or is for another node. A node that
     /// does not know its quorum yet accepts any.
-    pub fn admit_controller(&self, header: Option<&RaftHeader>) -> Result<u64, Status> {
+    pub fn admit_controller(&self, peer: LinkPeer, header: Option<&RaftHeader>) -> Result<u64, Status> {
         let Some(header) = header else {
             return Err(Status::invalid_argument("the call has no header"));
         };
         self.admit_cluster(&header.cluster_id)?;
+        peer.check(header.from_node)?;
         self.admit_quorum(&header.quorum_id)?;
         if i64::try_from(header.to_node) == Ok(i64::from(self.node_id.0)) {
             Ok(header.from_node)
@@ -168,11 +170,12 @@ impl NodeIdentity {
     ///
     /// # Errors
     /// A status if it belongs to another cluster or has an invalid id.
-    pub fn admit_node(&self, cluster_id: &str, node_id: i32) -> Result<BrokerId, Status> {
+    pub fn admit_node(&self, peer: LinkPeer, cluster_id: &str, node_id: i32) -> Result<BrokerId, Status> {
         self.admit_cluster(cluster_id)?;
         if node_id < 0 {
             return Err(Status::invalid_argument(format!("{node_id} is no node id")));
         }
+        peer.check(node_id.unsigned_abs().into())?;
         Ok(BrokerId(node_id))
     }
 }
@@ -183,16 +186,29 @@ mod tests {
 
     use super::*;
 
+    const PLAIN: LinkPeer = LinkPeer { address: None, node: None };
+
     fn caller(cluster_id: &str, node_id: i32) -> Caller {
         Caller { cluster_id: cluster_id.to_owned(), node_id, ..Caller::default() }
     }
 
     #[test]
+    fn a_caller_must_use_the_id_of_its_certificate() {
+        let (me, other) = (NodeIdentity::new("c1", BrokerId(1)), NodeIdentity::new("c1", BrokerId(2)));
+        for (certified, is_admitted) in [(2, true), (3, false)] {
+            let peer = LinkPeer { node: Some(BrokerId(certified)), ..PLAIN };
+            assert_eq!(me.admit(peer, Some(&other.caller())).is_ok(), is_admitted);
+            assert_eq!(me.admit_follower(peer, &other.follow_request()).is_ok(), is_admitted);
+            assert_eq!(me.admit_controller(peer, Some(&other.raft_header(1))).is_ok(), is_admitted);
+        }
+    }
+
+    #[test]
     fn a_caller_of_this_cluster_is_admitted_and_others_are_not() {
         let me = NodeIdentity::new("c1", BrokerId(1));
-        assert_eq!(me.admit(Some(&caller("c1", 2))).unwrap(), BrokerId(2));
-        assert_eq!(me.admit(Some(&me.caller())).unwrap(), BrokerId(1));
-        let code = |caller: Option<Caller>| me.admit(caller.as_ref()).unwrap_err().code();
+        assert_eq!(me.admit(PLAIN, Some(&caller("c1", 2))).unwrap(), BrokerId(2));
+        assert_eq!(me.admit(PLAIN, Some(&me.caller())).unwrap(), BrokerId(1));
+        let code = |caller: Option<Caller>| me.admit(PLAIN, caller.as_ref()).unwrap_err().code();
         assert_eq!(code(None), Code::InvalidArgument);
         assert_eq!(code(Some(caller("c1", -1))), Code::InvalidArgument);
         assert_eq!(code(Some(caller("c2", 2))), Code::PermissionDenied);
@@ -209,12 +225,12 @@ mod tests {
             to_node,
             ..RaftHeader::default()
         };
-        assert_eq!(me.admit_controller(Some(&header("c1", 1))).unwrap(), 2);
-        let code = |header: RaftHeader| me.admit_controller(Some(&header)).unwrap_err().code();
+        assert_eq!(me.admit_controller(PLAIN, Some(&header("c1", 1))).unwrap(), 2);
+        let code = |header: RaftHeader| me.admit_controller(PLAIN, Some(&header)).unwrap_err().code();
         assert_eq!(code(header("c1", 3)), Code::NotFound);
         assert_eq!(code(header("c1", u64::MAX)), Code::NotFound);
         assert_eq!(code(header("c2", 1)), Code::PermissionDenied);
-        assert_eq!(me.admit_controller(None).unwrap_err().code(), Code::InvalidArgument);
+        assert_eq!(me.admit_controller(PLAIN, None).unwrap_err().code(), Code::InvalidArgument);
     }
 
     #[test]
@@ -222,10 +238,10 @@ mod tests {
         let quorum = |byte| KnownQuorum::new(Some(QuorumId([byte; 16])));
         let node = |quorum: KnownQuorum| NodeIdentity::new("c1", BrokerId(1)).of_quorum(quorum);
         let asked = |me: &NodeIdentity, other: &NodeIdentity| {
-            let taker = me.admit(Some(&other.caller())).map(drop).map_err(|status| status.code());
-            let follower = me.admit_follower(&other.follow_request());
+            let taker = me.admit(PLAIN, Some(&other.caller())).map(drop).map_err(|status| status.code());
+            let follower = me.admit_follower(PLAIN, &other.follow_request());
             assert_eq!(follower.map(drop).map_err(|status| status.code()), taker);
-            let controller = me.admit_controller(Some(&other.raft_header(1)));
+            let controller = me.admit_controller(PLAIN, Some(&other.raft_header(1)));
             (taker, controller.map(drop).map_err(|status| status.code()))
         };
         let (ours, theirs, new) = (node(quorum(1)), node(quorum(2)), node(KnownQuorum::default()));
@@ -235,6 +251,6 @@ mod tests {
         // A joining controller learns its quorum from the others. Until then, no node may get metadata from it.
         assert_eq!(asked(&new, &ours), (Err(Code::Unavailable), Ok(())));
         let odd = Caller { quorum_id: vec![1; 15].into(), ..ours.caller() };
-        assert_eq!(ours.admit(Some(&odd)).unwrap_err().code(), Code::InvalidArgument);
+        assert_eq!(ours.admit(PLAIN, Some(&odd)).unwrap_err().code(), Code::InvalidArgument);
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!   caller:  ChannelPool::channel(address, lane) -> stub -> Deadline::{request, run} -> answer | RpcError
-//!   server:  accept -> first_bytes -> serve(routes, ..) -> NodeIdentity::admit* -> answer | status::*
+//!   server:  accept -> first_bytes -> [LinkTls::accept] -> serve(routes, ..) -> NodeIdentity::admit* -> answer | status::*
 //! ```
 //!
 //! **Called by:** `controller`, `broker`, `node`. **Calls:** `pb`, `types`.
@@ -16,6 +16,7 @@ mod deadline;
 mod first_bytes;
 mod identity;
 mod known_quorum;
+mod link;
 mod log_limiter;
 mod refused_calls;
 mod server;
@@ -30,6 +31,7 @@ pub use deadline::Deadline;
 pub use first_bytes::{FirstBytesError, Protocol, first_bytes, likely_protocol};
 pub use identity::NodeIdentity;
 pub use known_quorum::{ForeignQuorum, KnownQuorum};
+pub use link::{Link, LinkPeer, LinkTls};
 pub use log_limiter::LogLimiter;
 pub use refused_calls::RefusedCalls;
 pub use server::{ServeError, ServerConfig, serve};

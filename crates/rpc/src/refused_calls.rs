@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use http::{Request, Response};
 use klamm_types::BrokerId;
-use tonic::transport::server::TcpConnectInfo;
 use tonic::{Code, Status};
 use tower_layer::Layer;
 use tower_service::Service;
 
-use crate::LogLimiter;
+use crate::{LinkPeer, LogLimiter};
 
 /// Between two lines of one kind.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -122,7 +121,7 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let peer = request.extensions().get::<TcpConnectInfo>().and_then(TcpConnectInfo::remote_addr);
+        let peer = request.extensions().get::<LinkPeer>().and_then(|peer| peer.address);
         let call = request.uri().clone();
         let refused = self.refused.clone();
         let answering = self.inner.call(request);

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::service::Routes;
 use tonic::transport::Server;
-use tonic::transport::server::{Connected, TcpConnectInfo};
+use tonic::transport::server::Connected;
 
 use crate::channel::{FRAME_BYTES_MAX, HEADER_BYTES_MAX};
-use crate::{RefusedCalls, TrafficClass};
+use crate::link::ByteStream;
+use crate::{Link, LinkPeer, RefusedCalls, TrafficClass};
 
 /// Settings of [`serve`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,12 +61,12 @@ pub struct ServeError(#[from] tonic::transport::Error);
 /// [`ServeError`] if the server cannot be set up.
 pub async fn serve(
     routes: Routes,
-    incoming: impl Stream<Item = io::Result<TcpStream>>,
+    incoming: impl Stream<Item = io::Result<impl Into<Link>>>,
     shutdown: impl Future<Output = ()>,
     config: ServerConfig,
 ) -> Result<(), ServeError> {
     let (cut, stopping) = (CancellationToken::new(), CancellationToken::new());
-    let incoming = incoming.map(|accepted| accepted.map(|stream| Severable::new(stream, cut.clone())));
+    let incoming = incoming.map(|accepted| accepted.map(|link| Severable::new(link.into(), cut.clone())));
     let grace = config.shutdown_grace;
     let until_shutdown = async {
         shutdown.await;
@@ -103,17 +103,15 @@ fn builder(config: &ServerConfig) -> Server {
 
 /// A connection that can be cut from outside.
 struct Severable {
-    stream: TcpStream,
+    stream: Box<dyn ByteStream>,
+    peer: LinkPeer,
     cut: Pin<Box<WaitForCancellationFutureOwned>>,
     is_cut: bool,
 }
 
 impl Severable {
-    fn new(stream: TcpStream, cut: CancellationToken) -> Self {
-        // Otherwise small responses wait for the acknowledgement of the previous packet. If setting the option fails,
-        // the connection is dead, and the first read will report it.
-        let _ = stream.set_nodelay(true);
-        Self { stream, cut: Box::pin(cut.cancelled_owned()), is_cut: false }
+    fn new(Link { stream, peer }: Link, cut: CancellationToken) -> Self {
+        Self { stream, peer, cut: Box::pin(cut.cancelled_owned()), is_cut: false }
     }
 
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
@@ -160,9 +158,9 @@ impl AsyncWrite for Severable {
 }
 
 impl Connected for Severable {
-    type ConnectInfo = TcpConnectInfo;
+    type ConnectInfo = LinkPeer;
 
-    fn connect_info(&self) -> TcpConnectInfo {
-        self.stream.connect_info()
+    fn connect_info(&self) -> LinkPeer {
+        self.peer
     }
 }

@@ -12,7 +12,8 @@ use klamm_pb::controller::v1 as pb;
 use klamm_rpc::stubs::controller::v1::partition_control_client::PartitionControlClient;
 use klamm_rpc::stubs::controller::v1::partition_control_server::{PartitionControl, PartitionControlServer};
 use klamm_rpc::{
-    ChannelPool, Deadline, NodeAddress, NodeIdentity, RpcError, ServeError, ServerConfig, TrafficClass, serve,
+    ChannelPool, Deadline, LinkPeer, NodeAddress, NodeIdentity, RpcError, ServeError, ServerConfig,
+    TrafficClass, serve,
 };
 use klamm_types::{BrokerId, ErrorCode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -42,8 +43,8 @@ impl PartitionControl for Controller {
         &self,
         request: Request<pb::AlterPartitionRequest>,
     ) -> Result<Response<pb::AlterPartitionResponse>, Status> {
-        let request = request.into_inner();
-        self.identity.admit(request.caller.as_ref())?;
+        let (peer, request) = LinkPeer::split(request);
+        self.identity.admit(peer, request.caller.as_ref())?;
         Ok(Response::new(pb::AlterPartitionResponse::default()))
     }
 
@@ -51,8 +52,8 @@ impl PartitionControl for Controller {
         &self,
         request: Request<pb::AllocateProducerIdsRequest>,
     ) -> Result<Response<pb::AllocateProducerIdsResponse>, Status> {
-        let request = request.into_inner();
-        self.identity.admit(request.caller.as_ref())?;
+        let (peer, request) = LinkPeer::split(request);
+        self.identity.admit(peer, request.caller.as_ref())?;
         if request.broker_epoch == NEVER {
             self.waiting.notify_one();
             std::future::pending::<()>().await;

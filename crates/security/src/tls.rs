@@ -3,6 +3,7 @@
 mod client_certificates;
 mod jks;
 mod name_rules;
+mod node;
 mod store;
 
 use std::path::PathBuf;
@@ -18,6 +19,7 @@ use crate::Secret;
 use client_certificates::ClientCertificates;
 
 pub use name_rules::{NameRuleError, NameRules};
+pub use node::{NodeSecretError, NodeTls};
 pub use store::{KeyMaterial, StoreError};
 
 /// `ssl.client.auth`.

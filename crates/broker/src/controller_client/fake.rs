@@ -13,7 +13,9 @@ use klamm_rpc::stubs::controller::v1::broker_lifecycle_server::{BrokerLifecycle,
 use klamm_rpc::stubs::controller::v1::partition_control_server::{PartitionControl, PartitionControlServer};
 use klamm_rpc::stubs::controller::v1::quorum_server::QuorumServer;
 use klamm_rpc::stubs::metadata::v1::metadata_feed_server::{MetadataFeed, MetadataFeedServer};
-use klamm_rpc::{ChannelPool, ControllerLocation, NodeAddress, NodeIdentity, ServerConfig, serve, status};
+use klamm_rpc::{
+    ChannelPool, ControllerLocation, LinkPeer, NodeAddress, NodeIdentity, ServerConfig, serve, status,
+};
 use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, PartitionId, TopicId};
 use parking_lot::Mutex;
 use prost::Message;
@@ -235,7 +237,7 @@ impl Service {
 
     /// The checks before every response.
     async fn admit(&self, caller: Option<&pb::Caller>) -> Result<Script, Status> {
-        self.identity.admit(caller)?;
+        self.identity.admit(LinkPeer::default(), caller)?;
         let script = self.script.borrow().clone();
         if !script.active {
             return Err(status::not_active_controller(script.hint.as_ref()));
@@ -420,7 +422,7 @@ impl MetadataFeed for Service {
         use feed::follow_event::Event;
         let request = request.into_inner();
         self.note(Call::Follow(request.clone()));
-        self.identity.admit_follower(&request)?;
+        self.identity.admit_follower(LinkPeer::default(), &request)?;
         let (events, stream) = mpsc::channel(4);
         let mut script = self.script.subscribe();
         if script.borrow().feed_ends {

@@ -4,10 +4,10 @@ use futures_util::future::join_all;
 use klamm_coordinator::transaction::Producer;
 use klamm_pb::transaction::v1 as pb;
 use klamm_protocol::ErrorCode;
-use klamm_rpc::TrafficClass;
 use klamm_rpc::stubs::transaction::v1::transactions_server::{
     Transactions as TransactionsRpc, TransactionsServer,
 };
+use klamm_rpc::{LinkPeer, TrafficClass};
 use klamm_types::{CoordinatorEpoch, PartitionId, ProducerId, TopicName, TopicPartition};
 use tonic::{Request, Response, Status};
 
@@ -42,8 +42,8 @@ impl TransactionsRpc for TransactionService {
         &self,
         request: Request<pb::EnrolPartitionsRequest>,
     ) -> Result<Response<pb::EnrolPartitionsResponse>, Status> {
-        let request = request.into_inner();
-        self.transactions.peers.identity.admit(request.caller.as_ref())?;
+        let (peer, request) = LinkPeer::split(request);
+        self.transactions.peers.identity.admit(peer, request.caller.as_ref())?;
         let partitions = request.partitions.iter().map(partition).collect::<Result<Vec<_>, _>>()?;
         let enrolment = Enrolment {
             id: request.transactional_id.into(),
@@ -65,8 +65,8 @@ impl TransactionsRpc for TransactionService {
         &self,
         request: Request<pb::WriteMarkersRequest>,
     ) -> Result<Response<pb::WriteMarkersResponse>, Status> {
-        let request = request.into_inner();
-        self.transactions.peers.identity.admit(request.caller.as_ref())?;
+        let (peer, request) = LinkPeer::split(request);
+        self.transactions.peers.identity.admit(peer, request.caller.as_ref())?;
         let mut markers = Vec::with_capacity(request.markers.len());
         for marker in &request.markers {
             let partitions = marker.partitions.iter().map(partition).collect::<Result<Vec<_>, _>>()?;

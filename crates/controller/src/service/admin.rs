@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_pb::controller::v1 as pb;
+use klamm_rpc::LinkPeer;
 use klamm_rpc::stubs::controller::v1::admin_server::Admin;
 use klamm_types::ErrorCode;
 use pb::submit_request::Change;
@@ -37,8 +38,8 @@ impl Admin for AdminService {
         &self,
         request: Request<pb::SubmitRequest>,
     ) -> Result<Response<pb::SubmitResponse>, Status> {
-        let message = request.into_inner();
-        self.parts.identity.admit(message.caller.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        self.parts.identity.admit(peer, message.caller.as_ref())?;
         let timeout = timeout_of(message.timeout_ms);
         let change = message.change.ok_or_else(|| Status::invalid_argument("the request names no change"))?;
         if items(&change) > ITEMS_MAX {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::Stream;
 use klamm_metadata::{MetadataImage, SnapshotWriter};
 use klamm_pb::metadata::v1 as pb;
+use klamm_rpc::LinkPeer;
 use klamm_rpc::stubs::metadata::v1::metadata_feed_server::MetadataFeed;
 use openraft::raft::ReadPolicy;
 use openraft::{Instant as _, RaftLogReader as _};
@@ -50,8 +51,8 @@ impl MetadataFeed for FeedService {
         &self,
         request: Request<pb::FollowRequest>,
     ) -> Result<Response<Self::FollowStream>, Status> {
-        let message = request.into_inner();
-        self.parts.identity.admit_follower(&message)?;
+        let (peer, message) = LinkPeer::split(request);
+        self.parts.identity.admit_follower(peer, &message)?;
         let from = u64::try_from(message.from_offset)
             .map_err(|_| Status::invalid_argument(format!("{} is no offset", message.from_offset)))?;
         let parts = &self.parts;

@@ -1,7 +1,6 @@
 //! The gRPC service for registrations, heartbeats and reports of brokers.
 
 use std::error::Error as _;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,8 +13,8 @@ use klamm_control::{
 };
 use klamm_metadata::{DirectoryId, IncarnationId, RecordError, endpoint_from_pb, feature_from_pb};
 use klamm_pb::controller::v1 as pb;
-use klamm_rpc::RefusedCalls;
 use klamm_rpc::stubs::controller::v1::broker_lifecycle_server::BrokerLifecycle;
+use klamm_rpc::{LinkPeer, RefusedCalls};
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -54,8 +53,8 @@ impl BrokerLifecycle for LifecycleService {
         request: Request<pb::RegisterRequest>,
     ) -> Result<Response<pb::RegisterResponse>, Status> {
         use pb::register_response::Result as R;
-        let message = request.into_inner();
-        let broker = self.parts.identity.admit(message.caller.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        let broker = self.parts.identity.admit(peer, message.caller.as_ref())?;
         let request = register_from_pb(broker, message)?;
         let decided = self.parts.handle.lifecycle(move |context| {
             let control =
@@ -81,15 +80,16 @@ impl BrokerLifecycle for LifecycleService {
         &self,
         request: Request<Streaming<pb::HeartbeatRequest>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
+        let (peer, heartbeats) = LinkPeer::split(request);
         let (answers, stream) = mpsc::channel(ANSWERS_AHEAD);
         let session = Session {
             parts: Arc::clone(&self.parts),
             number: self.streams.fetch_add(1, Ordering::Relaxed),
             opened: None,
-            peer: request.remote_addr(),
+            peer,
             refused: self.refused.clone(),
         };
-        tokio::spawn(session.run(request.into_inner(), answers));
+        tokio::spawn(session.run(heartbeats, answers));
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
@@ -97,8 +97,8 @@ impl BrokerLifecycle for LifecycleService {
         &self,
         request: Request<pb::ReportDeathRequest>,
     ) -> Result<Response<pb::ReportDeathResponse>, Status> {
-        let message = request.into_inner();
-        self.parts.identity.admit(message.caller.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        self.parts.identity.admit(peer, message.caller.as_ref())?;
         let evidence = match message.evidence() {
             pb::DeathEvidence::PeerStreamEnded => Evidence::PeerStreamEnded,
             pb::DeathEvidence::Unspecified => return Err(Status::invalid_argument("unknown evidence")),
@@ -116,8 +116,8 @@ impl BrokerLifecycle for LifecycleService {
         request: Request<pb::ReportOfflineReplicasRequest>,
     ) -> Result<Response<pb::ReportOfflineReplicasResponse>, Status> {
         use pb::report_offline_replicas_response::Result as R;
-        let message = request.into_inner();
-        let broker = self.parts.identity.admit(message.caller.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        let broker = self.parts.identity.admit(peer, message.caller.as_ref())?;
         let report = offline_report_from_pb(broker, message)?;
         let decided = self.parts.handle.lifecycle(move |context| {
             let newcomers = context.liveness.newcomers(context.now);
@@ -142,8 +142,8 @@ impl BrokerLifecycle for LifecycleService {
         request: Request<pb::ReportLogsRequest>,
     ) -> Result<Response<pb::ReportLogsResponse>, Status> {
         use pb::report_logs_response::Result as R;
-        let message = request.into_inner();
-        let broker = self.parts.identity.admit(message.caller.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        let broker = self.parts.identity.admit(peer, message.caller.as_ref())?;
         let told = lost_logs_from_pb(broker, message)?;
         let decided = self.parts.handle.lifecycle(move |context| {
             let control = ReplicationControl::new(context.image, context.config);
@@ -184,7 +184,7 @@ struct Session {
     number: u64,
     /// The broker, once its first heartbeat was accepted.
     opened: Option<(BrokerId, BrokerEpoch)>,
-    peer: Option<SocketAddr>,
+    peer: LinkPeer,
     refused: RefusedCalls,
 }
 
@@ -227,14 +227,14 @@ impl Session {
         }
         if let Some(failure) = failure {
             let node = self.opened.map(|(broker, _)| broker);
-            self.refused.note("BrokerLifecycle/Session", self.peer, node, &failure);
+            self.refused.note("BrokerLifecycle/Session", self.peer.address, node, &failure);
             let _ = answers.send(Err(failure)).await;
         }
     }
 
     async fn answer(&mut self, message: pb::HeartbeatRequest) -> Result<pb::HeartbeatResponse, Status> {
         use pb::heartbeat_response::Result as R;
-        let broker = self.parts.identity.admit(message.caller.as_ref())?;
+        let broker = self.parts.identity.admit(self.peer, message.caller.as_ref())?;
         let epoch = BrokerEpoch(message.broker_epoch);
         let request = HeartbeatRequest {
             broker,

@@ -8,6 +8,7 @@ use klamm_control::{
 };
 use klamm_metadata::{recovery_from_pb, recovery_to_pb};
 use klamm_pb::controller::v1 as pb;
+use klamm_rpc::LinkPeer;
 use klamm_rpc::stubs::controller::v1::partition_control_server::PartitionControl;
 use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 use tonic::{Request, Response, Status};
@@ -37,8 +38,8 @@ impl PartitionControl for PartitionService {
         &self,
         request: Request<pb::AlterPartitionRequest>,
     ) -> Result<Response<pb::AlterPartitionResponse>, Status> {
-        let message = request.into_inner();
-        let broker = self.parts.identity.admit(message.caller.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        let broker = self.parts.identity.admit(peer, message.caller.as_ref())?;
         if message.proposals.len() > PROPOSALS_MAX {
             return Err(Status::invalid_argument("too many proposals"));
         }
@@ -71,8 +72,8 @@ impl PartitionControl for PartitionService {
         request: Request<pb::AllocateProducerIdsRequest>,
     ) -> Result<Response<pb::AllocateProducerIdsResponse>, Status> {
         use pb::allocate_producer_ids_response::Result as R;
-        let message = request.into_inner();
-        let broker = self.parts.identity.admit(message.caller.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        let broker = self.parts.identity.admit(peer, message.caller.as_ref())?;
         let epoch = BrokerEpoch(message.broker_epoch);
         let decided = self
             .parts

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use klamm_pb::controller::v1 as pb;
-use klamm_rpc::Deadline;
 use klamm_rpc::stubs::controller::v1::quorum_server::Quorum;
+use klamm_rpc::{Deadline, LinkPeer};
 use klamm_types::ErrorCode;
 use tonic::{Request, Response, Status};
 
@@ -113,7 +113,8 @@ impl Quorum for QuorumService {
         &self,
         request: Request<pb::DescribeQuorumRequest>,
     ) -> Result<Response<pb::DescribeQuorumResponse>, Status> {
-        self.parts.identity.admit(request.into_inner().caller.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        self.parts.identity.admit(peer, message.caller.as_ref())?;
         let view = self.parts.handle.describe().await?;
         Ok(Response::new(pb::DescribeQuorumResponse {
             leader_id: i32::try_from(view.leader).unwrap_or(-1),
@@ -128,8 +129,8 @@ impl Quorum for QuorumService {
         &self,
         request: Request<pb::AddVoterRequest>,
     ) -> Result<Response<pb::AddVoterResponse>, Status> {
-        let message = request.into_inner();
-        self.parts.identity.admit(message.caller.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        self.parts.identity.admit(peer, message.caller.as_ref())?;
         let id = node_id(message.node_id)?;
         let port = u16::try_from(message.port).ok().filter(|port| *port > 0);
         let port = port.ok_or_else(|| Status::invalid_argument(format!("{} is no port", message.port)))?;
@@ -150,8 +151,8 @@ impl Quorum for QuorumService {
         &self,
         request: Request<pb::RemoveVoterRequest>,
     ) -> Result<Response<pb::RemoveVoterResponse>, Status> {
-        let message = request.into_inner();
-        self.parts.identity.admit(message.caller.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        self.parts.identity.admit(peer, message.caller.as_ref())?;
         let directory_id = identity("directory_id", &message.directory_id)?;
         let refusal = self.remove(node_id(message.node_id)?, directory_id).await?;
         Ok(Response::new(pb::RemoveVoterResponse { refusal }))

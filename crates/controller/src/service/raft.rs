@@ -6,8 +6,8 @@ use std::sync::Arc;
 use futures_util::Stream;
 use klamm_metadata::SnapshotReader;
 use klamm_pb::raft::v1 as pb;
-use klamm_rpc::NodeAddress;
 use klamm_rpc::stubs::raft::v1::raft_server::Raft as RaftRpc;
+use klamm_rpc::{LinkPeer, NodeAddress};
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::type_config::alias::SnapshotOf;
 use tonic::{Request, Response, Status, Streaming};
@@ -37,8 +37,8 @@ impl RaftService {
         ))
     }
 
-    fn admit(&self, header: Option<&pb::RaftHeader>) -> Result<u64, Status> {
-        self.parts.identity.admit_controller(header)
+    fn admit(&self, peer: LinkPeer, header: Option<&pb::RaftHeader>) -> Result<u64, Status> {
+        self.parts.identity.admit_controller(peer, header)
     }
 
     /// Whether the leader before `term` is dead as far as this node can tell: it has detected that itself, or the
@@ -97,8 +97,8 @@ fn stopped(error: impl std::fmt::Display) -> Status {
 #[tonic::async_trait]
 impl RaftRpc for RaftService {
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
-        let message = request.into_inner();
-        self.admit(message.header.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        self.admit(peer, message.header.as_ref())?;
         let (pre_vote, leader_is_dead) = (message.pre_vote, message.leader_is_dead);
         let mut vote = wire::vote_request_from_pb(message).map_err(malformed)?;
         self.may_follow()?;
@@ -122,8 +122,8 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<pb::AppendRequest>,
     ) -> Result<Response<pb::AppendResponse>, Status> {
-        let message = request.into_inner();
-        self.admit(message.header.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        self.admit(peer, message.header.as_ref())?;
         let append = wire::append_request_from_pb(message).map_err(malformed)?;
         self.may_follow()?;
         let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
@@ -139,12 +139,12 @@ impl RaftRpc for RaftService {
         request: Request<Streaming<pb::SnapshotRequest>>,
     ) -> Result<Response<pb::SnapshotResponse>, Status> {
         use pb::snapshot_request::Part;
-        let mut stream = request.into_inner();
+        let (peer, mut stream) = LinkPeer::split(request);
         let torn = || Status::invalid_argument("the snapshot ends before its end");
         let Some(pb::SnapshotRequest { part: Some(Part::Open(open)) }) = stream.message().await? else {
             return Err(Status::invalid_argument("a snapshot begins with what it is"));
         };
-        self.admit(open.header.as_ref())?;
+        self.admit(peer, open.header.as_ref())?;
         let (vote, meta) = wire::snapshot_open_from_pb(open).map_err(malformed)?;
         self.may_follow()?;
         let (mut reader, mut image) = (SnapshotReader::new(), None);
@@ -179,8 +179,8 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<pb::TransferLeaderRequest>,
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
-        let message = request.into_inner();
-        self.admit(message.header.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        self.admit(peer, message.header.as_ref())?;
         let from = wire::vote_from_pb(message.from_leader).map_err(malformed)?;
         let last_log_id = message.last_log_id.map(wire::log_id_from_pb).transpose().map_err(malformed)?;
         if !self.parts.recovery_state.get().may_become_candidate() {
@@ -197,7 +197,8 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<pb::RecallRequest>,
     ) -> Result<Response<pb::RecallResponse>, Status> {
-        self.admit(request.into_inner().header.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        self.admit(peer, message.header.as_ref())?;
         let remembered = voter_recovery::remembered_to_pb(
             &self.parts.raft,
             &self.parts.identity,
@@ -210,7 +211,8 @@ impl RaftRpc for RaftService {
     type WatchStream = Pin<Box<dyn Stream<Item = Result<pb::WatchResponse, Status>> + Send>>;
 
     async fn watch(&self, request: Request<pb::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        self.admit(request.into_inner().header.as_ref())?;
+        let (peer, message) = LinkPeer::split(request);
+        self.admit(peer, message.header.as_ref())?;
         let shutdown = self.parts.shutdown.clone();
         let begun = futures_util::stream::once(async { Ok(pb::WatchResponse {}) });
         let end = futures_util::stream::once(async move {

@@ -109,12 +109,6 @@ fn protocols(
                 return Err(unfit(loaded, PROTOCOLS, problem));
             }
         };
-        if controller_names.contains(name) && protocol != SecurityProtocol::Plaintext {
-            let problem = format!(
-                "gives the controllers' listener {name} the protocol {text}, and only PLAINTEXT is built yet"
-            );
-            return Err(unfit(loaded, PROTOCOLS, problem));
-        }
         protocols.insert(name.clone(), protocol);
     }
     Ok(protocols)

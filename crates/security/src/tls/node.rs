@@ -1,0 +1,166 @@
+//! Mutual TLS between the nodes of a cluster, from a secret that they share.
+//!
+//! Every node derives the same certificate authority from the secret, and issues itself a certificate with its node id.
+//! The key of that certificate exists only in the memory of the process. Certificates do not expire: a process that
+//! could leak its key also has the secret, and a wrong clock must not split a cluster.
+
+use std::sync::Arc;
+
+use klamm_types::BrokerId;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PKCS_ED25519};
+use ring::hkdf;
+use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
+use rustls::version::TLS13;
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
+
+use super::{provider, subject_of};
+use crate::Secret;
+
+/// A certificate lets a stranger test guesses of the secret offline, so it must not be a password.
+const SECRET_BYTES_MIN: usize = 32;
+/// The PKCS#8 encoding of an Ed25519 key, up to its 32 bytes (RFC 8410, section 7).
+const ED25519_PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+
+/// Both ends of a node's links.
+#[derive(Clone, Debug)]
+pub struct NodeTls {
+    pub client: Arc<ClientConfig>,
+    pub server: Arc<ServerConfig>,
+}
+
+/// Why a cluster secret cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum NodeSecretError {
+    #[error(
+        "a secret needs {SECRET_BYTES_MIN} or more random characters on one line; create one with `openssl rand -base64 32`"
+    )]
+    TooShort,
+    #[error("cannot derive a key from the secret")]
+    Derivation,
+    #[error("cannot issue a certificate: {0}")]
+    Certificate(#[from] rcgen::Error),
+    #[error("cannot set up TLS: {0}")]
+    Tls(#[from] rustls::Error),
+    #[error("cannot verify certificates: {0}")]
+    Verifier(#[from] VerifierBuilderError),
+}
+
+impl NodeTls {
+    /// The name in the certificates of all nodes. It is never resolved.
+    pub const SERVER_NAME: &'static str = "node.klamm.invalid";
+
+    /// `secrets` has one secret per line. The first signs this node's certificate and all are trusted, so that a secret
+    /// can be replaced by rolling restarts.
+    ///
+    /// # Errors
+    /// [`NodeSecretError`].
+    pub fn new(secrets: &Secret, node: BrokerId) -> Result<Self, NodeSecretError> {
+        let lines = secrets.expose().split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+        let authorities =
+            lines.filter(|line| !line.is_empty()).map(authority).collect::<Result<Vec<_>, _>>()?;
+        let mut roots = RootCertStore::empty();
+        for authority in &authorities {
+            roots.add(authority.der().clone())?;
+        }
+        let roots = Arc::new(roots);
+
+        let key = KeyPair::generate_for(&PKCS_ED25519)?;
+        let mut params = CertificateParams::new([Self::SERVER_NAME.to_owned()])?;
+        params.distinguished_name.push(DnType::CommonName, format!("node-{node}"));
+        let issuer = authorities.first().ok_or(NodeSecretError::TooShort)?;
+        let chain = vec![params.signed_by(&key, issuer)?.der().clone()];
+        let key = PrivatePkcs8KeyDer::from(key.serialize_der());
+
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build()?;
+        let mut server = ServerConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&TLS13])?
+            .with_client_cert_verifier(verifier)
+            .with_single_cert(chain.clone(), key.clone_key().into())?;
+        // All nodes have the same server name, so a client would offer a ticket to the wrong one.
+        server.send_tls13_tickets = 0;
+        let client = ClientConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&TLS13])?
+            .with_root_certificates(roots)
+            .with_client_auth_cert(chain, key.into())?;
+        Ok(Self { client: Arc::new(client), server: Arc::new(server) })
+    }
+
+    /// The node id in a verified certificate.
+    #[must_use]
+    pub fn node_of(certificate: &CertificateDer<'_>) -> Option<BrokerId> {
+        subject_of(certificate)?.strip_prefix("CN=node-")?.parse().ok().map(BrokerId)
+    }
+}
+
+fn authority(secret: &[u8]) -> Result<CertifiedIssuer<'static, KeyPair>, NodeSecretError> {
+    if secret.len() < SECRET_BYTES_MIN {
+        return Err(NodeSecretError::TooShort);
+    }
+    let mut seed = [0; 32];
+    hkdf::Salt::new(hkdf::HKDF_SHA256, b"klamm node links")
+        .extract(secret)
+        .expand(&[b"certificate authority 1"], hkdf::HKDF_SHA256)
+        .and_then(|derived| derived.fill(&mut seed))
+        .map_err(|_| NodeSecretError::Derivation)?;
+    let key = PrivatePkcs8KeyDer::from([ED25519_PKCS8_PREFIX, &seed].concat());
+    let key = KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ED25519)?;
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, "Klamm cluster");
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    Ok(CertifiedIssuer::self_signed(params, key)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::{ClientConnection, Connection, ServerConnection};
+
+    use super::*;
+
+    /// Each letter stands for one secret.
+    fn node(letters: &str, id: i32) -> NodeTls {
+        let lines: String = letters.chars().map(|letter| letter.to_string().repeat(32) + "\r\n").collect();
+        NodeTls::new(&Secret::new(lines), BrokerId(id)).unwrap()
+    }
+
+    /// The id of the caller, as the server sees it.
+    fn connect(caller: &str, server: &str) -> Result<Option<BrokerId>, rustls::Error> {
+        let name = NodeTls::SERVER_NAME.try_into().unwrap();
+        let mut from = Connection::from(ClientConnection::new(node(caller, 7).client, name)?);
+        let mut to = Connection::from(ServerConnection::new(node(server, 1).server)?);
+        for _flight in 0..3 {
+            while from.wants_write() {
+                let mut bytes = Vec::new();
+                from.write_tls(&mut bytes).unwrap();
+                to.read_tls(&mut bytes.as_slice()).unwrap();
+                to.process_new_packets()?;
+            }
+            std::mem::swap(&mut from, &mut to);
+        }
+        Ok(NodeTls::node_of(&from.peer_certificates().unwrap()[0]))
+    }
+
+    #[test]
+    fn nodes_connect_in_every_step_of_replacing_the_secret() {
+        for (one, other) in [("a", "a"), ("a", "ab"), ("ab", "ba"), ("ba", "b")] {
+            assert_eq!(connect(one, other), Ok(Some(BrokerId(7))));
+            assert_eq!(connect(other, one), Ok(Some(BrokerId(7))));
+        }
+    }
+
+    #[test]
+    fn both_ends_reject_a_certificate_of_another_secret() {
+        assert!(connect("ba", "a").is_err());
+        assert!(connect("a", "ba").is_err());
+    }
+
+    #[test]
+    fn a_short_secret_is_rejected() {
+        for secret in ["", "\n", "password"] {
+            assert!(matches!(
+                NodeTls::new(&Secret::new(secret), BrokerId(1)),
+                Err(NodeSecretError::TooShort)
+            ));
+        }
+    }
+}
