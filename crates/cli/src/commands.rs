@@ -15,6 +15,7 @@ mod log;
 mod offset;
 mod partition;
 mod perf;
+mod quota;
 pub(crate) mod topic;
 mod txn;
 mod user;
@@ -48,6 +49,9 @@ pub enum AdminCommand {
     /// List and change who may do what.
     #[command(subcommand)]
     Acl(acl::AclCommand),
+    /// List and change the quotas of users, client ids and addresses.
+    #[command(subcommand)]
+    Quota(quota::QuotaCommand),
     /// Look at the health of the cluster, at its brokers and its metadata quorum; drain a broker.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -75,6 +79,7 @@ pub fn run(command: AdminCommand) -> Exit {
         AdminCommand::Config(command) => conclude(command.run(&mut stdout)),
         AdminCommand::User(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Acl(command) => conclude(command.run(&mut stdout)),
+        AdminCommand::Quota(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Cluster(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Context(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Perf(command) => conclude(command.run(&mut stdout)),

@@ -19,6 +19,7 @@ mod groups;
 mod log_dirs;
 mod partitions;
 mod quorum;
+mod quotas;
 mod replicas;
 mod security;
 mod topics;

@@ -41,6 +41,7 @@ pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, Position, Reset};
 pub use endpoint::{Endpoint, EndpointError};
 pub use error::{ApiError, ClientError};
 pub use group_consumer::{GroupConsumer, Subscription};
+pub use klamm_security::quota::{EntityType, QuotaEntity};
 pub use klamm_security::sasl::SaslMechanism;
 pub use klamm_security::tls::provider as tls_provider;
 pub use klamm_security::{

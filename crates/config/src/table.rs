@@ -145,7 +145,7 @@ fn read_scope(text: &str) -> Option<Scope> {
 }
 
 /// The reasons why settings have no effect or cannot be used, by the keyword in the table.
-const REASONS: [(&str, &str); 29] = [
+const REASONS: [(&str, &str); 28] = [
     ("threads", "work is spread over the machine's cores; there is no pool of this kind to size"),
     (
         "metrics",
@@ -177,7 +177,6 @@ const REASONS: [(&str, &str); 29] = [
     ("node-links", "nodes do not log in to each other as clients"),
     ("reload", "certificates are read at the start"),
     ("login-size", "messages before a login have a limit of their own"),
-    ("quotas", "quotas are not built yet"),
     ("tiering", "tiered storage is not built yet"),
     ("plugin", "there are no plug-in classes, and what they would decide would silently be missing"),
     ("steady", "leaderships go back a few every second, as klamm.leader.rebalance.moves.per.second says"),

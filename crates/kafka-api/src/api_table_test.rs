@@ -14,6 +14,8 @@ use super::*;
 
 #[path = "authorization_test.rs"]
 mod authorization;
+#[path = "quotas_test.rs"]
+mod quotas;
 
 use crate::protocol_page;
 use crate::table::BoxFuture;

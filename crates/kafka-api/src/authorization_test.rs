@@ -271,6 +271,9 @@ async fn the_cluster_needs_permissions_in_every_version() {
     whole.refuses(CLUSTER, |_| UnregisterBrokerRequest::default()).await;
     whole.refuses(CLUSTER, |_| UnregisterControllerRequest::default()).await;
     whole.refuses(CLUSTER, |_| UpdateFeaturesRequest::default()).await;
+    whole.refuses(CLUSTER, |_| DescribeClientQuotasRequest::default()).await;
+    let request = |_| AlterClientQuotasRequest { entries: vec![Default::default()], validate_only: false };
+    whole.refuses(CLUSTER, request).await;
     whole.refuses(CLUSTER, |_| DescribeQuorumRequest::default()).await;
     whole.refuses(CLUSTER, |_| DescribeUserScramCredentialsRequest::default()).await;
     whole.refuses(CLUSTER, |_| ListPartitionReassignmentsRequest::default()).await;

@@ -61,6 +61,11 @@ impl Cluster {
         }
     }
 
+    /// The number of partitions of a topic; `None` if it does not exist.
+    pub(crate) fn partition_count(&self, topic: &str) -> Option<usize> {
+        Some(self.metadata.image().topics.topic_by_name(&TopicName::new(topic).ok()?)?.partitions().count())
+    }
+
     /// The current metadata, with the endpoints of `listener`.
     pub(crate) fn view(&self, listener: &Arc<str>) -> ClusterView {
         ClusterView { image: self.metadata.image(), broker: self.broker, listener: listener.clone() }

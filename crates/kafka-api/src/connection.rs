@@ -128,6 +128,8 @@ pub(crate) struct Connection {
     /// Whether any response bytes were sent.
     has_answered: bool,
     last_active: Instant,
+    /// Until when no request is read, because the client has exceeded a quota.
+    muted_until: Option<Instant>,
     request_window: Option<ProgressWindow>,
     response_window: Option<ProgressWindow>,
     timer: Timer,
@@ -148,6 +150,7 @@ impl Connection {
             closing: None,
             has_answered: false,
             last_active: now,
+            muted_until: None,
             request_window: None,
             response_window: None,
             timer: Timer::new(now),
@@ -189,6 +192,7 @@ impl Connection {
     fn may_read(&self) -> bool {
         let config = &self.server.config;
         self.closing.is_none()
+            && self.muted_until.is_none()
             && self.responses.len() < config.requests_in_flight_max
             && self.ready_bytes.load(Ordering::Relaxed) < config.responses_queued_bytes_max
     }
@@ -262,6 +266,7 @@ impl Connection {
         match dispatch(&self.server.table, &self.peer, frame, decoded) {
             Ok(Dispatched { accepted, response, served }) => {
                 self.server.metrics.request_received();
+                self.maybe_mute();
                 self.responses.push_back(QueuedResponse::new(response, served, &self.ready_bytes));
                 if let Some(accepted) = accepted {
                     self.read_state = ReadState::Order(accepted);
@@ -271,6 +276,12 @@ impl Connection {
                 }
             }
             Err(error) => self.refuse(error),
+        }
+    }
+
+    fn maybe_mute(&mut self) {
+        if let Some(time) = self.peer.session.take_mute() {
+            self.muted_until = self.muted_until.max(Some(Instant::now() + time));
         }
     }
 
@@ -344,6 +355,7 @@ impl Connection {
             })?;
             next = if self.may_write() { self.responses.next().now_or_never().flatten() } else { None };
         }
+        self.maybe_mute();
         self.last_active = Instant::now();
         self.write()
     }
@@ -368,6 +380,7 @@ impl Connection {
     fn is_idle(&self) -> bool {
         self.responses.is_empty()
             && self.writer.is_empty()
+            && self.muted_until.is_none()
             && self.reader.is_between_frames()
             && matches!(self.read_state, ReadState::Bytes)
     }
@@ -401,6 +414,7 @@ impl Connection {
             self.request_window.as_ref().map(ProgressWindow::ends),
             self.response_window.as_ref().map(ProgressWindow::ends),
             self.closing.as_ref().map(|(_, end)| *end),
+            self.muted_until,
             self.idle_end(),
             self.buffer_end(),
         ];
@@ -418,6 +432,10 @@ impl Connection {
         }
         if is_over(self.request_window.as_ref().map(ProgressWindow::ends)) {
             return Err(CloseCause::SlowRequest);
+        }
+        if is_over(self.muted_until) {
+            self.muted_until = None;
+            self.last_active = now;
         }
         if is_over(self.idle_end()) {
             return Err(CloseCause::Idle);

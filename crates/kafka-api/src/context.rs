@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use crate::authorization::AccessCheck;
 use crate::memory::MemoryPermit;
+use crate::quotas::RequestQuota;
 use crate::session::Session;
 
 /// Identifies a connection within one server.
@@ -59,6 +60,8 @@ pub struct RequestContext {
     pub client_id: Option<Arc<str>>,
     /// What the client may do; `None` if everyone may do everything.
     pub(crate) access: Option<Arc<AccessCheck>>,
+    /// `None` if no quota applies to the request.
+    pub(crate) quota: Option<Arc<RequestQuota>>,
     pub memory: RequestMemory,
 }
 

@@ -83,6 +83,7 @@ pub(crate) fn dispatch(
         correlation_id,
         client_id: client_id.map(Into::into),
         access: None,
+        quota: None,
         memory: RequestMemory::new(kept, decoded),
     };
     let dispatched = table.call(context, reader);

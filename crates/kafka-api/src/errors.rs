@@ -106,6 +106,8 @@ pub enum CloseCause {
     /// The error was sent before.
     #[error("authentication failed")]
     LoginFailed,
+    #[error("the address has exceeded its connection_creation_rate")]
+    ConnectionRate,
 }
 
 /// Why a table of handlers is invalid.

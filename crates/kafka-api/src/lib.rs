@@ -65,6 +65,7 @@ mod metrics;
 mod partition_errors;
 #[cfg(test)]
 mod protocol_page;
+mod quotas;
 mod refused_sequences;
 mod replica_states;
 mod request_reader;
@@ -102,6 +103,7 @@ pub use handshake::HandshakeError;
 pub use listener::{Drained, Listener, ProtocolRouter, RunningListener};
 pub use log_levels::{LogLevelError, LogLevels};
 pub use metrics::{SocketServerCounts, SocketServerMetrics};
+pub use quotas::ThrottleTime;
 pub use session::{ListenerSasl, ListenerSecurity, ListenerTls};
 pub use socket_server::{MemoryUse, SocketServer};
 pub use table::{ApiTable, ApiTableBuilder, BoxFuture, Handler, PendingResponse, Response, Row};

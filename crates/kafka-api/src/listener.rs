@@ -17,6 +17,7 @@ use crate::context::ClientSoftware;
 use crate::dispatch::Peer;
 use crate::errors::{CloseCause, ListenerError};
 use crate::handshake::secure;
+use crate::quotas::Admission;
 use crate::session::ListenerSecurity;
 use crate::socket_server::{AddressSlot, SocketServer};
 use crate::table::BoxFuture;
@@ -391,10 +392,14 @@ fn is_about_one_client(error: &io::Error) -> bool {
 async fn serve(server: Arc<SocketServer>, served: Served, shutdown: CancellationToken) {
     let Served { socket, peer, slots, security } = served;
     server.metrics.opened();
+    let securing = async {
+        apply_connection_quotas(&server, peer.address).await?;
+        secure(socket, &security).await.map_err(CloseCause::from)
+    };
     let secured = tokio::select! {
         biased;
         () = shutdown.cancelled() => Err(CloseCause::Shutdown),
-        secured = secure(socket, &security) => secured.map_err(CloseCause::from),
+        secured = securing => secured,
     };
     let cause = match secured {
         Ok((transport, session)) => {
@@ -406,6 +411,18 @@ async fn serve(server: Arc<SocketServer>, served: Served, shutdown: Cancellation
     server.metrics.closed(&cause);
     report(&server, &peer, &cause);
     drop(slots);
+}
+
+/// Runs before the TLS handshake, which is the expensive part of a new connection.
+async fn apply_connection_quotas(server: &SocketServer, address: SocketAddr) -> Result<(), CloseCause> {
+    let (delay, outcome) =
+        match server.table.quotas.as_ref().map(|quotas| quotas.admit_connection(address.ip())) {
+            None | Some(Admission::ServeAfter(Duration::ZERO)) => return Ok(()),
+            Some(Admission::ServeAfter(delay)) => (delay, Ok(())),
+            Some(Admission::CloseAfter(delay)) => (delay, Err(CloseCause::ConnectionRate)),
+        };
+    sleep(delay).await;
+    outcome
 }
 
 fn report(server: &SocketServer, peer: &Peer, cause: &CloseCause) {

@@ -127,7 +127,10 @@ impl SocketServerMetrics {
             CloseCause::ClientWithinRequest => add(&self.closed_within_request, 1),
             CloseCause::Socket(_) => add(&self.closed_socket, 1),
             CloseCause::Unreadable(_) => add(&self.closed_unreadable, 1),
-            CloseCause::Refused(_) | CloseCause::Handshake(_) | CloseCause::LoginFailed => {
+            CloseCause::Refused(_)
+            | CloseCause::Handshake(_)
+            | CloseCause::LoginFailed
+            | CloseCause::ConnectionRate => {
                 add(&self.closed_refused, 1);
             }
             CloseCause::Unanswerable(_) => add(&self.closed_unanswerable, 1),

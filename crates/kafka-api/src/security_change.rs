@@ -1,4 +1,4 @@
-//! Changes of users and ACLs, which the metadata stores as settings of resources.
+//! Changes of users, ACLs and quotas, which the metadata stores as settings of resources.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

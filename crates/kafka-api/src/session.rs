@@ -7,6 +7,7 @@
 //! After a SaslHandshake of version 0 the messages of the mechanism come without the frame of a request.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use klamm_protocol::{ApiKey, ErrorCode};
@@ -45,6 +46,8 @@ pub struct ListenerSasl {
 pub(crate) struct Session {
     sasl: Option<Arc<ListenerSasl>>,
     login: Mutex<Login>,
+    /// A throttle time that the connection has not applied yet.
+    mute_ms: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -108,16 +111,27 @@ impl LoginError {
 impl Session {
     /// A connection of a client that TLS, or the lack of any login, has given this principal.
     pub(crate) fn of(principal: Principal) -> Self {
-        Self { sasl: None, login: Mutex::new(Login::of(Some(principal))) }
+        Self { login: Mutex::new(Login::of(Some(principal))), ..Self::default() }
     }
 
     /// A connection that has to log in.
     pub(crate) fn expecting(sasl: Arc<ListenerSasl>) -> Self {
-        Self { sasl: Some(sasl), login: Mutex::new(Login::of(None)) }
+        Self { sasl: Some(sasl), login: Mutex::new(Login::of(None)), ..Self::default() }
     }
 
     pub(crate) fn principal(&self) -> Principal {
         self.login.lock().principal.clone().unwrap_or_default()
+    }
+
+    /// Has the connection read no request for `time`.
+    pub(crate) fn mute(&self, time: Duration) {
+        self.mute_ms.fetch_max(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// The longest time that was passed to [`Self::mute`] since the last call.
+    pub(crate) fn take_mute(&self) -> Option<Duration> {
+        let is_set = self.mute_ms.load(Ordering::Relaxed) > 0;
+        is_set.then(|| Duration::from_millis(self.mute_ms.swap(0, Ordering::Relaxed)))
     }
 
     /// Whether a request of this API may be handled now.

@@ -18,6 +18,7 @@ use crate::context::{RequestContext, RequestMemory};
 use crate::errors::{RequestError, ResponseError, TableError};
 use crate::file_payload::FilePayloads;
 use crate::handlers::api_versions::{ApiVersionsHandler, FeatureSource};
+use crate::quotas::{ClientQuotas, RequestQuota, ThrottleTime};
 
 /// A future that the connection's task polls.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -32,7 +33,7 @@ pub struct Row {
 /// Handles the requests of one API. One handler serves all connections.
 pub trait Handler: Send + Sync + 'static {
     /// The request type, which determines the API, the response type and the permissions that a client needs.
-    type Request: Authorize<Response: Send + 'static>;
+    type Request: Authorize<Response: ThrottleTime + Send + 'static>;
 
     /// The supported versions. Requests in other versions are rejected before they reach the handler.
     const VERSIONS: VersionRange;
@@ -185,33 +186,59 @@ trait AnyHandler: Send + Sync {
 struct Typed<H>(H);
 
 /// The fields of the request that are needed to encode its response.
-#[derive(Clone, Copy)]
 struct ResponseHead {
     key: ApiKey,
     version: i16,
     correlation_id: i32,
+    quota: Option<Arc<RequestQuota>>,
 }
 
-fn encode_response<R: ApiMessage>(head: ResponseHead, response: Response<R>) -> EncodeResult {
-    let ResponseHead { key, version, correlation_id } = head;
-    let (response, files) = match response {
+impl ResponseHead {
+    fn encode(&self, response: &impl ApiMessage) -> Result<Encoded, ResponseError> {
+        let Self { key, version, correlation_id, .. } = *self;
+        let mut writer = Writer::framed();
+        encode_response_header(key, version, correlation_id, &mut writer)
+            .and_then(|()| response.encode_into(version, &mut writer))
+            .and_then(|()| writer.finish())
+            .map_err(|source| ResponseError::Encode { key, version, source })
+    }
+
+    /// Counts a response of this length towards the quotas. Returns the throttle time.
+    fn count(&self, bytes: usize) -> i32 {
+        self.quota
+            .as_ref()
+            .map_or(0, |quota| quota.on_response(bytes).as_millis().try_into().unwrap_or(i32::MAX))
+    }
+}
+
+fn encode_response<R: ApiMessage + ThrottleTime>(head: &ResponseHead, response: Response<R>) -> EncodeResult {
+    let (mut response, files) = match response {
         Response::Message(response) => (response, FilePayloads::default()),
         Response::WithFiles(response, files) => (response, files),
-        Response::NotExpected => return Ok(None),
-        Response::CloseConnection => return Err(ResponseError::ClosedByHandler { key }),
+        Response::NotExpected => {
+            head.count(0);
+            return Ok(None);
+        }
+        Response::CloseConnection => return Err(ResponseError::ClosedByHandler { key: head.key }),
     };
-    let mut writer = Writer::framed();
-    encode_response_header(key, version, correlation_id, &mut writer)
-        .and_then(|()| response.encode_into(version, &mut writer))
-        .and_then(|()| writer.finish())
-        .map(|encoded| Some(EncodedResponse { encoded, files }))
-        .map_err(|source| ResponseError::Encode { key, version, source })
+    let mut encoded = head.encode(&response)?;
+    let throttle_time_ms = head.count(encoded.len());
+    if throttle_time_ms > 0 {
+        response.set_throttle_time_ms(throttle_time_ms);
+        // This fails only in a version without the field. The connection is muted all the same.
+        encoded = head.encode(&response).unwrap_or(encoded);
+    }
+    Ok(Some(EncodedResponse { encoded, files }))
 }
 
-impl<H: Handler> AnyHandler for Typed<H> {
-    fn call(&self, context: RequestContext, body: Reader<'_>) -> Result<Dispatched, RequestError> {
-        let RequestContext { key, version, correlation_id, .. } = context;
-        let memory = context.memory.clone();
+impl<H: Handler> Typed<H> {
+    /// Decodes the request, and passes what its client may do to the handler.
+    fn handle(
+        &self,
+        context: RequestContext,
+        body: Reader<'_>,
+    ) -> Result<PendingResponse<<H::Request as ApiRequest>::Response>, RequestError> {
+        let RequestContext { key, version, .. } = context;
         let body = body.ignoring_behind(H::IGNORED_BEHIND_MAX);
         let mut request = H::Request::decode_whole(version, body).map_err(|source| RequestError::Body {
             key,
@@ -219,20 +246,37 @@ impl<H: Handler> AnyHandler for Typed<H> {
             source,
         })?;
         let access = context.access.clone();
-        let PendingResponse { accepted, done } =
-            match access.map_or(Decision::Allowed, |access| request.authorize(&access)) {
-                Decision::Allowed => self.0.handle(context, request),
-                Decision::Partly(report) => self
-                    .0
-                    .handle(context, request)
-                    .completed_by(move |response| authorization::complete(report, response)),
-                Decision::Refused(response) => PendingResponse::ready(response),
-            };
-        let head = ResponseHead { key, version, correlation_id };
+        Ok(match access.map_or(Decision::Allowed, |access| request.authorize(&access)) {
+            Decision::Allowed => self.0.handle(context, request),
+            Decision::Partly(report) => self
+                .0
+                .handle(context, request)
+                .completed_by(move |response| authorization::complete(report, response)),
+            Decision::Refused(response) => PendingResponse::ready(response),
+        })
+    }
+}
+
+impl<H: Handler> AnyHandler for Typed<H> {
+    fn call(&self, context: RequestContext, body: Reader<'_>) -> Result<Dispatched, RequestError> {
+        let RequestContext { key, version, correlation_id, .. } = context;
+        let memory = context.memory.clone();
+        let head = ResponseHead { key, version, correlation_id, quota: context.quota.clone() };
+        let PendingResponse { accepted, done } = match &head.quota {
+            None => self.handle(context, body)?,
+            Some(quota) => {
+                quota.on_request(body.position() + body.remaining());
+                let PendingResponse { accepted, done } = quota.timed(|| self.handle(context, body))?;
+                PendingResponse {
+                    accepted: accepted.map(|accepted| quota.clone().timed_future(accepted)),
+                    done,
+                }
+            }
+        };
         let response = match done {
             Done::Now(response) => {
                 memory.release();
-                EncodedResponseFuture::Now(Some(encode_response(head, response)))
+                EncodedResponseFuture::Now(Some(encode_response(&head, response)))
             }
             Done::Later(done) => EncodedResponseFuture::Later(encode_response_later(head, memory, done)),
         };
@@ -240,15 +284,19 @@ impl<H: Handler> AnyHandler for Typed<H> {
     }
 }
 
-fn encode_response_later<R: ApiMessage + Send + 'static>(
+fn encode_response_later<R: ApiMessage + ThrottleTime + Send + 'static>(
     head: ResponseHead,
     memory: RequestMemory,
     done: BoxFuture<Response<R>>,
 ) -> BoxFuture<EncodeResult> {
+    let done = match head.quota.clone() {
+        Some(quota) => quota.timed_future(done),
+        None => done,
+    };
     Box::pin(async move {
         let response = done.await;
         memory.release();
-        encode_response(head, response)
+        encode_response(&head, response)
     })
 }
 
@@ -265,6 +313,7 @@ pub struct ApiTable {
     entries: BTreeMap<ApiKey, Entry>,
     /// Whose ACLs apply to the requests.
     cluster: Option<Arc<Cluster>>,
+    pub(crate) quotas: Option<ClientQuotas>,
 }
 
 impl fmt::Debug for ApiTable {
@@ -299,6 +348,7 @@ impl ApiTable {
         body: Reader<'_>,
     ) -> Result<Dispatched, RequestError> {
         context.access = self.cluster.as_ref().and_then(|cluster| AccessCheck::new(cluster, &context));
+        context.quota = self.quotas.as_ref().and_then(|quotas| quotas.of_request(&context));
         let (key, version) = (context.key, context.version);
         let entry = self.entries.get(&key).ok_or(RequestError::NotServed { key })?;
         let behind_first = usize::try_from(version - entry.row.versions.min()).unwrap_or_default();
@@ -347,7 +397,7 @@ impl ApiTableBuilder {
         self
     }
 
-    /// Checks requests by the ACLs of the cluster, if it has an authorizer.
+    /// Checks requests by the ACLs of the cluster, if it has an authorizer, and applies its quotas.
     pub fn authorized_by(self, cluster: Arc<Cluster>) -> Self {
         Self { cluster: Some(cluster), ..self }
     }
@@ -369,7 +419,8 @@ impl ApiTableBuilder {
             entry.first_version = next;
             next += entry.row.versions.iter().count();
         }
-        table.error.map_or(Ok(ApiTable { entries: table.entries, cluster: table.cluster }), Err)
+        let quotas = table.cluster.clone().map(ClientQuotas::new);
+        table.error.map_or(Ok(ApiTable { entries: table.entries, cluster: table.cluster, quotas }), Err)
     }
 }
 

@@ -42,6 +42,7 @@ pub(crate) fn context_of<R: ApiRequest>(version: i16) -> RequestContext {
         correlation_id: 1,
         client_id: None,
         access: None,
+        quota: None,
         memory: RequestMemory::default(),
     }
 }

@@ -1,7 +1,8 @@
 //! Who a client is, and what it may do.
 //!
 //! **For:** TLS configurations from Kafka's key stores ([`tls`]), SASL exchanges ([`sasl`], [`scram`]), login settings in
-//! the form of JAAS ([`jaas`]), access control lists ([`Authorizer`]), and the other side of all that: [`ClientSecurity`].
+//! the form of JAAS ([`jaas`]), access control lists ([`Authorizer`]), client quotas ([`quota`]),
+//! and the other side of all that: [`ClientSecurity`].
 //!
 //! **Not for:** sockets. `kafka-api` carries the messages, and `node` reads the settings.
 //!
@@ -25,6 +26,7 @@ mod authorizer;
 mod client;
 pub mod jaas;
 mod principal;
+pub mod quota;
 pub mod sasl;
 pub mod scram;
 mod secret;

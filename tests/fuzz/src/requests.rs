@@ -20,6 +20,7 @@ requests! {
     AddOffsetsToTxnRequest
     AddPartitionsToTxnRequest
     AddRaftVoterRequest
+    AlterClientQuotasRequest
     AlterConfigsRequest
     AlterPartitionReassignmentsRequest
     AlterUserScramCredentialsRequest
@@ -34,6 +35,7 @@ requests! {
     DeleteRecordsRequest
     DeleteTopicsRequest
     DescribeAclsRequest
+    DescribeClientQuotasRequest
     DescribeClusterRequest
     DescribeConfigsRequest
     DescribeGroupsRequest

@@ -44,6 +44,7 @@ async fn every_version_is_answered_as_kafka_would() {
     security::has_no_login_here(&mut bed).await;
     security::has_acls(&mut bed).await;
     security::has_users(&mut bed).await;
+    security::has_quotas(&mut bed).await;
     cluster::moves_leaders_and_replicas(&mut bed).await;
     cluster::has_a_quorum(&mut bed).await;
     cluster::knows_features_and_brokers(&mut bed).await;

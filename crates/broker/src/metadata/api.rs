@@ -15,6 +15,11 @@ pub trait ClusterMetadata: Send + Sync + 'static {
     /// The newest image. To be called once per request, so that a response never mixes two.
     fn image(&self) -> Arc<MetadataImage>;
 
+    /// Whether the newest image has any client quota.
+    fn has_quotas(&self) -> bool {
+        self.image().configs.has_quotas()
+    }
+
     /// Waits until everything up to and including `offset` is applied; `false` if it is not by `deadline`.
     fn applied(&self, offset: Offset, deadline: Deadline) -> BoxFuture<'static, bool>;
 
@@ -35,6 +40,10 @@ pub trait ClusterMetadata: Send + Sync + 'static {
 impl ClusterMetadata for Arc<MetadataCache> {
     fn image(&self) -> Arc<MetadataImage> {
         MetadataCache::image(self)
+    }
+
+    fn has_quotas(&self) -> bool {
+        MetadataCache::has_quotas(self)
     }
 
     fn applied(&self, offset: Offset, deadline: Deadline) -> BoxFuture<'static, bool> {

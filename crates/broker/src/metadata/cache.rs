@@ -65,6 +65,12 @@ impl MetadataCache {
         self.image.load_full()
     }
 
+    /// Whether any client quota is set. Unlike [`image`](Self::image), it writes to no memory that threads share.
+    #[must_use]
+    pub fn has_quotas(&self) -> bool {
+        self.image.load().configs.has_quotas()
+    }
+
     /// The last offset of the metadata log that all parts of this node have applied; -1 for none.
     #[must_use]
     pub fn applied_offset(&self) -> Offset {

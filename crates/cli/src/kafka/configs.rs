@@ -96,7 +96,7 @@ impl Entity {
             }
             "users" | "clients" | "ips" => {
                 return Err(Ended::err(format!(
-                    "Settings of {kind} are quotas and credentials, which there are none of yet"
+                    "Settings of {kind} are quotas and credentials: use klamm quota or klamm user"
                 )));
             }
             other => {

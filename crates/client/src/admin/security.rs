@@ -32,9 +32,9 @@ pub struct UserDescription {
     pub mechanisms: Vec<ScramMechanism>,
 }
 
-/// Administration of users and ACLs.
+/// Administration of users, ACLs and quotas.
 #[derive(Clone, Copy, Debug)]
-pub struct SecurityAdmin<'a>(&'a Admin);
+pub struct SecurityAdmin<'a>(pub(super) &'a Admin);
 
 impl<'a> SecurityAdmin<'a> {
     #[must_use]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use klamm_protocol::messages::create_acls_response::AclCreationResult;
 use klamm_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
@@ -13,6 +14,8 @@ use klamm_protocol::messages::*;
 use klamm_security::{Operation, ResourcePattern, ResourceType};
 
 use super::{AccessCheck, Authorize, CLUSTER_REFUSED, Decision, message};
+use crate::controller_request::ApiError;
+use crate::handlers::alter_client_quotas;
 
 /// Rules for requests that need one permission on the cluster, each with the response to a client without it.
 macro_rules! need_cluster {
@@ -46,6 +49,7 @@ need_cluster_with_message! {
     AddRaftVoterRequest: Alter => AddRaftVoterResponse;
     AlterPartitionReassignmentsRequest: Alter => AlterPartitionReassignmentsResponse;
     DescribeAclsRequest: Describe => DescribeAclsResponse;
+    DescribeClientQuotasRequest: DescribeConfigs => DescribeClientQuotasResponse;
     DescribeQuorumRequest: Describe => DescribeQuorumResponse;
     DescribeUserScramCredentialsRequest: Describe => DescribeUserScramCredentialsResponse;
     ListPartitionReassignmentsRequest: Describe => ListPartitionReassignmentsResponse;
@@ -63,6 +67,12 @@ need_cluster! {
     ListConfigResourcesRequest: DescribeConfigs => |_request| ListConfigResourcesResponse {
         error_code: CLUSTER_REFUSED,
         ..ListConfigResourcesResponse::default()
+    };
+    AlterClientQuotasRequest: AlterConfigs => |request| AlterClientQuotasResponse {
+        entries: request.entries.iter().map(|entry| {
+            alter_client_quotas::result(entry, Err(ApiError::plain(ErrorCode::ClusterAuthorizationFailed)))
+        }).collect(),
+        ..AlterClientQuotasResponse::default()
     };
     CreateAclsRequest: Alter => |request| CreateAclsResponse {
         results: request.creations.iter().map(|_| AclCreationResult {

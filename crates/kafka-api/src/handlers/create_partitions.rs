@@ -15,6 +15,7 @@ use klamm_types::TopicName;
 use crate::cluster::{Cluster, timeout};
 use crate::context::RequestContext;
 use crate::controller_request::{ApiError, code_and_message, item_result, submit};
+use crate::quotas::admit_mutation;
 use crate::table::{Handler, PendingResponse, Response};
 
 pub(crate) struct CreatePartitionsHandler {
@@ -34,12 +35,12 @@ impl Handler for CreatePartitionsHandler {
 
     fn handle(
         &self,
-        _: RequestContext,
+        context: RequestContext,
         request: CreatePartitionsRequest,
     ) -> PendingResponse<CreatePartitionsResponse> {
         let cluster = self.cluster.clone();
         PendingResponse::later(async move {
-            let results = create(&cluster, request).await;
+            let results = create(&cluster, &context, request).await;
             Response::Message(CreatePartitionsResponse { throttle_time_ms: 0, results })
         })
     }
@@ -47,6 +48,7 @@ impl Handler for CreatePartitionsHandler {
 
 async fn create(
     cluster: &Arc<Cluster>,
+    context: &RequestContext,
     request: CreatePartitionsRequest,
 ) -> Vec<CreatePartitionsTopicResult> {
     let timeout = timeout(request.timeout_ms);
@@ -56,10 +58,17 @@ async fn create(
     }
     let (mut results, mut topics) = (Vec::new(), Vec::new());
     for topic in request.topics {
+        let added = || match cluster.partition_count(&topic.name) {
+            Some(present) if !request.validate_only => {
+                usize::try_from(topic.count).unwrap_or(0).saturating_sub(present)
+            }
+            _ => 0,
+        };
         match named.remove(&topic.name) {
             // A name that occurs twice gets one result.
             None => {}
-            Some(1) => match check_assignments(cluster, &topic) {
+            Some(1) => match check_assignments(cluster, &topic).and_then(|()| admit_mutation(context, added))
+            {
                 Ok(()) => topics.push(grow_topic(topic)),
                 Err(refused) => results.push(result(topic.name, Err(refused))),
             },

@@ -19,6 +19,7 @@ use crate::cluster::{Cluster, METADATA_TOPIC, timeout};
 use crate::config_view::ConfigView;
 use crate::context::RequestContext;
 use crate::controller_request::{ApiError, item_result, submit};
+use crate::quotas::admit_mutation;
 use crate::table::{Handler, PendingResponse, Response};
 
 pub(crate) struct CreateTopicsHandler {
@@ -43,8 +44,7 @@ impl Handler for CreateTopicsHandler {
     ) -> PendingResponse<CreateTopicsResponse> {
         let cluster = self.cluster.clone();
         PendingResponse::later(async move {
-            let details = context.version >= 5;
-            let topics = create(&cluster, request, details).await;
+            let topics = create(&cluster, &context, request).await;
             Response::Message(CreateTopicsResponse { throttle_time_ms: 0, topics })
         })
     }
@@ -52,11 +52,15 @@ impl Handler for CreateTopicsHandler {
 
 async fn create(
     cluster: &Arc<Cluster>,
+    context: &RequestContext,
     request: CreateTopicsRequest,
-    details: bool,
 ) -> Vec<CreatableTopicResult> {
     let timeout = timeout(request.timeout_ms);
-    let validate_only = request.validate_only;
+    let (validate_only, details) = (request.validate_only, context.version >= 5);
+    let within_quota = |topic: NewTopic| {
+        admit_mutation(context, || if validate_only { 0 } else { new_partitions(cluster, &topic) })?;
+        Ok(topic)
+    };
     let mut named = BTreeMap::<String, usize>::new();
     for topic in &request.topics {
         *named.entry(topic.name.clone()).or_default() += 1;
@@ -66,13 +70,23 @@ async fn create(
         // A name that occurs twice gets one result.
         let Some(times) = named.remove(&topic.name) else { continue };
         let name = topic.name.clone();
-        match new_topic(topic, times) {
+        match new_topic(topic, times).and_then(within_quota) {
             Ok(topic) => wanted.push(topic),
             Err(refused) => results.push(refused_result(name, refused)),
         }
     }
     results.extend(submit_topics(cluster, wanted, validate_only, timeout, details).await);
     results
+}
+
+fn new_partitions(cluster: &Cluster, topic: &NewTopic) -> usize {
+    let asked = match topic.partitions {
+        _ if cluster.partition_count(&topic.name).is_some() => 0,
+        _ if !topic.assignments.is_empty() => return topic.assignments.len(),
+        -1 => cluster.settings.integer("num.partitions"),
+        count => count.into(),
+    };
+    usize::try_from(asked).unwrap_or(0)
 }
 
 /// Converts a topic whose name occurs `times` times in the request.

@@ -17,6 +17,7 @@ use klamm_protocol::{ErrorCode, Uuid, VersionRange};
 use crate::cluster::{Cluster, timeout};
 use crate::context::RequestContext;
 use crate::controller_request::{ApiError, item_result, submit};
+use crate::quotas::admit_mutation;
 use crate::table::{Handler, PendingResponse, Response};
 
 /// First version with topic ids.
@@ -51,7 +52,7 @@ impl Handler for DeleteTopicsHandler {
         };
         let cluster = self.cluster.clone();
         PendingResponse::later(async move {
-            let responses = delete(&cluster, topics, timeout).await;
+            let responses = delete(&cluster, &context, topics, timeout).await;
             Response::Message(DeleteTopicsResponse { throttle_time_ms: 0, responses })
         })
     }
@@ -62,6 +63,7 @@ type Named = (Option<String>, Uuid);
 
 async fn delete(
     cluster: &Arc<Cluster>,
+    context: &RequestContext,
     topics: Vec<DeleteTopicState>,
     timeout: Duration,
 ) -> Vec<DeletableTopicResult> {
@@ -74,13 +76,24 @@ async fn delete(
     for named in topics {
         // A topic that occurs twice gets one result.
         let Some(times) = times.remove(&named) else { continue };
-        match reference(&named, times) {
+        let within_quota =
+            |reference| admit_mutation(context, || partition_count(cluster, &named)).map(|()| reference);
+        match reference(&named, times).and_then(within_quota) {
             Ok(reference) => wanted.push((named, reference)),
             Err(refused) => results.push(refused_result(named, refused)),
         }
     }
     results.extend(submit_topics(cluster, wanted, timeout).await);
     results
+}
+
+fn partition_count(cluster: &Cluster, (name, id): &Named) -> usize {
+    match name {
+        Some(name) => cluster.partition_count(name).unwrap_or(0),
+        None => {
+            cluster.metadata.image().topics.topic((*id).into()).map_or(0, |topic| topic.partitions().count())
+        }
+    }
 }
 
 fn reference((name, id): &Named, times: usize) -> Result<Reference, ApiError> {

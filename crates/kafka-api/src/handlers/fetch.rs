@@ -71,7 +71,8 @@ impl Handler for FetchHandler {
             Err(code) => return PendingResponse::ready(Response::Message(response::refusal_of_all(code))),
         };
         let FetchPlan { context: session, wishes } = plan;
-        let limits = limits.within(self.plane.config.fetch_bytes_max);
+        let within_quota = context.quota.as_ref().map_or(usize::MAX, |quota| quota.fetch_bytes_max());
+        let limits = limits.within(self.plane.config.fetch_bytes_max.min(within_quota));
         let reader = Reader { rack, listener: Arc::clone(&context.listener), access: context.access.clone() };
         let search = Search::new(&self.plane, wishes, limits, reader);
         let parked = search.len();

@@ -11,6 +11,8 @@ use crate::{ConfigResource, PersistentMap};
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ConfigurationsImage {
     resources: PersistentMap<ConfigResource, Arc<BTreeMap<String, String>>>,
+    /// How many of the resources are quota entities.
+    quota_entities: usize,
 }
 
 impl ConfigurationsImage {
@@ -31,6 +33,20 @@ impl ConfigurationsImage {
         self.resources.iter()
     }
 
+    /// The same from `first` on. Resources of one kind are adjacent.
+    pub fn resources_from<'a>(
+        &'a self,
+        first: &ConfigResource,
+    ) -> impl Iterator<Item = (&'a ConfigResource, &'a Arc<BTreeMap<String, String>>)> + use<'a> {
+        self.resources.iter_from(first)
+    }
+
+    /// Whether any client quota is set. Takes constant time, since every request asks.
+    #[must_use]
+    pub const fn has_quotas(&self) -> bool {
+        self.quota_entities > 0
+    }
+
     pub(crate) fn set(&mut self, resource: &ConfigResource, key: &str, value: Option<&str>) {
         let Some(value) = value else { return self.remove(resource, key) };
         let set = |settings: &mut Arc<BTreeMap<String, String>>| {
@@ -42,6 +58,7 @@ impl ConfigurationsImage {
                 let mut settings = Arc::default();
                 set(&mut settings);
                 self.resources.insert(resource.clone(), settings);
+                self.quota_entities += usize::from(matches!(resource, ConfigResource::Quota(_)));
             }
         }
     }
@@ -52,6 +69,7 @@ impl ConfigurationsImage {
         settings.remove(key);
         if settings.is_empty() {
             self.resources.remove(resource);
+            self.quota_entities -= usize::from(matches!(resource, ConfigResource::Quota(_)));
         }
     }
 

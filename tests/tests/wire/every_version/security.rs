@@ -1,17 +1,19 @@
-//! SaslHandshake, SaslAuthenticate, CreateAcls, DescribeAcls, DeleteAcls, AlterUserScramCredentials,
-//! DescribeUserScramCredentials.
+//! The APIs for logins, ACLs, users and quotas.
 
 use bytes::Bytes;
 use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use klamm_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use klamm_protocol::messages::create_acls_request::AclCreation;
 use klamm_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use klamm_protocol::messages::describe_client_quotas_request::ComponentData;
 use klamm_protocol::messages::describe_user_scram_credentials_request::UserName;
 use klamm_protocol::messages::{
-    AlterUserScramCredentialsRequest, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
-    DescribeUserScramCredentialsRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
+    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest, DeleteAclsRequest,
+    DescribeAclsRequest, DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest,
+    SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 
 use super::bed::{Bed, versions};
@@ -113,4 +115,41 @@ pub(crate) async fn has_users(bed: &mut Bed) {
     let deletion = ScramCredentialDeletion { name: name(), mechanism: SCRAM_SHA_256 };
     let request = AlterUserScramCredentialsRequest { deletions: vec![deletion], ..Default::default() };
     assert_eq!(bed.ask(0, &request).await.results[0].error_code, 0);
+}
+
+pub(crate) async fn has_quotas(bed: &mut Bed) {
+    let entry = |user: &str, value| EntryData {
+        entity: vec![
+            EntityData { entity_type: "user".to_owned(), entity_name: Some(user.to_owned()) },
+            EntityData { entity_type: "client-id".to_owned(), entity_name: None },
+        ],
+        ops: vec![OpData { key: "producer_byte_rate".to_owned(), value, remove: false }],
+    };
+    let invalid = ErrorCode::InvalidRequest.code();
+    for version in versions::<AlterClientQuotasRequest>() {
+        for (value, validate_only) in [(1024.0, false), (7.0, true)] {
+            let entries = vec![entry("alice", value), entry("bob", -1.0), entry("alice", 5.0)];
+            let response = bed.ask(version, &AlterClientQuotasRequest { entries, validate_only }).await;
+            let codes: Vec<_> = response.entries.iter().map(|entry| entry.error_code).collect();
+            assert_eq!(codes, [0, invalid, invalid], "version {version}");
+        }
+    }
+    for version in versions::<DescribeClientQuotasRequest>() {
+        for (match_type, name, strict, expected) in [
+            (0, Some("alice"), false, (0, vec![1024.0])),
+            (0, Some("alice"), true, (0, vec![])),
+            (1, None, false, (0, vec![])),
+            (2, None, false, (0, vec![1024.0])),
+            (0, None, false, (invalid, vec![])),
+        ] {
+            let components = vec![ComponentData {
+                entity_type: "user".to_owned(),
+                match_type,
+                r#match: name.map(str::to_owned),
+            }];
+            let response = bed.ask(version, &DescribeClientQuotasRequest { components, strict }).await;
+            let values = response.entries.iter().flatten().map(|entry| entry.values[0].value);
+            assert_eq!((response.error_code, values.collect()), expected, "version {version}");
+        }
+    }
 }

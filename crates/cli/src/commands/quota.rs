@@ -1,0 +1,157 @@
+//! `klamm quota`.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use clap::Subcommand;
+use klamm_client::{EntityType, QuotaEntity, SecurityAdmin};
+use serde::Serialize;
+
+use super::config::resource::refused;
+use crate::exit::{Exit, Failure};
+use crate::output::rows;
+use crate::session::{ConnectArgs, FormatArgs, block_on};
+
+/// The name that stands for the default of an entity type.
+const DEFAULT: &str = "*";
+
+/// What can be done with quotas.
+#[derive(Debug, Subcommand)]
+pub enum QuotaCommand {
+    /// List all quotas.
+    List(ListArgs),
+    /// Set quotas. Each broker applies them on its own.
+    Set(SetArgs),
+    /// Remove quotas.
+    Unset(UnsetArgs),
+}
+
+/// How to list.
+#[derive(Debug, clap::Args)]
+pub struct ListArgs {
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    format: FormatArgs,
+}
+
+/// The quotas to set.
+#[derive(Debug, clap::Args)]
+pub struct SetArgs {
+    /// producer_byte_rate, consumer_byte_rate, request_percentage or controller_mutation_rate; for an address,
+    /// connection_creation_rate.
+    #[arg(required = true, value_name = "QUOTA=NUMBER", value_parser = assignment)]
+    quotas: Vec<(String, f64)>,
+    #[command(flatten)]
+    entity: EntityArgs,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// The quotas to remove.
+#[derive(Debug, clap::Args)]
+pub struct UnsetArgs {
+    /// Their names.
+    #[arg(required = true, value_name = "QUOTA")]
+    quotas: Vec<String>,
+    #[command(flatten)]
+    entity: EntityArgs,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// The clients to which the quotas apply.
+#[derive(Debug, clap::Args)]
+struct EntityArgs {
+    /// A user; * is the default for each user.
+    #[arg(long, value_name = "USER")]
+    user: Option<String>,
+    /// A client id, alone or of --user; * is the default for each client id.
+    #[arg(long, value_name = "ID")]
+    client: Option<String>,
+    /// An IP address; * is the default for each address.
+    #[arg(long, value_name = "ADDRESS")]
+    ip: Option<String>,
+}
+
+impl EntityArgs {
+    fn entity(&self) -> Result<QuotaEntity, Failure> {
+        let parts = [
+            (EntityType::User, &self.user),
+            (EntityType::ClientId, &self.client),
+            (EntityType::Ip, &self.ip),
+        ];
+        let parts = parts.into_iter().filter_map(|(entity_type, name)| {
+            name.as_deref().map(|name| (entity_type.name(), (name != DEFAULT).then_some(name)))
+        });
+        QuotaEntity::new(parts).map_err(|error| Failure::Usage {
+            message: error.to_string(),
+            hint: "name it with --user, --client or --ip",
+        })
+    }
+}
+
+fn assignment(text: &str) -> Result<(String, f64), &'static str> {
+    let parsed = text.split_once('=').and_then(|(key, value)| Some((key.to_owned(), value.parse().ok()?)));
+    parsed.ok_or("expected a quota and a number, such as producer_byte_rate=1048576")
+}
+
+/// A quota, in JSON.
+#[derive(Serialize)]
+struct QuotaRow<'a> {
+    /// Names by entity type; null is the default.
+    entity: BTreeMap<&'static str, Option<&'a str>>,
+    quota: &'a str,
+    value: f64,
+}
+
+impl QuotaCommand {
+    pub(super) fn run(self, stdout: &mut impl Write) -> Result<Exit, Failure> {
+        match self {
+            Self::List(args) => block_on(list(&args, stdout)),
+            Self::Set(SetArgs { quotas, entity, connect }) => {
+                let quotas: Vec<_> = quotas.into_iter().map(|(key, value)| (key, Some(value))).collect();
+                block_on(alter(&connect, &entity.entity()?, &quotas, stdout))
+            }
+            Self::Unset(UnsetArgs { quotas, entity, connect }) => {
+                let quotas: Vec<_> = quotas.into_iter().map(|key| (key, None)).collect();
+                block_on(alter(&connect, &entity.entity()?, &quotas, stdout))
+            }
+        }
+    }
+}
+
+async fn list(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
+    let admin = args.connect.admin().await?;
+    let entities = SecurityAdmin::new(&admin).list_quotas().await?;
+    let quotas = entities.iter().flat_map(|(entity, quotas)| {
+        let parts = || entity.parts().map(|(entity_type, name)| (entity_type.name(), name)).collect();
+        quotas.iter().map(move |(quota, value)| QuotaRow { entity: parts(), quota, value: *value })
+    });
+    let cells = |row: &QuotaRow<'_>| {
+        let name =
+            |of: EntityType| row.entity.get(of.name()).map_or("-", |name| name.unwrap_or(DEFAULT)).to_owned();
+        [
+            name(EntityType::User),
+            name(EntityType::ClientId),
+            name(EntityType::Ip),
+            row.quota.to_owned(),
+            row.value.to_string(),
+        ]
+    };
+    rows::print(stdout, args.format.format(), quotas, (["USER", "CLIENT", "IP", "QUOTA", "VALUE"], cells))?;
+    Ok(Exit::Done)
+}
+
+async fn alter(
+    connect: &ConnectArgs,
+    entity: &QuotaEntity,
+    quotas: &[(String, Option<f64>)],
+    stdout: &mut impl Write,
+) -> Result<Exit, Failure> {
+    let admin = connect.admin().await?;
+    let answer = SecurityAdmin::new(&admin).alter_quotas(entity, quotas).await;
+    answer.map_err(|error| refused(&entity.to_string(), error))?;
+    writeln!(stdout, "quotas of {entity} changed")?;
+    Ok(Exit::Done)
+}

@@ -1,0 +1,214 @@
+//! Enforces client quotas on this broker.
+//!
+//! A request over quota is handled and answered at once. Its response has the throttle time, and its connection is not
+//! read for that long (KIP-219). While the cluster has no quota, a request costs one check of the metadata image.
+
+mod sensors;
+mod throttle_time;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_metadata::{ConfigResource, MetadataImage};
+use klamm_protocol::{ApiKey, ErrorCode};
+use klamm_security::quota::{self, QuotaKind, QuotaWindow, SampledRate, TokenBucket};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::cluster::Cluster;
+use crate::context::RequestContext;
+use crate::controller_request::ApiError;
+use crate::session::Session;
+use crate::table::BoxFuture;
+use sensors::{Sensor, Sensors};
+
+pub use throttle_time::ThrottleTime;
+
+const CONNECTION_RATE: &str = "max.connection.creation.rate";
+
+/// The usage of all clients of this broker.
+pub(crate) struct ClientQuotas {
+    cluster: Arc<Cluster>,
+    rates: Sensors<SampledRate>,
+    mutations: Sensors<TokenBucket>,
+    connections: Sensors<TokenBucket>,
+    /// The value of [`CONNECTION_RATE`] that the node was started with.
+    connection_rate: i64,
+}
+
+/// What happens to a new connection (KIP-612).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Admission {
+    ServeAfter(Duration),
+    /// The delay keeps the client from reconnecting at once.
+    CloseAfter(Duration),
+}
+
+impl ClientQuotas {
+    pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
+        let window = |samples, seconds| QuotaWindow {
+            samples: u32::try_from(cluster.settings.unsigned(samples)).unwrap_or(u32::MAX),
+            sample_time: Duration::from_secs(cluster.settings.unsigned(seconds)),
+        };
+        let of_clients = window("quota.window.num", "quota.window.size.seconds");
+        Self {
+            rates: Sensors::new(of_clients),
+            mutations: Sensors::new(window(
+                "controller.quota.window.num",
+                "controller.quota.window.size.seconds",
+            )),
+            connections: Sensors::new(of_clients),
+            connection_rate: cluster.settings.integer(CONNECTION_RATE),
+            cluster,
+        }
+    }
+
+    /// The quotas that apply to a request; `None` if there are none.
+    pub(crate) fn of_request(&self, context: &RequestContext) -> Option<Arc<RequestQuota>> {
+        let key = context.key;
+        // These come before the client has a principal.
+        let is_exempt = matches!(key, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
+        if is_exempt || !self.cluster.metadata.has_quotas() {
+            return None;
+        }
+        let (image, principal) = (self.cluster.metadata.image(), context.session.principal());
+        let kinds = [
+            QuotaKind::RequestTime,
+            QuotaKind::ProducerBytes,
+            QuotaKind::ConsumerBytes,
+            QuotaKind::ControllerMutations,
+        ];
+        let client_id = context.client_id.as_deref().unwrap_or_default();
+        let [time, produced, fetched, mutations] =
+            quota::of_client(&image, kinds, principal.name(), client_id);
+        let produced = produced.filter(|_| key == ApiKey::Produce);
+        let fetched = fetched.filter(|_| key == ApiKey::Fetch);
+        let mutations = mutations.filter(|_| {
+            matches!(key, ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics)
+        });
+        time.or(produced).or(fetched).or(mutations)?;
+        let rate = |kind: QuotaKind, quota: quota::Quota<'_>| {
+            self.rates.get((kind, quota.user, quota.client_id), quota.limit)
+        };
+        Some(Arc::new(RequestQuota {
+            session: context.session.clone(),
+            time: time.map(|quota| rate(QuotaKind::RequestTime, quota)),
+            produced: produced.map(|quota| rate(QuotaKind::ProducerBytes, quota)),
+            fetched: fetched.map(|quota| rate(QuotaKind::ConsumerBytes, quota)),
+            mutations: mutations.map(|quota| self.mutations.get((quota.user, quota.client_id), quota.limit)),
+            busy: Mutex::default(),
+            throttle: Mutex::default(),
+        }))
+    }
+
+    /// Counts a new connection of a client.
+    pub(crate) fn admit_connection(&self, address: IpAddr) -> Admission {
+        let image = self.cluster.metadata.image();
+        if let Some(limit) = quota::of_address(&image, address) {
+            let sensor = self.connections.get(Some(address), limit);
+            if let Err(wait) = sensor.try_take(1.0) {
+                return Admission::CloseAfter(wait.min(sensor.window.sample_time));
+            }
+        }
+        let Some(limit) = self.connection_rate(&image) else { return Admission::ServeAfter(Duration::ZERO) };
+        Admission::ServeAfter(self.connections.get(None::<IpAddr>, limit).take(1.0))
+    }
+
+    fn connection_rate(&self, image: &MetadataImage) -> Option<f64> {
+        let resources = [ConfigResource::Broker(self.cluster.broker), ConfigResource::BrokerDefault];
+        let dynamic = resources
+            .iter()
+            .find_map(|resource| image.configs.value(resource, CONNECTION_RATE)?.trim().parse().ok());
+        let rate = i32::try_from(dynamic.unwrap_or(self.connection_rate)).ok()?;
+        // Kafka lets one connection per second through at a rate of 0, so that the setting can be changed back.
+        (rate < i32::MAX).then(|| f64::from(rate.max(1)))
+    }
+}
+
+/// The quotas of one request.
+#[derive(Debug)]
+pub(crate) struct RequestQuota {
+    session: Arc<Session>,
+    time: Option<Sensor<SampledRate>>,
+    produced: Option<Sensor<SampledRate>>,
+    fetched: Option<Sensor<SampledRate>>,
+    mutations: Option<Sensor<TokenBucket>>,
+    /// How long the request has occupied a thread.
+    busy: Mutex<Duration>,
+    /// The longest throttle time of its quotas.
+    throttle: Mutex<Duration>,
+}
+
+impl RequestQuota {
+    fn throttle(&self, time: Duration) {
+        let mut longest = self.throttle.lock();
+        *longest = time.max(*longest);
+        self.session.mute(time);
+    }
+
+    /// Produced bytes count on arrival, so that the requests that are queued behind this one wait.
+    pub(crate) fn on_request(&self, bytes: usize) {
+        if let Some(sensor) = &self.produced {
+            self.throttle(sensor.record(bytes as f64));
+        }
+    }
+
+    /// Counts the response and the request time. Returns the throttle time of the request.
+    pub(crate) fn on_response(&self, bytes: usize) -> Duration {
+        if let Some(sensor) = &self.fetched {
+            self.throttle(sensor.record(bytes as f64));
+        }
+        if let Some(sensor) = &self.time {
+            let percent = self.busy.lock().as_secs_f64() * 100.0;
+            // One slow request, for example in a paused process, must not cost a consumer its session.
+            self.throttle(sensor.record(percent).min(sensor.window.sample_time));
+        }
+        *self.throttle.lock()
+    }
+
+    /// How many bytes a fetch may return within the quota. At least 1, which yields one batch.
+    pub(crate) fn fetch_bytes_max(&self) -> usize {
+        self.fetched.as_ref().map_or(usize::MAX, |sensor| sensor.remaining().max(1.0) as usize)
+    }
+
+    /// Counts `work` as request time.
+    pub(crate) fn timed<T>(&self, work: impl FnOnce() -> T) -> T {
+        let started = Instant::now();
+        let result = work();
+        *self.busy.lock() += started.elapsed();
+        result
+    }
+
+    /// Counts the time in which `future` runs, but not the time in which it waits.
+    pub(crate) fn timed_future<T: 'static>(self: Arc<Self>, mut future: BoxFuture<T>) -> BoxFuture<T> {
+        Box::pin(std::future::poll_fn(move |context| self.timed(|| future.as_mut().poll(context))))
+    }
+}
+
+/// Counts the partitions that a request creates or deletes in one topic (KIP-599).
+///
+/// # Errors
+/// The quota is used up. Versions that do not know this error are throttled instead.
+pub(crate) fn admit_mutation(
+    context: &RequestContext,
+    partitions: impl FnOnce() -> usize,
+) -> Result<(), ApiError> {
+    let Some(quota) = &context.quota else { return Ok(()) };
+    let Some(sensor) = &quota.mutations else { return Ok(()) };
+    let knows_error = matches!(
+        (context.key, context.version),
+        (ApiKey::CreateTopics, 6..) | (ApiKey::CreatePartitions, 3..) | (ApiKey::DeleteTopics, 5..)
+    );
+    match partitions() {
+        0 => Ok(()),
+        count if knows_error => sensor.try_take(count as f64).map_err(|wait| {
+            quota.throttle(wait);
+            ApiError::plain(ErrorCode::ThrottlingQuotaExceeded)
+        }),
+        count => {
+            quota.throttle(sensor.take(count as f64));
+            Ok(())
+        }
+    }
+}
