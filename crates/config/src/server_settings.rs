@@ -377,9 +377,10 @@ mod tests {
         assert!(matches!(refused, SettingError::Refused { name: "sasl.login.class", .. }), "{refused}");
         assert_eq!(settings.set("sasl.login.class", ""), Ok(None));
         assert_eq!(settings.set("remote.log.storage.system.enable", "false"), Ok(None));
-        let secret = settings.set("delegation.token.secret.key", "hunter2").unwrap_err().to_string();
-        assert!(!secret.contains("hunter2") && secret.contains("delegation.token.secret.key"), "{secret}");
-        assert_eq!(settings.given("delegation.token.secret.key"), None);
+        let name = "sasl.oauthbearer.client.credentials.client.secret";
+        let secret = settings.set(name, "hunter2").unwrap_err().to_string();
+        assert!(!secret.contains("hunter2") && secret.contains(name), "{secret}");
+        assert_eq!(settings.given(name), None);
     }
 
     #[test]

@@ -27,7 +27,7 @@ fn rows_are_read_as_they_are_written() {
     let node_id = Table::Server.find("node.id").unwrap();
     assert!(node_id.required && node_id.default.is_none());
     let secret = Table::Server.find("delegation.token.secret.key").unwrap();
-    assert!(secret.is_sensitive() && matches!(secret.treatment, Treatment::Refused(_)));
+    assert!(secret.is_sensitive() && secret.treatment == Treatment::Used);
     assert!(Table::Server.find("internal.metadata.log.segment.bytes").unwrap().internal);
     let policy = Table::Topic.find("cleanup.policy").unwrap();
     assert_eq!(

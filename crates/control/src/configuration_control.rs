@@ -214,7 +214,8 @@ impl<'a> ConfigurationControl<'a> {
             | ConfigResource::ClientMetrics(name)
             | ConfigResource::User(name)
             | ConfigResource::Acls(name)
-            | ConfigResource::Quota(name) => (!name.is_empty(), ConfigError::NoName),
+            | ConfigResource::Quota(name)
+            | ConfigResource::DelegationToken(name) => (!name.is_empty(), ConfigError::NoName),
         };
         if exists { Ok(()) } else { Err(error) }
     }

@@ -130,7 +130,7 @@ impl AccessCheck {
     }
 
     /// Whether the client may do this. For what it did not name itself: nothing is logged.
-    fn sees(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
+    pub(crate) fn sees(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
         self.decide(|authorizer| authorizer.allows(&self.image, &self.request(operation, resource, name)))
     }
 
@@ -140,7 +140,7 @@ impl AccessCheck {
     }
 
     /// Whether the client may do what it asked for. A refusal is logged.
-    fn allows(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
+    pub(crate) fn allows(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
         let is_allowed = self.sees(operation, resource, name);
         if !is_allowed {
             let (principal, host) = (&self.principal, self.host.to_canonical());

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use futures_util::future::FutureExt;
 use futures_util::stream::{FuturesOrdered, StreamExt};
+use klamm_protocol::FrameError;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -130,6 +131,8 @@ pub(crate) struct Connection {
     last_active: Instant,
     /// Until when no request is read, because the client has exceeded a quota.
     muted_until: Option<Instant>,
+    /// Until when a client of a SASL listener must log in; `None` once it has.
+    login_deadline: Option<Instant>,
     request_window: Option<ProgressWindow>,
     response_window: Option<ProgressWindow>,
     timer: Timer,
@@ -138,7 +141,9 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) fn new(server: Arc<SocketServer>, socket: Transport, peer: Peer) -> Self {
         let now = Instant::now();
+        let login_time = Duration::from_millis(server.config.request_read_timeout_ms);
         Self {
+            login_deadline: peer.session.login_bytes_max().map(|_| now + login_time),
             reader: RequestReader::new(server.config.request_bytes_max, &server.request_memory),
             server,
             socket,
@@ -244,7 +249,7 @@ impl Connection {
         while matches!(self.read_state, ReadState::Bytes) && self.may_read() {
             let frame = match self.reader.next_frame() {
                 Ok(Some(frame)) => frame,
-                Ok(None) => return,
+                Ok(None) => return self.apply_login_limits(),
                 Err(error) => return self.refuse(error.into()),
             };
             let bytes = as_u64(decode_bytes_of(&self.server.table, &frame.bytes));
@@ -255,6 +260,19 @@ impl Connection {
                     self.read_state = ReadState::DecodeMemory(waiting, Some(frame));
                 }
             }
+        }
+    }
+
+    /// A client that has not logged in must not hold much request memory.
+    fn apply_login_limits(&mut self) {
+        if self.login_deadline.is_none() {
+            return;
+        }
+        let len = self.reader.declared_len();
+        match self.peer.session.login_bytes_max() {
+            Some(max) if len > max => self.refuse(FrameError::TooLong { len, max }.into()),
+            Some(_) => {}
+            None => self.login_deadline = None,
         }
     }
 
@@ -415,6 +433,7 @@ impl Connection {
             self.response_window.as_ref().map(ProgressWindow::ends),
             self.closing.as_ref().map(|(_, end)| *end),
             self.muted_until,
+            self.login_deadline,
             self.idle_end(),
             self.buffer_end(),
         ];
@@ -431,6 +450,11 @@ impl Connection {
             return Err(self.closing.take().map_or(CloseCause::Shutdown, |(cause, _)| cause));
         }
         if is_over(self.request_window.as_ref().map(ProgressWindow::ends)) {
+            return Err(CloseCause::SlowRequest);
+        }
+        if self.login_deadline.take_if(|end| *end <= now).is_some()
+            && self.peer.session.login_bytes_max().is_some()
+        {
             return Err(CloseCause::SlowRequest);
         }
         if is_over(self.muted_until) {

@@ -49,7 +49,7 @@ async fn shake_hands(
     socket: TcpStream,
     tls: &ListenerTls,
 ) -> Result<(Transport, Option<Principal>), HandshakeError> {
-    let accepting = TlsAcceptor::from(tls.config.clone()).accept(socket);
+    let accepting = TlsAcceptor::from(tls.server.config()).accept(socket);
     let accepted = tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await;
     let stream = accepted.map_err(|_| HandshakeError::Silent)?.map_err(HandshakeError::Tls)?;
     let (socket, session) = stream.into_inner();

@@ -121,7 +121,7 @@ impl ClientQuotas {
             .iter()
             .find_map(|resource| image.configs.value(resource, CONNECTION_RATE)?.trim().parse().ok());
         let rate = i32::try_from(dynamic.unwrap_or(self.connection_rate)).ok()?;
-        // Kafka lets one connection per second through at a rate of 0, so that the setting can be changed back.
+        // A rate of 0 counts as 1, so that an administrator can still connect and change it.
         (rate < i32::MAX).then(|| f64::from(rate.max(1)))
     }
 }

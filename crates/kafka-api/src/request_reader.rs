@@ -121,6 +121,11 @@ impl RequestReader {
         Ok(Some(Frame { bytes, memory }))
     }
 
+    /// The length that a partly received request declares; 0 if that has not arrived yet.
+    pub(crate) fn declared_len(&self) -> usize {
+        self.len.saturating_add(self.decoder.missing()).saturating_sub(PREFIX_LEN)
+    }
+
     /// Whether no request is partly received.
     pub(crate) fn is_between_frames(&self) -> bool {
         self.decoder.is_between_frames()

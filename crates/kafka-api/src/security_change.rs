@@ -1,4 +1,4 @@
-//! Changes of users, ACLs and quotas, which the metadata stores as settings of resources.
+//! Changes of users, ACLs, quotas and delegation tokens, which the metadata stores as settings of resources.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

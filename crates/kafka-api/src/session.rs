@@ -6,17 +6,31 @@
 //! ```
 //! After a SaslHandshake of version 0 the messages of the mechanism come without the frame of a request.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use klamm_broker::Clock;
 use klamm_protocol::{ApiKey, ErrorCode};
 use klamm_security::Principal;
-use klamm_security::sasl::{SaslConfig, SaslError, SaslExchange, SaslMechanism, SaslStep, principal_of};
-use klamm_security::tls::NameRules;
+use klamm_security::sasl::{
+    Credential, SaslConfig, SaslError, SaslExchange, SaslMechanism, SaslStep, principal_of,
+};
+use klamm_security::tls::{NameRules, ServerTls};
+use klamm_types::Timestamp;
 use parking_lot::Mutex;
-use rustls::ServerConfig;
 use tokio::time::Instant;
+
+/// How often a connection in use checks that its user or delegation token still exists.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Java clients overflow when they convert a much longer session lifetime to nanoseconds.
+const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
+
+/// The time against which tokens expire.
+pub(crate) fn wall_clock() -> Timestamp {
+    Clock::start().wall()
+}
 
 /// How a listener protects its connections. The default is plain text without a login.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +41,7 @@ pub struct ListenerSecurity {
 
 #[derive(Clone, Debug)]
 pub struct ListenerTls {
-    pub config: Arc<ServerConfig>,
+    pub server: Arc<ServerTls>,
     /// From the subject of a client's certificate to its name, if there is no SASL.
     pub names: NameRules,
 }
@@ -36,9 +50,27 @@ pub struct ListenerTls {
 pub struct ListenerSasl {
     pub config: SaslConfig,
     /// `connections.max.reauth.ms`: after this time a client must log in again.
-    pub session_max: Option<Duration>,
+    pub session_max: BTreeMap<SaslMechanism, Duration>,
     /// `connection.failed.authentication.delay.ms`.
     pub failure_delay: Duration,
+    /// `sasl.server.max.receive.size`: the largest request before a login.
+    pub request_bytes_max: usize,
+}
+
+impl ListenerSasl {
+    /// How long a login is valid; `None` without an end (KIP-368).
+    fn lifetime(
+        &self,
+        mechanism: SaslMechanism,
+        credential: &Credential,
+        now: Timestamp,
+    ) -> Option<Duration> {
+        let remaining = credential
+            .expires()
+            .map(|end| Duration::from_millis(end.millis_since(now).max(1).unsigned_abs()));
+        let limits = remaining.into_iter().chain(self.session_max.get(&mechanism).copied());
+        limits.min().map(|lifetime| lifetime.min(LIFETIME_MAX))
+    }
 }
 
 /// The login of one connection.
@@ -56,6 +88,8 @@ struct Login {
     mechanism: Option<SaslMechanism>,
     /// When the client must have logged in again.
     ends: Option<Instant>,
+    /// With the time at which it was last known to be valid.
+    credential: Option<(Credential, Instant)>,
     exchange: Option<SaslExchange>,
     /// The messages of the mechanism come without a frame of their own.
     is_bare: bool,
@@ -70,7 +104,25 @@ impl Default for Login {
 
 impl Login {
     const fn of(principal: Option<Principal>) -> Self {
-        Self { principal, mechanism: None, ends: None, exchange: None, is_bare: false, has_failed: false }
+        Self {
+            principal,
+            mechanism: None,
+            ends: None,
+            credential: None,
+            exchange: None,
+            is_bare: false,
+            has_failed: false,
+        }
+    }
+
+    /// Fails the session if its credential has been revoked.
+    fn recheck(&mut self, config: &SaslConfig) {
+        if let (Some(principal), Some((credential, checked))) = (&self.principal, &mut self.credential)
+            && checked.elapsed() >= RECHECK_INTERVAL
+        {
+            *checked = Instant::now();
+            self.has_failed |= !config.is_still_valid(credential, principal.name(), wall_clock());
+        }
     }
 }
 
@@ -123,6 +175,22 @@ impl Session {
         self.login.lock().principal.clone().unwrap_or_default()
     }
 
+    /// The largest request that the client may send, as long as it has not logged in.
+    pub(crate) fn login_bytes_max(&self) -> Option<usize> {
+        self.sasl
+            .as_ref()
+            .filter(|_| self.login.lock().principal.is_none())
+            .map(|sasl| sasl.request_bytes_max)
+    }
+
+    /// The principal, unless the client is anonymous or has logged in with a delegation token. Otherwise a token could
+    /// outlive its lifetime by creating the next one.
+    pub(crate) fn token_requester(&self) -> Option<Principal> {
+        let login = self.login.lock();
+        let by_token = matches!(login.credential, Some((Credential::DelegationToken { .. }, _)));
+        login.principal.clone().filter(|principal| !by_token && *principal != Principal::anonymous())
+    }
+
     /// Has the connection read no request for `time`.
     pub(crate) fn mute(&self, time: Duration) {
         self.mute_ms.fetch_max(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
@@ -136,7 +204,10 @@ impl Session {
 
     /// Whether a request of this API may be handled now.
     pub(crate) fn admits(&self, key: ApiKey) -> bool {
-        let login = self.login.lock();
+        let mut login = self.login.lock();
+        if let Some(sasl) = &self.sasl {
+            login.recheck(&sasl.config);
+        }
         let is_of_login = matches!(key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
         if login.has_failed {
             return false;
@@ -196,12 +267,13 @@ impl Session {
             return Err(LoginError::illegal_state("SaslAuthenticate needs a SaslHandshake before it"));
         };
         let mechanism = exchange.mechanism();
-        match exchange.step(token, &sasl.config) {
+        let now = wall_clock();
+        match exchange.step(token, &sasl.config, now) {
             Ok(SaslStep::Continue(bytes)) => {
                 login.exchange = Some(exchange);
                 Ok(LoginResponse { bytes, lifetime_ms: 0 })
             }
-            Ok(SaslStep::Done { response, user }) => {
+            Ok(SaslStep::Done { response, user, credential }) => {
                 let principal = principal_of(&user);
                 if login.principal.as_ref().is_some_and(|before| *before != principal) {
                     login.has_failed = true;
@@ -211,8 +283,10 @@ impl Session {
                 login.principal = Some(principal);
                 login.mechanism = Some(mechanism);
                 login.is_bare = false;
-                login.ends = sasl.session_max.map(|most| Instant::now() + most);
-                let lifetime = sasl.session_max.unwrap_or_default().as_millis();
+                let lifetime = sasl.lifetime(mechanism, &credential, now);
+                login.ends = lifetime.map(|lifetime| Instant::now() + lifetime);
+                login.credential = Some((credential, Instant::now()));
+                let lifetime = lifetime.unwrap_or_default().as_millis();
                 Ok(LoginResponse {
                     bytes: response,
                     lifetime_ms: i64::try_from(lifetime).unwrap_or(i64::MAX),
@@ -235,6 +309,7 @@ impl Session {
 #[cfg(test)]
 mod tests {
     use klamm_security::Secret;
+    use klamm_security::delegation::DelegationToken;
     use klamm_security::sasl::{PlainUsers, ScramUsers};
     use klamm_security::scram::{ScramCredential, ScramMechanism};
 
@@ -246,6 +321,10 @@ mod tests {
         fn credential(&self, _: ScramMechanism, _: &str) -> Option<ScramCredential> {
             None
         }
+
+        fn delegation_token(&self, _: &str) -> Option<DelegationToken> {
+            None
+        }
     }
 
     fn session(session_max: Option<Duration>) -> Session {
@@ -254,8 +333,28 @@ mod tests {
             mechanisms: vec![SaslMechanism::Plain],
             plain: PlainUsers(users.into()),
             scram: Arc::new(NoUsers),
+            oauth: None,
+            tokens: None,
         };
-        Session::expecting(Arc::new(ListenerSasl { config, session_max, failure_delay: Duration::ZERO }))
+        let session_max = session_max.map(|time| (SaslMechanism::Plain, time)).into_iter().collect();
+        Session::expecting(Arc::new(ListenerSasl {
+            config,
+            session_max,
+            failure_delay: Duration::ZERO,
+            request_bytes_max: 1_024,
+        }))
+    }
+
+    #[test]
+    fn a_session_ends_with_its_token_at_the_latest() {
+        let token = Credential::Bearer { expires: Timestamp(9_000) };
+        for (session_max, expected) in [(None, 8), (Some(60), 8), (Some(5), 5)] {
+            let sasl = session(session_max.map(Duration::from_secs)).sasl.unwrap();
+            assert_eq!(
+                sasl.lifetime(SaslMechanism::Plain, &token, Timestamp(1_000)),
+                Some(Duration::from_secs(expected))
+            );
+        }
     }
 
     #[test]

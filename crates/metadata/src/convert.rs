@@ -455,6 +455,7 @@ fn to_config_changed(resource: &ConfigResource, key: &str, value: Option<&str>) 
         ConfigResource::User(name) => (pb::ResourceType::User, name.clone()),
         ConfigResource::Acls(name) => (pb::ResourceType::Acls, name.clone()),
         ConfigResource::Quota(name) => (pb::ResourceType::Quota, name.clone()),
+        ConfigResource::DelegationToken(name) => (pb::ResourceType::DelegationToken, name.clone()),
     };
     pb::ConfigChanged {
         resource_type: resource_type.into(),
@@ -483,6 +484,7 @@ fn from_config_changed(message: pb::ConfigChanged) -> Result<MetadataRecord, Rec
         Ok(pb::ResourceType::User) => ConfigResource::User(name),
         Ok(pb::ResourceType::Acls) => ConfigResource::Acls(name),
         Ok(pb::ResourceType::Quota) => ConfigResource::Quota(name),
+        Ok(pb::ResourceType::DelegationToken) => ConfigResource::DelegationToken(name),
     };
     Ok(MetadataRecord::ConfigChanged { resource, key: message.key, value: message.value })
 }

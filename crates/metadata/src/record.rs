@@ -210,12 +210,14 @@ pub enum ConfigResource {
     Acls(String),
     /// The quotas of the entity with this stored name.
     Quota(String),
+    /// The delegation token with this id.
+    DelegationToken(String),
 }
 
 impl ConfigResource {
     /// Whether older nodes cannot read it: those that know only levels below [`SECURITY_LEVEL`](crate::SECURITY_LEVEL).
     #[must_use]
     pub const fn is_about_security(&self) -> bool {
-        matches!(self, Self::User(_) | Self::Acls(_) | Self::Quota(_))
+        matches!(self, Self::User(_) | Self::Acls(_) | Self::Quota(_) | Self::DelegationToken(_))
     }
 }

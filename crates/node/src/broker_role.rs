@@ -112,7 +112,7 @@ impl BrokerRole {
             .map_err(|problem| unfit("klamm.bootstrap.scram", problem))?;
         let registration_timeout =
             (!config.roles.controller).then(|| derived::registration_timeout(&config.settings));
-        let security = security(config, &broker)?;
+        let security = tokio::task::block_in_place(|| security(config, &broker))?;
         Ok(Self {
             broker,
             socket_server,

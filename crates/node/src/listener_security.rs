@@ -1,23 +1,31 @@
 //! TLS and logins of the client listeners, from the settings that Apache Kafka has for them.
 
+mod oauth;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_broker::metadata::ClusterMetadata;
 use klamm_config::{ServerSettings, Value};
-use klamm_kafka_api::{ListenerSasl, ListenerSecurity, ListenerTls};
+use klamm_kafka_api::{ListenerSasl, ListenerSecurity, ListenerTls, token_issuer};
 use klamm_metadata::{ConfigResource, SecurityProtocol};
+use klamm_security::delegation::DelegationToken;
 use klamm_security::jaas::{self, JaasModule};
 use klamm_security::sasl::{PlainUsers, SaslConfig, SaslMechanism, ScramUsers};
 use klamm_security::scram::{ScramCredential, ScramMechanism};
-use klamm_security::tls::{ClientAuth, NameRules, Store, TlsSettings, server_config};
+use klamm_security::tls::{ClientAuth, NameRules, ServerTls, Store, TlsSettings};
 use klamm_security::{Authorizer, Principal, Secret};
 
 use crate::error::NodeError;
 
 /// Kafka's authorizer, and the class that it replaced.
 const AUTHORIZERS: [&str; 2] = ["StandardAuthorizer", "AclAuthorizer"];
+
+/// The only callback handler class that is accepted, because what it does is built in.
+const CALLBACK_HANDLER: &str = "OAuthBearerValidatorCallbackHandler";
+/// How often key stores and key sets are checked for whether they must be read again.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Users in the metadata, as this broker has applied it.
 struct MetadataUsers<M>(M);
@@ -28,12 +36,18 @@ impl<M: ClusterMetadata> ScramUsers for MetadataUsers<M> {
         let stored = image.configs.value(&ConfigResource::User(user.to_owned()), mechanism.name())?;
         ScramCredential::from_stored(stored)
     }
+
+    fn delegation_token(&self, id: &str) -> Option<DelegationToken> {
+        DelegationToken::find(&self.0.image(), id)
+    }
 }
 
 /// Reads the settings of one listener.
 struct ListenerSettings<'a> {
     settings: &'a ServerSettings,
     name: &'a str,
+    /// The mechanism whose own values come first.
+    mechanism: Option<SaslMechanism>,
 }
 
 impl ListenerSettings<'_> {
@@ -43,11 +57,29 @@ impl ListenerSettings<'_> {
 
     /// The listener's own value, or the one for all listeners.
     fn value(&self, name: &str) -> Option<Value> {
-        self.settings.of_listener(self.name, None, name).or_else(|| self.settings.value(name))
+        self.settings
+            .of_listener(self.name, self.mechanism.map(SaslMechanism::name), name)
+            .or_else(|| self.settings.value(name))
     }
 
     fn text(&self, name: &str) -> Option<String> {
         self.value(name).map(|value| value.text()).filter(|text| !text.is_empty())
+    }
+
+    fn of_mechanism(&self, mechanism: SaslMechanism) -> Self {
+        Self { mechanism: Some(mechanism), ..*self }
+    }
+
+    fn is_on(&self, name: &str) -> bool {
+        self.value(name) == Some(Value::Boolean(true))
+    }
+
+    /// A negative number counts as 0.
+    fn unsigned(&self, name: &str) -> u64 {
+        match self.value(name) {
+            Some(Value::Integer(number)) => number.try_into().unwrap_or(0),
+            _ => 0,
+        }
     }
 
     fn secret(&self, name: &str) -> Option<Secret> {
@@ -93,13 +125,23 @@ impl ListenerSettings<'_> {
             trust_store: file("ssl.truststore.location", "ssl.truststore.password").or(trusted),
             client_auth,
             versions: self.list("ssl.enabled.protocols"),
+            allow_subject_changes: self.is_on("ssl.allow.dn.changes"),
+            allow_host_changes: self.is_on("ssl.allow.san.changes"),
         };
         let rules = self.text("ssl.principal.mapping.rules").unwrap_or_default();
         let names = NameRules::parse(&rules)
             .map_err(|error| self.problem(format!("has bad ssl.principal.mapping.rules: {error}")))?;
-        let config =
-            server_config(&settings).map_err(|error| self.problem(format!("has no TLS: {error}")))?;
-        Ok(ListenerTls { config, names })
+        let server =
+            ServerTls::load(settings).map_err(|error| self.problem(format!("has no TLS: {error}")))?;
+        let (server, listener) = (Arc::new(server), self.name.to_owned());
+        keep_fresh(&server, move |server| match server.reload() {
+            Ok(false) => {}
+            Ok(true) => tracing::info!(listener, "reloaded TLS certificates"),
+            Err(error) => {
+                tracing::warn!(listener, %error, "cannot reload TLS certificates; keeping the old ones")
+            }
+        });
+        Ok(ListenerTls { server, names })
     }
 
     /// The login module of a mechanism; a `sasl.jaas.config` without the listener and the mechanism has no effect on a broker.
@@ -134,17 +176,42 @@ impl ListenerSettings<'_> {
                 );
             }
         }
-        let session_max = match self.value("connections.max.reauth.ms") {
-            Some(Value::Integer(millis @ 1..)) => Some(Duration::from_millis(millis.unsigned_abs())),
-            _ => None,
-        };
-        let config = SaslConfig { mechanisms, plain, scram: users };
-        let delay = self.settings.unsigned("connection.failed.authentication.delay.ms");
-        Ok(ListenerSasl { config, session_max, failure_delay: Duration::from_millis(delay) })
+        for mechanism in &mechanisms {
+            self.of_mechanism(*mechanism).check_callback_handler()?;
+        }
+        let session_max = mechanisms.iter().filter_map(|mechanism| {
+            let millis = self.of_mechanism(*mechanism).unsigned("connections.max.reauth.ms");
+            (millis > 0).then(|| (*mechanism, Duration::from_millis(millis)))
+        });
+        let bearer = SaslMechanism::OAuthBearer;
+        let oauth =
+            mechanisms.contains(&bearer).then(|| oauth::validator(&self.of_mechanism(bearer))).transpose()?;
+        Ok(ListenerSasl {
+            session_max: session_max.collect(),
+            config: SaslConfig {
+                mechanisms,
+                plain,
+                scram: users,
+                oauth,
+                tokens: token_issuer(self.settings),
+            },
+            failure_delay: Duration::from_millis(self.unsigned("connection.failed.authentication.delay.ms")),
+            request_bytes_max: self.unsigned("sasl.server.max.receive.size").try_into().unwrap_or(usize::MAX),
+        })
+    }
+
+    fn check_callback_handler(&self) -> Result<(), NodeError> {
+        const NAME: &str = "sasl.server.callback.handler.class";
+        let is_built_in =
+            |class: &str| class.starts_with("org.apache.kafka.") && class.ends_with(CALLBACK_HANDLER);
+        match self.text(NAME).filter(|class| !is_built_in(class)) {
+            Some(class) => Err(self.problem(format!("has {NAME}={class}, but there are no plug-in classes"))),
+            None => Ok(()),
+        }
     }
 
     fn mechanisms(&self) -> Result<Vec<SaslMechanism>, NodeError> {
-        let known = "PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512";
+        let known = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER";
         let mut mechanisms = Vec::new();
         for name in self.list("sasl.enabled.mechanisms") {
             match SaslMechanism::from_name(&name.to_uppercase()) {
@@ -168,7 +235,25 @@ impl ListenerSettings<'_> {
     }
 }
 
-/// The protection of a listener.
+/// Runs `refresh` on a thread that may block, at intervals, until `target` is dropped.
+fn keep_fresh<T: Send + Sync + 'static>(target: &Arc<T>, mut refresh: impl FnMut(&T) + Send + 'static) {
+    let target = Arc::downgrade(target);
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(REFRESH_INTERVAL).await;
+            let Some(target) = target.upgrade() else { return };
+            let refreshing = tokio::task::spawn_blocking(move || {
+                refresh(&target);
+                refresh
+            });
+            // An error means that the runtime has ended.
+            let Ok(returned) = refreshing.await else { return };
+            refresh = returned;
+        }
+    });
+}
+
+/// The protection of a listener. Blocks while it reads files and downloads keys.
 ///
 /// # Errors
 /// [`NodeError::ListenerSecurity`] with what is missing or wrong.
@@ -178,7 +263,7 @@ pub(crate) fn read(
     protocol: SecurityProtocol,
     metadata: impl ClusterMetadata,
 ) -> Result<ListenerSecurity, NodeError> {
-    let listener = ListenerSettings { settings, name };
+    let listener = ListenerSettings { settings, name, mechanism: None };
     let (has_tls, has_sasl) = match protocol {
         SecurityProtocol::Plaintext => (false, false),
         SecurityProtocol::Ssl => (true, false),

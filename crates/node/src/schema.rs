@@ -31,7 +31,10 @@ fn table_of(resource: &ConfigResource) -> Table {
         ConfigResource::Group(_) => Table::Group,
         ConfigResource::ClientMetrics(_) => Table::ClientMetrics,
         // Not settings of the table; the brokers check them.
-        ConfigResource::User(_) | ConfigResource::Acls(_) | ConfigResource::Quota(_) => Table::ClientMetrics,
+        ConfigResource::User(_)
+        | ConfigResource::Acls(_)
+        | ConfigResource::Quota(_)
+        | ConfigResource::DelegationToken(_) => Table::ClientMetrics,
     }
 }
 

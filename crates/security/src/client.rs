@@ -22,6 +22,7 @@ pub struct ClientSecurity {
 pub struct Login {
     pub mechanism: SaslMechanism,
     pub user: String,
+    /// For OAUTHBEARER, the token.
     pub password: Secret,
 }
 
@@ -30,6 +31,7 @@ pub struct Login {
 pub enum LoginExchange {
     Plain,
     Scram(ScramClient),
+    OAuthBearer,
 }
 
 impl Login {
@@ -42,6 +44,10 @@ impl Login {
             SaslMechanism::Plain => {
                 let message = [b"\0", self.user.as_bytes(), b"\0", self.password.expose()].concat();
                 Ok((LoginExchange::Plain, message))
+            }
+            SaslMechanism::OAuthBearer => {
+                let message = [b"n,,\x01auth=Bearer ", self.password.expose(), b"\x01\x01"].concat();
+                Ok((LoginExchange::OAuthBearer, message))
             }
             SaslMechanism::Scram(mechanism) => {
                 let (exchange, message) = ScramClient::begin(mechanism, &self.user, &self.password)?;
@@ -59,6 +65,8 @@ impl LoginExchange {
     pub fn step(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
         match self {
             Self::Plain => Ok(None),
+            // A message means that the token was rejected. The reason follows the acknowledgement.
+            Self::OAuthBearer => Ok((!message.is_empty()).then(|| vec![1])),
             Self::Scram(exchange) => exchange.step(message),
         }
     }
@@ -131,11 +139,12 @@ fn tls_of<'a>(given: impl Fn(&str) -> Option<&'a str>) -> Result<Arc<ClientConfi
 fn login_of<'a>(given: impl Fn(&str) -> Option<&'a str>) -> Result<Login, String> {
     const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512";
     let name = given("sasl.mechanism").ok_or_else(|| format!("set sasl.mechanism to {MECHANISMS}"))?;
-    let mechanism = SaslMechanism::from_name(name)
-        .ok_or_else(|| format!("sasl.mechanism is {name}, and must be {MECHANISMS}"))?;
+    let unsupported = || format!("sasl.mechanism is {name}, and must be {MECHANISMS}");
+    let mechanism = SaslMechanism::from_name(name).ok_or_else(unsupported)?;
     let class = match mechanism {
         SaslMechanism::Plain => "PlainLoginModule",
         SaslMechanism::Scram(ScramMechanism::Sha256 | ScramMechanism::Sha512) => "ScramLoginModule",
+        SaslMechanism::OAuthBearer => return Err(unsupported()),
     };
     let text = given("sasl.jaas.config").ok_or("set sasl.jaas.config to the user and the password")?;
     let modules = jaas::parse(text).map_err(|error| format!("sasl.jaas.config {error}"))?;

@@ -1,6 +1,7 @@
 //! Who a client is, and what it may do.
 //!
-//! **For:** TLS configurations from Kafka's key stores ([`tls`]), SASL exchanges ([`sasl`], [`scram`]), login settings in
+//! **For:** TLS configurations from Kafka's key stores ([`tls`]), SASL exchanges ([`sasl`], [`scram`], [`oauth`],
+//! [`delegation`]), login settings in
 //! the form of JAAS ([`jaas`]), access control lists ([`Authorizer`]), client quotas ([`quota`]),
 //! and the other side of all that: [`ClientSecurity`].
 //!
@@ -24,7 +25,9 @@
 mod acl;
 mod authorizer;
 mod client;
+pub mod delegation;
 pub mod jaas;
+pub mod oauth;
 mod principal;
 pub mod quota;
 pub mod sasl;

@@ -3,7 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::scram::{ScramCredential, ScramExchange, ScramMechanism};
+use klamm_types::Timestamp;
+
+use crate::delegation::{DelegationToken, TokenIssuer};
+use crate::oauth::{Bearer, TokenError, TokenValidator};
+use crate::scram::{ScramCredential, ScramExchange, ScramMechanism, is_token_login};
 use crate::{Principal, Secret};
 
 /// A mechanism that a listener may offer.
@@ -11,9 +15,11 @@ use crate::{Principal, Secret};
 pub enum SaslMechanism {
     Plain,
     Scram(ScramMechanism),
+    OAuthBearer,
 }
 
 impl SaslMechanism {
+    /// All mechanisms that take a user name and a password.
     pub const ALL: [Self; 3] =
         [Self::Plain, Self::Scram(ScramMechanism::Sha256), Self::Scram(ScramMechanism::Sha512)];
 
@@ -22,12 +28,13 @@ impl SaslMechanism {
         match self {
             Self::Plain => "PLAIN",
             Self::Scram(mechanism) => mechanism.name(),
+            Self::OAuthBearer => "OAUTHBEARER",
         }
     }
 
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
+        Self::ALL.into_iter().chain([Self::OAuthBearer]).find(|mechanism| mechanism.name() == name)
     }
 }
 
@@ -39,6 +46,8 @@ pub enum SaslError {
     InvalidCredentials,
     #[error("malformed message of the login")]
     Malformed,
+    #[error(transparent)]
+    Token(TokenError),
     #[error("the login failed on the server: {0}")]
     Internal(&'static str),
 }
@@ -52,6 +61,7 @@ pub enum SaslStep {
         response: Vec<u8>,
         /// The name of the user.
         user: String,
+        credential: Credential,
     },
 }
 
@@ -71,6 +81,9 @@ impl PlainUsers {
 /// Finds the credentials of users.
 pub trait ScramUsers: Send + Sync + 'static {
     fn credential(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramCredential>;
+
+    /// The token with this id, expired or not.
+    fn delegation_token(&self, id: &str) -> Option<DelegationToken>;
 }
 
 /// The mechanisms of a listener, with the users of each.
@@ -79,6 +92,26 @@ pub struct SaslConfig {
     pub mechanisms: Vec<SaslMechanism>,
     pub plain: PlainUsers,
     pub scram: Arc<dyn ScramUsers>,
+    /// `None` if the listener does not offer OAUTHBEARER.
+    pub oauth: Option<Arc<TokenValidator>>,
+    /// `None` if delegation tokens are disabled.
+    pub tokens: Option<TokenIssuer>,
+}
+
+impl SaslConfig {
+    /// Whether the SCRAM user or the delegation token of a login still exists.
+    #[must_use]
+    pub fn is_still_valid(&self, credential: &Credential, user: &str, now: Timestamp) -> bool {
+        match credential {
+            Credential::Plain | Credential::Bearer { .. } => true,
+            Credential::Scram(mechanism) => self.scram.credential(*mechanism, user).is_some(),
+            Credential::DelegationToken { id, .. } => self.valid_token(id, now).is_some(),
+        }
+    }
+
+    fn valid_token(&self, id: &str, now: Timestamp) -> Option<DelegationToken> {
+        self.scram.delegation_token(id).filter(|token| now < token.expires)
+    }
 }
 
 impl std::fmt::Debug for SaslConfig {
@@ -87,11 +120,38 @@ impl std::fmt::Debug for SaslConfig {
     }
 }
 
+/// What a client has logged in with.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Credential {
+    Plain,
+    Scram(ScramMechanism),
+    DelegationToken { id: String, expires: Timestamp },
+    Bearer { expires: Timestamp },
+}
+
+impl Credential {
+    #[must_use]
+    pub const fn expires(&self) -> Option<Timestamp> {
+        match self {
+            Self::Plain | Self::Scram(_) => None,
+            Self::DelegationToken { expires, .. } | Self::Bearer { expires } => Some(*expires),
+        }
+    }
+}
+
 /// One login.
 #[derive(Debug)]
 pub enum SaslExchange {
     Plain,
-    Scram(ScramMechanism, ScramExchange),
+    Scram {
+        mechanism: ScramMechanism,
+        exchange: ScramExchange,
+        /// Whether the client uses a delegation token; its first message decides.
+        by_token: Option<bool>,
+    },
+    OAuthBearer,
+    /// The client must acknowledge that its token was rejected before the login fails (RFC 7628, 3.2.3).
+    BearerRejected(TokenError),
 }
 
 impl SaslExchange {
@@ -99,20 +159,53 @@ impl SaslExchange {
     pub const fn new(mechanism: SaslMechanism) -> Self {
         match mechanism {
             SaslMechanism::Plain => Self::Plain,
-            SaslMechanism::Scram(mechanism) => Self::Scram(mechanism, ScramExchange::new(mechanism)),
+            SaslMechanism::Scram(mechanism) => {
+                Self::Scram { mechanism, exchange: ScramExchange::new(mechanism), by_token: None }
+            }
+            SaslMechanism::OAuthBearer => Self::OAuthBearer,
         }
     }
 
-    /// Takes the client's next message.
+    /// Takes the client's next message. `now` is the wall clock.
     ///
     /// # Errors
     /// [`SaslError`]; the login has then failed.
-    pub fn step(&mut self, token: &[u8], config: &SaslConfig) -> Result<SaslStep, SaslError> {
+    pub fn step(
+        &mut self,
+        message: &[u8],
+        config: &SaslConfig,
+        now: Timestamp,
+    ) -> Result<SaslStep, SaslError> {
         match self {
-            Self::Plain => plain(token, &config.plain),
-            Self::Scram(mechanism, exchange) => {
-                exchange.step(token, |user| config.scram.credential(*mechanism, user))
+            Self::Plain => plain(message, &config.plain),
+            Self::Scram { mechanism, exchange, by_token } => {
+                if !*by_token.get_or_insert_with(|| is_token_login(message)) {
+                    return exchange.step(message, |user| config.scram.credential(*mechanism, user));
+                }
+                let step = exchange.step(message, |id| {
+                    config.valid_token(id, now)?;
+                    Some(config.tokens.as_ref()?.credential(*mechanism, id))
+                })?;
+                let SaslStep::Done { response, user: id, .. } = step else { return Ok(step) };
+                let token = config.valid_token(&id, now).ok_or(SaslError::InvalidCredentials)?;
+                let credential = Credential::DelegationToken { id, expires: token.expires };
+                Ok(SaslStep::Done { response, user: token.terms.users.owner, credential })
             }
+            Self::OAuthBearer => {
+                let validator = config.oauth.as_ref().ok_or(SaslError::Internal("no key set"))?;
+                match validator.validate(message, now) {
+                    Ok(Bearer { user, expires }) => Ok(SaslStep::Done {
+                        response: Vec::new(),
+                        user,
+                        credential: Credential::Bearer { expires },
+                    }),
+                    Err(error) => {
+                        *self = Self::BearerRejected(error);
+                        Ok(SaslStep::Continue(br#"{"status":"invalid_token"}"#.to_vec()))
+                    }
+                }
+            }
+            Self::BearerRejected(error) => Err(SaslError::Token(*error)),
         }
     }
 
@@ -120,7 +213,8 @@ impl SaslExchange {
     pub const fn mechanism(&self) -> SaslMechanism {
         match self {
             Self::Plain => SaslMechanism::Plain,
-            Self::Scram(mechanism, _) => SaslMechanism::Scram(*mechanism),
+            Self::Scram { mechanism, .. } => SaslMechanism::Scram(*mechanism),
+            Self::OAuthBearer | Self::BearerRejected(_) => SaslMechanism::OAuthBearer,
         }
     }
 }
@@ -137,7 +231,7 @@ fn plain(token: &[u8], users: &PlainUsers) -> Result<SaslStep, SaslError> {
     if !users.check(user, password.as_bytes()) || !(acts_for.is_empty() || acts_for == user) {
         return Err(SaslError::InvalidCredentials);
     }
-    Ok(SaslStep::Done { response: Vec::new(), user: user.to_owned() })
+    Ok(SaslStep::Done { response: Vec::new(), user: user.to_owned(), credential: Credential::Plain })
 }
 
 /// The principal of a user that has logged in.
@@ -153,7 +247,9 @@ mod tests {
     #[test]
     fn plain_users_log_in_as_themselves() {
         let users = PlainUsers([("alice".to_owned(), Secret::new("wörd"))].into());
-        let done = |user: &str| Ok(SaslStep::Done { response: Vec::new(), user: user.to_owned() });
+        let done = |user: &str| {
+            Ok(SaslStep::Done { response: Vec::new(), user: user.to_owned(), credential: Credential::Plain })
+        };
         let invalid = || Err(SaslError::InvalidCredentials);
         assert_eq!(plain("\0alice\0wörd".as_bytes(), &users), done("alice"));
         assert_eq!(plain("alice\0alice\0wörd".as_bytes(), &users), done("alice"));

@@ -12,7 +12,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use ring::{digest, hmac, pbkdf2};
 
 use crate::Secret;
-use crate::sasl::{SaslError, SaslStep};
+use crate::sasl::{Credential, SaslError, SaslStep};
 
 pub use client::ScramClient;
 
@@ -242,8 +242,14 @@ impl<'a> ClientFirst<'a> {
     }
 }
 
+/// Whether this first message of a client names a delegation token instead of a user.
+pub(crate) fn is_token_login(message: &[u8]) -> bool {
+    let first = std::str::from_utf8(message).ok().and_then(ClientFirst::read);
+    first.is_some_and(|first| first.bare.split(',').any(|field| field == "tokenauth=true"))
+}
+
 /// `=2C` and `=3D` are the comma and the equals sign; no other `=` may occur.
-fn decode_name(name: &str) -> Option<String> {
+pub(crate) fn decode_name(name: &str) -> Option<String> {
     let mut parts = name.split('=');
     let mut decoded = parts.next()?.to_owned();
     for part in parts {
@@ -341,7 +347,11 @@ impl ScramExchange {
             return Err(SaslError::InvalidCredentials);
         }
         let signature = self.mechanism.sign(credential.server_key.expose(), messages.as_bytes());
-        Ok(SaslStep::Done { response: format!("v={}", BASE64.encode(signature)).into_bytes(), user })
+        Ok(SaslStep::Done {
+            response: format!("v={}", BASE64.encode(signature)).into_bytes(),
+            user,
+            credential: Credential::Scram(self.mechanism),
+        })
     }
 }
 

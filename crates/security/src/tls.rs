@@ -4,6 +4,7 @@ mod client_certificates;
 mod jks;
 mod name_rules;
 mod node;
+mod reload;
 mod store;
 
 use std::path::PathBuf;
@@ -20,6 +21,7 @@ use client_certificates::ClientCertificates;
 
 pub use name_rules::{NameRuleError, NameRules};
 pub use node::{NodeSecretError, NodeTls};
+pub use reload::ServerTls;
 pub use store::{KeyMaterial, StoreError};
 
 /// `ssl.client.auth`.
@@ -51,6 +53,10 @@ pub struct TlsSettings {
     pub client_auth: ClientAuth,
     /// `ssl.enabled.protocols`.
     pub versions: Vec<String>,
+    /// `ssl.allow.dn.changes`.
+    pub allow_subject_changes: bool,
+    /// `ssl.allow.san.changes`.
+    pub allow_host_changes: bool,
 }
 
 /// Why a listener cannot have TLS.
@@ -66,6 +72,10 @@ pub enum TlsError {
     Key(#[source] rustls::Error),
     #[error("the private key does not belong to the certificate")]
     WrongKey,
+    #[error("the subject changes from {old} to {new}; ssl.allow.dn.changes=true allows that")]
+    SubjectChanged { old: String, new: String },
+    #[error("the new certificate is not valid for {host}; ssl.allow.san.changes=true allows that")]
+    HostRemoved { host: String },
     #[error("{0} is no supported version of TLS: use TLSv1.2 and TLSv1.3")]
     Version(String),
     #[error("a trusted certificate cannot be used: {0}")]
@@ -89,9 +99,23 @@ pub fn provider() -> Arc<CryptoProvider> {
 /// # Errors
 /// [`TlsError`].
 pub fn server_config(settings: &TlsSettings) -> Result<Arc<ServerConfig>, TlsError> {
+    server_config_with(read_key(settings)?, settings)
+}
+
+/// The certificates in a trust store.
+///
+/// # Errors
+/// [`TlsError::TrustStore`].
+pub fn trusted_certificates(store: &Store) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    store::read_certificates(store).map_err(TlsError::TrustStore)
+}
+
+fn read_key(settings: &TlsSettings) -> Result<KeyMaterial, TlsError> {
+    store::read_key(&settings.key_store, settings.key_password.as_ref()).map_err(TlsError::KeyStore)
+}
+
+fn server_config_with(material: KeyMaterial, settings: &TlsSettings) -> Result<Arc<ServerConfig>, TlsError> {
     let provider = provider();
-    let key_password = settings.key_password.as_ref();
-    let material = store::read_key(&settings.key_store, key_password).map_err(TlsError::KeyStore)?;
     let certified = certified_key(material, &provider)?;
     let builder = ServerConfig::builder_with_provider(provider.clone());
     let builder = builder.with_protocol_versions(&versions(&settings.versions)?).map_err(TlsError::Config)?;
@@ -99,7 +123,7 @@ pub fn server_config(settings: &TlsSettings) -> Result<Arc<ServerConfig>, TlsErr
         (ClientAuth::None, _) => builder.with_no_client_auth(),
         (_, None) => return Err(TlsError::NoTrustStore),
         (client_auth, Some(store)) => {
-            let roots = store::read_certificates(store).map_err(TlsError::TrustStore)?;
+            let roots = trusted_certificates(store)?;
             let verifier = ClientCertificates::new(roots, client_auth, &provider)?;
             builder.with_client_cert_verifier(Arc::new(verifier))
         }
@@ -117,7 +141,7 @@ pub fn client_config(
     key_password: Option<&Secret>,
 ) -> Result<Arc<ClientConfig>, TlsError> {
     let provider = provider();
-    let roots = root_store(&store::read_certificates(trusted).map_err(TlsError::TrustStore)?)?;
+    let roots = root_store(&trusted_certificates(trusted)?)?;
     let builder = ClientConfig::builder_with_provider(provider.clone());
     let builder = builder.with_safe_default_protocol_versions().map_err(TlsError::Config)?;
     let builder = builder.with_root_certificates(roots);

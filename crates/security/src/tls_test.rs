@@ -29,7 +29,15 @@ keytool -importcert -noprompt -alias ca -file ca.pem -storetype JKS -keystore tr
 fn settings(key_store: Store, trust_store: Option<Store>) -> TlsSettings {
     let client_auth = if trust_store.is_some() { ClientAuth::Required } else { ClientAuth::None };
     let versions = vec!["TLSv1.2".to_owned(), "TLSv1.3".to_owned()];
-    TlsSettings { key_store, key_password: None, trust_store, client_auth, versions }
+    TlsSettings {
+        key_store,
+        key_password: None,
+        trust_store,
+        client_auth,
+        versions,
+        allow_subject_changes: false,
+        allow_host_changes: false,
+    }
 }
 
 fn file(dir: &std::path::Path, name: &str, password: &str) -> Store {
@@ -86,6 +94,47 @@ fn mistakes_are_named() {
     let without =
         TlsSettings { client_auth: ClientAuth::Required, ..settings(file(dir, "own.all.pem", ""), None) };
     assert!(server_config(&without).unwrap_err().to_string().contains("ssl.truststore.location"));
+}
+
+#[test]
+fn a_changed_store_is_used_unless_it_is_broken_or_has_other_names() {
+    let dir = tempfile::tempdir().unwrap();
+    let write = |subject: &str, hosts: &[&str]| {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params =
+            rcgen::CertificateParams::new(hosts.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
+        params.distinguished_name.push(rcgen::DnType::CommonName, subject);
+        std::fs::write(
+            dir.path().join("own.pem"),
+            key.serialize_pem() + &params.self_signed(&key).unwrap().pem(),
+        )
+        .unwrap();
+    };
+    write("a", &["*.example.com", "::1"]);
+    let settings = settings(file(dir.path(), "own.pem", ""), None);
+    let lenient = ServerTls::load(TlsSettings {
+        allow_subject_changes: true,
+        allow_host_changes: true,
+        ..settings.clone()
+    })
+    .unwrap();
+    let tls = ServerTls::load(settings).unwrap();
+    assert_eq!(
+        ["B.example.com", "0::1", "example.com"].map(|host| tls.is_valid_for(host)),
+        [true, true, false]
+    );
+    let first = tls.config();
+    assert!(!tls.reload().unwrap());
+    for (subject, setting) in [("b", "ssl.allow.dn.changes"), ("a", "ssl.allow.san.changes")] {
+        write(subject, &["::1"]);
+        assert!(tls.reload().unwrap_err().to_string().contains(setting));
+        assert!(!tls.reload().unwrap(), "an error is reported once");
+        assert!(lenient.reload().unwrap());
+    }
+    std::fs::remove_file(dir.path().join("own.pem")).unwrap();
+    assert!(tls.reload().is_err() && Arc::ptr_eq(&first, &tls.config()));
+    write("a", &["*.example.com", "::1", "more"]);
+    assert!(tls.reload().unwrap() && !Arc::ptr_eq(&first, &tls.config()));
 }
 
 /// Connects a client in memory; returns the subject of its certificate as the server sees it.

@@ -28,6 +28,7 @@ requests! {
     ConsumerGroupDescribeRequest
     ConsumerGroupHeartbeatRequest
     CreateAclsRequest
+    CreateDelegationTokenRequest
     CreatePartitionsRequest
     CreateTopicsRequest
     DeleteAclsRequest
@@ -38,6 +39,7 @@ requests! {
     DescribeClientQuotasRequest
     DescribeClusterRequest
     DescribeConfigsRequest
+    DescribeDelegationTokenRequest
     DescribeGroupsRequest
     DescribeLogDirsRequest
     DescribeProducersRequest
@@ -47,6 +49,7 @@ requests! {
     DescribeUserScramCredentialsRequest
     ElectLeadersRequest
     EndTxnRequest
+    ExpireDelegationTokenRequest
     FetchRequest
     FindCoordinatorRequest
     HeartbeatRequest
@@ -66,6 +69,7 @@ requests! {
     OffsetForLeaderEpochRequest
     ProduceRequest
     RemoveRaftVoterRequest
+    RenewDelegationTokenRequest
     SaslAuthenticateRequest
     SaslHandshakeRequest
     SyncGroupRequest

@@ -203,26 +203,6 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         steps: "api-versions",
-        kafka: &[
-            "\tAlterClientQuotas(49): *usable*",
-            "\tCreateDelegationToken(38): *usable*",
-            "\tDescribeClientQuotas(48): *usable*",
-            "\tDescribeDelegationToken(41): *usable*",
-            "\tExpireDelegationToken(40): *usable*",
-            "\tRenewDelegationToken(39): *usable*",
-        ],
-        klamm: &[
-            "\tAlterClientQuotas(49): UNSUPPORTED",
-            "\tCreateDelegationToken(38): UNSUPPORTED",
-            "\tDescribeClientQuotas(48): UNSUPPORTED",
-            "\tDescribeDelegationToken(41): UNSUPPORTED",
-            "\tExpireDelegationToken(40): UNSUPPORTED",
-            "\tRenewDelegationToken(39): UNSUPPORTED",
-        ],
-        why: "there are no quotas or delegation tokens",
-    },
-    Difference {
-        steps: "api-versions",
         kafka: &["\tAlterReplicaLogDirs(34): *usable*"],
         klamm: &["\tAlterReplicaLogDirs(34): UNSUPPORTED"],
         why: "replicas do not move between the directories of a broker yet",

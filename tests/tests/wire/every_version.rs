@@ -45,6 +45,7 @@ async fn every_version_is_answered_as_kafka_would() {
     security::has_acls(&mut bed).await;
     security::has_users(&mut bed).await;
     security::has_quotas(&mut bed).await;
+    security::has_no_tokens_for_anonymous_clients(&mut bed).await;
     cluster::moves_leaders_and_replicas(&mut bed).await;
     cluster::has_a_quorum(&mut bed).await;
     cluster::knows_features_and_brokers(&mut bed).await;

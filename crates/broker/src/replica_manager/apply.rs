@@ -243,7 +243,8 @@ impl ReplicaManager {
                 | ConfigResource::ClientMetrics(_)
                 | ConfigResource::User(_)
                 | ConfigResource::Acls(_)
-                | ConfigResource::Quota(_) => {}
+                | ConfigResource::Quota(_)
+                | ConfigResource::DelegationToken(_) => {}
             }
         }
         let mut touched = BTreeSet::new();

@@ -19,7 +19,7 @@ pub enum UserCommand {
     List(ListArgs),
     /// Create a user, or change the password of one.
     Set(SetArgs),
-    /// Delete users. Connections that they have open go on.
+    /// Delete users. Their open connections are no longer served.
     Delete(DeleteArgs),
 }
 

@@ -59,6 +59,7 @@ fn resource(message: &pb::AlterResource) -> Result<ConfigResource, pb::RequestEr
         ResourceType::User => Ok(ConfigResource::User(name.to_owned())),
         ResourceType::Acls => Ok(ConfigResource::Acls(name.to_owned())),
         ResourceType::Quota => Ok(ConfigResource::Quota(name.to_owned())),
+        ResourceType::DelegationToken => Ok(ConfigResource::DelegationToken(name.to_owned())),
         ResourceType::Unspecified => Err(malformed(&"a resource without a type")),
     }
 }

@@ -13,7 +13,7 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// | 2 | [`PartitionRegistration::last_unclean_epoch`](crate::PartitionRegistration::last_unclean_epoch) |
 /// | 3 | [`MetadataRecord::QuorumFounded`](crate::MetadataRecord::QuorumFounded) |
 /// | 4 | [`MetadataRecord::ReplicasOffline`](crate::MetadataRecord::ReplicasOffline) |
-/// | 5 | settings of users, ACLs and quotas ([`ConfigResource::is_about_security`](crate::ConfigResource::is_about_security)) |
+/// | 5 | settings of users, ACLs, quotas and delegation tokens ([`ConfigResource::is_about_security`](crate::ConfigResource::is_about_security)) |
 /// | 6 and 7 | nothing: Kafka 4.4 has three levels more than 4.3, and clients see ours by Kafka's names |
 pub const METADATA_VERSION_LEVELS: (u16, u16) = (1, 7);
 
@@ -32,7 +32,7 @@ pub const QUORUM_ID_LEVEL: u16 = 3;
 /// The level of `metadata.version` from which a broker can be known to serve some of its replicas and not others.
 pub const OFFLINE_REPLICAS_LEVEL: u16 = 4;
 
-/// The level of `metadata.version` from which there are users, ACLs and quotas.
+/// The level of `metadata.version` from which there are users, ACLs, quotas and delegation tokens.
 pub const SECURITY_LEVEL: u16 = 5;
 
 /// The features that this binary supports, for its registration, ordered by name.

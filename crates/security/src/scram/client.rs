@@ -108,7 +108,7 @@ mod tests {
                 SaslStep::Continue(challenge) => {
                     message = client.step(&change(challenge))?.expect("the login goes on");
                 }
-                SaslStep::Done { response, user } => {
+                SaslStep::Done { response, user, .. } => {
                     assert_eq!(client.step(&change(response))?, None);
                     return Ok(user);
                 }

@@ -92,7 +92,7 @@ fn read(store: &Store, key_password: Option<&Secret>) -> Result<Content, StoreEr
     }
 }
 
-fn read_file(path: &Path) -> Result<Vec<u8>, StoreError> {
+pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, StoreError> {
     let unreadable = |source| StoreError::Unreadable { path: path.display().to_string(), source };
     if std::fs::metadata(path).map_err(unreadable)?.len() > FILE_BYTES_MAX {
         return Err(StoreError::TooLarge);
@@ -114,6 +114,9 @@ fn pem(text: &str, key_password: Option<&Secret>) -> Result<Content, StoreError>
         }
         let body: String = body.chars().filter(|character| !character.is_whitespace()).collect();
         let bytes = BASE64.decode(body).map_err(|_| StoreError::Malformed("PEM block"))?;
+        if key_password.is_some() && label.ends_with("PRIVATE KEY") && !label.starts_with("ENCRYPTED") {
+            tracing::info!("ssl.key.password has no effect: the private key is not encrypted");
+        }
         match label {
             "CERTIFICATE" => content.certificates.push(bytes.into()),
             "PRIVATE KEY" => content.keys.push(PrivatePkcs8KeyDer::from(bytes).into()),

@@ -1,4 +1,4 @@
-//! The APIs for logins, ACLs, users and quotas.
+//! The APIs for logins, ACLs, users, quotas and delegation tokens.
 
 use bytes::Bytes;
 use klamm_protocol::ErrorCode;
@@ -11,9 +11,10 @@ use klamm_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use klamm_protocol::messages::describe_client_quotas_request::ComponentData;
 use klamm_protocol::messages::describe_user_scram_credentials_request::UserName;
 use klamm_protocol::messages::{
-    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest, DeleteAclsRequest,
-    DescribeAclsRequest, DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest,
-    SaslAuthenticateRequest, SaslHandshakeRequest,
+    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
+    CreateDelegationTokenRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
+    DescribeDelegationTokenRequest, DescribeUserScramCredentialsRequest, ExpireDelegationTokenRequest,
+    RenewDelegationTokenRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 
 use super::bed::{Bed, versions};
@@ -151,5 +152,21 @@ pub(crate) async fn has_quotas(bed: &mut Bed) {
             let values = response.entries.iter().flatten().map(|entry| entry.values[0].value);
             assert_eq!((response.error_code, values.collect()), expected, "version {version}");
         }
+    }
+}
+
+pub(crate) async fn has_no_tokens_for_anonymous_clients(bed: &mut Bed) {
+    let refused = ErrorCode::DelegationTokenRequestNotAllowed.code();
+    for version in versions::<CreateDelegationTokenRequest>() {
+        assert_eq!(bed.ask(version, &CreateDelegationTokenRequest::default()).await.error_code, refused);
+    }
+    for version in versions::<RenewDelegationTokenRequest>() {
+        assert_eq!(bed.ask(version, &RenewDelegationTokenRequest::default()).await.error_code, refused);
+    }
+    for version in versions::<ExpireDelegationTokenRequest>() {
+        assert_eq!(bed.ask(version, &ExpireDelegationTokenRequest::default()).await.error_code, refused);
+    }
+    for version in versions::<DescribeDelegationTokenRequest>() {
+        assert_eq!(bed.ask(version, &DescribeDelegationTokenRequest::default()).await.error_code, refused);
     }
 }

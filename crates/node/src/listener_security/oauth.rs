@@ -1,0 +1,211 @@
+//! The OAUTHBEARER settings of a listener, and the download of the issuer's keys.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+
+use klamm_security::Secret;
+use klamm_security::oauth::{ClaimRules, KeySet, KeySetError, TokenValidator};
+use klamm_security::sasl::SaslMechanism;
+use klamm_security::tls::{Store, provider, trusted_certificates};
+use tokio::time::Instant;
+use ureq::Agent;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+use super::{ListenerSettings, keep_fresh};
+use crate::error::NodeError;
+
+const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);
+const KEY_SET_BYTES_MAX: u64 = 1 << 20;
+/// The least time between two downloads, since any client can cause one with a token that names an unknown key.
+const DOWNLOAD_PAUSE: Duration = Duration::from_secs(10);
+
+enum KeySource {
+    File(PathBuf),
+    Https { agent: Agent, url: String },
+}
+
+#[derive(Debug, thiserror::Error)]
+enum KeySourceError {
+    #[error(transparent)]
+    File(#[from] io::Error),
+    #[error(transparent)]
+    Download(#[from] ureq::Error),
+    #[error("HTTP status {0}; redirects are not followed")]
+    Status(u16),
+    #[error(transparent)]
+    Content(#[from] KeySetError),
+}
+
+/// Loads the keys, and keeps them up to date. As in Kafka, a listener does not start without them.
+pub(super) fn validator(listener: &ListenerSettings<'_>) -> Result<Arc<TokenValidator>, NodeError> {
+    let (source, rules) = (KeySource::new(listener)?, claim_rules(listener)?);
+    let keys = source.load().map_err(|error| listener.problem(format!("cannot load {URL}: {error}")))?;
+    let validator = Arc::new(TokenValidator::new(rules, keys));
+    let interval = Duration::from_millis(listener.unsigned("sasl.oauthbearer.jwks.endpoint.refresh.ms"));
+    let (listener, mut loaded, mut tried) = (listener.name.to_owned(), Instant::now(), None::<Instant>);
+    keep_fresh(&validator, move |validator| {
+        let is_due = loaded.elapsed() >= interval || validator.has_seen_unknown_key();
+        if !is_due || tried.is_some_and(|tried| tried.elapsed() < DOWNLOAD_PAUSE) {
+            return;
+        }
+        match source.load() {
+            Ok(keys) => {
+                validator.replace_keys(keys);
+                loaded = Instant::now();
+            }
+            Err(error) => tracing::warn!(listener, %error, "cannot load {URL}; keeping the old keys"),
+        }
+        tried = Some(Instant::now());
+    });
+    Ok(validator)
+}
+
+fn claim_rules(listener: &ListenerSettings<'_>) -> Result<ClaimRules, NodeError> {
+    let issuer = listener.text("sasl.oauthbearer.expected.issuer");
+    let audiences = listener.list("sasl.oauthbearer.expected.audience");
+    for (claim, is_missing) in [("issuer", issuer.is_none()), ("audience", audiences.is_empty())] {
+        let waiver = format!("sasl.oauthbearer.allow.unverified.{claim}");
+        if is_missing && !listener.is_on(&waiver) {
+            return Err(
+                listener.problem(format!("needs sasl.oauthbearer.expected.{claim}, or {waiver}=true"))
+            );
+        }
+    }
+    Ok(ClaimRules {
+        issuer,
+        audiences,
+        subject_claim: listener.text("sasl.oauthbearer.sub.claim.name").unwrap_or_default(),
+        clock_skew_ms: listener.unsigned("sasl.oauthbearer.clock.skew.seconds").cast_signed() * 1_000,
+    })
+}
+
+impl KeySource {
+    fn new(listener: &ListenerSettings<'_>) -> Result<Self, NodeError> {
+        let url = listener.text(URL).unwrap_or_default();
+        if let Some(path) = url.strip_prefix("file:") {
+            return Ok(Self::File(path.strip_prefix("//").unwrap_or(path).into()));
+        }
+        if !url.starts_with("https://") {
+            return Err(listener.problem(format!("needs {URL} with https: or file: to verify tokens")));
+        }
+        let tls =
+            TlsConfig::builder().root_certs(roots(listener)?).unversioned_rustls_crypto_provider(provider());
+        let config = Agent::config_builder()
+            .tls_config(tls.build())
+            .max_redirects(0)
+            .proxy(None)
+            .timeout_global(Some(DOWNLOAD_TIMEOUT));
+        Ok(Self::Https { agent: config.build().new_agent(), url })
+    }
+
+    fn load(&self) -> Result<KeySet, KeySourceError> {
+        let json = match self {
+            Self::File(path) => fs::read(path)?,
+            Self::Https { agent, url } => {
+                let mut response = agent.get(url).call()?;
+                if !response.status().is_success() {
+                    return Err(KeySourceError::Status(response.status().as_u16()));
+                }
+                response.body_mut().with_config().limit(KEY_SET_BYTES_MAX).read_to_vec()?
+            }
+        };
+        Ok(KeySet::parse(&json)?)
+    }
+}
+
+/// As in Kafka, the trust store for the issuer is an option of the login module.
+fn roots(listener: &ListenerSettings<'_>) -> Result<RootCerts, NodeError> {
+    let module = listener.login_module(SaslMechanism::OAuthBearer)?;
+    let option = |name: &str| module.as_ref()?.options.get(name).cloned();
+    let store = match (option("ssl.truststore.location"), option("ssl.truststore.certificates")) {
+        (Some(path), _) => {
+            Store::File { path: path.into(), password: option("ssl.truststore.password").map(Secret::new) }
+        }
+        (None, Some(certificates)) => Store::Inline { key: None, certificates },
+        (None, None) => return Ok(RootCerts::WebPki),
+    };
+    let roots = trusted_certificates(&store)
+        .map_err(|error| listener.problem(format!("cannot load {URL}: {error}")))?;
+    Ok(roots.iter().map(|root| Certificate::from_der(root).to_owned()).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+
+    use klamm_config::ServerSettings;
+    use klamm_security::tls::{ClientAuth, TlsSettings, server_config};
+
+    use super::*;
+
+    fn start(given: &[(&str, &str)]) -> Result<(), String> {
+        let mut settings = ServerSettings::default();
+        for (name, value) in given {
+            settings.set(&format!("listener.name.a.oauthbearer.{name}"), value).unwrap();
+        }
+        let listener =
+            ListenerSettings { settings: &settings, name: "A", mechanism: Some(SaslMechanism::OAuthBearer) };
+        validator(&listener).map(drop).map_err(|error| error.to_string())
+    }
+
+    /// Answers one request by HTTPS. Returns the URL and the certificate.
+    fn serve_keys(status: &'static str) -> (String, String) {
+        let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        let tls = server_config(&TlsSettings {
+            key_store: Store::Inline {
+                key: Some(Secret::new(own.signing_key.serialize_pem())),
+                certificates: own.cert.pem(),
+            },
+            key_password: None,
+            trust_store: None,
+            client_auth: ClientAuth::None,
+            versions: vec!["TLSv1.3".to_owned()],
+            allow_subject_changes: false,
+            allow_host_changes: false,
+        });
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("https://{}/keys", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            let session = rustls::ServerConnection::new(tls.unwrap()).unwrap();
+            let mut stream = rustls::StreamOwned::new(session, listener.accept()?.0);
+            BufReader::new(&mut stream).lines().map_while(Result::ok).find(String::is_empty);
+            let body = r#"{"keys":[{"kty":"RSA","n":"AQAB","e":"AQAB"}]}"#;
+            let head = format!("HTTP/1.1 {status}\r\nLocation: /\r\nContent-Length: {}\r\n\r\n", body.len());
+            stream.write_all((head + body).as_bytes())?;
+            stream.flush()
+        });
+        (url, own.cert.pem())
+    }
+
+    #[tokio::test]
+    async fn keys_come_only_from_a_trusted_server_without_redirects() {
+        let download = |status, is_trusted| {
+            let (url, certificate) = serve_keys(status);
+            let trust = if is_trusted {
+                format!("ssl.truststore.certificates=\"{certificate}\"")
+            } else {
+                String::new()
+            };
+            start(&[
+                (URL, &url),
+                ("sasl.jaas.config", &format!("OAuthBearerLoginModule required {trust};")),
+                ("sasl.oauthbearer.expected.issuer", "issuer"),
+                ("sasl.oauthbearer.allow.unverified.audience", "true"),
+            ])
+        };
+        assert_eq!(download("200 OK", true), Ok(()));
+        assert!(download("200 OK", false).unwrap_err().contains("certificate"));
+        assert!(download("302 Found", true).unwrap_err().contains("redirects"));
+    }
+
+    #[test]
+    fn a_listener_does_not_start_without_keys_or_an_issuer() {
+        assert!(start(&[]).unwrap_err().contains("with https: or file:"));
+        assert!(start(&[(URL, "http://")]).unwrap_err().contains("with https: or file:"));
+        assert!(start(&[(URL, "file:keys")]).unwrap_err().contains("needs sasl.oauthbearer.expected.issuer"));
+    }
+}

@@ -1,0 +1,114 @@
+//! Replaces the certificates of a listener when their files change.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, RwLock};
+use ring::digest;
+use rustls::ServerConfig;
+use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
+
+use super::name_rules::distinguished_name;
+use super::{Store, StoreError, TlsError, TlsSettings, read_key, server_config_with, store};
+
+/// The TLS configuration of a listener. Open connections keep the one that they started with.
+#[derive(Debug)]
+pub struct ServerTls {
+    settings: TlsSettings,
+    current: RwLock<Loaded>,
+    /// Of the files at the last attempt to load them. Contents are compared, since Kubernetes swaps symbolic links.
+    fingerprint: Mutex<Vec<u8>>,
+}
+
+#[derive(Debug)]
+struct Loaded {
+    config: Arc<ServerConfig>,
+    subject: String,
+    hosts: Vec<String>,
+}
+
+impl ServerTls {
+    /// # Errors
+    /// [`TlsError`].
+    pub fn load(settings: TlsSettings) -> Result<Self, TlsError> {
+        let fingerprint = Mutex::new(fingerprint(&settings));
+        Ok(Self { current: RwLock::new(Loaded::read(&settings)?), fingerprint, settings })
+    }
+
+    /// The configuration for a new connection.
+    pub fn config(&self) -> Arc<ServerConfig> {
+        self.current.read().config.clone()
+    }
+
+    /// The subject alternative names of the certificate, or its common name if it has none.
+    pub fn hosts(&self) -> Vec<String> {
+        self.current.read().hosts.clone()
+    }
+
+    /// Whether a client that connects to `host` is likely to accept the certificate. Only for diagnostics.
+    pub fn is_valid_for(&self, host: &str) -> bool {
+        let host = host.parse::<IpAddr>().map_or_else(|_| host.to_lowercase(), |address| address.to_string());
+        let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
+        self.current.read().hosts.iter().any(|name| *name == host || Some(name) == wildcard.as_ref())
+    }
+
+    /// Reads the stores again, which blocks. Returns whether they have changed.
+    ///
+    /// # Errors
+    /// The changed files cannot be used, and the previous configuration stays. Each change is reported once.
+    pub fn reload(&self) -> Result<bool, TlsError> {
+        // Taken before loading, so that a write in between is seen by the next call.
+        let fingerprint = fingerprint(&self.settings);
+        if std::mem::replace(&mut *self.fingerprint.lock(), fingerprint.clone()) == fingerprint {
+            return Ok(false);
+        }
+        let new = Loaded::read(&self.settings)?;
+        let mut current = self.current.write();
+        if new.subject != current.subject && !self.settings.allow_subject_changes {
+            return Err(TlsError::SubjectChanged { old: current.subject.clone(), new: new.subject });
+        }
+        if let Some(host) = current.hosts.iter().find(|host| !new.hosts.contains(host))
+            && !self.settings.allow_host_changes
+        {
+            return Err(TlsError::HostRemoved { host: host.clone() });
+        }
+        *current = new;
+        Ok(true)
+    }
+}
+
+impl Loaded {
+    fn read(settings: &TlsSettings) -> Result<Self, TlsError> {
+        let material = read_key(settings)?;
+        let own = material.chain.first().and_then(|own| X509Certificate::from_der(own).ok());
+        let (subject, hosts) = own
+            .map(|(_, own)| (distinguished_name(own.subject()), hosts(&own)))
+            .ok_or(TlsError::KeyStore(StoreError::Malformed("certificate")))?;
+        Ok(Self { config: server_config_with(material, settings)?, subject, hosts })
+    }
+}
+
+fn hosts(certificate: &X509Certificate<'_>) -> Vec<String> {
+    let Ok(Some(names)) = certificate.subject_alternative_name() else {
+        let common_names = certificate.subject().iter_common_name();
+        return common_names.filter_map(|name| name.as_str().ok()).map(str::to_lowercase).collect();
+    };
+    let host = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(name) => Some(name.to_lowercase()),
+        GeneralName::IPAddress(&[a, b, c, d]) => Some(IpAddr::from([a, b, c, d]).to_string()),
+        GeneralName::IPAddress(bytes) => Some(IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_string()),
+        _ => None,
+    };
+    names.value.general_names.iter().filter_map(host).collect()
+}
+
+/// A file that cannot be read counts as empty; loading it reports why.
+fn fingerprint(settings: &TlsSettings) -> Vec<u8> {
+    let mut digest = digest::Context::new(&digest::SHA256);
+    for store in [&settings.key_store].into_iter().chain(&settings.trust_store) {
+        if let Store::File { path, .. } = store {
+            digest.update(&store::read_file(path).unwrap_or_default());
+        }
+    }
+    digest.finish().as_ref().to_vec()
+}
