@@ -115,7 +115,7 @@ impl ServerSettings {
                 Treatment::Ignored(reason) => Ok(Some(Notice::new(name, reason))),
                 Treatment::Refused(reason) => Err(refused(setting, value, reason)),
             },
-            None => match elsewhere(name) {
+            None => match elsewhere(name).or_else(|| misspelled_scram(name)) {
                 Some(Elsewhere::Idle(reason)) => {
                     Ok(Some(Notice { name: name.to_owned(), reason: reason.into() }))
                 }
@@ -321,6 +321,17 @@ fn setting_of_listener(name: &str) -> Option<&'static Setting> {
     Table::Server.find(rest).or_else(with_mechanism)
 }
 
+/// Single underscores in a variable become dots, also where the name of a mechanism has hyphens.
+fn misspelled_scram(name: &str) -> Option<Elsewhere> {
+    let meant = name
+        .replace(".scram.sha.", ".scram-sha-")
+        .replace(".sasl.ssl.scram", ".sasl_ssl.scram")
+        .replace(".sasl.plaintext.scram", ".sasl_plaintext.scram");
+    setting_of_listener(&meant)?;
+    let variable = meant.replace('_', "__").replace('-', "___").replace('.', "_").to_uppercase();
+    Some(Elsewhere::Instead(format!("is spelled {meant}, or as a variable KAFKA_{variable}")))
+}
+
 /// The known name for a misspelled `listener.name.NAME.SETTING`; the name of the listener stays the same.
 fn nearest_of_listener(name: &str) -> Option<String> {
     const PREFIX: &str = "listener.name";
@@ -397,6 +408,8 @@ mod tests {
             format!("there is no setting nothing.like.it.at.all{passes}")
         );
         for (misspelt, meant) in [
+            ("sasl.enabled.mechanism", "sasl.enabled.mechanisms"),
+            ("sasl.mechanisms.inter.broker.protocol", "sasl.mechanism.inter.broker.protocol"),
             ("listener.name.client.num.network.thread", "listener.name.client.num.network.threads"),
             ("listener.name.client.plain.sasl.jaas.confg", "listener.name.client.plain.sasl.jaas.config"),
             ("listner.name.client.ssl.client.auth", "listener.name.client.ssl.client.auth"),
@@ -428,6 +441,7 @@ mod tests {
             ("port", "set the address in listeners"),
             ("retention.ms", "use log.retention.ms"),
             ("cluster.id", "klamm.cluster.id"),
+            ("listener.name.sasl.ssl.scram.sha.256.sasl.jaas.config", "_SASL__SSL_SCRAM___SHA___256_SASL_"),
         ] {
             let error = settings.set(name, "1").unwrap_err().to_string();
             assert!(error.starts_with(name) && error.contains(part), "{error}");

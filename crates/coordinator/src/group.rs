@@ -32,5 +32,5 @@ pub use record::{
     ConsumerMemberValue, CurrentAssignmentValue, GroupId, GroupRecord, MemberId, PartitionsByTopic,
     ResolvedRegexValue, TargetEpochValue,
 };
-pub use request::{Caller, GroupQuery, GroupRequest, GroupResponse};
+pub use request::{Caller, GroupQuery, GroupRequest, GroupResponse, VisibleTopics};
 pub use shard::{Group, GroupShard, Membership, Step};

@@ -9,10 +9,12 @@ use std::sync::Arc;
 
 use klamm_metadata::MetadataImage;
 use klamm_protocol::{ApiRequest, ErrorCode, Uuid};
+use klamm_security::audit::AuditEvent;
 use klamm_security::{AccessRequest, Authorizer, Operation, Principal, ResourcePattern, ResourceType};
 use klamm_types::TopicId;
 use tracing::info;
 
+use crate::audit::{ConnectionAudit, shortened};
 use crate::cluster::{Cluster, OPERATIONS_NOT_ASKED};
 use crate::context::RequestContext;
 use crate::table::Response;
@@ -95,6 +97,7 @@ pub struct AccessCheck {
     principal: Principal,
     host: IpAddr,
     version: i16,
+    audit: Option<Arc<ConnectionAudit>>,
 }
 
 impl std::fmt::Debug for AccessCheck {
@@ -113,6 +116,7 @@ impl AccessCheck {
             principal: context.session.principal(),
             host: context.peer.ip(),
             version: context.version,
+            audit: context.session.audit.clone(),
         }))
     }
 
@@ -146,6 +150,12 @@ impl AccessCheck {
             let (principal, host) = (&self.principal, self.host.to_canonical());
             let (operation, resource) = (operation.name(), resource.name());
             info!(%principal, %host, operation, resource, name, "access denied");
+            if let Some(audit) = &self.audit {
+                audit.record(
+                    Some(principal),
+                    AuditEvent::AccessDenied { operation, resource, name: shortened(name) },
+                );
+            }
         }
         is_allowed
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use klamm_broker::coordinator::{PendingReply, RequestGuard};
 use klamm_broker::{CoordinatorError, Groups};
-use klamm_coordinator::group::{Caller, GroupRequest, GroupResponse};
+use klamm_coordinator::group::{Caller, GroupRequest, GroupResponse, VisibleTopics};
 use klamm_protocol::ErrorCode;
 
 use crate::context::{RequestContext, RequestMemory};
@@ -20,6 +20,9 @@ pub(crate) fn caller(context: &RequestContext) -> Caller {
         client_id: context.client_id.as_deref().unwrap_or_default().to_owned(),
         // The format in which Java prints an address.
         client_host: format!("/{}", context.peer.ip().to_canonical()),
+        visible_topics: context.access.clone().map_or_else(VisibleTopics::default, |access| {
+            VisibleTopics::only(move |topic| access.sees_topic(topic))
+        }),
     }
 }
 

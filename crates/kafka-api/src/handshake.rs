@@ -1,13 +1,17 @@
 //! The start of a connection: the TLS handshake, and what it says about the client.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_security::Principal;
+use klamm_security::audit::AuditEvent;
 use klamm_security::tls::subject_of;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
+use crate::audit::{ConnectionAudit, shortened};
+use crate::dispatch::Peer;
 use crate::session::{ListenerSecurity, ListenerTls, Session};
 use crate::transport::Transport;
 
@@ -33,15 +37,34 @@ pub enum HandshakeError {
 pub(crate) async fn secure(
     socket: TcpStream,
     security: &ListenerSecurity,
+    peer: &Peer,
 ) -> Result<(Transport, Session), HandshakeError> {
-    let (transport, by_certificate) = match &security.tls {
-        Some(tls) => shake_hands(socket, tls).await?,
-        None => (Transport::Plain(socket), None),
+    let audit = security.audit.clone().map(|log| ConnectionAudit {
+        log,
+        peer: peer.address,
+        listener: peer.listener.clone(),
+    });
+    let secured = match &security.tls {
+        Some(tls) => shake_hands(socket, tls).await,
+        None => Ok((Transport::Plain(socket), None)),
     };
-    let session = match &security.sasl {
+    match (&audit, &secured) {
+        (Some(audit), Ok((_, Some(principal)))) if security.sasl.is_none() => {
+            audit.record(Some(principal), AuditEvent::Login { mechanism: "SSL" });
+        }
+        // Health checks connect and leave.
+        (_, Err(HandshakeError::Tls(error))) if error.kind() != io::ErrorKind::InvalidData => {}
+        (Some(audit), Err(error)) => {
+            audit.record(None, AuditEvent::LoginFailed { reason: shortened(&error.to_string()) })
+        }
+        _ => {}
+    }
+    let (transport, by_certificate) = secured?;
+    let mut session = match &security.sasl {
         Some(sasl) => Session::expecting(sasl.clone()),
         None => Session::of(by_certificate.unwrap_or_else(Principal::anonymous)),
     };
+    session.audit = audit.map(Arc::new);
     Ok((transport, session))
 }
 

@@ -33,6 +33,7 @@
 
 mod acl_filter;
 mod api_table;
+mod audit;
 mod authorization;
 mod closest_replica;
 mod cluster;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use klamm_protocol::FrameError;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
@@ -15,7 +16,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::connection::Connection;
 use crate::context::ClientSoftware;
 use crate::dispatch::Peer;
-use crate::errors::{CloseCause, ListenerError};
+use crate::errors::{CloseCause, ListenerError, RequestError};
 use crate::handshake::secure;
 use crate::quotas::Admission;
 use crate::session::ListenerSecurity;
@@ -394,7 +395,7 @@ async fn serve(server: Arc<SocketServer>, served: Served, shutdown: Cancellation
     server.metrics.opened();
     let securing = async {
         apply_connection_quotas(&server, peer.address).await?;
-        secure(socket, &security).await.map_err(CloseCause::from)
+        secure(socket, &security, &peer).await.map_err(CloseCause::from)
     };
     let secured = tokio::select! {
         biased;
@@ -428,6 +429,16 @@ async fn apply_connection_quotas(server: &SocketServer, address: SocketAddr) -> 
 fn report(server: &SocketServer, peer: &Peer, cause: &CloseCause) {
     let connection = peer.connection.get();
     match cause {
+        // The first bytes of a TLS handshake, read as the length of a request.
+        CloseCause::Refused(RequestError::Frame(FrameError::TooLong {
+            len: 0x1603_0000..0x1604_0000,
+            ..
+        })) if server.is_first_refusal(peer.address.ip()) => {
+            tracing::warn!(
+                connection, peer = %peer.address, listener = %peer.listener,
+                "closed connection: the client uses TLS, and the listener does not; check its security.protocol"
+            );
+        }
         CloseCause::Refused(error) if server.is_first_refusal(peer.address.ip()) => {
             tracing::warn!(connection, peer = %peer.address, %error, "closed connection: invalid request");
         }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use klamm_broker::Clock;
 use klamm_protocol::{ApiKey, ErrorCode};
 use klamm_security::Principal;
+use klamm_security::audit::{AuditEvent, AuditLog};
 use klamm_security::sasl::{
     Credential, SaslConfig, SaslError, SaslExchange, SaslMechanism, SaslStep, principal_of,
 };
@@ -21,6 +22,8 @@ use klamm_security::tls::{NameRules, ServerTls};
 use klamm_types::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
+use crate::audit::ConnectionAudit;
 
 /// How often a connection in use checks that its user or delegation token still exists.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,6 +40,7 @@ pub(crate) fn wall_clock() -> Timestamp {
 pub struct ListenerSecurity {
     pub tls: Option<ListenerTls>,
     pub sasl: Option<Arc<ListenerSasl>>,
+    pub audit: Option<AuditLog>,
 }
 
 #[derive(Clone, Debug)]
@@ -80,6 +84,7 @@ pub(crate) struct Session {
     login: Mutex<Login>,
     /// A throttle time that the connection has not applied yet.
     mute_ms: AtomicU64,
+    pub(crate) audit: Option<Arc<ConnectionAudit>>,
 }
 
 #[derive(Debug)]
@@ -247,6 +252,7 @@ impl Session {
             }
             None => {
                 login.has_failed = true;
+                self.record(&login, AuditEvent::LoginFailed { reason: "unsupported SASL mechanism" });
                 (ErrorCode::UnsupportedSaslMechanism, names)
             }
         }
@@ -270,6 +276,10 @@ impl Session {
         let now = wall_clock();
         match exchange.step(token, &sasl.config, now) {
             Ok(SaslStep::Continue(bytes)) => {
+                // Recorded now, since a client may disconnect instead of acknowledging the rejection.
+                if let SaslExchange::BearerRejected(error) = &exchange {
+                    self.record(&login, AuditEvent::LoginFailed { reason: &error.to_string() });
+                }
                 login.exchange = Some(exchange);
                 Ok(LoginResponse { bytes, lifetime_ms: 0 })
             }
@@ -278,9 +288,13 @@ impl Session {
                 if login.principal.as_ref().is_some_and(|before| *before != principal) {
                     login.has_failed = true;
                     let message = "Authentication failed: a session cannot change its user".to_owned();
+                    self.record(&login, AuditEvent::LoginFailed { reason: &message });
                     return Err(LoginError { code: ErrorCode::SaslAuthenticationFailed, message });
                 }
                 login.principal = Some(principal);
+                let by_token = matches!(credential, Credential::DelegationToken { .. });
+                let name = if by_token { "DELEGATION_TOKEN" } else { mechanism.name() };
+                self.record(&login, AuditEvent::Login { mechanism: name });
                 login.mechanism = Some(mechanism);
                 login.is_bare = false;
                 let lifetime = sasl.lifetime(mechanism, &credential, now);
@@ -294,9 +308,22 @@ impl Session {
             }
             Err(error) => {
                 login.has_failed = true;
+                if !matches!(error, SaslError::Token(_)) {
+                    self.record(&login, AuditEvent::LoginFailed { reason: &error.to_string() });
+                }
                 Err(LoginError::of(error, mechanism))
             }
         }
+    }
+
+    fn record(&self, login: &Login, event: AuditEvent<'_>) {
+        if let Some(audit) = &self.audit {
+            audit.record(login.principal.as_ref(), event);
+        }
+    }
+
+    pub(crate) fn has_sasl(&self) -> bool {
+        self.sasl.is_some()
     }
 
     /// Whether the next frame is a message of the mechanism and no request.

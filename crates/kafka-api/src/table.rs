@@ -12,6 +12,7 @@ use klamm_protocol::{
     ApiKey, ApiMessage, ApiRequest, Encoded, Reader, VersionRange, Writer, encode_response_header,
 };
 
+use crate::audit::AuditedChange;
 use crate::authorization::{self, AccessCheck, Authorize, Decision};
 use crate::cluster::Cluster;
 use crate::context::{RequestContext, RequestMemory};
@@ -191,6 +192,7 @@ struct ResponseHead {
     version: i16,
     correlation_id: i32,
     quota: Option<Arc<RequestQuota>>,
+    audited: Option<Box<AuditedChange>>,
 }
 
 impl ResponseHead {
@@ -211,7 +213,10 @@ impl ResponseHead {
     }
 }
 
-fn encode_response<R: ApiMessage + ThrottleTime>(head: &ResponseHead, response: Response<R>) -> EncodeResult {
+fn encode_response<R: ApiMessage + ThrottleTime>(
+    mut head: ResponseHead,
+    response: Response<R>,
+) -> EncodeResult {
     let (mut response, files) = match response {
         Response::Message(response) => (response, FilePayloads::default()),
         Response::WithFiles(response, files) => (response, files),
@@ -222,6 +227,9 @@ fn encode_response<R: ApiMessage + ThrottleTime>(head: &ResponseHead, response: 
         Response::CloseConnection => return Err(ResponseError::ClosedByHandler { key: head.key }),
     };
     let mut encoded = head.encode(&response)?;
+    if let Some(audited) = &mut head.audited {
+        audited.on_response(encoded.errors());
+    }
     let throttle_time_ms = head.count(encoded.len());
     if throttle_time_ms > 0 {
         response.set_throttle_time_ms(throttle_time_ms);
@@ -232,11 +240,12 @@ fn encode_response<R: ApiMessage + ThrottleTime>(head: &ResponseHead, response: 
 }
 
 impl<H: Handler> Typed<H> {
-    /// Decodes the request, and passes what its client may do to the handler.
+    /// Decodes the request, and passes what its client may do to the handler. Sets `audited` for a change.
     fn handle(
         &self,
         context: RequestContext,
         body: Reader<'_>,
+        audited: &mut Option<Box<AuditedChange>>,
     ) -> Result<PendingResponse<<H::Request as ApiRequest>::Response>, RequestError> {
         let RequestContext { key, version, .. } = context;
         let body = body.ignoring_behind(H::IGNORED_BEHIND_MAX);
@@ -245,6 +254,7 @@ impl<H: Handler> Typed<H> {
             version,
             source,
         })?;
+        *audited = AuditedChange::of(&context, &request);
         let access = context.access.clone();
         Ok(match access.map_or(Decision::Allowed, |access| request.authorize(&access)) {
             Decision::Allowed => self.0.handle(context, request),
@@ -261,12 +271,14 @@ impl<H: Handler> AnyHandler for Typed<H> {
     fn call(&self, context: RequestContext, body: Reader<'_>) -> Result<Dispatched, RequestError> {
         let RequestContext { key, version, correlation_id, .. } = context;
         let memory = context.memory.clone();
-        let head = ResponseHead { key, version, correlation_id, quota: context.quota.clone() };
+        let mut head =
+            ResponseHead { key, version, correlation_id, quota: context.quota.clone(), audited: None };
         let PendingResponse { accepted, done } = match &head.quota {
-            None => self.handle(context, body)?,
+            None => self.handle(context, body, &mut head.audited)?,
             Some(quota) => {
                 quota.on_request(body.position() + body.remaining());
-                let PendingResponse { accepted, done } = quota.timed(|| self.handle(context, body))?;
+                let PendingResponse { accepted, done } =
+                    quota.timed(|| self.handle(context, body, &mut head.audited))?;
                 PendingResponse {
                     accepted: accepted.map(|accepted| quota.clone().timed_future(accepted)),
                     done,
@@ -276,7 +288,7 @@ impl<H: Handler> AnyHandler for Typed<H> {
         let response = match done {
             Done::Now(response) => {
                 memory.release();
-                EncodedResponseFuture::Now(Some(encode_response(&head, response)))
+                EncodedResponseFuture::Now(Some(encode_response(head, response)))
             }
             Done::Later(done) => EncodedResponseFuture::Later(encode_response_later(head, memory, done)),
         };
@@ -296,7 +308,7 @@ fn encode_response_later<R: ApiMessage + ThrottleTime + Send + 'static>(
     Box::pin(async move {
         let response = done.await;
         memory.release();
-        encode_response(&head, response)
+        encode_response(head, response)
     })
 }
 

@@ -13,13 +13,15 @@ use klamm_kafka_api::{ListenerSecurity, SocketServer};
 use klamm_log::fs::LogFs;
 use klamm_metadata::{Endpoint, IncarnationId, SecurityProtocol};
 use klamm_rpc::{Deadline, KnownQuorum, NodeAddress};
+use klamm_security::audit::AuditLog;
+use klamm_security::sasl::SaslMechanism;
 use tokio::runtime::Handle;
 
 use crate::client_listeners::{BoundSockets, ServedListeners};
 use crate::config_error::ConfigError;
 use crate::derived::{self, DerivedSettings};
 use crate::error::NodeError;
-use crate::first_user::FirstUser;
+use crate::first_user::{FirstUser, has_user};
 use crate::handlers::{HandlerDependencies, socket_server};
 use crate::listener_security;
 use crate::node_config::NodeConfig;
@@ -157,6 +159,8 @@ impl BrokerRole {
         }
         if let Some(first_user) = self.first_user.take() {
             first_user.create(&self.broker).await;
+        } else if self.security.values().any(offers_scram) && !has_user(&self.broker.metadata().image()) {
+            tracing::warn!("there is no SCRAM user yet; set klamm.bootstrap.scram to create the first");
         }
         if let Some(bound) = self.bound.take() {
             let service = TransactionService::new(self.broker.transactions().clone());
@@ -225,12 +229,38 @@ fn protocol_of(config: &NodeConfig, listener: &str) -> SecurityProtocol {
 }
 
 fn security(config: &NodeConfig, broker: &Broker) -> Result<BTreeMap<String, ListenerSecurity>, NodeError> {
+    const AUDIT_FILE: &str = "klamm.audit.log.file";
+    let audit = config
+        .settings
+        .text(AUDIT_FILE)
+        .filter(|path| !path.is_empty())
+        .map(|path| AuditLog::open(path.into()));
+    let audit =
+        audit.transpose().map_err(|error| unfit(AUDIT_FILE, format!("cannot be written: {error}")))?;
     let of = |name: &String| {
         let protocol = protocol_of(config, name);
         let security = listener_security::read(&config.settings, name, protocol, broker.metadata().clone())?;
-        Ok((name.clone(), security))
+        warn_of_missing_host(config, name, &security);
+        Ok((name.clone(), ListenerSecurity { audit: audit.clone(), ..security }))
     };
     config.listeners.clients.iter().map(|endpoint| of(&endpoint.name)).collect()
+}
+
+fn warn_of_missing_host(config: &NodeConfig, listener: &str, security: &ListenerSecurity) {
+    let advertised = config.listeners.advertised.iter().find(|endpoint| endpoint.name == listener);
+    let Some((tls, advertised)) = security.tls.as_ref().zip(advertised) else { return };
+    let host = if advertised.host.is_empty() { host_name() } else { advertised.host.clone() };
+    if !tls.server.is_valid_for(&host) {
+        tracing::warn!(
+            listener, host, certificate = ?tls.server.hosts(),
+            "the certificate lacks the advertised host; clients that verify host names cannot connect"
+        );
+    }
+}
+
+fn offers_scram(security: &ListenerSecurity) -> bool {
+    let mut mechanisms = security.sasl.iter().flat_map(|sasl| &sasl.config.mechanisms);
+    mechanisms.any(|mechanism| matches!(mechanism, SaslMechanism::Scram(_)))
 }
 
 /// A setting whose value a part of the node cannot use.

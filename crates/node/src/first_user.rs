@@ -7,7 +7,7 @@ use std::time::Duration;
 use klamm_broker::broker::Broker;
 use klamm_broker::controller_client::ControllerApi as _;
 use klamm_config::ServerSettings;
-use klamm_metadata::{ConfigResource, METADATA_VERSION, SECURITY_LEVEL};
+use klamm_metadata::{ConfigResource, METADATA_VERSION, MetadataImage, SECURITY_LEVEL};
 use klamm_pb::controller::v1::config_operation::Kind;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::{AlterConfigs, AlterResource, ConfigOperation};
@@ -81,9 +81,7 @@ impl FirstUser {
     /// Creates the user if the cluster has none. Brokers that start together may all do it: they set the same password.
     pub(crate) async fn create(self, broker: &Broker) {
         let image = broker.metadata().image();
-        let has_user =
-            image.configs.resources().any(|(resource, _)| matches!(resource, ConfigResource::User(_)));
-        if has_user || image.features.level(METADATA_VERSION) < SECURITY_LEVEL {
+        if has_user(&image) || image.features.level(METADATA_VERSION) < SECURITY_LEVEL {
             return;
         }
         let password = String::from_utf8_lossy(self.password.expose()).into_owned();
@@ -110,6 +108,10 @@ impl FirstUser {
             Err(error) => tracing::error!(%error, user = self.name, "cannot create the first SCRAM user"),
         }
     }
+}
+
+pub(crate) fn has_user(image: &MetadataImage) -> bool {
+    image.configs.resources().any(|(resource, _)| matches!(resource, ConfigResource::User(_)))
 }
 
 #[cfg(test)]

@@ -129,6 +129,10 @@ impl ListenerSettings<'_> {
             allow_host_changes: self.is_on("ssl.allow.san.changes"),
         };
         let rules = self.text("ssl.principal.mapping.rules").unwrap_or_default();
+        if rules != "DEFAULT" {
+            // A properties file drops single backslashes, which is hard to see otherwise.
+            tracing::info!(listener = self.name, %rules, "read ssl.principal.mapping.rules");
+        }
         let names = NameRules::parse(&rules)
             .map_err(|error| self.problem(format!("has bad ssl.principal.mapping.rules: {error}")))?;
         let server =
@@ -273,7 +277,7 @@ pub(crate) fn read(
     let tls = if has_tls { Some(listener.tls(has_sasl)?) } else { None };
     let sasl =
         if has_sasl { Some(Arc::new(listener.sasl(Arc::new(MetadataUsers(metadata)))?)) } else { None };
-    Ok(ListenerSecurity { tls, sasl })
+    Ok(ListenerSecurity { tls, sasl, audit: None })
 }
 
 /// The authorizer, if one is set.

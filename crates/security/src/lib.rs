@@ -3,7 +3,7 @@
 //! **For:** TLS configurations from Kafka's key stores ([`tls`]), SASL exchanges ([`sasl`], [`scram`], [`oauth`],
 //! [`delegation`]), login settings in
 //! the form of JAAS ([`jaas`]), access control lists ([`Authorizer`]), client quotas ([`quota`]),
-//! and the other side of all that: [`ClientSecurity`].
+//! the audit log ([`audit`]), and the other side of all that: [`ClientSecurity`].
 //!
 //! **Not for:** sockets. `kafka-api` carries the messages, and `node` reads the settings.
 //!
@@ -23,6 +23,7 @@
 )]
 
 mod acl;
+pub mod audit;
 mod authorizer;
 mod client;
 pub mod delegation;

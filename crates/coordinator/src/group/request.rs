@@ -3,6 +3,9 @@
 //! The handlers in `kafka-api` check authorization and topics, and split requests that concern several groups. They
 //! also convert errors of the coordinator as a whole (not coordinator, still loading) into the response of each API.
 
+use std::fmt;
+use std::sync::Arc;
+
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse,
@@ -26,6 +29,41 @@ pub struct Caller {
     pub client_id: String,
     /// The client's address, as `/10.0.0.1`.
     pub client_host: String,
+    pub visible_topics: VisibleTopics,
+}
+
+type TopicPredicate = dyn Fn(&str) -> bool + Send + Sync;
+
+/// The topics that a client may describe; by default all. Regular expressions match no others.
+#[derive(Clone, Default)]
+pub struct VisibleTopics(Option<Arc<TopicPredicate>>);
+
+impl VisibleTopics {
+    /// `is_visible` must be a pure function of the name.
+    pub fn only(is_visible: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(is_visible)))
+    }
+
+    pub(super) fn contains(&self, topic: &str) -> bool {
+        self.0.as_ref().is_none_or(|is_visible| is_visible(topic))
+    }
+}
+
+impl PartialEq for VisibleTopics {
+    fn eq(&self, other: &Self) -> bool {
+        match (&self.0, &other.0) {
+            (Some(one), Some(other)) => Arc::ptr_eq(one, other),
+            (one, other) => one.is_none() && other.is_none(),
+        }
+    }
+}
+
+impl Eq for VisibleTopics {}
+
+impl fmt::Debug for VisibleTopics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.0.is_some() { "Some" } else { "All" })
+    }
 }
 
 /// A request that may change a group.

@@ -258,5 +258,5 @@ fn image_with_topic(name: &str, id: TopicId) -> MetadataImage {
 }
 
 pub(super) fn caller(version: i16) -> Caller {
-    Caller { version, client_id: "client".into(), client_host: "/127.0.0.1".into() }
+    Caller { version, client_id: "client".into(), client_host: "/127.0.0.1".into(), ..Caller::default() }
 }

@@ -18,6 +18,12 @@ impl Handler for SaslHandshakeHandler {
         context: RequestContext,
         request: SaslHandshakeRequest,
     ) -> PendingResponse<SaslHandshakeResponse> {
+        if !context.session.has_sasl() {
+            tracing::info!(
+                peer = %context.peer, listener = %context.listener,
+                "login failed: the listener has no SASL; the client needs security.protocol PLAINTEXT or SSL"
+            );
+        }
         let (error, mechanisms) = context.session.handshake(context.version, &request.mechanism);
         let response = SaslHandshakeResponse { error_code: error.code(), mechanisms };
         PendingResponse::ready(Response::Message(response))

@@ -118,7 +118,7 @@ impl GroupShard {
         let old = group.members.get(entry.replaces.as_ref().unwrap_or(&entry.member));
         let new = classic_subscription(old.map(AsRef::as_ref), caller, request, subscription);
         let (session_timeout, rebalance_timeout) = (request.session_timeout_ms, new.rebalance_timeout_ms);
-        let changed = self.write_subscription(step, id, &entry, new);
+        let changed = self.write_subscription(step, id, &entry, new, caller);
         let assignment = self.reconcile(step, id, &entry.member, Some(&owned), changed).after;
         self.cancel_consumer_timers(id, &entry.member);
         self.set_consumer_timer(step, id, ConsumerTimer::Session(Arc::clone(&entry.member)), session_timeout);
@@ -225,7 +225,7 @@ impl GroupShard {
         let (member, _) = group.classic_member(&request.member_id, instance, request.generation_id)?;
         self.start_consumer_session(step, &id, &member);
         // If there are only classic members, no other request checks for changed topics.
-        self.update_consumer_group(step, &id, false);
+        self.update_consumer_group(step, &id, false, None);
         if self.consumer_group(&id).is_some_and(|group| group.has_news_for(&member)) {
             self.expect_join(step, &id, &member);
             return Err(ErrorCode::RebalanceInProgress);

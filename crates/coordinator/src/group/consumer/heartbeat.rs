@@ -98,7 +98,7 @@ impl GroupShard {
         if joins {
             self.cancel_consumer_timers(&id, &entry.member);
         }
-        let subscription_changed = self.write_subscription(step, &id, &entry, new);
+        let subscription_changed = self.write_subscription(step, &id, &entry, new, caller);
         let reconciled = self.reconcile(step, &id, &entry.member, owned.as_ref(), subscription_changed);
         self.start_consumer_session(step, &id, &entry.member);
 
@@ -129,6 +129,7 @@ impl GroupShard {
         id: &GroupId,
         entry: &Entry,
         new: ConsumerMemberValue,
+        caller: &Caller,
     ) -> bool {
         let group = self.consumer_group(id).cloned().unwrap_or_default();
         if let Some(previous) = &entry.replaces {
@@ -151,7 +152,7 @@ impl GroupShard {
         let assignor_changed =
             !group.is_empty() && self.consumer_group(id).and_then(assignor) != assignor(&group);
         let changed = topics_changed || regex_changed && (resolved || had_regex) || assignor_changed;
-        self.update_consumer_group(step, id, changed);
+        self.update_consumer_group(step, id, changed, Some(caller));
         topics_changed || regex_changed
     }
 

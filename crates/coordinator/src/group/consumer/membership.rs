@@ -10,6 +10,7 @@ use super::reconciliation::{MemberState, Owned, Reconciliation};
 use super::regex::TopicRegex;
 use super::settings::ConsumerSettings;
 use super::{ConsumerGroup, ConsumerTimer, revocation_timer};
+use crate::group::Caller;
 use crate::group::assignor::Assignor;
 use crate::group::shard::{GroupShard, Step, TimerKey};
 use crate::group::{
@@ -43,9 +44,17 @@ impl GroupShard {
 
     /// Updates the group epoch and the target assignment. `changed` means that a subscription changed, so the group
     /// needs a new target even if its topics are the same.
-    pub(super) fn update_consumer_group(&mut self, step: &mut Step<'_>, id: &GroupId, changed: bool) {
+    ///
+    /// As in Kafka, regular expressions are resolved with the permissions of `caller`, so not at all without one.
+    pub(super) fn update_consumer_group(
+        &mut self,
+        step: &mut Step<'_>,
+        id: &GroupId,
+        changed: bool,
+        caller: Option<&Caller>,
+    ) {
         self.forget_unused_regexes(step, id);
-        let resolved = self.resolve_regexes(step, id);
+        let resolved = caller.is_some_and(|caller| self.resolve_regexes(step, id, caller));
         self.maybe_raise_epoch(step, id, changed || resolved);
         self.maybe_assign(step, id);
     }
@@ -59,7 +68,7 @@ impl GroupShard {
     }
 
     /// Resolves all regular expressions of the group, if this is due. Returns whether the topics changed.
-    fn resolve_regexes(&mut self, step: &mut Step<'_>, id: &GroupId) -> bool {
+    fn resolve_regexes(&mut self, step: &mut Step<'_>, id: &GroupId, caller: &Caller) -> bool {
         let Some(group) = self.consumer_group(id) else { return false };
         if !self.must_resolve_regexes(step.context, group) {
             return false;
@@ -70,7 +79,8 @@ impl GroupShard {
         for regex in group.subscriptions.regexes() {
             // The expression was valid when the member subscribed, but another version may have accepted more than
             // this one.
-            let topics = TopicRegex::new(regex).map(|regex| regex.topics(image)).unwrap_or_default();
+            let mut topics = TopicRegex::new(regex).map(|regex| regex.topics(image)).unwrap_or_default();
+            topics.retain(|topic| caller.visible_topics.contains(topic));
             let known = group.regexes.get(regex).map(|known| known.topics.as_slice());
             changed |= known.unwrap_or_default() != topics;
             let value = ResolvedRegexValue { topics, version: image.provenance.last_offset.0, time: wall.0 };

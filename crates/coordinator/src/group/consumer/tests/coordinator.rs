@@ -89,7 +89,12 @@ impl Coordinator {
         &mut self,
         request: ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
-        let caller = Caller { version: 1, client_id: "client".into(), client_host: "/10.0.0.1".into() };
+        let caller = Caller {
+            version: 1,
+            client_id: "client".into(),
+            client_host: "/10.0.0.1".into(),
+            ..Caller::default()
+        };
         let id = self.send(GroupRequest::ConsumerHeartbeat(caller, request));
         match self.responses.remove(&id) {
             Some(GroupResponse::ConsumerHeartbeat(response)) => response,

@@ -74,7 +74,7 @@ pub(super) fn encode_assignment(topics: BTreeMap<String, Vec<i32>>, user_data: O
 }
 
 pub(super) fn caller() -> Caller {
-    Caller { version: 5, client_id: "classic".into(), client_host: "/10.0.0.2".into() }
+    Caller { version: 5, client_id: "classic".into(), client_host: "/10.0.0.2".into(), ..Caller::default() }
 }
 
 impl Coordinator {
