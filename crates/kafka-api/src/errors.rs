@@ -106,7 +106,7 @@ pub enum CloseCause {
     /// The error was sent before.
     #[error("authentication failed")]
     LoginFailed,
-    #[error("the address has exceeded its connection_creation_rate")]
+    #[error("connection_creation_rate or max.connection.creation.rate is exceeded")]
     ConnectionRate,
 }
 

@@ -55,7 +55,7 @@ pub(crate) async fn secure(
         // Health checks connect and leave.
         (_, Err(HandshakeError::Tls(error))) if error.kind() != io::ErrorKind::InvalidData => {}
         (Some(audit), Err(error)) => {
-            audit.record(None, AuditEvent::LoginFailed { reason: shortened(&error.to_string()) })
+            audit.record(None, AuditEvent::LoginFailed { reason: shortened(&error.to_string()) });
         }
         _ => {}
     }

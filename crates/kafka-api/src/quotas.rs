@@ -26,6 +26,8 @@ use sensors::{Sensor, Sensors};
 pub use throttle_time::ThrottleTime;
 
 const CONNECTION_RATE: &str = "max.connection.creation.rate";
+/// Clients give up after about this time. A longer queue would spend the whole rate on connections that are gone.
+const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The usage of all clients of this broker.
 pub(crate) struct ClientQuotas {
@@ -112,7 +114,11 @@ impl ClientQuotas {
             }
         }
         let Some(limit) = self.connection_rate(&image) else { return Admission::ServeAfter(Duration::ZERO) };
-        Admission::ServeAfter(self.connections.get(None::<IpAddr>, limit).take(1.0))
+        let sensor = self.connections.get(None::<IpAddr>, limit);
+        if sensor.take(0.0) >= CONNECTION_WAIT_MAX {
+            return Admission::CloseAfter(Duration::ZERO);
+        }
+        Admission::ServeAfter(sensor.take(1.0))
     }
 
     fn connection_rate(&self, image: &MetadataImage) -> Option<f64> {

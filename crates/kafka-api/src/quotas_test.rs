@@ -60,7 +60,7 @@ async fn mutations_over_quota_are_throttled_in_old_versions_and_rejected_in_new_
     let request = |_| CreateTopicsRequest { topics: vec![topic.clone()], ..Default::default() };
     whole
         .sweep(request, |version, response| {
-            check(version >= 6, response.topics[0].error_code, response.throttle_time_ms)
+            check(version >= 6, response.topics[0].error_code, response.throttle_time_ms);
         })
         .await;
     let topic = create_partitions_request::CreatePartitionsTopic {
@@ -71,7 +71,7 @@ async fn mutations_over_quota_are_throttled_in_old_versions_and_rejected_in_new_
     let request = |_| CreatePartitionsRequest { topics: vec![topic.clone()], ..Default::default() };
     whole
         .sweep(request, |version, response| {
-            check(version >= 3, response.results[0].error_code, response.throttle_time_ms)
+            check(version >= 3, response.results[0].error_code, response.throttle_time_ms);
         })
         .await;
     let topic = delete_topics_request::DeleteTopicState {
@@ -84,7 +84,7 @@ async fn mutations_over_quota_are_throttled_in_old_versions_and_rejected_in_new_
     };
     whole
         .sweep(request, |version, response| {
-            check(version >= 5, response.responses[0].error_code, response.throttle_time_ms)
+            check(version >= 5, response.responses[0].error_code, response.throttle_time_ms);
         })
         .await;
 }
@@ -104,4 +104,5 @@ async fn connections_are_limited_by_address_and_by_broker() {
     assert_eq!(last_of(1_105, 3), Admission::ServeAfter(Duration::ZERO));
     whole.test.test.learn(&[setting(ConfigResource::BrokerDefault, "max.connection.creation.rate", "1")]);
     assert_eq!(last_of(1_105, 3), Admission::ServeAfter(Duration::from_secs(5)));
+    assert_eq!(last_of(1, 3), Admission::CloseAfter(Duration::ZERO));
 }

@@ -43,6 +43,16 @@ const OPEN_FILES_MAX: usize = 64;
 /// The metadata log, which is no partition of a broker.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
+pub(crate) struct ControllerStart<'a> {
+    pub(crate) config: &'a NodeConfig,
+    pub(crate) derived: &'a DerivedSettings,
+    pub(crate) cluster_id: &'a str,
+    /// The quorum that this node belongs to.
+    pub(crate) known_quorum: KnownQuorum,
+    pub(crate) fs: Arc<dyn LogFs>,
+    pub(crate) links: Arc<NodeLinks>,
+}
+
 /// A controller that runs and is served.
 #[derive(Debug)]
 pub(crate) struct ControllerRole {
@@ -55,13 +65,8 @@ pub(crate) struct ControllerRole {
 
 impl ControllerRole {
     /// Binds the controller's listeners and starts it. Must be called on its runtime.
-    pub(crate) async fn start(
-        config: &NodeConfig,
-        derived: &DerivedSettings,
-        (cluster_id, known_quorum): (&str, KnownQuorum),
-        fs: Arc<dyn LogFs>,
-        links: &Arc<NodeLinks>,
-    ) -> Result<Self, NodeError> {
+    pub(crate) async fn start(start: ControllerStart<'_>) -> Result<Self, NodeError> {
+        let ControllerStart { config, derived, cluster_id, known_quorum, fs, links } = start;
         let mut sockets = Vec::new();
         for endpoint in &config.listeners.controller {
             let Endpoint { name, host, port } = endpoint;

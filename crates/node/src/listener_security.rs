@@ -142,7 +142,7 @@ impl ListenerSettings<'_> {
             Ok(false) => {}
             Ok(true) => tracing::info!(listener, "reloaded TLS certificates"),
             Err(error) => {
-                tracing::warn!(listener, %error, "cannot reload TLS certificates; keeping the old ones")
+                tracing::warn!(listener, %error, "cannot reload TLS certificates; keeping the old ones");
             }
         });
         Ok(ListenerTls { server, names })

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admin_http::{AdminListener, NodeView};
 use crate::broker_role::{BrokerRole, BrokerStart, Runtimes};
-use crate::controller_role::ControllerRole;
+use crate::controller_role::{ControllerRole, ControllerStart};
 use crate::derived::DerivedSettings;
 use crate::error::{ForeignDirectories, NodeError};
 use crate::metrics::{BrokerView, ControllerView, Observed};
@@ -419,10 +419,15 @@ impl Node {
         let cluster_id = &self.identity.cluster_id;
         self.keep_quorum();
         if self.config.roles.controller {
-            let belongs = (cluster_id.as_str(), self.quorum.clone());
-            let controller =
-                ControllerRole::start(&self.config, &self.derived, belongs, self.fs.clone(), &self.links)
-                    .await?;
+            let start = ControllerStart {
+                config: &self.config,
+                derived: &self.derived,
+                cluster_id,
+                known_quorum: self.quorum.clone(),
+                fs: self.fs.clone(),
+                links: self.links.clone(),
+            };
+            let controller = ControllerRole::start(start).await?;
             tracing::info!(addresses = ?controller.addresses(), "controller joined the metadata quorum");
             let status = controller.status();
             let view = ControllerView { status: status.clone(), metrics: controller.metrics() };

@@ -18,9 +18,12 @@ mod idle;
 mod ipv6;
 mod lag;
 mod librdkafka;
+mod links;
+mod logins;
 mod lost;
 mod moves;
 mod pause;
+mod quotas;
 mod verbs;
 mod views;
 
