@@ -145,7 +145,7 @@ fn read_scope(text: &str) -> Option<Scope> {
 }
 
 /// The reasons why settings have no effect or cannot be used, by the keyword in the table.
-const REASONS: [(&str, &str); 29] = [
+const REASONS: [(&str, &str); 28] = [
     ("threads", "work is spread over the machine's cores; there is no pool of this kind to size"),
     (
         "metrics",
@@ -170,14 +170,13 @@ const REASONS: [(&str, &str); 29] = [
     ("unbuilt", "this is not built yet"),
     ("security", "this part of security is not built yet"),
     ("kerberos", "Kerberos is not served; it counts for nothing"),
-    ("oauth", "logins by OAUTHBEARER are not built yet"),
-    ("tokens", "delegation tokens are not built yet"),
+    ("oauth", "nodes request no tokens for themselves; they authenticate by klamm.node.secret.file"),
+    ("tokens", "an expired token is rejected at once, and removed when another token changes"),
     ("tls", "the TLS library has only safe algorithms, and chooses among them"),
     ("store-type", "the content of the file shows its type"),
     ("node-links", "nodes do not log in to each other as clients"),
-    ("reload", "certificates are read at the start"),
-    ("login-size", "messages before a login have a limit of their own"),
-    ("quotas", "quotas are not built yet"),
+    ("key-set", "a failed download of the keys is repeated every ten seconds"),
+    ("scopes", "permissions come from ACLs, not from the scopes of a token"),
     ("tiering", "tiered storage is not built yet"),
     ("plugin", "there are no plug-in classes, and what they would decide would silently be missing"),
     ("steady", "leaderships go back a few every second, as klamm.leader.rebalance.moves.per.second says"),

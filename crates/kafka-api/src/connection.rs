@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use futures_util::future::FutureExt;
 use futures_util::stream::{FuturesOrdered, StreamExt};
+use klamm_protocol::FrameError;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -128,6 +129,10 @@ pub(crate) struct Connection {
     /// Whether any response bytes were sent.
     has_answered: bool,
     last_active: Instant,
+    /// Until when no request is read, because the client has exceeded a quota.
+    muted_until: Option<Instant>,
+    /// Until when a client of a SASL listener must log in; `None` once it has.
+    login_deadline: Option<Instant>,
     request_window: Option<ProgressWindow>,
     response_window: Option<ProgressWindow>,
     timer: Timer,
@@ -136,7 +141,9 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) fn new(server: Arc<SocketServer>, socket: Transport, peer: Peer) -> Self {
         let now = Instant::now();
+        let login_time = Duration::from_millis(server.config.request_read_timeout_ms);
         Self {
+            login_deadline: peer.session.login_bytes_max().map(|_| now + login_time),
             reader: RequestReader::new(server.config.request_bytes_max, &server.request_memory),
             server,
             socket,
@@ -148,6 +155,7 @@ impl Connection {
             closing: None,
             has_answered: false,
             last_active: now,
+            muted_until: None,
             request_window: None,
             response_window: None,
             timer: Timer::new(now),
@@ -189,6 +197,7 @@ impl Connection {
     fn may_read(&self) -> bool {
         let config = &self.server.config;
         self.closing.is_none()
+            && self.muted_until.is_none()
             && self.responses.len() < config.requests_in_flight_max
             && self.ready_bytes.load(Ordering::Relaxed) < config.responses_queued_bytes_max
     }
@@ -240,7 +249,7 @@ impl Connection {
         while matches!(self.read_state, ReadState::Bytes) && self.may_read() {
             let frame = match self.reader.next_frame() {
                 Ok(Some(frame)) => frame,
-                Ok(None) => return,
+                Ok(None) => return self.apply_login_limits(),
                 Err(error) => return self.refuse(error.into()),
             };
             let bytes = as_u64(decode_bytes_of(&self.server.table, &frame.bytes));
@@ -254,6 +263,19 @@ impl Connection {
         }
     }
 
+    /// A client that has not logged in must not hold much request memory.
+    fn apply_login_limits(&mut self) {
+        if self.login_deadline.is_none() {
+            return;
+        }
+        let len = self.reader.declared_len();
+        match self.peer.session.login_bytes_max() {
+            Some(max) if len > max => self.refuse(FrameError::TooLong { len, max }.into()),
+            Some(_) => {}
+            None => self.login_deadline = None,
+        }
+    }
+
     fn refuse(&mut self, error: RequestError) {
         let _: Result<(), CloseCause> = self.close(error.into());
     }
@@ -262,6 +284,7 @@ impl Connection {
         match dispatch(&self.server.table, &self.peer, frame, decoded) {
             Ok(Dispatched { accepted, response, served }) => {
                 self.server.metrics.request_received();
+                self.maybe_mute();
                 self.responses.push_back(QueuedResponse::new(response, served, &self.ready_bytes));
                 if let Some(accepted) = accepted {
                     self.read_state = ReadState::Order(accepted);
@@ -271,6 +294,12 @@ impl Connection {
                 }
             }
             Err(error) => self.refuse(error),
+        }
+    }
+
+    fn maybe_mute(&mut self) {
+        if let Some(time) = self.peer.session.take_mute() {
+            self.muted_until = self.muted_until.max(Some(Instant::now() + time));
         }
     }
 
@@ -344,6 +373,7 @@ impl Connection {
             })?;
             next = if self.may_write() { self.responses.next().now_or_never().flatten() } else { None };
         }
+        self.maybe_mute();
         self.last_active = Instant::now();
         self.write()
     }
@@ -368,6 +398,7 @@ impl Connection {
     fn is_idle(&self) -> bool {
         self.responses.is_empty()
             && self.writer.is_empty()
+            && self.muted_until.is_none()
             && self.reader.is_between_frames()
             && matches!(self.read_state, ReadState::Bytes)
     }
@@ -401,6 +432,8 @@ impl Connection {
             self.request_window.as_ref().map(ProgressWindow::ends),
             self.response_window.as_ref().map(ProgressWindow::ends),
             self.closing.as_ref().map(|(_, end)| *end),
+            self.muted_until,
+            self.login_deadline,
             self.idle_end(),
             self.buffer_end(),
         ];
@@ -418,6 +451,15 @@ impl Connection {
         }
         if is_over(self.request_window.as_ref().map(ProgressWindow::ends)) {
             return Err(CloseCause::SlowRequest);
+        }
+        if self.login_deadline.take_if(|end| *end <= now).is_some()
+            && self.peer.session.login_bytes_max().is_some()
+        {
+            return Err(CloseCause::SlowRequest);
+        }
+        if is_over(self.muted_until) {
+            self.muted_until = None;
+            self.last_active = now;
         }
         if is_over(self.idle_end()) {
             return Err(CloseCause::Idle);

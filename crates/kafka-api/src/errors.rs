@@ -106,6 +106,8 @@ pub enum CloseCause {
     /// The error was sent before.
     #[error("authentication failed")]
     LoginFailed,
+    #[error("connection_creation_rate or max.connection.creation.rate is exceeded")]
+    ConnectionRate,
 }
 
 /// Why a table of handlers is invalid.

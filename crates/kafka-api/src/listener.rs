@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use klamm_protocol::FrameError;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
@@ -15,8 +16,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::connection::Connection;
 use crate::context::ClientSoftware;
 use crate::dispatch::Peer;
-use crate::errors::{CloseCause, ListenerError};
+use crate::errors::{CloseCause, ListenerError, RequestError};
 use crate::handshake::secure;
+use crate::quotas::Admission;
 use crate::session::ListenerSecurity;
 use crate::socket_server::{AddressSlot, SocketServer};
 use crate::table::BoxFuture;
@@ -391,10 +393,14 @@ fn is_about_one_client(error: &io::Error) -> bool {
 async fn serve(server: Arc<SocketServer>, served: Served, shutdown: CancellationToken) {
     let Served { socket, peer, slots, security } = served;
     server.metrics.opened();
+    let securing = async {
+        apply_connection_quotas(&server, peer.address).await?;
+        secure(socket, &security, &peer).await.map_err(CloseCause::from)
+    };
     let secured = tokio::select! {
         biased;
         () = shutdown.cancelled() => Err(CloseCause::Shutdown),
-        secured = secure(socket, &security) => secured.map_err(CloseCause::from),
+        secured = securing => secured,
     };
     let cause = match secured {
         Ok((transport, session)) => {
@@ -408,9 +414,31 @@ async fn serve(server: Arc<SocketServer>, served: Served, shutdown: Cancellation
     drop(slots);
 }
 
+/// Runs before the TLS handshake, which is the expensive part of a new connection.
+async fn apply_connection_quotas(server: &SocketServer, address: SocketAddr) -> Result<(), CloseCause> {
+    let (delay, outcome) =
+        match server.table.quotas.as_ref().map(|quotas| quotas.admit_connection(address.ip())) {
+            None | Some(Admission::ServeAfter(Duration::ZERO)) => return Ok(()),
+            Some(Admission::ServeAfter(delay)) => (delay, Ok(())),
+            Some(Admission::CloseAfter(delay)) => (delay, Err(CloseCause::ConnectionRate)),
+        };
+    sleep(delay).await;
+    outcome
+}
+
 fn report(server: &SocketServer, peer: &Peer, cause: &CloseCause) {
     let connection = peer.connection.get();
     match cause {
+        // The first bytes of a TLS handshake, read as the length of a request.
+        CloseCause::Refused(RequestError::Frame(FrameError::TooLong {
+            len: 0x1603_0000..0x1604_0000,
+            ..
+        })) if server.is_first_refusal(peer.address.ip()) => {
+            tracing::warn!(
+                connection, peer = %peer.address, listener = %peer.listener,
+                "closed connection: the client uses TLS, and the listener does not; check its security.protocol"
+            );
+        }
         CloseCause::Refused(error) if server.is_first_refusal(peer.address.ip()) => {
             tracing::warn!(connection, peer = %peer.address, %error, "closed connection: invalid request");
         }

@@ -1,7 +1,9 @@
 //! Who a client is, and what it may do.
 //!
-//! **For:** TLS configurations from Kafka's key stores ([`tls`]), SASL exchanges ([`sasl`], [`scram`]), login settings in
-//! the form of JAAS ([`jaas`]), access control lists ([`Authorizer`]), and the other side of all that: [`ClientSecurity`].
+//! **For:** TLS configurations from Kafka's key stores ([`tls`]), SASL exchanges ([`sasl`], [`scram`], [`oauth`],
+//! [`delegation`]), login settings in
+//! the form of JAAS ([`jaas`]), access control lists ([`Authorizer`]), client quotas ([`quota`]),
+//! the audit log ([`audit`]), and the other side of all that: [`ClientSecurity`].
 //!
 //! **Not for:** sockets. `kafka-api` carries the messages, and `node` reads the settings.
 //!
@@ -21,10 +23,14 @@
 )]
 
 mod acl;
+pub mod audit;
 mod authorizer;
 mod client;
+pub mod delegation;
 pub mod jaas;
+pub mod oauth;
 mod principal;
+pub mod quota;
 pub mod sasl;
 pub mod scram;
 mod secret;

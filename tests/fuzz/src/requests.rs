@@ -20,6 +20,7 @@ requests! {
     AddOffsetsToTxnRequest
     AddPartitionsToTxnRequest
     AddRaftVoterRequest
+    AlterClientQuotasRequest
     AlterConfigsRequest
     AlterPartitionReassignmentsRequest
     AlterUserScramCredentialsRequest
@@ -27,6 +28,7 @@ requests! {
     ConsumerGroupDescribeRequest
     ConsumerGroupHeartbeatRequest
     CreateAclsRequest
+    CreateDelegationTokenRequest
     CreatePartitionsRequest
     CreateTopicsRequest
     DeleteAclsRequest
@@ -34,8 +36,10 @@ requests! {
     DeleteRecordsRequest
     DeleteTopicsRequest
     DescribeAclsRequest
+    DescribeClientQuotasRequest
     DescribeClusterRequest
     DescribeConfigsRequest
+    DescribeDelegationTokenRequest
     DescribeGroupsRequest
     DescribeLogDirsRequest
     DescribeProducersRequest
@@ -45,6 +49,7 @@ requests! {
     DescribeUserScramCredentialsRequest
     ElectLeadersRequest
     EndTxnRequest
+    ExpireDelegationTokenRequest
     FetchRequest
     FindCoordinatorRequest
     HeartbeatRequest
@@ -64,6 +69,7 @@ requests! {
     OffsetForLeaderEpochRequest
     ProduceRequest
     RemoveRaftVoterRequest
+    RenewDelegationTokenRequest
     SaslAuthenticateRequest
     SaslHandshakeRequest
     SyncGroupRequest

@@ -100,7 +100,7 @@ impl Entity {
                 (ConfigResource::ClientMetrics(name.to_owned()), "client-metric", ConfigSource::ClientMetrics)
             }
             "clients" | "ips" => {
-                return Err(Ended::err(format!("Settings of {kind} are quotas, which are not supported")));
+                return Err(Ended::err(format!("Settings of {kind} are quotas: use klamm quota")));
             }
             other => {
                 return Err(Ended::err(format!(
