@@ -22,7 +22,7 @@ pub struct DurationCounts {
     /// Of all durations, in seconds.
     pub sum: f64,
     pub count: u64,
-    /// The upper bound of each bucket in seconds, and how many durations are in it. The last bound is [`f64::MAX`].
+    /// The upper bound of each bucket in seconds, and how many durations are in it. The last bound is [`f64::INFINITY`].
     pub buckets: Vec<(f64, u64)>,
 }
 
@@ -38,7 +38,7 @@ impl DurationHistogram {
 
     #[must_use]
     pub fn counts(&self) -> DurationCounts {
-        let bounds = BOUNDS.iter().map(|micros| *micros as f64 / 1e6).chain([f64::MAX]);
+        let bounds = BOUNDS.iter().map(|micros| *micros as f64 / 1e6).chain([f64::INFINITY]);
         let buckets: Vec<_> =
             bounds.zip(self.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed))).collect();
         DurationCounts {
@@ -61,7 +61,7 @@ mod tests {
         }
         let counts = histogram.counts();
         let filled: Vec<_> = counts.buckets.iter().filter(|(_, count)| *count > 0).copied().collect();
-        assert_eq!(filled, [(0.0005, 2), (0.001, 1), (30.0, 1), (f64::MAX, 1)]);
+        assert_eq!(filled, [(0.0005, 2), (0.001, 1), (30.0, 1), (f64::INFINITY, 1)]);
         assert_eq!((counts.count, (counts.sum * 1e6).round()), (5, 60_001_002.0));
     }
 }
