@@ -97,7 +97,7 @@ services:
     command: [console, --bootstrap-server, "klamm-1:19092,klamm-2:19092,klamm-3:19092", --listen, "0.0.0.0:8080", --allow-remote]
     ports: ["127.0.0.1:8080:8080"]
     healthcheck:
-      disable: true
+      test: [CMD, bash, -c, "exec 3<>/dev/tcp/127.0.0.1/8080"]
 
   # For a docker-compose without `--wait`, such as Debian's: `docker-compose run --rm ready` starts all nodes, waits until they
   # are healthy, and shows them.
