@@ -121,10 +121,10 @@ fn options_of_node(config: &NodeConfig) -> Result<Option<ConsoleOptions>, String
     Ok(Some(ConsoleOptions { has_login: plain.is_none(), schema_registry, ..options }))
 }
 
-/// One thread is enough for the people who look at it, and leaves the others to the brokers.
+/// Two threads, so that pages are served while a large response of a broker is decoded.
 fn bind(options: ConsoleOptions) -> Result<(Runtime, Console), ConsoleError> {
     let listen = options.listen;
-    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(|source| ConsoleError::Listen { listen, source })?;
     let console = runtime.block_on(Console::bind(options))?;
     Ok((runtime, console))
