@@ -5,6 +5,7 @@ the number of acknowledged records so far, "stop" by the numbers of acknowledged
 ("missing"), of duplicates ("twice"), of records before one that was sent earlier ("moved"), and of refused ones.
 """
 
+import itertools
 import sys
 import threading
 
@@ -80,7 +81,7 @@ def check(logs):
         for name in range(PRODUCERS):
             numbers = [number for _, other, number in log if other == name]
             twice += len(numbers) - len(set(numbers))
-            moved += sum(later < earlier for earlier, later in zip(numbers, numbers[1:]))
+            moved += sum(later < earlier for earlier, later in itertools.pairwise(numbers))
             offsets = delivered[name, partition]
             missing += sum(at.get(offset) != (name, number) for number, offset in offsets.items())
     return f"missing {missing} twice {twice} moved {moved} refused {len(refused)} {refused[:1]}"

@@ -8,28 +8,36 @@ Each file is a compose file or holds Kubernetes manifests. DIRECTORY has a `klam
 import re
 import subprocess
 import sys
+from collections.abc import Iterator
+from typing import Any
 
-import yaml
+import yaml  # type: ignore[import-untyped, unused-ignore]
+
+# The command of a node, and its variables.
+Node = tuple[list[str], dict[str, str]]
 
 
-def pods(manifest):
+def expand(value: str, known: dict[str, str]) -> str:
+    """Replaces each $(NAME). A variable that is not there yet stays as it is written."""
+    return re.sub(r"\$\((\w+)\)", lambda found: known.get(found[1], found[0]), value)
+
+
+def pods(manifest: dict[str, Any]) -> Iterator[Node]:
     """The commands and variables of all pods of a StatefulSet, as Kubernetes fills them in."""
     name, spec = manifest["metadata"]["name"], manifest["spec"]
     (container,) = spec["template"]["spec"]["containers"]
     for number in range(spec["replicas"]):
         fields = {"metadata.name": f"{name}-{number}", "metadata.namespace": "default"}
-        variables = {}
+        variables: dict[str, str] = {}
         for variable in container["env"]:
             value = variable.get("value")
             if value is None:
                 value = fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
-            # A variable that is not there yet stays as it is written.
-            known = dict(variables)
-            variables[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda found: known.get(found[1], found[0]), value)
+            variables[variable["name"]] = expand(value, variables)
         yield container["command"], variables
 
 
-def nodes(compose):
+def nodes(compose: dict[str, Any]) -> Iterator[Node]:
     """The same of the services that have settings; variables of the compose file have their defaults."""
     for service in compose["services"].values():
         settings = service.get("environment", {})
@@ -38,7 +46,7 @@ def nodes(compose):
             yield ["klamm", "server"], defaults
 
 
-def main(directory, *files):
+def main(directory: str, *files: str) -> None:
     for file in files:
         with open(file, encoding="utf-8") as text:
             documents = list(yaml.safe_load_all(text))
