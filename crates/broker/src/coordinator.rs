@@ -30,6 +30,7 @@ mod replica_growth;
 mod runtime;
 mod shard_task;
 mod transaction_coordinator;
+mod verifications;
 
 pub use error::CoordinatorError;
 pub use group_coordinator::{GroupCoordinator, GroupCoordinatorConfig, Groups};
@@ -41,3 +42,4 @@ pub use partitioning::partition_for_key;
 pub use runtime::{CoordinatorConfig, CoordinatorRuntime, PendingReply, RequestGuard, TransactionEnd};
 pub(crate) use transaction_coordinator::TRANSACTIONS_TOPIC;
 pub use transaction_coordinator::{TransactionCoordinator, TransactionCoordinatorConfig};
+pub use verifications::{VerificationGuard, Verifications};

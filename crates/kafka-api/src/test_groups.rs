@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
-use klamm_broker::coordinator::{PendingReply, RequestGuard};
+use klamm_broker::coordinator::{PendingReply, RequestGuard, Verifications};
 use klamm_broker::{CoordinatorError, Deadline, Groups};
 use klamm_coordinator::group::{GroupQuery, GroupRequest, GroupResponse};
 use klamm_protocol::messages::list_groups_response::ListedGroup;
@@ -27,6 +27,7 @@ pub(crate) struct TestGroups {
     pub(crate) replies: Mutex<VecDeque<Reply>>,
     pub(crate) coordinator: Mutex<Result<BrokerId, CoordinatorError>>,
     pub(crate) listed: Mutex<Result<Vec<ListedGroup>, CoordinatorError>>,
+    verifications: Verifications,
 }
 
 impl TestGroups {
@@ -36,6 +37,7 @@ impl TestGroups {
             replies: Mutex::default(),
             coordinator: Mutex::new(Err(CoordinatorError::NotAvailable)),
             listed: Mutex::new(Ok(Vec::new())),
+            verifications: Verifications::default(),
         })
     }
 
@@ -50,6 +52,10 @@ impl TestGroups {
 }
 
 impl Groups for TestGroups {
+    fn verifications(&self) -> &Verifications {
+        &self.verifications
+    }
+
     fn find<'a>(&'a self, _: &'a str, _: Deadline) -> BoxFuture<'a, Result<BrokerId, CoordinatorError>> {
         let found = *self.coordinator.lock().unwrap();
         Box::pin(async move { found })

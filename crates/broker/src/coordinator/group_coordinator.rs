@@ -16,6 +16,7 @@ use super::internal_topic::{InternalTopic, InternalTopicConfig};
 use super::metrics::CoordinatorMetrics;
 use super::replica_growth::keep_replicated;
 use super::runtime::{CoordinatorConfig, CoordinatorRuntime, PendingReply, RequestGuard};
+use super::verifications::Verifications;
 use crate::clock::Clock;
 use crate::controller_client::ControllerClient;
 use crate::metadata::MetadataCache;
@@ -68,6 +69,9 @@ pub trait Groups: Send + Sync + fmt::Debug {
         guard: Option<RequestGuard>,
     ) -> PendingReply<GroupResponse>;
 
+    /// The transactional commits that wait for the transaction coordinator.
+    fn verifications(&self) -> &Verifications;
+
     /// Reads the committed state of `group`.
     fn query(
         &self,
@@ -90,6 +94,7 @@ pub struct GroupCoordinator {
     topic: Arc<InternalTopic>,
     metadata: Arc<MetadataCache>,
     pub(super) peers: BrokerPeers,
+    pub(crate) verifications: Verifications,
 }
 
 impl GroupCoordinator {
@@ -113,6 +118,7 @@ impl GroupCoordinator {
             topic: Arc::new(InternalTopic::new(topic, controller)),
             metadata,
             peers,
+            verifications: Verifications::default(),
         }
     }
 
@@ -166,6 +172,10 @@ impl Groups for GroupCoordinator {
         guard: Option<RequestGuard>,
     ) -> PendingReply<GroupResponse> {
         self.runtime.request(group, request, guard)
+    }
+
+    fn verifications(&self) -> &Verifications {
+        &self.verifications
     }
 
     fn query(

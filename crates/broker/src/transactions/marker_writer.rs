@@ -64,6 +64,7 @@ impl MarkerWriter {
                 committed: marker.committed,
                 bumps_epoch: marker.bumps_epoch,
             };
+            self.groups.verifications.on_marker(at.partition, marker.producer.id);
             self.groups.runtime().end_transaction(at.partition, end).done().await
         } else {
             self.append(marker, &partition).await

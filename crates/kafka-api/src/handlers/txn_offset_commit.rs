@@ -114,9 +114,12 @@ async fn commit(
 ) -> Result<Codes, ErrorCode> {
     let partition = offsets_partition(parts, &request.group_id).ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let adds = context.version >= ADDS_SINCE;
+    let producer = producer(request.producer_id, request.producer_epoch);
+    // For newer clients the marker's epoch does the same.
+    let guard = (!adds).then(|| parts.groups.verifications().begin(partition.partition, producer.id));
     let enrolment = Enrolment {
         id: request.transactional_id.as_str().into(),
-        producer: producer(request.producer_id, request.producer_epoch),
+        producer,
         partitions: BTreeSet::from([partition]),
         kind: if adds { EnrolmentKind::Add } else { EnrolmentKind::Verify },
     };
@@ -134,8 +137,13 @@ async fn commit(
     }
     let group = request.group_id.clone();
     let commit = GroupRequest::CommitTransactionalOffsets(caller(context), request);
-    let response =
-        Asked::new(&parts.groups, &group, commit).response(picked!(CommitTransactionalOffsets)).await?;
+    let queue = || Asked::new(&parts.groups, &group, commit);
+    let asked = match guard {
+        // The marker may be a late copy of an earlier one, so the client is to try again.
+        Some(guard) => guard.unless_ended(queue).ok_or(ErrorCode::CoordinatorLoadInProgress)?,
+        None => queue(),
+    };
+    let response = asked.response(picked!(CommitTransactionalOffsets)).await?;
     let codes = response.topics.into_iter().flat_map(|topic| {
         let partitions = topic.partitions.into_iter();
         partitions.map(move |one| {
