@@ -36,4 +36,4 @@ pub use log_limiter::LogLimiter;
 pub use refused_calls::RefusedCalls;
 pub use server::{ServeError, ServerConfig, serve};
 pub use status::{ControllerLocation, RpcError};
-pub use traffic_class::{LaneLimits, TrafficClass};
+pub use traffic_class::{TrafficClass, TrafficLimits};

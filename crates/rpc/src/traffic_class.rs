@@ -14,9 +14,9 @@ pub enum TrafficClass {
     Bulk,
 }
 
-/// Limits that follow from what a lane carries.
+/// Limits that follow from what a connection carries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LaneLimits {
+pub struct TrafficLimits {
     /// The longest message that may be received, in bytes. Give it to `max_decoding_message_size` of the stub on
     /// both sides: the default of the stubs, 4 MiB, is shorter than a metadata entry may be.
     pub message_bytes_max: usize,
@@ -33,20 +33,20 @@ pub struct LaneLimits {
 const MIB: u32 = 1 << 20;
 
 impl TrafficClass {
-    /// All lanes.
+    /// All traffic classes.
     pub const ALL: [Self; 3] = [Self::Raft, Self::Control, Self::Bulk];
 
     #[must_use]
-    pub const fn limits(self) -> LaneLimits {
+    pub const fn limits(self) -> TrafficLimits {
         match self {
-            Self::Raft | Self::Control => LaneLimits {
+            Self::Raft | Self::Control => TrafficLimits {
                 message_bytes_max: 64 * MIB as usize,
                 stream_window_bytes: 4 * MIB,
                 connection_window_bytes: 8 * MIB,
                 keep_alive_interval: Duration::from_secs(1),
                 keep_alive_timeout: Duration::from_secs(2),
             },
-            Self::Bulk => LaneLimits {
+            Self::Bulk => TrafficLimits {
                 // A fetch response contains at least one batch, and topics may allow very large batches.
                 message_bytes_max: 256 * MIB as usize,
                 stream_window_bytes: 16 * MIB,

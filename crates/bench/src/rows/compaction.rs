@@ -10,8 +10,8 @@ use bytes::Bytes;
 use klamm_client::{ConfigOperation, ConfigResource, OwnedRecord, Producer, ProducerOptions};
 use klamm_record::{Codec, Compression};
 use klamm_tests::cluster::wait_for;
-use klamm_types::{BrokerId, PartitionId, Timestamp, TopicName, TopicPartition};
 use klamm_tests::distribution::Distribution;
+use klamm_types::{BrokerId, PartitionId, Timestamp, TopicName, TopicPartition};
 use tokio::time::{Instant, interval, sleep};
 
 use super::Run;
@@ -73,7 +73,11 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         };
         let p99 = |times: &Distribution| times.quantile(0.99).as_secs_f64() * 1000.0;
         let report = &mut *run.report;
-        report.rate(row, &what("MiB/s of records compacted"), &values(&|pass| mib / pass.time.as_secs_f64()))?;
+        report.rate(
+            row,
+            &what("MiB/s of records compacted"),
+            &values(&|pass| mib / pass.time.as_secs_f64()),
+        )?;
         report.figure(row, &what("s of CPU per GiB"), &values(&|pass| pass.cpu_seconds / mib * 1024.0))?;
         report.figure(row, &what("ms p99 of a producer before"), &values(&|pass| p99(&pass.usual)))?;
         report.figure(row, &what("ms p99 of a producer meanwhile"), &values(&|pass| p99(&pass.meanwhile)))?;

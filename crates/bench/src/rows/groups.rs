@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
-use klamm_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use klamm_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use klamm_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use klamm_tests::cluster::wait_for;
 use klamm_tests::distribution::Distribution;
 use klamm_tests::light_group::{LightGroup, Protocol, coordinator, leave_all};

@@ -230,8 +230,8 @@ mod tests {
         let request = DescribeTopicPartitionsRequest { response_partition_limit: 9, ..Default::default() };
         let response = answer(handler.handle(context_of::<DescribeTopicPartitionsRequest>(0), request));
         let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let told: Vec<_> = partitions.map(|partition| partition.offline_replicas.len()).collect();
-        assert_eq!(told, [0, 0, 1, 0, 1, 1]);
+        let reported: Vec<_> = partitions.map(|partition| partition.offline_replicas.len()).collect();
+        assert_eq!(reported, [0, 0, 1, 0, 1, 1]);
     }
 
     #[test]
@@ -246,8 +246,8 @@ mod tests {
         let (topics, next) = ask(&["none", "a/b", "c"], 9, None);
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
         let invalid = ErrorCode::InvalidTopicException.code();
-        let told: Vec<_> = topics.iter().map(|(name, code, _)| (name.as_str(), *code)).collect();
-        assert_eq!((told, next), (vec![("a/b", invalid), ("c", 0), ("none", unknown)], None));
+        let reported: Vec<_> = topics.iter().map(|(name, code, _)| (name.as_str(), *code)).collect();
+        assert_eq!((reported, next), (vec![("a/b", invalid), ("c", 0), ("none", unknown)], None));
     }
 
     #[test]

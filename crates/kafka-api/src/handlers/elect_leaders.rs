@@ -149,7 +149,7 @@ mod tests {
         Outcome::ElectLeaders(ElectLeadersOutcome { partitions: partitions.iter().map(partition).collect() })
     }
 
-    fn told(response: &ElectLeadersResponse) -> Vec<(&str, Vec<(i32, i16)>)> {
+    fn reported(response: &ElectLeadersResponse) -> Vec<(&str, Vec<(i32, i16)>)> {
         let topics = response.replica_election_results.iter();
         topics
             .map(|topic| {
@@ -170,7 +170,7 @@ mod tests {
         ])));
         let response = ask(&test, 2, request(UNCLEAN, Some(&[("b", &[0]), ("a", &[1, 0])])));
         assert_eq!(response.error_code, 0);
-        assert_eq!(told(&response), [("a", vec![(1, not_needed.code()), (0, 0)]), ("b", vec![(0, 0)])]);
+        assert_eq!(reported(&response), [("a", vec![(1, not_needed.code()), (0, 0)]), ("b", vec![(0, 0)])]);
         let [Change::ElectLeaders(change)] = &test.changes()[..] else { panic!("one change") };
         assert!(change.unclean && !change.all);
         assert_eq!(change.partitions.len(), 3);
@@ -181,10 +181,10 @@ mod tests {
         let test = TestCluster::with_brokers(&[(1, false)]);
         test.reply(Ok(outcome(&[("a", 3, ErrorCode::None)])));
         let response = ask(&test, 1, request(PREFERRED, None));
-        assert_eq!(told(&response), [("a", vec![(3, 0)])]);
+        assert_eq!(reported(&response), [("a", vec![(3, 0)])]);
         let [Change::ElectLeaders(change)] = &test.changes()[..] else { panic!("one change") };
         assert!(!change.unclean && change.all && change.partitions.is_empty());
-        assert!(told(&ask(&test, 1, request(PREFERRED, Some(&[])))).is_empty());
+        assert!(reported(&ask(&test, 1, request(PREFERRED, Some(&[])))).is_empty());
         assert_eq!(test.changes().len(), 1);
     }
 
@@ -195,7 +195,7 @@ mod tests {
         for (version, top) in [(0, 0), (1, code)] {
             test.reply(Err(timed_out()));
             let response = ask(&test, version, request(PREFERRED, Some(&[("a", &[0])])));
-            assert_eq!((response.error_code, told(&response)), (top, vec![("a", vec![(0, code)])]));
+            assert_eq!((response.error_code, reported(&response)), (top, vec![("a", vec![(0, code)])]));
         }
         let response = ask(&test, 1, request(7, None));
         assert_eq!(response.error_code, ErrorCode::InvalidRequest.code());

@@ -82,8 +82,8 @@ fn resources(view: &ClusterView, kind: ResourceKind) -> Vec<ConfigResource> {
             })
             .collect(),
     };
-    let told = names.into_iter();
-    told.map(|resource_name| ConfigResource { resource_name, resource_type: kind.code() }).collect()
+    let reported = names.into_iter();
+    reported.map(|resource_name| ConfigResource { resource_name, resource_type: kind.code() }).collect()
 }
 
 #[cfg(test)]
@@ -106,19 +106,19 @@ mod tests {
         answer(handler.handle(context_of::<ListConfigResourcesRequest>(version), request))
     }
 
-    fn told(response: &ListConfigResourcesResponse) -> Vec<(i8, &str)> {
+    fn reported(response: &ListConfigResourcesResponse) -> Vec<(i8, &str)> {
         response.config_resources.iter().map(|r| (r.resource_type, r.resource_name.as_str())).collect()
     }
 
     #[test]
     fn all_kinds_are_told_in_order_and_one_at_a_time() {
         let all = [(2, "a"), (2, "b"), (4, "1"), (8, "1"), (16, "m"), (32, "g")];
-        assert_eq!(told(&ask(1, &[], None)), all);
+        assert_eq!(reported(&ask(1, &[], None)), all);
         assert_eq!(
-            told(&ask(1, &[ResourceKind::Group, ResourceKind::Topic], None)),
+            reported(&ask(1, &[ResourceKind::Group, ResourceKind::Topic], None)),
             [all[0], all[1], all[5]]
         );
-        assert_eq!(told(&ask(0, &[], None)), [all[4]]);
+        assert_eq!(reported(&ask(0, &[], None)), [all[4]]);
     }
 
     #[test]

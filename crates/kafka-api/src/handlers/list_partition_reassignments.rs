@@ -115,9 +115,9 @@ mod tests {
             adding_replicas: vec![2],
             removing_replicas: vec![1],
         };
-        let told = [("moving".to_owned(), vec![moving])];
-        assert_eq!(ask(None), told);
-        assert_eq!(ask(Some(&[("moving", &[0, 1, 7, -1]), ("none", &[0]), ("a/b", &[0])])), told);
+        let reported = [("moving".to_owned(), vec![moving])];
+        assert_eq!(ask(None), reported);
+        assert_eq!(ask(Some(&[("moving", &[0, 1, 7, -1]), ("none", &[0]), ("a/b", &[0])])), reported);
         assert_eq!(ask(Some(&[("still", &[0]), ("moving", &[0])])), []);
         assert_eq!(ask(Some(&[])), []);
     }

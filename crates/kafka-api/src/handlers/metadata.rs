@@ -74,8 +74,8 @@ impl Handler for MetadataHandler {
         let missing = self.missing(&request, &context);
         let cluster = self.cluster.clone();
         let view = cluster.view(&context.listener);
-        let tells_of_leaders = tells_of_leaders(&cluster, &view, &request, context.version);
-        if missing.is_empty() && !tells_of_leaders {
+        let includes_leaders = includes_leaders(&cluster, &view, &request, context.version);
+        if missing.is_empty() && !includes_leaders {
             return PendingResponse::ready(Response::Message(describe(
                 &cluster,
                 &view,
@@ -85,7 +85,7 @@ impl Handler for MetadataHandler {
         }
         let creations = self.creations.clone();
         PendingResponse::later(async move {
-            if tells_of_leaders {
+            if includes_leaders {
                 cluster.metadata.failures_noticed().await;
                 let view = cluster.view(&context.listener);
                 for suspect in suspected_leaders(&cluster, &view, &request, context.version) {
@@ -102,7 +102,7 @@ impl Handler for MetadataHandler {
 }
 
 /// Whether the response may name another node as a leader.
-fn tells_of_leaders(cluster: &Cluster, view: &ClusterView, request: &MetadataRequest, version: i16) -> bool {
+fn includes_leaders(cluster: &Cluster, view: &ClusterView, request: &MetadataRequest, version: i16) -> bool {
     let names_topics = version == 0 || request.topics.as_ref().is_none_or(|topics| !topics.is_empty());
     names_topics && view.usable_nodes().any(|node| node.id != cluster.broker)
 }

@@ -151,7 +151,7 @@ fn kafka_configs_sets_describes_and_deletes_passwords() {
     shows("SCRAM-SHA-512=iterations=8192");
     for (change, reason) in [
         ("--delete-config SCRAM-SHA-256", "ResourceNotFoundException"),
-        ("--add-config producer_byte_rate=1", "quotas are not supported"),
+        ("--add-config producer_byte_rate=1", "use klamm quota"),
         ("--add-config SCRAM-SHA-256=[iterations=9000,password=secret]", "up to 8192"),
         ("--add-config SCRAM-SHA-256=[password=secret],SCRAM-SHA-512=[password=x]", "same password"),
     ] {

@@ -158,7 +158,12 @@ impl TopicConfigDef {
     }
 
     /// Sets its value in `config` from a value in units of `scale`.
-    pub(super) fn set_scaled(&self, config: &mut LogConfig, text: &str, scale: i64) -> Result<(), ValueError> {
+    pub(super) fn set_scaled(
+        &self,
+        config: &mut LogConfig,
+        text: &str,
+        scale: i64,
+    ) -> Result<(), ValueError> {
         let text = text.trim();
         match &self.slot {
             Slot::Flag { set, .. } => set(config, flag(text)?),

@@ -100,8 +100,10 @@ pub(super) fn excesses(sources: &Sources<'_>) -> BTreeMap<Subject, Excess> {
 /// Compares what exceeds a limit with the exceptions.
 pub(super) fn check(sources: &Sources<'_>, ratchet: &Ratchet) -> Vec<Finding> {
     let excesses = excesses(sources);
-    let mut findings: Vec<_> =
-        excesses.iter().filter_map(|(subject, excess)| compare_with_ratchet(subject, *excess, ratchet)).collect();
+    let mut findings: Vec<_> = excesses
+        .iter()
+        .filter_map(|(subject, excess)| compare_with_ratchet(subject, *excess, ratchet))
+        .collect();
     findings.extend(ratchet.unused(&excesses));
     findings.extend(ratchet.unreadable());
     findings

@@ -48,7 +48,8 @@ async fn run(driver: Driver, admin: Admin, bootstrap: String) {
     let name = driver.client.name;
     let mut prepared = driver.prepared("transact", &bootstrap, &[] as &[Value]);
     let mut child = prepared.command.stdin(Stdio::piped()).stderr(Stdio::inherit()).spawn().unwrap();
-    let (steps, answers) = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()).lines());
+    let (steps, answers) =
+        (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()).lines());
     let mut producers = Producers { name, admin, steps, answers };
     producers.fence().await;
     producers.time_out().await;
@@ -140,7 +141,8 @@ impl Producers {
         step["producer"] = json!(producer);
         let what = format!("{}: {} of {producer}", self.name, step["do"]);
         self.steps.write_all(format!("{step}\n").as_bytes()).await.unwrap();
-        let line = timeout(DRIVER_TIME_MAX, self.answers.next_line()).await.expect(&what).unwrap().expect(&what);
+        let line =
+            timeout(DRIVER_TIME_MAX, self.answers.next_line()).await.expect(&what).unwrap().expect(&what);
         let answer: Value = parse(&what, line.as_bytes());
         answer["error"].as_str().map_or(Ok(()), |error| Err(format!("{what}: {error}")))
     }

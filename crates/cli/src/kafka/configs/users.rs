@@ -48,7 +48,7 @@ impl Change {
         for (name, operation) in changes {
             let Some((_, code)) = MECHANISMS.iter().find(|(mechanism, _)| mechanism == name) else {
                 return Err(Ended::err(format!(
-                    "Users have only SCRAM-SHA-256 and SCRAM-SHA-512, not {name}; quotas are not supported"
+                    "Users have only SCRAM-SHA-256 and SCRAM-SHA-512, not {name}; for quotas use klamm quota"
                 )));
             };
             let ConfigOperation::Set(credential) = operation else {
