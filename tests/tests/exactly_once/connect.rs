@@ -126,7 +126,7 @@ impl Worker {
              value.converter=org.apache.kafka.connect.storage.StringConverter\n\
              exactly.once.source.support=enabled\nconsumer.isolation.level=read_committed\n\
              plugin.discovery=service_load\noffset.flush.interval.ms=1000\n\
-             session.timeout.ms=2000\nheartbeat.interval.ms=300\nscheduled.rebalance.max.delay.ms=0\n",
+             session.timeout.ms=6000\nheartbeat.interval.ms=300\nscheduled.rebalance.max.delay.ms=0\n",
             bootstrap(cluster),
         )
     }

@@ -29,6 +29,7 @@ async fn no_acknowledged_offset_goes_back_when_the_coordinator_is_killed() {
     eprintln!(
         "longest time between two acknowledged commits of a group, over a kill of its coordinator: {gaps}"
     );
+    assert!(gaps.max() < PATIENCE);
 }
 
 /// The figures of `docs/benchmarks.md`.

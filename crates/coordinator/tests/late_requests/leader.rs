@@ -98,7 +98,7 @@ impl Leader {
         self.log.advance_high_watermark(self.log.log_end_offset());
         if let Ok(info) = &appended {
             self.change_group(|group| {
-                group.on_marker(info.first_offset, pending.producer.id, pending.committed)
+                group.on_marker(info.first_offset, pending.producer.id, pending.committed);
             });
         }
         match appended {
