@@ -197,7 +197,8 @@ impl Connection {
     fn may_read(&self) -> bool {
         let config = &self.server.config;
         self.closing.is_none()
-            && self.muted_until.is_none()
+            // Other connections wait for the reserve, so the request that holds it is read to its end.
+            && (self.muted_until.is_none() || self.reader.is_on_reserve())
             && self.responses.len() < config.requests_in_flight_max
             && self.ready_bytes.load(Ordering::Relaxed) < config.responses_queued_bytes_max
     }

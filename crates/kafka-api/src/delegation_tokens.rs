@@ -68,14 +68,20 @@ impl TokenRequest {
         }
     }
 
+    /// The tokens that are valid, or have expired too recently to be removed.
+    pub(crate) fn kept_tokens(&self) -> impl Iterator<Item = DelegationToken> {
+        DelegationToken::ids(&self.image).filter_map(|id| self.kept_token(id))
+    }
+
+    fn kept_token(&self, id: &str) -> Option<DelegationToken> {
+        DelegationToken::find(&self.image, id)
+            .filter(|token| self.now.millis_since(token.expires) <= EXPIRED_KEPT_MS)
+    }
+
     /// Commits the change of a token. Also removes expired tokens, so that they cannot accumulate.
     pub(crate) async fn store(&self, id: &str, stored: StoredChange) -> Result<(), ErrorCode> {
-        let is_obsolete = |id: &&str| {
-            DelegationToken::find(&self.image, id)
-                .is_none_or(|token| self.now.millis_since(token.expires) > EXPIRED_KEPT_MS)
-        };
         let mut changes: Changes = DelegationToken::ids(&self.image)
-            .filter(is_obsolete)
+            .filter(|id| self.kept_token(id).is_none())
             .take(REMOVALS_MAX)
             .map(|id| (id.to_owned(), DelegationToken::removal()))
             .collect();

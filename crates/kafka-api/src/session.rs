@@ -27,6 +27,8 @@ use crate::audit::ConnectionAudit;
 
 /// How often a connection in use checks that its user or delegation token still exists.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The least time between two re-authentications of a connection, which no quota limits (KIP-368).
+const RENEWAL_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Java clients overflow when they convert a much longer session lifetime to nanoseconds.
 const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
@@ -93,6 +95,8 @@ struct Login {
     mechanism: Option<SaslMechanism>,
     /// When the client must have logged in again.
     ends: Option<Instant>,
+    /// When it last began to.
+    renewed: Option<Instant>,
     /// With the time at which it was last known to be valid.
     credential: Option<(Credential, Instant)>,
     exchange: Option<SaslExchange>,
@@ -113,6 +117,7 @@ impl Login {
             principal,
             mechanism: None,
             ends: None,
+            renewed: None,
             credential: None,
             exchange: None,
             is_bare: false,
@@ -239,9 +244,13 @@ impl Session {
         let mut login = self.login.lock();
         let offered = &sasl.config.mechanisms;
         let names = offered.iter().map(|mechanism| mechanism.name().to_owned()).collect();
-        if login.exchange.is_some() || (login.principal.is_some() && login.ends.is_none()) {
+        let is_renewal = login.principal.is_some();
+        let may_renew =
+            login.ends.is_some() && login.renewed.is_none_or(|last| last.elapsed() >= RENEWAL_INTERVAL_MIN);
+        if login.exchange.is_some() || (is_renewal && !may_renew) {
             return (ErrorCode::IllegalSaslState, names);
         }
+        login.renewed = is_renewal.then(Instant::now);
         match SaslMechanism::from_name(mechanism).filter(|mechanism| offered.contains(mechanism)) {
             Some(mechanism) => {
                 // A session never changes its mechanism.
@@ -422,6 +431,8 @@ mod tests {
         assert!(!session.admits(ApiKey::Produce) && session.admits(ApiKey::SaslHandshake));
         session.handshake(1, "PLAIN");
         assert!(session.authenticate(b"\0alice\0secret").is_ok() && session.admits(ApiKey::Produce));
+        assert_eq!(session.handshake(1, "PLAIN").0, ErrorCode::IllegalSaslState);
+        tokio::time::advance(RENEWAL_INTERVAL_MIN).await;
         session.handshake(1, "PLAIN");
         assert!(session.authenticate(b"\0bob\0secret").is_err() && session.has_failed());
     }

@@ -94,6 +94,11 @@ impl TokenValidator {
     }
 
     fn verified_claims(&self, token: &str) -> Result<Map<String, Value>, TokenError> {
+        /// The header is parsed before its signature is checked, into many times its size.
+        const TOKEN_BYTES_MAX: usize = 64 << 10;
+        if token.len() > TOKEN_BYTES_MAX {
+            return Err(TokenError::Malformed);
+        }
         let decode = |part| BASE64_URL.decode(part).map_err(|_| TokenError::Malformed);
         let object =
             |part| serde_json::from_slice::<Map<_, _>>(&decode(part)?).map_err(|_| TokenError::Malformed);

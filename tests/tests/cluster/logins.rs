@@ -69,10 +69,10 @@ async fn tokens_log_in_and_are_audited() {
 }
 
 async fn sessions_are_renewed_by_the_same_user(listener: &Listener) {
-    let connection = listener.user("alice").await;
     for (user, expected) in
         [("alice", (0, 3_600_000)), ("bob", (ErrorCode::SaslAuthenticationFailed.code(), 0))]
     {
+        let connection = listener.user("alice").await;
         connection.call(&SaslHandshakeRequest { mechanism: "OAUTHBEARER".to_owned() }).await.unwrap();
         let auth_bytes = format!("n,,\x01auth=Bearer {}\x01\x01", listener.jwt(user, "kafka")).into();
         let response = connection.call(&SaslAuthenticateRequest { auth_bytes }).await.unwrap();
@@ -92,6 +92,9 @@ async fn delegation_tokens_belong_to_their_users(listener: &Listener) {
         carol.call(&for_alice).await.unwrap().error_code,
         ErrorCode::DelegationTokenAuthorizationFailed.code()
     );
+    let renewers = vec![CreatableRenewers::default(); 33];
+    let refused = alice.call(&CreateDelegationTokenRequest { renewers, ..Default::default() }).await;
+    assert_eq!(refused.unwrap().error_code, ErrorCode::PolicyViolation.code());
     for version in CreateDelegationTokenRequest::VERSIONS.iter() {
         let renewers =
             vec![CreatableRenewers { principal_type: "User".to_owned(), principal_name: "bob".to_owned() }];

@@ -13,6 +13,11 @@ use crate::context::RequestContext;
 use crate::delegation_tokens::{TokenRequest, requester_of};
 use crate::table::{Handler, PendingResponse, Response};
 
+/// Every user may create tokens, and every node keeps them in memory.
+const TOKENS_PER_REQUESTER_MAX: usize = 1_000;
+const RENEWERS_MAX: usize = 32;
+const NAME_BYTES_MAX: usize = 512;
+
 pub(crate) struct CreateDelegationTokenHandler {
     cluster: Arc<Cluster>,
 }
@@ -60,6 +65,10 @@ async fn create(
     {
         return Err(ErrorCode::DelegationTokenAuthorizationFailed);
     }
+    let requested = admitted.kept_tokens().filter(|token| token.terms.users.requester == requester);
+    if request.renewers.len() > RENEWERS_MAX || requested.count() >= TOKENS_PER_REQUESTER_MAX {
+        return Err(ErrorCode::PolicyViolation);
+    }
     let renewers =
         request.renewers.into_iter().map(|renewer| user(&renewer.principal_type, renewer.principal_name));
     let users = TokenUsers { owner, requester, renewers: renewers.collect::<Result<_, _>>()? };
@@ -83,5 +92,8 @@ async fn create(
 }
 
 fn user(principal_type: &str, name: String) -> Result<String, ErrorCode> {
+    if name.len() > NAME_BYTES_MAX {
+        return Err(ErrorCode::PolicyViolation);
+    }
     if principal_type == Principal::TYPE { Ok(name) } else { Err(ErrorCode::InvalidPrincipalType) }
 }

@@ -2,6 +2,7 @@
 //!
 //! Those of other users need `Describe` on the token or `DescribeTokens` on its owner.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use klamm_protocol::messages::describe_delegation_token_response::{
@@ -54,12 +55,14 @@ fn describe(
     context: &RequestContext,
     request: &DescribeDelegationTokenRequest,
 ) -> Vec<DescribedDelegationToken> {
+    let owners: Option<HashSet<&String>> = request.owners.as_ref().map(|owners| {
+        let users = owners.iter().filter(|owner| owner.principal_type == Principal::TYPE);
+        users.map(|owner| &owner.principal_name).collect()
+    });
     let is_asked = |token: &DelegationToken| {
-        request.owners.as_ref().is_none_or(|owners| {
-            owners.iter().any(|owner| {
-                owner.principal_type == Principal::TYPE && token.terms.users.contains(&owner.principal_name)
-            })
-        })
+        let users = &token.terms.users;
+        let mut names = [&users.owner, &users.requester].into_iter().chain(&users.renewers);
+        owners.as_ref().is_none_or(|owners| names.any(|name| owners.contains(name)))
     };
     let is_visible = |token: &DelegationToken| {
         let Some(access) = &context.access else { return true };
@@ -68,8 +71,8 @@ fn describe(
             || access.sees(Operation::Describe, ResourceType::DelegationToken, &token.id)
             || access.sees(Operation::DescribeTokens, ResourceType::User, &owner)
     };
-    DelegationToken::ids(&admitted.image)
-        .filter_map(|id| DelegationToken::find(&admitted.image, id))
+    admitted
+        .kept_tokens()
         .filter(|token| admitted.now < token.expires && is_visible(token) && is_asked(token))
         .map(|token| described(admitted, token, context.version))
         .collect()
