@@ -380,19 +380,24 @@ impl Links {
         shutdown: &CancellationToken,
     ) -> (GroupCoordinator, Transactions) {
         let replicas = || Arc::clone(&self.replicas);
-        let metadata = || (self.controller.clone(), Arc::clone(&self.metadata));
+        let metadata = (self.controller.clone(), Arc::clone(&self.metadata));
         let peers = BrokerPeers {
             identity: self.identity.clone(),
             channels: options.channels.clone(),
             metadata: Arc::clone(&self.metadata),
             listener: options.inter_broker_listener.as_str().into(),
         };
-        let groups =
-            GroupCoordinator::new(options.groups.clone(), replicas(), self.clock, metadata(), peers.clone());
+        let groups = GroupCoordinator::new(
+            options.groups.clone(),
+            replicas(),
+            self.clock,
+            self.controller.clone(),
+            peers.clone(),
+        );
         tasks.spawn_on(groups.maintain_topic(), &options.control);
         let config = options.transactions.clone();
         let transactions = Transactions {
-            coordinator: TransactionCoordinator::new(config, replicas(), self.clock, metadata()),
+            coordinator: TransactionCoordinator::new(config, replicas(), self.clock, metadata),
             markers: MarkerWriter { replicas: replicas(), groups: groups.clone(), clock: self.clock },
             peers,
         };

@@ -19,7 +19,6 @@ use super::runtime::{CoordinatorConfig, CoordinatorRuntime, PendingReply, Reques
 use super::verifications::Verifications;
 use crate::clock::Clock;
 use crate::controller_client::ControllerClient;
-use crate::metadata::MetadataCache;
 use crate::replica_manager::ReplicaManager;
 use crate::transactions::BrokerPeers;
 
@@ -92,7 +91,6 @@ pub trait Groups: Send + Sync + fmt::Debug {
 pub struct GroupCoordinator {
     runtime: CoordinatorRuntime<GroupShard>,
     topic: Arc<InternalTopic>,
-    metadata: Arc<MetadataCache>,
     pub(super) peers: BrokerPeers,
     pub(crate) verifications: Verifications,
 }
@@ -104,7 +102,7 @@ impl GroupCoordinator {
         config: GroupCoordinatorConfig,
         replicas: Arc<ReplicaManager>,
         clock: Clock,
-        (controller, metadata): (ControllerClient, Arc<MetadataCache>),
+        controller: ControllerClient,
         peers: BrokerPeers,
     ) -> Self {
         let GroupCoordinatorConfig { groups, topic, commit_timeout } = config;
@@ -116,7 +114,6 @@ impl GroupCoordinator {
         Self {
             runtime: CoordinatorRuntime::new(runtime, empty, replicas, clock),
             topic: Arc::new(InternalTopic::new(topic, controller)),
-            metadata,
             peers,
             verifications: Verifications::default(),
         }
@@ -143,7 +140,7 @@ impl GroupCoordinator {
     /// Adds replicas whenever the topic has fewer than configured and other brokers can take them. Never completes.
     pub(crate) fn maintain_topic(&self) -> impl Future<Output = ()> + Send + 'static {
         let (config, controller) = self.topic.parts();
-        keep_replicated(config, self.replicas().node_id(), controller, Arc::clone(&self.metadata))
+        keep_replicated(config, self.replicas().node_id(), controller, Arc::clone(&self.peers.metadata))
     }
 
     /// Stops the coordinator: waiting members get a response, and later requests are rejected.
@@ -152,7 +149,7 @@ impl GroupCoordinator {
     }
 
     async fn find_coordinator(&self, group: &str, deadline: Deadline) -> Result<BrokerId, CoordinatorError> {
-        find_coordinator(&self.runtime, &self.topic, &self.metadata, group, deadline).await
+        find_coordinator(&self.runtime, &self.topic, &self.peers.metadata, group, deadline).await
     }
 }
 
