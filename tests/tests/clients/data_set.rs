@@ -118,7 +118,7 @@ fn crates() -> Vec<PathBuf> {
     }
     let cargo = tools::on_path("cargo").unwrap();
     let mut command = Command::new(cargo);
-    command.args(["metadata", "--format-version", "1", "--locked", "--offline"]);
+    command.args(["metadata", "--format-version", "1", "--locked"]);
     let output = command.current_dir(tools::workspace()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: Metadata = serde_json::from_slice(&output.stdout).unwrap();
