@@ -6,6 +6,7 @@ use clap::Subcommand;
 
 use crate::exit::{Exit, Failure};
 
+mod change;
 mod list;
 mod remove;
 mod select;
@@ -31,9 +32,9 @@ impl ContextCommand {
     pub(super) fn run(self, stdout: &mut impl Write) -> Result<Exit, Failure> {
         match self {
             Self::List(args) => list::run(&args, stdout),
-            Self::Set(args) => set::run(&args),
-            Self::Use(args) => select::run(&args),
-            Self::Remove(args) => remove::run(&args),
+            Self::Set(args) => set::run(&args, stdout),
+            Self::Use(args) => select::run(&args, stdout),
+            Self::Remove(args) => remove::run(&args, stdout),
         }
     }
 }

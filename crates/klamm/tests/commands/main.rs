@@ -196,6 +196,8 @@ fn a_context_stands_for_its_brokers() {
         cluster.done(&["context", "use", context]);
         assert_eq!(by_context(cluster.home.path()).status.code(), Some(code), "{context}");
     }
+    assert_eq!(cluster.rows(&["context", "remove", "here", "--dry-run"]).len(), 1);
+    assert_eq!(cluster.rows(&["context", "list"]).len(), 2);
     cluster.done(&["context", "remove", "here"]);
     let error = cluster.refused(&["topic", "list", "--context", "here"], 2);
     assert!(error.contains("there is no context here"), "{error}");

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::contexts::Contexts;
 use crate::exit::{Exit, Failure};
-use crate::output::rows;
+use crate::output::{Format, rows};
 use crate::session::FormatArgs;
 
 /// How to list them.
@@ -25,14 +25,18 @@ struct ContextRow {
 }
 
 pub(super) fn run(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let Contexts { servers, current } = Contexts::load()?;
+    print(Contexts::load()?, args.format.format(), stdout)
+}
+
+pub(super) fn print(contexts: Contexts, format: Format, stdout: &mut impl Write) -> Result<Exit, Failure> {
+    let Contexts { servers, current } = contexts;
     let found = servers.into_iter().map(|(name, bootstrap_server)| {
         let in_use = current.as_ref() == Some(&name);
         ContextRow { name, bootstrap_server, in_use }
     });
     rows::print(
         stdout,
-        args.format.format(),
+        format,
         found,
         (["IN USE", "NAME", "BROKERS"], |row: &ContextRow| {
             let mark = if row.in_use { "*" } else { "" };

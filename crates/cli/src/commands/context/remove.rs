@@ -1,5 +1,8 @@
 //! `klamm context remove`.
 
+use std::io::Write;
+
+use super::change::ChangeArgs;
 use crate::contexts::Contexts;
 use crate::exit::{Exit, Failure};
 
@@ -9,14 +12,15 @@ pub struct RemoveArgs {
     /// Its name.
     #[arg(value_name = "NAME")]
     name: String,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
-pub(super) fn run(args: &RemoveArgs) -> Result<Exit, Failure> {
+pub(super) fn run(args: &RemoveArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let mut contexts = Contexts::load()?;
     if contexts.servers.remove(&args.name).is_none() {
         return Err(Failure::unknown_context(&args.name));
     }
     contexts.current.take_if(|current| *current == args.name);
-    contexts.save()?;
-    Ok(Exit::Done)
+    args.change.finish(contexts, stdout)
 }

@@ -1,5 +1,8 @@
 //! `klamm context use`.
 
+use std::io::Write;
+
+use super::change::ChangeArgs;
 use crate::contexts::Contexts;
 use crate::exit::{Exit, Failure};
 
@@ -9,14 +12,15 @@ pub struct UseArgs {
     /// Its name.
     #[arg(value_name = "NAME")]
     name: String,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
-pub(super) fn run(args: &UseArgs) -> Result<Exit, Failure> {
+pub(super) fn run(args: &UseArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let mut contexts = Contexts::load()?;
     if !contexts.servers.contains_key(&args.name) {
         return Err(Failure::unknown_context(&args.name));
     }
     contexts.current = Some(args.name.clone());
-    contexts.save()?;
-    Ok(Exit::Done)
+    args.change.finish(contexts, stdout)
 }

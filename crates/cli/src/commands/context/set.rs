@@ -1,7 +1,10 @@
 //! `klamm context set`.
 
+use std::io::Write;
+
 use klamm_client::Endpoint;
 
+use super::change::ChangeArgs;
 use crate::contexts::{Contexts, name};
 use crate::exit::{Exit, Failure};
 
@@ -14,6 +17,8 @@ pub struct SetArgs {
     /// Brokers of the cluster.
     #[arg(value_name = "HOST:PORT,...", value_parser = servers)]
     servers: String,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 fn servers(text: &str) -> Result<String, String> {
@@ -21,10 +26,9 @@ fn servers(text: &str) -> Result<String, String> {
     Ok(list.iter().map(Endpoint::to_string).collect::<Vec<_>>().join(","))
 }
 
-pub(super) fn run(args: &SetArgs) -> Result<Exit, Failure> {
+pub(super) fn run(args: &SetArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let mut contexts = Contexts::load()?;
     contexts.servers.insert(args.name.clone(), args.servers.clone());
     contexts.current.get_or_insert_with(|| args.name.clone());
-    contexts.save()?;
-    Ok(Exit::Done)
+    args.change.finish(contexts, stdout)
 }
