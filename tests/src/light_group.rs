@@ -81,6 +81,8 @@ pub struct LightGroup {
     pub protocol: Protocol,
     pub client: Client,
     pub heartbeat: Duration,
+    /// The session and rebalance time-out of classic members, and the rebalance time-out of the others.
+    pub session_ms: i32,
     /// Whether members commit an offset for each partition with each heartbeat.
     pub commits: bool,
     pub view: watch::Sender<View>,
@@ -128,7 +130,8 @@ impl LightGroup {
     ) -> Result<Self, HarnessError> {
         let topic_id = client.topic(topic).await?.topic_id;
         let (heartbeat, view) = (Duration::from_secs(1), watch::Sender::default());
-        Ok(Self { id, topic: topic.to_owned(), topic_id, protocol, client, heartbeat, commits: false, view })
+        let (topic, session_ms) = (topic.to_owned(), SESSION_MS);
+        Ok(Self { id, topic, topic_id, protocol, client, heartbeat, session_ms, commits: false, view })
     }
 
     /// Starts a member; `number` must be unique in its group.
@@ -297,8 +300,8 @@ impl Member {
         };
         let mut request = JoinGroupRequest {
             group_id: self.group.id.clone(),
-            session_timeout_ms: SESSION_MS,
-            rebalance_timeout_ms: SESSION_MS,
+            session_timeout_ms: self.group.session_ms,
+            rebalance_timeout_ms: self.group.session_ms,
             member_id: self.id.clone(),
             protocol_type: "consumer".to_owned(),
             protocols: vec![protocol],
@@ -374,7 +377,7 @@ impl Member {
             group_id: self.group.id.clone(),
             member_id: self.id.clone(),
             member_epoch: epoch,
-            rebalance_timeout_ms: if is_full { SESSION_MS } else { -1 },
+            rebalance_timeout_ms: if is_full { self.group.session_ms } else { -1 },
             subscribed_topic_names: is_full.then(|| vec![self.group.topic.clone()]),
             topic_partitions: is_full.then_some(owned),
             ..ConsumerGroupHeartbeatRequest::default()

@@ -22,18 +22,18 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn groups_survive_their_coordinators_in_rebalances() {
-    println!("{}", run(3).await);
+    println!("{}", run(3, 30_000).await);
 }
 
-/// The long form.
+/// The long form. Its sessions are short, because a new coordinator waits for that of a classic member that had just left.
 #[ignore = "takes minutes"]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_coordinators_are_killed_in_rebalances() {
-    println!("{}", run(100).await);
+    println!("{}", run(100, 6_000).await);
 }
 
 /// Returns how long groups took to share their partitions after a kill.
-async fn run(kills: usize) -> String {
+async fn run(kills: usize, session_ms: i32) -> String {
     let spec = three()
         .with("group.initial.rebalance.delay.ms", "0")
         .with("group.consumer.assignment.interval.ms", "0")
@@ -48,7 +48,7 @@ async fn run(kills: usize) -> String {
         let id = format!("{protocol:?}-{number}");
         let group = LightGroup::new(cluster.client(), id, "orders", protocol).await.unwrap();
         let heartbeat = Duration::from_millis(300);
-        groups.push(Arc::new(LightGroup { heartbeat, commits: true, ..group }));
+        groups.push(Arc::new(LightGroup { heartbeat, session_ms, commits: true, ..group }));
     }
     let members: Vec<Vec<Running>> =
         groups.iter().map(|group| (0..MEMBERS).map(|number| group.join(number)).collect()).collect();
