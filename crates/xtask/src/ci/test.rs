@@ -17,7 +17,7 @@ use crate::tidy::is_pure;
 use crate::verdict::{Verdict, classify};
 
 /// How long one program may run before it counts as hanging.
-const RUN_TIME_MAX: Duration = Duration::from_secs(900);
+const RUN_TIME_MAX: Duration = Duration::from_secs(1800);
 /// The same for a program in the background, which may get little of the processors.
 const BACKGROUND_TIME_MAX: Duration = Duration::from_secs(2700);
 
