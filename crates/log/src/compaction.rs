@@ -28,6 +28,7 @@ mod range;
 mod reader;
 mod rules;
 mod schedule;
+mod survivors;
 mod swap;
 mod transactions;
 

@@ -11,6 +11,7 @@ use super::new_segment::NewSegment;
 use super::offset_map::OffsetMap;
 use super::reader::BatchReader;
 use super::rules::{BatchOutcome, CleaningRules, NeededBatches};
+use super::survivors::Survivors;
 use super::transactions::{AbortedTransactions, RemainingTransactions};
 use super::{CleaningError, Throttle};
 use crate::dir::OffsetKind;
@@ -122,6 +123,7 @@ impl Cleaner {
         let Self { map, filter, buffer, replaced } = self;
         let mut rules = CleaningRules {
             map,
+            survivors: Survivors::new(pass.start..end, map.offsets()),
             end,
             now: pass.now,
             horizon: pass.now.plus_millis(config.delete_retention_ms),
@@ -299,6 +301,10 @@ impl<'l> Rewrite<'_, 'l, '_> {
                     (BatchOutcome::Kept, Some(new)) => new.push(batch.bytes(), throttle)?,
                     (BatchOutcome::Replaced, Some(new)) => new.push(self.replaced, throttle)?,
                     _ => {}
+                }
+                // After a removal the new segment exists, and more removals are likely.
+                if fate == BatchOutcome::Removed {
+                    reader.skip_while(|header| self.rules.is_superseded(header), throttle)?;
                 }
             }
         }

@@ -126,7 +126,13 @@ impl OffsetMap {
         is_there.then(|| self.start.plus(i64::from(self.slots[at].distance) - 1))
     }
 
-    /// How many places digests name.
+    /// The newest offset of every key, in no order.
+    pub(crate) fn offsets(&self) -> impl Iterator<Item = Offset> {
+        let used = self.slots.iter().filter(|slot| !slot.is_free());
+        used.map(|slot| self.start.plus(i64::from(slot.distance) - 1))
+    }
+
+    /// The number of slots that a digest can point to.
     fn capacity(&self) -> usize {
         self.slots.len().saturating_sub(Self::MARGIN)
     }

@@ -9,6 +9,8 @@ use crate::segment::Segment;
 
 /// The size of one read, unless a batch is larger.
 const CHUNK: usize = 1 << 20;
+/// The size of one read while only headers are needed.
+const SKIP_CHUNK: usize = 16 << 10;
 
 /// Reads the batches of a segment. Stops at a damaged one: a rewritten batch gets a new checksum, which would hide
 /// the damage.
@@ -44,9 +46,9 @@ impl<'a> BatchReader<'a> {
             return Ok(None);
         }
         let position = self.position;
-        self.fill(HEADER_LEN, throttle)?;
+        self.fill(HEADER_LEN, CHUNK, throttle)?;
         let header = BatchHeader::parse(self.at_hand()).map_err(|error| self.corrupt(error))?;
-        self.fill(header.size(), throttle)?;
+        self.fill(header.size(), CHUNK, throttle)?;
         self.position += header.size() as u64;
         let start = (position - self.buffer_start) as usize;
         let batch = RecordBatch::parse(&self.buffer[start..]).and_then(|batch| {
@@ -58,6 +60,25 @@ impl<'a> BatchReader<'a> {
         Ok(Some((batch, self.position >= self.size)))
     }
 
+    /// Skips batches by their headers, but never the last one of the segment. Their checksums are not checked, so
+    /// `skips` may only accept batches that the same pass has read before.
+    pub(super) fn skip_while(
+        &mut self,
+        skips: impl Fn(&BatchHeader) -> bool,
+        throttle: &mut dyn Throttle,
+    ) -> Result<(), CleaningError> {
+        while self.position < self.size {
+            self.fill(HEADER_LEN, SKIP_CHUNK, throttle)?;
+            let header = BatchHeader::parse(self.at_hand()).map_err(|error| self.corrupt(error))?;
+            let end = self.position + header.size() as u64;
+            if end >= self.size || !skips(&header) {
+                break;
+            }
+            self.position = end;
+        }
+        Ok(())
+    }
+
     fn at_hand(&self) -> &[u8] {
         self.buffer.get((self.position - self.buffer_start) as usize..).unwrap_or_default()
     }
@@ -66,13 +87,13 @@ impl<'a> BatchReader<'a> {
         ReadError::Corrupt { path: self.segment.log().path(), position: self.position, reason }.into()
     }
 
-    /// Buffers at least `len` bytes from the next batch on, if the segment has that many.
-    fn fill(&mut self, len: usize, throttle: &mut dyn Throttle) -> Result<(), CleaningError> {
+    /// Buffers at least `len` bytes from the next batch on, if the segment has that many. Reads `chunk` at least.
+    fn fill(&mut self, len: usize, chunk: usize, throttle: &mut dyn Throttle) -> Result<(), CleaningError> {
         if self.at_hand().len() >= len {
             return Ok(());
         }
         let left = usize::try_from(self.size - self.position).unwrap_or(usize::MAX);
-        let wanted = len.max(CHUNK).min(left);
+        let wanted = len.max(chunk).min(left);
         throttle.on_bytes(wanted as u64)?;
         self.buffer.resize(wanted, 0);
         let read = read_up_to_at(self.file, self.buffer, self.position);

@@ -10,6 +10,7 @@ use klamm_types::{Offset, ProducerEpoch, ProducerId, Timestamp, mutant};
 use super::DECOMPRESSED_BYTES_MAX;
 use super::keys::KeyHasher;
 use super::offset_map::OffsetMap;
+use super::survivors::Survivors;
 use super::transactions::{AbortedTransactions, RemainingTransactions};
 use crate::ready::marker_of;
 
@@ -34,7 +35,7 @@ pub(super) struct NeededBatches {
 
 impl NeededBatches {
     /// Whether the state of a producer depends on this batch.
-    fn tells_producer(&self, batch: &BatchHeader) -> bool {
+    fn has_producer_state(&self, batch: &BatchHeader) -> bool {
         match batch.attributes().is_control() {
             true => self.producers.epochs.get(&batch.producer_id()) == Some(&batch.producer_epoch()),
             false if mutant!("G39") && batch.base_sequence() == 0 => true,
@@ -63,6 +64,7 @@ pub(super) enum BatchOutcome {
 pub(super) struct CleaningRules<'a> {
     /// The newest offset of each key.
     pub(super) map: &'a OffsetMap,
+    pub(super) survivors: Survivors,
     /// The map covers offsets up to here.
     pub(super) end: Offset,
     pub(super) now: Timestamp,
@@ -77,6 +79,14 @@ pub(super) struct CleaningRules<'a> {
 }
 
 impl CleaningRules<'_> {
+    /// Whether the header alone shows that [`apply`](Self::apply) would remove a batch that is not the last one.
+    pub(super) fn is_superseded(&self, batch: &BatchHeader) -> bool {
+        !batch.attributes().is_control()
+            && self.survivors.has_none(batch.base_offset(), batch.last_offset())
+            && !self.needed.has_producer_state(batch)
+            && !self.needed.starts_epoch(batch)
+    }
+
     /// Decides on a batch; they must come in log order. A rewritten batch is put into `output`. The last batch of a
     /// new segment always stays, if necessary without records, since it marks the segment's end.
     pub(super) fn apply(
@@ -97,17 +107,17 @@ impl CleaningRules<'_> {
             self.remaining.on_kept(batch);
             return Ok(outcome);
         }
-        let tells_producer = self.needed.tells_producer(batch);
-        if !tells_producer && !is_last && !self.needed.starts_epoch(batch) {
+        let has_producer_state = self.needed.has_producer_state(batch);
+        if !has_producer_state && !is_last && !self.needed.starts_epoch(batch) {
             return Ok(BatchOutcome::Removed);
         }
-        if tells_producer {
+        if has_producer_state {
             self.remaining.on_kept(batch);
         }
-        if batch.record_count() == 0 && batch.has_producer_id() == tells_producer {
+        if batch.record_count() == 0 && batch.has_producer_id() == has_producer_state {
             return Ok(BatchOutcome::Kept);
         }
-        output.extend_from_slice(&empty_batch(batch, tells_producer));
+        output.extend_from_slice(&empty_batch(batch, has_producer_state));
         Ok(BatchOutcome::Replaced)
     }
 
@@ -154,7 +164,7 @@ impl CleaningRules<'_> {
         if !is_marker && batch.record_count() > 0 || !is_alone || batch.last_offset() >= self.end {
             return Ok(BatchOutcome::Kept);
         }
-        let is_needed = is_last || self.needed.tells_producer(batch) || self.needed.starts_epoch(batch);
+        let is_needed = is_last || self.needed.has_producer_state(batch) || self.needed.starts_epoch(batch);
         match horizon_of(batch) {
             _ if batch.record_count() == 0 => {
                 Ok(if is_needed { BatchOutcome::Kept } else { BatchOutcome::Removed })
