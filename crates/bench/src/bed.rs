@@ -22,6 +22,8 @@ pub(crate) mod nodes;
 const DELETE_DELAY: (&str, &str) = ("log.segment.delete.delay.ms", "100");
 /// The delay has a purpose, but says nothing about the speed of rebalances.
 const REBALANCE_DELAY: (&str, &str) = ("group.initial.rebalance.delay.ms", "0");
+/// The same for the new protocol.
+const ASSIGNMENT_INTERVAL: (&str, &str) = ("group.consumer.assignment.interval.ms", "0");
 /// How long a deleted topic's files may stay.
 const DELETION_TIME_MAX: Duration = Duration::from_secs(120);
 
@@ -50,7 +52,7 @@ pub(crate) struct Side {
 
 impl Bed {
     /// Starts both with their defaults, but that files go soon after they are deleted, and that groups
-    /// begin without a delay.
+    /// rebalance without a delay.
     pub(crate) async fn start(jars: &Jars, nodes: u16) -> anyhow::Result<Self> {
         // As recommended for Kafka: internal topics on all brokers, up to three.
         let replicas = nodes.min(3).to_string();
@@ -58,10 +60,12 @@ impl Bed {
             .with("offsets.topic.replication.factor", &replicas)
             .with("default.replication.factor", &replicas)
             .with(REBALANCE_DELAY.0, REBALANCE_DELAY.1)
+            .with(ASSIGNMENT_INTERVAL.0, ASSIGNMENT_INTERVAL.1)
             .with(DELETE_DELAY.0, DELETE_DELAY.1);
         let kafka = Kafka::start(jars, &spec).await.context("start Kafka")?;
         let spec = ClusterSpec { nodes, ..ClusterSpec::default() }
             .with(REBALANCE_DELAY.0, REBALANCE_DELAY.1)
+            .with(ASSIGNMENT_INTERVAL.0, ASSIGNMENT_INTERVAL.1)
             .with(DELETE_DELAY.0, DELETE_DELAY.1);
         let klamm = Cluster::start(&spec).await;
         Ok(Self { klamm: klamm.context("start Klamm")?, kafka, nodes })

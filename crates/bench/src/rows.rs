@@ -236,7 +236,7 @@ impl Run<'_> {
             for (batch_size, codec, acks) in
                 [(1 << 20, "none", "1"), (16 << 10, "lz4", "all"), (1 << 10, "none", "1")]
             {
-                let records = if batch_size > 1024 { 300_000 } else { 30_000 };
+                let records = self.scaled(if batch_size > 1024 { 300_000 } else { 30_000 });
                 let (record_size, in_flight, connections) = (1024, 5, 4);
                 let load = Produce { records, record_size, batch_size, codec, acks, in_flight, connections };
                 for system in [System::Klamm, System::Kafka] {
