@@ -12,6 +12,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use klamm_log::fs::{LogFs, RealFs};
 use klamm_log::{LogError, ManagerError};
 use klamm_metadata::{DirectoryId, Endpoint, FeatureRange, IncarnationId};
@@ -158,7 +159,16 @@ impl Broker {
     ///
     /// # Errors
     /// As for [`start`](Self::start).
-    pub async fn start_on(fs: Arc<dyn LogFs>, options: BrokerOptions) -> Result<Self, BrokerStartError> {
+    #[inline(never)]
+    pub fn start_on(
+        fs: Arc<dyn LogFs>,
+        options: BrokerOptions,
+    ) -> BoxFuture<'static, Result<Self, BrokerStartError>> {
+        // Boxed, so that the tasks are compiled with the optimisation level of this crate instead of the caller's.
+        Box::pin(Self::start_tasks(fs, options))
+    }
+
+    async fn start_tasks(fs: Arc<dyn LogFs>, options: BrokerOptions) -> Result<Self, BrokerStartError> {
         let clock = Clock::start();
         let dirs = open_dirs(fs, options.config.clone(), clock).await?;
         let directory = dirs.registration_id().ok_or(BrokerStartError::NoDirectoryId)?;
@@ -277,6 +287,12 @@ impl Broker {
     #[must_use]
     pub fn replica_service(&self) -> &ReplicaService {
         &self.service
+    }
+
+    /// The gRPC route of [`replica_service`](Self::replica_service).
+    #[must_use]
+    pub fn replica_routes(&self) -> tonic::service::Routes {
+        tonic::service::Routes::new(self.service.server())
     }
 
     /// The broker's clocks.

@@ -164,7 +164,7 @@ impl BrokerRole {
         }
         if let Some(bound) = self.bound.take() {
             let service = TransactionService::new(self.broker.transactions().clone());
-            let routes = tonic::service::Routes::new(self.broker.replica_service().server());
+            let routes = self.broker.replica_routes();
             let routes = routes.add_service(service.server());
             let _on_data = self.data.enter();
             self.served = Some(bound.serve(&self.socket_server, &self.security, routes, &self.data)?);

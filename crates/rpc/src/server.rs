@@ -5,6 +5,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -59,14 +61,37 @@ pub struct ServeError(#[from] tonic::transport::Error);
 ///
 /// # Errors
 /// [`ServeError`] if the server cannot be set up.
-pub async fn serve(
+pub fn serve(
     routes: Routes,
-    incoming: impl Stream<Item = io::Result<impl Into<Link>>>,
-    shutdown: impl Future<Output = ()>,
+    incoming: impl Stream<Item = io::Result<impl Into<Link> + 'static>> + Send + 'static,
+    shutdown: impl Future<Output = ()> + Send + 'static,
+    config: ServerConfig,
+) -> BoxFuture<'static, Result<(), ServeError>> {
+    let incoming = incoming.map(|accepted| accepted.map(Into::into));
+    boxed(routes, Box::pin(incoming), Box::pin(shutdown), config)
+}
+
+/// Not generic, so that HTTP/2 is compiled once, and with the optimisation level of this crate instead of the caller's.
+#[inline(never)]
+fn boxed(
+    routes: Routes,
+    incoming: BoxStream<'static, io::Result<Link>>,
+    shutdown: BoxFuture<'static, ()>,
+    config: ServerConfig,
+) -> BoxFuture<'static, Result<(), ServeError>> {
+    Box::pin(serve_links(routes, incoming, shutdown, config))
+}
+
+async fn serve_links(
+    routes: Routes,
+    incoming: BoxStream<'static, io::Result<Link>>,
+    shutdown: BoxFuture<'static, ()>,
     config: ServerConfig,
 ) -> Result<(), ServeError> {
     let (cut, stopping) = (CancellationToken::new(), CancellationToken::new());
-    let incoming = incoming.map(|accepted| accepted.map(|link| Severable::new(link.into(), cut.clone())));
+    let severed = cut.clone();
+    let incoming =
+        incoming.map(move |accepted| accepted.map(|link| Severable::new(link, severed.clone()))).boxed();
     let grace = config.shutdown_grace;
     let until_shutdown = async {
         shutdown.await;
