@@ -8,11 +8,8 @@ use klamm_broker::controller_client::ControllerApi;
 use klamm_broker::metadata::ClusterMetadata;
 use klamm_config::ServerSettings;
 use klamm_metadata::{BrokerRegistration, MetadataImage, PartitionRegistration, TopicImage};
-use klamm_protocol::ErrorCode;
 use klamm_security::Authorizer;
 use klamm_types::{BrokerId, PartitionId, TopicId, TopicName};
-
-use crate::controller_request::ApiError;
 
 /// The value of authorized operations that the client did not request.
 pub(crate) const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
@@ -51,16 +48,6 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Fails if the request names another cluster.
-    pub(crate) fn check_id(&self, cluster_id: Option<&str>) -> Result<(), ApiError> {
-        match cluster_id {
-            Some(other) if *other != *self.cluster_id => {
-                Err(ApiError::plain(ErrorCode::InconsistentClusterId))
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// The number of partitions of a topic; `None` if it does not exist.
     pub(crate) fn partition_count(&self, topic: &str) -> Option<usize> {
         Some(self.metadata.image().topics.topic_by_name(&TopicName::new(topic).ok()?)?.partitions().count())

@@ -38,6 +38,18 @@ impl ApiError {
     }
 }
 
+impl Cluster {
+    /// Fails if the request names another cluster.
+    pub(crate) fn check_id(&self, cluster_id: Option<&str>) -> Result<(), ApiError> {
+        match cluster_id {
+            Some(other) if *other != *self.cluster_id => {
+                Err(ApiError::plain(ErrorCode::InconsistentClusterId))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 impl From<ControllerError> for ApiError {
     fn from(error: ControllerError) -> Self {
         let (code, message) = match error {

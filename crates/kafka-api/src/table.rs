@@ -7,7 +7,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use klamm_protocol::messages::api_versions_response::ApiVersion;
 use klamm_protocol::{
     ApiKey, ApiMessage, ApiRequest, Encoded, Reader, VersionRange, Writer, encode_response_header,
 };
@@ -18,7 +17,6 @@ use crate::cluster::Cluster;
 use crate::context::{RequestContext, RequestMemory};
 use crate::errors::{RequestError, ResponseError, TableError};
 use crate::file_payload::FilePayloads;
-use crate::handlers::api_versions::{ApiVersionsHandler, FeatureSource};
 use crate::quotas::{ClientQuotas, RequestQuota, ThrottleTime};
 
 /// A future that the connection's task polls.
@@ -414,33 +412,21 @@ impl ApiTableBuilder {
         Self { cluster: Some(cluster), ..self }
     }
 
-    /// Adds ApiVersions, which reports all rows including its own, and the features from `features`.
-    ///
-    /// # Errors
-    /// [`TableError::Duplicate`] if an API has two handlers (the caller must not add ApiVersions),
-    /// [`TableError::Versions`] if a handler has versions that the protocol does not know.
-    pub fn build(self, features: Arc<dyn FeatureSource>) -> Result<ApiTable, TableError> {
-        let mut advertised: Vec<_> =
-            self.entries.values().map(|entry| (entry.row.key, entry.row.versions)).collect();
-        advertised.push((ApiKey::ApiVersions, ApiVersionsHandler::VERSIONS));
-        advertised.sort_unstable_by_key(|(key, _)| *key);
-        let advertised = advertised.into_iter().map(|(key, versions)| advertise(key, versions)).collect();
-        let mut table = self.handler(ApiVersionsHandler::new(advertised, features));
+    /// The rows added so far.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
+        self.entries.values().map(|entry| entry.row)
+    }
+
+    /// The table with exactly these rows. [`build`](Self::build) calls this after it has added ApiVersions.
+    pub(crate) fn finish(mut self) -> Result<ApiTable, TableError> {
         let mut next = 0;
-        for entry in table.entries.values_mut() {
+        for entry in self.entries.values_mut() {
             entry.first_version = next;
             next += entry.row.versions.iter().count();
         }
-        let quotas = table.cluster.clone().map(ClientQuotas::new);
-        table.error.map_or(Ok(ApiTable { entries: table.entries, cluster: table.cluster, quotas }), Err)
+        let quotas = self.cluster.clone().map(ClientQuotas::new);
+        self.error.map_or(Ok(ApiTable { entries: self.entries, cluster: self.cluster, quotas }), Err)
     }
-}
-
-/// The versions of an API that clients see. Produce is advertised from version 0 on, although versions below 3 are
-/// rejected: librdkafka assumes that a broker without them cannot compress (KAFKA-18659).
-fn advertise(key: ApiKey, versions: VersionRange) -> ApiVersion {
-    let min_version = if key == ApiKey::Produce { 0 } else { versions.min() };
-    ApiVersion { api_key: key.code(), min_version, max_version: versions.max() }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 use klamm_protocol::messages::{MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse};
 
 use super::*;
-use crate::handlers::api_versions::Features;
+use crate::handlers::api_versions::{ApiVersionsHandler, FeatureSource, Features, advertise};
 
 struct NoFeatures;
 

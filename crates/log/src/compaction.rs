@@ -36,7 +36,6 @@ use klamm_record::{BatchError, BuildError};
 
 pub use cleaner::{Cleaner, CleanerStats};
 pub use range::CleanableRange;
-pub(crate) use rules::ActiveProducers;
 pub use schedule::{Candidate, CleanerSchedule, Uncleanable};
 
 use crate::error::{LogError, ReadError, StorageError};

@@ -8,7 +8,8 @@ use rustix::io::Errno;
 
 use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition};
 
-use crate::producers::comes_after;
+use crate::offsets::DamagedRange;
+use crate::sequence::comes_after;
 
 /// A disk operation failed.
 #[derive(Debug, thiserror::Error)]
@@ -196,7 +197,7 @@ pub enum ReadError {
     Damaged {
         /// The requested offset.
         offset: Offset,
-        range: crate::DamagedRange,
+        range: DamagedRange,
     },
     /// The disk failed.
     #[error(transparent)]

@@ -14,8 +14,9 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use crate::checkpoint::{LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, render_topic_id, write_epochs};
 use crate::error::{Describe as _, LogError};
 use crate::fs::{put_file, write_file};
-use crate::log::{Log, Offsets};
+use crate::log::Log;
 use crate::names::{FileKind, segment_file_name};
+use crate::offsets::Offsets;
 use crate::segment::Segment;
 
 /// What a flush must do besides syncing the active segment.

@@ -34,6 +34,7 @@ mod log;
 mod maintenance;
 mod manager;
 mod names;
+mod offsets;
 mod producers;
 mod read;
 mod reader;
@@ -44,6 +45,7 @@ mod roll;
 mod room;
 mod scan;
 mod segment;
+mod sequence;
 mod time_lookup;
 mod truncate;
 
@@ -59,12 +61,13 @@ pub use file_cache::FileCache;
 pub use flush::FlushListener;
 pub use flusher::{FlushQueue, Flusher};
 pub use index::{AbortedTxn, OffsetEntry, TimeEntry};
-pub use log::{DamagedRange, Log, ProducerLimits};
+pub use log::{Log, ProducerLimits};
 pub use manager::{
     DirContent, DirStart, HIGH_WATERMARK_FILE, LogManager, LogStart, METADATA_DIR, ManagerError,
     ManagerOptions, StartReport, make_log_dir,
 };
 pub use names::{FileKind, segment_file_name};
+pub use offsets::DamagedRange;
 pub use producers::{BatchMetadata, ProducerEntry, TransactionGuard};
 pub use read::{FetchIsolation, LogSlice, ReadOutcome, TimestampedOffset};
 pub use reader::LogReader;

@@ -13,6 +13,7 @@ use crate::dir::PartitionDir;
 use crate::error::StorageError;
 use crate::flush::FlushState;
 use crate::names::Ending;
+use crate::offsets::{DamagedRange, Offsets};
 use crate::producers::{ProducerEntry, Producers};
 use crate::reader::LogReader;
 use crate::segment::{MaxTimestamp, Segment};
@@ -55,36 +56,6 @@ impl Deref for Log {
 
     fn deref(&self) -> &LogReader {
         &self.reader
-    }
-}
-
-/// The published offsets of a log. They only increase, except in a truncation.
-#[derive(Debug)]
-pub(crate) struct Offsets {
-    pub(crate) log_start: AtomicI64,
-    pub(crate) high_watermark: AtomicI64,
-    pub(crate) log_end: AtomicI64,
-    pub(crate) flushed_end: AtomicI64,
-    /// Everything below is durable with its indexes, epochs and producer state, so recovery can rely on it.
-    pub(crate) recovery_point: AtomicI64,
-    /// The first offset of a transaction whose result is not final; `i64::MAX` if there is none.
-    pub(crate) first_unstable: AtomicI64,
-    /// When something was last appended, in milliseconds of wall-clock time.
-    pub(crate) last_append: AtomicI64,
-    /// The number of truncations, to detect one during a longer operation. Incremented before any stored offset is
-    /// lowered.
-    pub(crate) truncations: AtomicU64,
-}
-
-impl Offsets {
-    pub(crate) const STABLE: i64 = i64::MAX;
-
-    pub(crate) fn load(cell: &AtomicI64) -> Offset {
-        Offset(cell.load(Ordering::Acquire))
-    }
-
-    pub(crate) fn store(cell: &AtomicI64, offset: Offset) {
-        cell.store(offset.0, Ordering::Release);
     }
 }
 
@@ -161,22 +132,6 @@ impl ActiveSegment {
     }
 }
 
-/// Offsets whose bytes are damaged although they had been flushed. Nothing is deleted because of it; the range awaits
-/// repair from another replica.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct DamagedRange {
-    /// The first offset that cannot be read.
-    pub start: Offset,
-    /// The end, exclusive.
-    pub end: Offset,
-}
-
-impl std::fmt::Display for DamagedRange {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}..{}", self.start, self.end)
-    }
-}
-
 /// How many producers a partition remembers, and for how long.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerLimits {
@@ -193,8 +148,8 @@ impl Default for ProducerLimits {
     }
 }
 
-/// The parts from which a log is created when it is opened; recovery fills them in.
-pub(crate) struct Parts {
+/// The result of recovery, from which a log is created when it is opened.
+pub(crate) struct RecoveredState {
     pub(crate) dir: Arc<PartitionDir>,
     /// The topic's id, and whether the directory was just made for it.
     pub(crate) topic_id: Option<TopicId>,
@@ -213,43 +168,43 @@ pub(crate) struct Parts {
 }
 
 impl Log {
-    pub(crate) fn assemble(parts: Parts) -> Arc<Self> {
-        let unstable = parts.producers.first_unstable_offset().map_or(Offsets::STABLE, |offset| offset.0);
-        let flush = FlushState::new(&parts.epochs);
+    pub(crate) fn assemble(state: RecoveredState) -> Arc<Self> {
+        let unstable = state.producers.first_unstable_offset().map_or(Offsets::STABLE, |offset| offset.0);
+        let flush = FlushState::new(&state.epochs);
         let reader = LogReader {
-            dir: parts.dir,
-            topic_id: parts.topic_id,
-            config: RwLock::new(parts.config),
-            segments: RwLock::new(parts.segments.into()),
+            dir: state.dir,
+            topic_id: state.topic_id,
+            config: RwLock::new(state.config),
+            segments: RwLock::new(state.segments.into()),
             offsets: Offsets {
-                log_start: AtomicI64::new(parts.log_start.0),
-                high_watermark: AtomicI64::new(parts.high_watermark.0),
-                log_end: AtomicI64::new(parts.log_end.0),
-                flushed_end: AtomicI64::new(parts.log_end.0),
-                recovery_point: AtomicI64::new(parts.recovery_point.0),
+                log_start: AtomicI64::new(state.log_start.0),
+                high_watermark: AtomicI64::new(state.high_watermark.0),
+                log_end: AtomicI64::new(state.log_end.0),
+                flushed_end: AtomicI64::new(state.log_end.0),
+                recovery_point: AtomicI64::new(state.recovery_point.0),
                 first_unstable: AtomicI64::new(unstable),
-                last_append: AtomicI64::new(parts.active.created.0),
+                last_append: AtomicI64::new(state.active.created.0),
                 truncations: AtomicU64::new(0),
             },
-            epochs: RwLock::new(parts.epochs),
+            epochs: RwLock::new(state.epochs),
             bound: Mutex::default(),
-            damage: RwLock::new(parts.damage),
+            damage: RwLock::new(state.damage),
         };
         let log = Self {
             reader: Arc::new(reader),
             flush,
             keeps_all: AtomicBool::new(false),
             writer: Mutex::new(Writer {
-                producers: parts.producers,
-                active: parts.active,
+                producers: state.producers,
+                active: state.active,
                 deleted: Vec::new(),
                 bytes_since_checkpoint: 0,
                 has_silent_epoch: false,
                 has_unsynced_swap: false,
-                stray_snapshot: parts.stray_snapshot,
+                stray_snapshot: state.stray_snapshot,
             }),
         };
-        log.flush.lock().created = parts.created;
+        log.flush.lock().created = state.created;
         log.check_invariants();
         Arc::new(log)
     }
@@ -355,9 +310,4 @@ impl Log {
         let recovery_point = self.recovery_point();
         debug_assert!(recovery_point <= flushed, "recovery point {recovery_point}, flushed end {flushed}");
     }
-}
-
-/// The segments of `segments` that may hold offsets from `offset` on: the index of the first.
-pub(crate) fn floor_segment(segments: &[Arc<Segment>], offset: Offset) -> usize {
-    segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
 }

@@ -6,8 +6,9 @@ use std::sync::atomic::Ordering;
 use klamm_types::{Offset, Timestamp};
 
 use crate::error::{Describe as _, LogError, StorageError};
-use crate::log::{Log, Offsets};
+use crate::log::Log;
 use crate::names::{FileKind, segment_file_name};
+use crate::offsets::Offsets;
 use crate::producers::snapshot;
 
 impl Log {

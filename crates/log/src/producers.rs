@@ -4,12 +4,11 @@
 //! producer takes a fixed amount of memory ([`ProducerEntry`], about 200 bytes including the map). Their number is
 //! limited: above the limit, those that have been idle longest are removed as if expired.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use klamm_record::{BatchHeader, EndTxnMarker, TransactionResult};
 use klamm_types::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, mutant};
 
-use crate::compaction::ActiveProducers;
 use crate::error::ProducerError;
 use crate::index::AbortedTxn;
 
@@ -18,10 +17,18 @@ mod replay;
 pub(crate) mod snapshot;
 mod verification;
 
-pub(crate) use entry::comes_after;
 pub use entry::{BatchMetadata, ProducerEntry};
 pub(crate) use replay::rebuild_producers;
 pub use verification::TransactionGuard;
+
+/// The batches from which the state of the log's producers can be rebuilt if everything else is lost.
+#[derive(Debug, Default)]
+pub(crate) struct ActiveProducers {
+    /// The last offsets of the batches that are remembered. Their sequences would not do: coordinators repeat them.
+    pub(crate) batches: HashSet<Offset>,
+    /// The epochs of those without a batch: a marker has it.
+    pub(crate) epochs: HashMap<ProducerId, ProducerEpoch>,
+}
 
 /// The result of checking a batch against the producer's state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -8,9 +8,8 @@ use klamm_types::{Offset, Timestamp, mutant};
 use crate::error::{Describe as _, ReadError};
 use crate::fs::{LogFile, read_up_to_at};
 use crate::index::AbortedTxn;
-use crate::log::floor_segment;
-use crate::reader::LogReader;
-use crate::segment::Segment;
+use crate::reader::{BoundPosition, BoundPositions, LogReader};
+use crate::segment::{Segment, floor_segment};
 
 /// How far a read may see.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,25 +20,6 @@ pub enum FetchIsolation {
     HighWatermark,
     /// To the last stable offset: for consumers under `read_committed`.
     LastStable,
-}
-
-/// Positions that bound reads, remembered because many readers share one bound.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct BoundPositions {
-    /// Counts the times that positions were forgotten: one looked up before that is not remembered after it.
-    generation: u64,
-    /// The position of the log end, which the writer knows.
-    log_end: Option<BoundPosition>,
-    /// The last position that was looked up: usually that of a high watermark below the log end.
-    looked_up: Option<BoundPosition>,
-}
-
-/// The position of the first batch at or after an offset in a segment.
-#[derive(Clone, Copy, Debug)]
-struct BoundPosition {
-    bound: Offset,
-    segment_base: Offset,
-    position: u64,
 }
 
 /// Complete batches as stored in a segment's file. Only the last one may be cut off, if it exceeds the size limit and

@@ -9,8 +9,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::config::LogConfig;
 use crate::dir::{LogDir, PartitionDir};
 use crate::error::{LogError, ReadError};
-use crate::log::{DamagedRange, Offsets};
-use crate::read::BoundPositions;
+use crate::offsets::{DamagedRange, Offsets};
 use crate::segment::Segment;
 
 /// The published state of a [`Log`](crate::Log), for any number of readers beside its writer.
@@ -26,6 +25,25 @@ pub struct LogReader {
     pub(crate) bound: Mutex<BoundPositions>,
     /// Ranges that recovery found damaged below the flush point, by offset.
     pub(crate) damage: RwLock<Vec<DamagedRange>>,
+}
+
+/// Positions that bound reads, remembered because many readers share one bound.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct BoundPositions {
+    /// Counts the times that positions were forgotten: one looked up before that is not remembered after it.
+    pub(crate) generation: u64,
+    /// The position of the log end, which the writer knows.
+    pub(crate) log_end: Option<BoundPosition>,
+    /// The last position that was looked up: usually that of a high watermark below the log end.
+    pub(crate) looked_up: Option<BoundPosition>,
+}
+
+/// The position of the first batch at or after an offset in a segment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BoundPosition {
+    pub(crate) bound: Offset,
+    pub(crate) segment_base: Offset,
+    pub(crate) position: u64,
 }
 
 impl LogReader {

@@ -28,8 +28,9 @@ use crate::config::LogConfig;
 use crate::dir::{LogDir, PartitionDir};
 use crate::error::{Describe as _, LogError};
 use crate::fs::write_file;
-use crate::log::{ActiveSegment, DamagedRange, Log, Parts, ProducerLimits};
+use crate::log::{ActiveSegment, Log, ProducerLimits, RecoveredState};
 use crate::names::{FileKind, segment_file_name};
+use crate::offsets::DamagedRange;
 use crate::producers::{Producers, rebuild_producers};
 use crate::scan::BatchScanner;
 use crate::segment::{MaxTimestamp, Segment};
@@ -154,7 +155,7 @@ impl Log {
         }
         let high_watermark = options.high_watermark.clamp(log_start, tail.log_end);
         producers.on_high_watermark(high_watermark);
-        let log = Self::assemble(Parts {
+        let log = Self::assemble(RecoveredState {
             dir,
             topic_id,
             created: is_new,

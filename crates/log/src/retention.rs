@@ -6,7 +6,8 @@ use klamm_types::{Offset, Timestamp};
 
 use crate::config::LogConfig;
 use crate::error::{AppendError, LogError};
-use crate::log::{Log, Offsets, Writer};
+use crate::log::{Log, Writer};
+use crate::offsets::Offsets;
 use crate::segment::Segment;
 
 impl Log {

@@ -19,6 +19,11 @@ use crate::index::{AbortedTxn, Index, OffsetEntry, TimeEntry};
 use crate::names::{Ending, FileKind};
 use crate::scan::{BatchScanner, Fit, Promise, ScanError, Scanned, Sound, SoundScanner};
 
+/// The index of the first of `segments` that may contain `offset` or a later one.
+pub(crate) fn floor_segment(segments: &[Arc<Segment>], offset: Offset) -> usize {
+    segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
+}
+
 /// Whether a segment at `base` cannot contain the offset before `next_base`, so that there is a gap between the two
 /// segments. Such a segment is created only after everything before it is durable.
 pub(crate) fn is_out_of_reach(base: Offset, next_base: Offset) -> bool {

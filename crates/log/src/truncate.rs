@@ -8,10 +8,11 @@ use klamm_types::{LeaderEpoch, Offset, Timestamp};
 use crate::checkpoint::{LEADER_EPOCH_FILE, write_epochs};
 use crate::dir::OffsetKind;
 use crate::error::{Describe as _, LogError, ReadError, StorageError};
-use crate::log::{ActiveSegment, Log, Offsets, Writer, floor_segment};
+use crate::log::{ActiveSegment, Log, Writer};
+use crate::offsets::Offsets;
 use crate::producers::rebuild_producers;
 use crate::recovery::names::snapshots;
-use crate::segment::{Place, Segment};
+use crate::segment::{Place, Segment, floor_segment};
 
 impl Log {
     /// Removes every batch with an offset at or after `offset`, and returns the new log end: `offset`, or the end of

@@ -45,7 +45,7 @@ pub(crate) struct ControllerView {
 
 /// The parts of a node, as they come and go.
 #[derive(Default)]
-struct Parts {
+struct NodeState {
     broker: Option<BrokerView>,
     controller: Option<ControllerView>,
     is_serving: bool,
@@ -55,7 +55,7 @@ struct Parts {
 /// A node as its admin listener shows it. Clones show the same node.
 #[derive(Clone)]
 pub(crate) struct Observed {
-    parts: Arc<Mutex<Parts>>,
+    parts: Arc<Mutex<NodeState>>,
     registry: Arc<Registry>,
 }
 
@@ -68,14 +68,14 @@ impl fmt::Debug for Observed {
 impl Observed {
     /// A node that starts.
     pub(crate) fn new() -> Self {
-        let parts = Arc::new(Mutex::new(Parts::default()));
+        let parts = Arc::new(Mutex::new(NodeState::default()));
         let mut registry = Registry::with_prefix("klamm");
         registry
-            .register_collector(Box::new(PartsCollector { parts: parts.clone(), start: StartTime::now() }));
+            .register_collector(Box::new(NodeCollector { parts: parts.clone(), start: StartTime::now() }));
         Self { parts, registry: Arc::new(registry) }
     }
 
-    fn change(&self, change: impl FnOnce(&mut Parts)) {
+    fn change(&self, change: impl FnOnce(&mut NodeState)) {
         change(&mut self.parts.lock());
     }
 
@@ -176,18 +176,18 @@ impl NodeView for Observed {
 }
 
 /// Reads the counters of all parts on each request.
-struct PartsCollector {
-    parts: Arc<Mutex<Parts>>,
+struct NodeCollector {
+    parts: Arc<Mutex<NodeState>>,
     start: StartTime,
 }
 
-impl fmt::Debug for PartsCollector {
+impl fmt::Debug for NodeCollector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PartsCollector").finish_non_exhaustive()
+        f.debug_struct("NodeCollector").finish_non_exhaustive()
     }
 }
 
-impl Collector for PartsCollector {
+impl Collector for NodeCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let (broker, controller) = {
             let parts = self.parts.lock();

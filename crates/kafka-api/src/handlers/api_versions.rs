@@ -1,6 +1,6 @@
 //! ApiVersions (18): the APIs and versions that this listener serves, and the features of the cluster.
 //!
-//! The list is built from the table of handlers, so it matches what is served, except for Produce (see `table.rs`).
+//! The list is built from the table of handlers, so it matches what is served, except for Produce ([`advertise`]).
 //! The response to an unsupported version uses the layout of version 0, since the client may not be able to read
 //! another one. It has the error UNSUPPORTED_VERSION and only the version range of this API (KIP-511).
 
@@ -13,8 +13,8 @@ use klamm_protocol::{
 };
 
 use crate::context::RequestContext;
-use crate::errors::ApiVersionsError;
-use crate::table::{Handler, PendingResponse, Response};
+use crate::errors::{ApiVersionsError, TableError};
+use crate::table::{ApiTable, ApiTableBuilder, Handler, PendingResponse, Response};
 
 /// First version whose clients can read features with a minimum level of 0 (KAFKA-17011). Older clients do not get
 /// these features.
@@ -59,7 +59,28 @@ pub trait FeatureSource: Send + Sync {
     }
 }
 
-/// Created by the table from its rows.
+impl ApiTableBuilder {
+    /// Adds ApiVersions, which reports all rows including its own, and the features from `features`.
+    ///
+    /// # Errors
+    /// [`TableError::Duplicate`] if an API has two handlers (the caller must not add ApiVersions),
+    /// [`TableError::Versions`] if a handler has versions that the protocol does not know.
+    pub fn build(self, features: Arc<dyn FeatureSource>) -> Result<ApiTable, TableError> {
+        let mut advertised: Vec<_> = self.rows().map(|row| advertise(row.key, row.versions)).collect();
+        advertised.push(advertise(ApiKey::ApiVersions, ApiVersionsHandler::VERSIONS));
+        advertised.sort_unstable_by_key(|api| api.api_key);
+        self.handler(ApiVersionsHandler::new(advertised, features)).finish()
+    }
+}
+
+/// The versions of an API that clients see. Produce is advertised from version 0 on, although versions below 3 are
+/// rejected: librdkafka assumes that a broker without them cannot compress (KAFKA-18659).
+pub(crate) fn advertise(key: ApiKey, versions: VersionRange) -> ApiVersion {
+    let min_version = if key == ApiKey::Produce { 0 } else { versions.min() };
+    ApiVersion { api_key: key.code(), min_version, max_version: versions.max() }
+}
+
+/// Created by [`ApiTableBuilder::build`] from the rows of the table.
 pub(crate) struct ApiVersionsHandler {
     advertised: Vec<ApiVersion>,
     features: Arc<dyn FeatureSource>,

@@ -1,27 +1,19 @@
 //! The second step of a pass: decides what to keep of each batch.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use klamm_record::{
     BatchFilter, BatchHeader, RecompressError, RecordBatch, RecordOutline, RecordVisitor, empty_batch,
 };
-use klamm_types::{Offset, ProducerEpoch, ProducerId, Timestamp, mutant};
+use klamm_types::{Offset, Timestamp, mutant};
 
 use super::DECOMPRESSED_BYTES_MAX;
 use super::keys::KeyHasher;
 use super::offset_map::OffsetMap;
 use super::survivors::Survivors;
 use super::transactions::{AbortedTransactions, RemainingTransactions};
+use crate::producers::ActiveProducers;
 use crate::ready::marker_of;
-
-/// The batches from which the state of the log's producers can be rebuilt if everything else is lost.
-#[derive(Debug, Default)]
-pub(crate) struct ActiveProducers {
-    /// The last offsets of the batches that are remembered. Their sequences would not do: coordinators repeat them.
-    pub(crate) batches: HashSet<Offset>,
-    /// The epochs of those without a batch: a marker has it.
-    pub(crate) epochs: HashMap<ProducerId, ProducerEpoch>,
-}
 
 /// The batches that stay without records, if they have to.
 #[derive(Debug)]

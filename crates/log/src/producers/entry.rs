@@ -2,6 +2,8 @@
 
 use klamm_types::{CoordinatorEpoch, Offset, ProducerEpoch, Timestamp};
 
+use crate::sequence::comes_after;
+
 /// A batch of a producer, as far as a repetition of it needs to be known again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchMetadata {
@@ -122,11 +124,4 @@ impl ProducerEntry {
         }
         self.last_timestamp = batch.timestamp;
     }
-}
-
-/// Whether a sequence comes after another, on a circle of 2^31.
-#[must_use]
-pub(crate) fn comes_after(sequence: i32, other: i32) -> bool {
-    let ahead = (i64::from(sequence) - i64::from(other)).rem_euclid(1 << 31);
-    ahead > 0 && ahead < 1 << 30
 }

@@ -9,11 +9,10 @@ use crate::dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
 use crate::fs::LogFile;
 use crate::index::{AbortedTxn, IndexEntry as _};
-use crate::log::floor_segment;
 use crate::names::{FileKind, segment_file_name};
 use crate::ready::marker_of;
 use crate::scan::{Scanned, read_batch};
-use crate::segment::Segment;
+use crate::segment::{Segment, floor_segment};
 
 /// Makes the producers' state at the log end: from the newest of `snapshots` that reads, by replaying the batches
 /// after it. Snapshots that do not read are removed. Aborted transactions that the index does not have are added.

@@ -6,20 +6,11 @@
 
 use klamm_types::{EpochEntry, LeaderEpochCache, Offset};
 
-use super::tail::Tail;
-use crate::checkpoint::{LEADER_EPOCH_FILE, read_epochs};
+use super::tail::{EpochRun, Tail, stored};
 use crate::dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
-use crate::log::floor_segment;
 use crate::scan::{BatchScanner, Scanned, Sound};
-
-/// An epoch of batches that follow each other.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct EpochRun {
-    pub(super) entry: EpochEntry,
-    /// The end of its last batch, exclusive.
-    pub(super) end: Offset,
-}
+use crate::segment::floor_segment;
 
 /// Reads the leader epochs and makes them consistent with the log. Returns whether the file must be written.
 pub(super) fn pass(
@@ -45,15 +36,6 @@ pub(super) fn pass(
     epochs.truncate_from_start(log_start);
     let changed = stored.as_ref() != Some(&epochs);
     Ok((epochs, changed))
-}
-
-/// The stored leader epochs; `None` if the file is missing or invalid.
-pub(super) fn stored(dir: &PartitionDir) -> Result<Option<LeaderEpochCache>, LogError> {
-    match read_epochs(dir.fs(), &dir.file(LEADER_EPOCH_FILE)) {
-        Ok(stored) => Ok(Some(stored)),
-        Err(LogError::Damaged { .. }) => Ok(None),
-        Err(error) => Err(error),
-    }
 }
 
 /// Whether the log can have had this epoch from there on: no batch past its start is of an older one.

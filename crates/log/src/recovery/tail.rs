@@ -6,18 +6,27 @@ use std::sync::Arc;
 use klamm_record::HEADER_LEN;
 use klamm_types::{EpochEntry, LeaderEpoch, LeaderEpochCache, Offset};
 
-use super::epochs::{EpochRun, stored};
 use super::names::Listing;
 use super::{FlushPoint, OpenOptions, RecoveryReport};
+use crate::checkpoint::{LEADER_EPOCH_FILE, read_epochs};
 use crate::dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
 use crate::fs::{LogFile, read_exact_at};
 use crate::index::{AbortedTxn, TimeEntry};
 use crate::indexing::index_batch;
-use crate::log::{ActiveSegment, DamagedRange, floor_segment};
+use crate::log::ActiveSegment;
+use crate::offsets::DamagedRange;
 use crate::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
-use crate::segment::{MaxTimestamp, Place, Segment, is_out_of_reach};
+use crate::segment::{MaxTimestamp, Place, Segment, floor_segment, is_out_of_reach};
 use crate::truncate::truncate_indexes;
+
+/// Consecutive batches of one leader epoch.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EpochRun {
+    pub(super) entry: EpochEntry,
+    /// The end of its last batch, exclusive.
+    pub(super) end: Offset,
+}
 
 /// The result of the pass.
 pub(super) struct Tail {
@@ -420,5 +429,14 @@ pub(crate) fn seal_times(segment: &Segment, active: &ActiveSegment) -> Result<()
             Ok(segment.times.append(TimeEntry { timestamp: max.timestamp, relative_offset })?)
         }
         _ => Ok(()),
+    }
+}
+
+/// The stored leader epochs; `None` if the file is missing or invalid.
+pub(super) fn stored(dir: &PartitionDir) -> Result<Option<LeaderEpochCache>, LogError> {
+    match read_epochs(dir.fs(), &dir.file(LEADER_EPOCH_FILE)) {
+        Ok(stored) => Ok(Some(stored)),
+        Err(LogError::Damaged { .. }) => Ok(None),
+        Err(error) => Err(error),
     }
 }

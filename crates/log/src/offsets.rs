@@ -1,0 +1,51 @@
+//! The offsets that the writer of a log publishes to its readers, and ranges that cannot be read.
+
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+
+use klamm_types::Offset;
+
+/// The published offsets of a log. They only increase, except in a truncation.
+#[derive(Debug)]
+pub(crate) struct Offsets {
+    pub(crate) log_start: AtomicI64,
+    pub(crate) high_watermark: AtomicI64,
+    pub(crate) log_end: AtomicI64,
+    pub(crate) flushed_end: AtomicI64,
+    /// Everything below is durable with its indexes, epochs and producer state, so recovery can rely on it.
+    pub(crate) recovery_point: AtomicI64,
+    /// The first offset of a transaction whose result is not final; `i64::MAX` if there is none.
+    pub(crate) first_unstable: AtomicI64,
+    /// When something was last appended, in milliseconds of wall-clock time.
+    pub(crate) last_append: AtomicI64,
+    /// The number of truncations, to detect one during a longer operation. Incremented before any stored offset is
+    /// lowered.
+    pub(crate) truncations: AtomicU64,
+}
+
+impl Offsets {
+    pub(crate) const STABLE: i64 = i64::MAX;
+
+    pub(crate) fn load(cell: &AtomicI64) -> Offset {
+        Offset(cell.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn store(cell: &AtomicI64, offset: Offset) {
+        cell.store(offset.0, Ordering::Release);
+    }
+}
+
+/// Offsets whose bytes are damaged although they had been flushed. Nothing is deleted because of it; the range awaits
+/// repair from another replica.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DamagedRange {
+    /// The first offset that cannot be read.
+    pub start: Offset,
+    /// The end, exclusive.
+    pub end: Offset,
+}
+
+impl std::fmt::Display for DamagedRange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}..{}", self.start, self.end)
+    }
+}
