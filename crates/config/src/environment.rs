@@ -68,11 +68,11 @@ fn property(name: &str) -> String {
 
 /// Why a variable of Kafka has no effect here, if a user may have set it deliberately.
 fn reason_of_idle_variable(variable: &str) -> Option<&'static str> {
-    const NO_JAVA: &str = "there is no Java machine whose memory or options it could set";
+    const NO_JAVA: &str = "there is no JVM";
     const NO_JMX: &str =
         "there is no JMX; metrics are served in Prometheus format, as klamm.admin.listener says";
     const NO_LOG4J: &str = "there is no Log4j; klamm.log.level and klamm.log.format say what is logged";
-    const NO_SCRIPTS: &str = "there are no start scripts that it could steer";
+    const NO_SCRIPTS: &str = "there are no start scripts";
     match variable {
         "KAFKA_HEAP_OPTS" | "KAFKA_OPTS" | "KAFKA_JVM_PERFORMANCE_OPTS" | "KAFKA_GC_LOG_OPTS" => {
             Some(NO_JAVA)
@@ -187,10 +187,10 @@ mod tests {
     #[test]
     fn what_was_for_java_or_log4j_is_no_property_and_has_a_reason() {
         for (variable, part) in [
-            ("KAFKA_HEAP_OPTS", "no Java machine"),
-            ("KAFKA_OPTS", "no Java machine"),
-            ("KAFKA_JVM_PERFORMANCE_OPTS", "no Java machine"),
-            ("KAFKA_GC_LOG_OPTS", "no Java machine"),
+            ("KAFKA_HEAP_OPTS", "no JVM"),
+            ("KAFKA_OPTS", "no JVM"),
+            ("KAFKA_JVM_PERFORMANCE_OPTS", "no JVM"),
+            ("KAFKA_GC_LOG_OPTS", "no JVM"),
             ("KAFKA_JMX_OPTS", "no JMX"),
             ("KAFKA_JMX_PORT", "no JMX"),
             ("KAFKA_JMX_HOSTNAME", "no JMX"),

@@ -12,25 +12,25 @@ const HEAD: &str = "\
 
 A node reads its settings from a file in the format of Kafka's `server.properties` (`klamm server FILE`), then
 from environment variables as the Apache image maps them (`KAFKA_LOG_RETENTION_MS` is `log.retention.ms`: `_` stands
-for `.`, `__` for `_`, `___` for `-`; `CLUSTER_ID` is `klamm.cluster.id`), then from `--override NAME=VALUE`. Of a setting
-that is given more than once, the last value holds. `klamm server FILE --check` only says whether a node can start with them.
+for `.`, `__` for `_`, `___` for `-`; `CLUSTER_ID` is `klamm.cluster.id`), then from `--override NAME=VALUE`. If a setting
+is given more than once, the last value applies. `klamm server FILE --check` validates the settings without starting the node.
 
-The file may be in UTF-8, UTF-16 or Latin-1, with the line ends of any system. Values stand as they are: without quotes, and
-without variables such as `${HOME}`, which are not filled in. `KLAMM_DATA_DIR` is `log.dirs` where nothing else gives one;
+The file may be in UTF-8, UTF-16 or Latin-1, with the line ends of any system. Values are taken literally: quotes are not removed, and
+variables such as `${HOME}` are not expanded. `KLAMM_DATA_DIR` is the default of `log.dirs`;
 the image sets it to `/var/lib/klamm`.
 
-All settings of Kafka 4.4 are known here. One that is misspelt, has a value that it cannot have, or would have an effect
-that Klamm does not have yet stops the start with its name, its place and what is allowed. Of the environment, only a
-misspelt setting does: other `KAFKA_*` variables that are no settings get a warning, and those that Kubernetes makes for
-services are passed over, as are empty ones. `klamm.unknown.settings=warn` lets all names pass that are no settings. Settings that
-Kafka has removed, and those of clients, get a warning that says what replaced them, or stop the start if their effect would be missed.
+All settings of Kafka 4.4 are known here. A node does not start if a setting is misspelt, has an invalid value, or needs a
+feature that Klamm lacks; the error has the name, the source and the allowed values. An unknown `KAFKA_*` variable is an error only
+if it looks like a misspelt setting; otherwise it gets a warning. Empty variables, and those that Kubernetes creates for
+services, are ignored. `klamm.unknown.settings=warn` turns all errors about unknown names into warnings. Settings that
+Kafka has removed, and those of clients, get a warning that says what replaced them, or an error if ignoring them would change the behaviour.
 
 In the column **Klamm**:
 
 - *used*: it does what it says.
 - *no effect*: it is accepted, with a notice in the log that says why it does nothing. Variables of the Apache image
   for Java, JMX and Log4j (`KAFKA_HEAP_OPTS`, `KAFKA_OPTS`, `KAFKA_JMX_OPTS`, `KAFKA_LOG4J_...` and the like) get the same.
-- *only the default*: anything but the default is refused, since its effect would be missed.
+- *only the default*: any other value is rejected, because Klamm would not honour it.
 
 The column **Changes** says when a value can change: *start* means with a restart of the node, *broker* for one broker
 while it runs, *cluster* for one broker or for all while they run. Some that Kafka changes in a running broker need a

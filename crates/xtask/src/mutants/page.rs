@@ -12,23 +12,23 @@ use crate::workspace::Workspace;
 const PATH: &str = "docs/mutants.md";
 
 const HEAD: &str = "\
-# Mutants, and by what they are caught
+# Mutants, and the tests that catch them
 
 Each is a bug that a real system had, kept behind a switch ([development](development.md#mutants)). `cargo xtask ci` runs the tests
-with each of them and demands that they fail. This page is written by
+with each of them and checks that they fail. This page is written by
 
 ```sh
 cargo xtask mutants --table
 ```
 
-which besides runs the [simulation](simulation.md) with each mutant of what it simulates, from seed 0 on, until a promise
-is broken. `--only ID,ID` writes the rows of these alone.
+which also runs the [simulation](simulation.md) with each mutant in simulated code, from seed 0 on, until a check
+fails. `--only ID,ID` rewrites only these rows.
 
-- *caught by*: the first test that fails, of those that have to see it.
-- *seeds*: how many simulated clusters it took; the budget is SEEDS, as many as `cargo xtask ci` runs without a mutant. `-`: none of them saw
-  it. Empty: the simulation has no such part.
+- *caught by*: the first test that fails, of those listed for the mutant.
+- *seeds*: how many simulated clusters it took; the budget is SEEDS, as many as `cargo xtask ci` runs without a mutant. `-`: no seed caught
+  it. Empty: the simulation does not run this code.
 - *invariant*: the first that the failing tests or the simulation name, by its id in [invariants](invariants.md).
-- *what is seen*: what the failing test says, and the simulation after it.
+- *what is seen*: the message of the failing test, then that of the simulation.
 
 | mutant | package | bug | caught by | seeds | invariant | what is seen |
 |---|---|---|---|---|---|---|
