@@ -6,7 +6,7 @@
 # Clients inside the Kubernetes cluster begin at klamm:9092, or at klamm.NAMESPACE.svc:9092 from other namespaces.
 # docs/operations/containers.md says what to change, and what to leave alone.
 
-# Where clients begin: any node that is ready. It tells them the addresses of all.
+# The bootstrap address for clients: any ready node. It returns the addresses of all nodes.
 apiVersion: v1
 kind: Service
 metadata:

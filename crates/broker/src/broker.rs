@@ -44,7 +44,6 @@ use crate::transactions::{BrokerPeers, MarkerSender, MarkerWriter, Transactions}
 
 #[derive(Debug)]
 pub struct BrokerOptions {
-    /// Its settings.
     pub config: BrokerConfig,
     /// The addresses of the controllers, at least one.
     pub quorum: Vec<NodeAddress>,
@@ -58,9 +57,9 @@ pub struct BrokerOptions {
     pub rack: Option<String>,
     /// The features that its binary supports, ordered by name.
     pub features: Vec<FeatureRange>,
-    /// Whether new replicas are unwelcome (KIP-1066).
+    /// Whether the broker is cordoned: it gets no new replicas (KIP-1066).
     pub cordoned: bool,
-    /// Drawn at this start of the process.
+    /// Random, and new with every start of the process.
     pub incarnation: IncarnationId,
     /// Settings of the fetchers.
     pub fetchers: FetcherConfig,
@@ -83,7 +82,7 @@ pub enum BrokerStartError {
     /// A log directory has no identity to register with.
     #[error("no log directory has an identity")]
     NoDirectoryId,
-    /// The start was given up, as its runtime ended.
+    /// The runtime shut down during the start.
     #[error("the runtime ended during the start")]
     Interrupted,
 }
@@ -91,10 +90,10 @@ pub enum BrokerStartError {
 /// Why a broker failed. Its node must stop.
 #[derive(Debug, thiserror::Error)]
 pub enum BrokerFailure {
-    /// The controller will never take this broker.
+    /// The controller has rejected this broker permanently.
     #[error("the controller rejected this broker: {0}")]
     Refused(ControllerError),
-    /// The metadata cannot be understood.
+    /// The metadata cannot be decoded or applied.
     #[error(transparent)]
     Metadata(LoaderFault),
     /// No log directory is in service any more.
@@ -103,12 +102,12 @@ pub enum BrokerFailure {
         /// Why the last one failed.
         reason: String,
     },
-    /// A part of the broker ended that must not.
+    /// A task of the broker ended unexpectedly.
     #[error("a part of the broker has ended: {part}")]
     Ended { part: &'static str },
 }
 
-/// Why a shutdown was not an orderly one. Nothing acknowledged is lost by it.
+/// Why a shutdown was not clean. No acknowledged record is lost.
 #[derive(Debug, thiserror::Error)]
 pub enum ShutdownError {
     /// The leaderships were not handed over in time; others take over as after a crash.
@@ -241,7 +240,7 @@ impl Broker {
         &self.metadata
     }
 
-    /// The way to the active controller.
+    /// The client of the active controller.
     #[must_use]
     pub fn controller(&self) -> &ControllerClient {
         &self.controller
@@ -253,13 +252,13 @@ impl Broker {
         &self.replicas
     }
 
-    /// The broker's standing with the controller.
+    /// The broker's registration and session with the controller.
     #[must_use]
     pub fn lifecycle(&self) -> &BrokerLifecycle {
         &self.lifecycle
     }
 
-    /// Whether a controller has answered it within the session timeout. Without that it takes no writes.
+    /// Whether a controller has responded within the session timeout. Otherwise the broker rejects writes.
     #[must_use]
     pub fn is_in_session(&self) -> bool {
         self.clock.now() < self.lease.until()
@@ -277,7 +276,7 @@ impl Broker {
         &self.groups
     }
 
-    /// Transactions: their coordinator, and the way to other brokers' coordinators.
+    /// The transaction coordinator, and the client of other brokers' coordinators.
     #[must_use]
     pub fn transactions(&self) -> &Transactions {
         &self.transactions
@@ -301,7 +300,7 @@ impl Broker {
         self.clock
     }
 
-    /// Returns when the broker cannot go on. While some of its log directories are in service it does.
+    /// Waits for a fatal failure. A failed log directory is not fatal as long as another one is online.
     pub async fn failed(&self) -> BrokerFailure {
         tokio::select! {
             refusal = self.lifecycle.refusal() => BrokerFailure::Refused(refusal),
@@ -335,12 +334,12 @@ impl Broker {
         }
     }
 
-    /// Hands over what the broker leads, ends replication, closes the logs and leaves the mark of an orderly shutdown;
-    /// then ends the session. The front must take no more requests by then. `deadline` bounds the handing over; the logs
-    /// are closed in any case.
+    /// Hands over the leaderships, stops replication, closes the logs, writes the clean-shutdown marker, and ends the
+    /// session. The socket server must be stopped before. `deadline` limits the handover; the logs are closed in any
+    /// case.
     ///
     /// # Errors
-    /// The first [`ShutdownError`]; everything has been stopped all the same.
+    /// The first [`ShutdownError`]; everything is stopped nevertheless.
     pub async fn shut_down(&self, deadline: Deadline) -> Result<(), ShutdownError> {
         let released = self.lifecycle.shut_down(deadline).await;
         if let Err(error) = &released {
@@ -464,7 +463,7 @@ fn controller_client(options: &BrokerOptions, identity: &NodeIdentity) -> Contro
     ControllerClient::new(config, options.channels.clone())
 }
 
-/// Follows the metadata until `shutdown`; the fault that ends it before that.
+/// Follows the metadata until `shutdown`. Returns the error if it fails earlier.
 fn follow_metadata(
     loader: MetadataLoader,
     shutdown: &CancellationToken,

@@ -1,8 +1,8 @@
 //! The threads that compact logs.
 //!
-//! Each looks for the log that needs it most, cleans it, and looks again; when there is nothing to do it waits for
-//! `log.cleaner.backoff.ms`. They run at the lowest priority, so that requests are served first. A log that cannot be cleaned is
-//! named with its reason, in the log and in the metrics, and tried again every few minutes.
+//! Each repeatedly picks the dirtiest log and cleans it; when there is nothing to do it waits for
+//! `log.cleaner.backoff.ms`. They run at the lowest priority, so that requests are served first. A log that cannot be
+//! cleaned is logged with the reason, counted in the metrics, and retried every few minutes.
 
 mod config;
 
@@ -24,14 +24,14 @@ pub use config::CleanerConfig;
 use crate::clock::Clock;
 use crate::metrics::BrokerMetrics;
 
-/// How the logs are that this broker compacts, when they were last looked at.
+/// Metrics of this broker's compacted logs, as of the last check.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct CleanerGauges {
     /// The largest part of a log that is dirty, from 0 to 1 (`max-dirty-percent`).
     pub dirty_ratio_max: f64,
     /// Logs that cannot be cleaned for now (`uncleanable-partitions-count`).
     pub uncleanable_partitions: usize,
-    /// Bytes in them that wait for it (`uncleanable-bytes`).
+    /// Dirty bytes in these logs (`uncleanable-bytes`).
     pub uncleanable_bytes: u64,
 }
 
@@ -56,7 +56,7 @@ struct State {
     /// The partitions already reported as uncleanable.
     uncleanable: BTreeMap<TopicPartition, Uncleanable>,
     dirty_ratio_max: f64,
-    /// When what was read and written so far fits the rate.
+    /// The time at which the I/O so far no longer exceeds the rate limit.
     io_free_at: Timestamp,
     /// The fraction of a millisecond that `io_free_at` does not include yet.
     io_remainder_ms: f64,
@@ -70,7 +70,7 @@ impl fmt::Debug for LogCleaner {
 }
 
 impl LogCleaner {
-    /// A cleaner without threads: they come with the first [`set_config`](Self::set_config).
+    /// A cleaner without threads; they are started by the first [`set_config`](Self::set_config).
     #[must_use]
     pub fn new(logs: Arc<LogManager>, clock: Clock, metrics: Arc<BrokerMetrics>) -> Self {
         let state = State {
@@ -114,7 +114,7 @@ impl LogCleaner {
         }
     }
 
-    /// Ends the threads, and the cleaning that is under way, and waits for that.
+    /// Aborts the current cleanings and joins the threads.
     pub fn stop(&self) {
         self.shared.lock().is_stopping = true;
         self.shared.wake.notify_all();
@@ -125,7 +125,7 @@ impl LogCleaner {
         }
     }
 
-    /// How the logs are.
+    /// The metrics of the compacted logs.
     #[must_use]
     pub fn gauges(&self) -> CleanerGauges {
         let state = self.shared.lock();
@@ -148,9 +148,9 @@ impl Shared {
         self.state.lock()
     }
 
-    /// The life of a thread.
+    /// The main loop of a cleaner thread.
     fn run(&self, number: usize) {
-        // On Linux this is the priority of the calling thread alone. Without the right to it all else still works.
+        // On Linux this affects only the calling thread. A failure is harmless.
         let _ = rustix::process::setpriority_process(None, LOWEST_PRIORITY);
         let mut cleaner: Option<(CleanerConfig, Cleaner)> = None;
         while let Some(config) = self.config_for(number) {
@@ -174,7 +174,7 @@ impl Shared {
         (!state.is_stopping && number < state.config.threads_wanted()).then_some(state.config)
     }
 
-    /// Waits for so long, or until the settings have changed.
+    /// Sleeps for the given time, or until the settings change.
     fn rest(&self, backoff_ms: u64) {
         let mut state = self.lock();
         let config = state.config;
@@ -204,7 +204,7 @@ impl Shared {
         found.into_iter().map(|(log, ..)| log).find(|log| *log.partition() == next)
     }
 
-    /// Names the logs that cannot be cleaned, and those that can be again.
+    /// Logs which partitions have become uncleanable, or cleanable again.
     fn report_uncleanable(&self, state: &mut State, failed: Vec<Uncleanable>, now: Timestamp) {
         let uncleanable = state.schedule.uncleanable(now).into_iter().chain(failed);
         let uncleanable: BTreeMap<_, _> = uncleanable.map(|log| (log.partition.clone(), log)).collect();
@@ -245,10 +245,10 @@ impl Shared {
 
 /// The priority of a thread that runs only when the CPU is idle.
 const LOWEST_PRIORITY: i32 = 19;
-/// The least time between two looks for something to clean.
+/// The minimum time between two searches for a log to clean.
 const BACKOFF_MIN_MS: u64 = 100;
 
-/// How long a cleaning that waits for its turn may miss that its log is not to be compacted any more.
+/// How often a throttled cleaning checks whether its log should still be compacted.
 const POLICY_CHECK: Duration = Duration::from_secs(1);
 
 /// The cleanable part of a log, if its topic is compacted. Errors are added to `failed`; the next search tries again.
@@ -295,7 +295,7 @@ impl Throttle for Progress<'_> {
             if state.is_stopping || !state.config.enable || !self.log.config().cleanup_policy.compact {
                 return Err(Aborted);
             }
-            // With another rate the turns are others.
+            // A new rate changes how long to wait.
             let left = turn.millis_since(clock.now());
             if left <= 0 || state.config != config {
                 return Ok(());

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// A monotonic clock. Cheap to copy; all copies agree.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    /// Milliseconds since the machine was started, when the clock was.
+    /// The machine's uptime in milliseconds when this clock was created.
     origin: i64,
 }
 
@@ -52,7 +52,7 @@ impl Clock {
     }
 }
 
-/// Farther away than any timer need be: a year.
+/// The maximum delay of a timer: one year.
 const FAR_MS: u64 = 365 * 24 * 3_600 * 1_000;
 
 /// Milliseconds since the machine was started, suspension included.

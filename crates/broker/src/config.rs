@@ -13,8 +13,8 @@ pub struct BrokerConfig {
     pub cluster_id: String,
     /// `log.dirs`; at least one.
     pub log_dirs: Vec<PathBuf>,
-    /// The properties of the broker's own file and environment, as given: topics that set nothing themselves have
-    /// their `log.*` and the like. What the cluster keeps for all brokers, then for this one, comes on top.
+    /// The properties of the broker's own file and environment, as given. Those like `log.*` are the defaults of
+    /// topics. Dynamic settings for all brokers override them, and those for this broker override both.
     pub properties: BTreeMap<String, String>,
     /// `replica.lag.time.max.ms`: how long a member of the in-sync set may go without catching up, in milliseconds.
     pub replica_lag_time_max_ms: i64,

@@ -61,7 +61,7 @@ pub enum ControllerError {
         /// The error.
         cause: RpcError,
     },
-    /// The request can succeed at no controller.
+    /// The request is invalid, so no other controller would accept it.
     #[error("the request cannot be made")]
     Impossible(#[source] RpcError),
     /// The response lacks this field.
@@ -109,7 +109,7 @@ impl ControllerClient {
         Self { config: Arc::new(config), pool, quorum, active: Arc::default() }
     }
 
-    /// This node, as it presents itself.
+    /// The identity that this node sends with its calls.
     #[must_use]
     pub fn identity(&self) -> &NodeIdentity {
         &self.config.identity
@@ -137,7 +137,7 @@ impl ControllerClient {
         self.lock().on_failure(address, hint)
     }
 
-    /// `address` has done what only the active controller does.
+    /// Records that `address` has responded as the active controller.
     pub(crate) fn on_served(&self, address: &NodeAddress) {
         self.active.send_if_modified(|active| {
             let is_new = active.as_ref() != Some(address);
@@ -148,7 +148,7 @@ impl ControllerClient {
         });
     }
 
-    /// Changes of who acts as the active controller, from now on.
+    /// Subscribes to changes of the active controller.
     pub(crate) fn active_changes(&self) -> ActiveChanges {
         let mut active = self.active.subscribe();
         active.mark_unchanged();

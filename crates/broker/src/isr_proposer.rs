@@ -1,4 +1,4 @@
-//! Brings proposals of in-sync sets to the active controller, many in one request.
+//! Sends ISR proposals to the active controller, many in one request.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -80,7 +80,7 @@ impl IsrProposer {
         Self::default()
     }
 
-    /// Brings proposals to the controller until `shutdown` completes. What is then on its way is answered as lost.
+    /// Sends proposals to the controller until `shutdown` completes. Those in flight then are reported as lost.
     pub async fn run(self: Arc<Self>, client: ControllerClient, shutdown: impl Future<Output = ()>) {
         let bring = async {
             loop {

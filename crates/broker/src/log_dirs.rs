@@ -39,9 +39,9 @@ pub struct LogDirs {
 /// The state of the log directories at the start, for the broker's registration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecoveryVerdict {
-    /// All was closed in an orderly way.
+    /// All logs were closed cleanly.
     Clean,
-    /// A crash, but everything that was on disk is there and whole.
+    /// A crash, but all flushed data is intact.
     CrashedDurable,
     /// Acknowledged records may be lost: a directory is missing or was replaced by an empty one, a log cannot be
     /// opened, or flushed bytes are damaged.
@@ -82,7 +82,7 @@ impl LogDirs {
         Ok(dirs)
     }
 
-    /// Has failures of directories published.
+    /// Sets the listeners that publish failures of directories.
     fn listen(&self) {
         for (dir, _) in self.manager.directories() {
             let statuses = self.statuses.clone();
@@ -119,7 +119,7 @@ impl LogDirs {
         self.manager.flush_durations()
     }
 
-    /// Returns once the directories are not as `known` any more, with how they are then.
+    /// Waits until the state of the directories differs from `known`, and returns it.
     pub async fn changed_from(&self, known: &[LogDirStatus]) -> Vec<LogDirStatus> {
         let mut statuses = self.statuses.subscribe();
         let changed = statuses.wait_for(|now| now.as_slice() != known).await.map(|now| now.clone());
@@ -157,7 +157,7 @@ impl LogDirs {
         }
     }
 
-    /// Tries again what [`remember`](Self::remember) could not do.
+    /// Retries the writes that failed in [`remember`](Self::remember).
     pub(crate) fn try_remember(&self) {
         // The error has been logged before.
         let _ = self.manager.remember_dirs();

@@ -5,7 +5,7 @@
 //! another active controller and a new registration need no special handling.
 //!
 //! ```text
-//!   a replica goes offline ──▶ report, in parts ──▶ the metadata has it ──▶ nothing is left to tell
+//!   a replica goes offline ──▶ report, in parts ──▶ the metadata has it ──▶ nothing is left to report
 //!                                  ▲      │ no answer, or refused
 //!                                  └──────┘
 //! ```
@@ -38,7 +38,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first and the longest pause after a report that failed.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 
-/// Between two looks whether a full disk has room again.
+/// How often a full disk is checked for free space.
 const ROOM_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Reports what cannot be served.
@@ -52,11 +52,11 @@ pub(crate) struct OfflineReporter {
 
 /// The result of one check.
 enum ReportOutcome {
-    /// Nothing is to be done before there is news.
+    /// Nothing to do until something changes.
     Settled,
     /// Check again, since there may be more to report.
     Reported,
-    /// The controller did not take the report.
+    /// The report failed.
     Failed,
 }
 
@@ -121,7 +121,7 @@ impl OfflineReporter {
             if !marks {
                 return ReportOutcome::Settled;
             }
-            // A registration that is newer than what was looked at starts with a fence of its own.
+            // If the broker has registered again since this check, the new registration requests its own fence.
             if self.lifecycle.state().epoch == epoch {
                 self.lifecycle.set_wants_fence(false);
             }

@@ -16,13 +16,13 @@ use crate::lifecycle::BrokerLifecycle;
 /// Why there is no producer id.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ProducerIdError {
-    /// No block came in time; another try may do better. Kafka: COORDINATOR_LOAD_IN_PROGRESS.
+    /// No block arrived in time; a retry may succeed. Kafka: COORDINATOR_LOAD_IN_PROGRESS.
     #[error("no block of producer ids in time")]
     TimedOut,
-    /// The controller gave none.
+    /// The controller returned an error.
     #[error("no block of producer ids")]
     Controller(#[from] ControllerError),
-    /// The controller gave a block that cannot be.
+    /// The controller returned an invalid block.
     #[error("the block of {length} producer ids from {first} cannot be")]
     BadBlock {
         /// The first id.
@@ -41,7 +41,7 @@ pub trait ProducerIdBlocks: Send + Sync + fmt::Debug {
 /// Blocks from the active controller, for this broker's registration.
 #[derive(Clone, Debug)]
 pub struct ControllerBlocks {
-    /// The way to the controller.
+    /// The client of the active controller.
     pub client: ControllerClient,
     /// The registration.
     pub lifecycle: BrokerLifecycle,

@@ -39,7 +39,7 @@ pub struct ReplicaManager {
     timers: PartitionTimers,
     hosted: RwLock<HashMap<Key, Hosted, foldhash::fast::FixedState>>,
     image: ArcSwap<MetadataImage>,
-    /// The registered incarnation; replicas are made for it.
+    /// The current broker epoch, which new replicas get.
     broker_epoch: AtomicI64,
     /// Held while an image is applied.
     applying: Mutex<()>,
@@ -63,7 +63,7 @@ enum Hosted {
     },
 }
 
-/// Why there is no such partition to work with here.
+/// Why this broker cannot serve a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PartitionUnavailable {
     /// This broker knows no topic with this id. Kafka: UNKNOWN_TOPIC_ID.
@@ -175,7 +175,7 @@ impl ReplicaManager {
         BrokerEpoch(self.broker_epoch.load(Ordering::Acquire))
     }
 
-    /// How the partitions are at this moment.
+    /// Counts the replicas by state.
     #[must_use]
     pub fn gauges(&self) -> PartitionGauges {
         let hosted = self.hosted.read();

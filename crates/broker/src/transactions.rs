@@ -27,7 +27,7 @@ pub(crate) use marker_sender::MarkerSender;
 pub use marker_writer::{Marker, MarkerOutcome, MarkerWriter};
 pub use service::TransactionService;
 
-/// The way to other brokers' gRPC services.
+/// The channels to other brokers' gRPC services.
 #[derive(Clone, Debug)]
 pub(crate) struct BrokerPeers {
     pub(crate) identity: NodeIdentity,

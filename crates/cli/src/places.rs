@@ -1,4 +1,4 @@
-//! Partitions, and places in them, as they are written on the command line.
+//! Parses partitions and positions from the command line, and resolves positions to offsets.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -37,18 +37,18 @@ impl FromStr for PartitionArg {
     }
 }
 
-/// A place in a partition.
+/// A position in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Place {
     /// The first record that is kept.
     Beginning,
-    /// Behind the last record.
+    /// After the last record.
     End,
     /// This offset.
     Offset(Offset),
     /// This many records before the end.
     Last(i64),
-    /// The first record at or after this time; behind the last one if there is none.
+    /// The first record at or after this time; the end if there is none.
     Time(Timestamp),
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn place(text: &str) -> Result<Place, String> {
     }
 }
 
-/// A topic that must exist.
+/// The metadata of a topic; an error if it does not exist.
 pub(crate) async fn known_topic(
     cluster: &Cluster,
     name: &TopicName,
@@ -120,7 +120,7 @@ pub(crate) async fn resolve(
         Place::Time(time) => OffsetSpec::At(time),
     };
     let found = offsets(cluster, partitions, spec, isolation).await?;
-    // A time after all records, or the first of the last records: another offset bounds them.
+    // A time after all records falls back to the end; "the last N" must not start before the log start.
     let other = match place {
         Place::Time(_) => offsets(cluster, partitions, OffsetSpec::Latest, isolation).await?,
         Place::Last(_) => offsets(cluster, partitions, OffsetSpec::Earliest, isolation).await?,

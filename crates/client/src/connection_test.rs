@@ -1,4 +1,4 @@
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 use klamm_protocol::messages::{ListOffsetsRequest, MetadataRequest, MetadataResponse};
 use klamm_protocol::{Request, encode_response_header};

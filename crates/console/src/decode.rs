@@ -124,7 +124,7 @@ impl Shown {
     }
 }
 
-/// Splits off the number of a schema. Without a registry a GUID is not told from other bytes.
+/// Splits off the number of a schema. Without a registry a GUID cannot be distinguished from other bytes.
 pub(crate) fn without_schema_id(bytes: &[u8]) -> (Option<SchemaId>, &[u8]) {
     match SchemaId::split(bytes) {
         Some((id @ SchemaId::Number(_), data)) if !data.is_empty() => (Some(id), data),

@@ -1,4 +1,4 @@
-//! Setting the offsets of a group anew: first a table of what would change, then the change itself.
+//! Resets the offsets of a group: first a preview, then the change itself.
 
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@
 //!   request -> mailbox -> decide on `latest` -> append in the term of `latest` -> `latest` grows
 //!                                                   | committed and applied
 //!                                                   v
-//!                                       the answer leaves, also one without records
+//!                                       the response is sent, also one without records
 //! ```
 //!
 //! # Invariants

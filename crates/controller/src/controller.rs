@@ -247,7 +247,7 @@ fn raft_id(node_id: i32) -> u64 {
     u64::from(node_id.unsigned_abs())
 }
 
-/// What this controller's own disk says, and where the recovery publishes what it finds.
+/// The state on this controller's own disk, and the channel on which the recovery publishes its result.
 struct OwnState {
     reader: LogReader,
     lost: LostRecord,

@@ -5,7 +5,7 @@ use klamm_security::{
     AclBinding, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
 };
 
-/// The numbers that only filters have.
+/// The wire values that occur only in filters.
 const ANY: i8 = 1;
 const MATCH: i8 = 2;
 
@@ -41,7 +41,7 @@ impl PatternFilter {
     }
 }
 
-/// The value of a filter's field; the outer `None` is a number without a meaning.
+/// The value of a filter's field; the outer `None` means an invalid number.
 pub(crate) fn any_or<T>(code: i8, known: fn(i8) -> Option<T>) -> Option<Option<T>> {
     if code == ANY { Some(None) } else { known(code).map(Some) }
 }

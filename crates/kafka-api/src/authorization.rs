@@ -1,8 +1,9 @@
 //! Enforces ACLs: takes out of a request what its client may not do, and reports that in the response.
 //!
 //! Every request type has one rule, in the modules below; without one it cannot have a [`crate::Handler`]. Rules go by
-//! names and run before any lookup of the resource, so that a refusal does not disclose whether it exists. The handlers of Fetch and
-//! OffsetFetch ask themselves: they have the partitions of the session, and one form of request for all versions.
+//! names and run before any lookup of the resource, so that a refusal does not disclose whether it exists. The handlers
+//! of Fetch and OffsetFetch check the ACLs themselves: they have the partitions of the session, and one form of request
+//! for all versions.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -133,7 +134,7 @@ impl AccessCheck {
         AccessRequest { principal: &self.principal, host: self.host, operation, resource, name }
     }
 
-    /// Whether the client may do this. For what it did not name itself: nothing is logged.
+    /// Whether the client may do this. Logs nothing, so it suits resources that the client did not name.
     pub(crate) fn sees(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
         self.decide(|authorizer| authorizer.allows(&self.image, &self.request(operation, resource, name)))
     }

@@ -201,7 +201,7 @@ impl Session {
         login.principal.clone().filter(|principal| !by_token && *principal != Principal::anonymous())
     }
 
-    /// Has the connection read no request for `time`.
+    /// Stops reading requests from the connection for `time`.
     pub(crate) fn mute(&self, time: Duration) {
         self.mute_ms.fetch_max(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
@@ -233,7 +233,7 @@ impl Session {
         self.login.lock().has_failed
     }
 
-    /// How long the client waits for the news that its login has failed.
+    /// How long the response to a failed login is delayed.
     pub(crate) fn failure_delay(&self) -> Duration {
         self.sasl.as_ref().map(|sasl| sasl.failure_delay).unwrap_or_default()
     }

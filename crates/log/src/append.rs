@@ -61,10 +61,10 @@ pub struct AppendInfo {
     pub duplicate: Option<Duplicate>,
 }
 
-/// How well records are known that were appended before.
+/// What the log still knows about a duplicate batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Duplicate {
-    /// The offsets given are those they have.
+    /// The returned offsets are the original ones.
     Known,
     /// The batch is older than those the log remembers of its producer: it was appended at or before these offsets.
     Forgotten,
@@ -73,14 +73,14 @@ pub enum Duplicate {
 /// Records that passed all checks that do not need the log's state.
 #[derive(Debug)]
 pub struct PreparedAppend {
-    /// The records under the topic's codec, if that is not the one they came in.
+    /// The records recompressed with the topic's codec, if the producer used another one.
     converted: Option<Vec<u8>>,
     /// The largest timestamp of each batch.
     max_timestamps: Vec<Timestamp>,
     timestamp_type: TimestampType,
     origin: AppendOrigin,
     now: Timestamp,
-    /// With which sequence an unknown producer must begin, if not with any.
+    /// The sequence with which an unknown producer must start; `None` allows any.
     first_sequence: Option<i32>,
 }
 
@@ -184,7 +184,7 @@ impl Log {
         self.check_online()?;
         self.check_continues(&ready)?;
         self.write(&mut writer, &mut [IoSlice::new(records)], &ready, now)?;
-        // The bug of knowing only the producers that this replica itself has served (Redpanda #3039).
+        // The bug: knows only the producers that this replica itself has served (Redpanda #3039).
         if mutant!("B32") {
             writer.producers.clear();
         }
@@ -206,7 +206,7 @@ impl Log {
     }
 
     fn check_online(&self) -> Result<(), AppendError> {
-        // The bug of accepting appends after the disk has failed (KAFKA-10778).
+        // The bug: accepts appends after the disk has failed (KAFKA-10778).
         if mutant!("B24") {
             return Ok(());
         }
@@ -287,7 +287,7 @@ impl Log {
         Ok(())
     }
 
-    /// Writes batches that have their offsets, and only then shows them to readers. `records` are their bytes.
+    /// Writes batches that have their offsets, and only then makes them visible to readers. `records` are their bytes.
     fn write(
         &self,
         writer: &mut Writer,
@@ -366,7 +366,7 @@ impl Log {
 
 /// Records that passed the checks that do not depend on the log's state.
 struct Checked {
-    /// The records under the topic's codec, if that is not the one they came in.
+    /// The records recompressed with the topic's codec, if the producer used another one.
     converted: Option<Vec<u8>>,
     /// The largest timestamp of each batch.
     max_timestamps: Vec<Timestamp>,

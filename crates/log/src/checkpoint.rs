@@ -6,7 +6,7 @@
 //! | `replication-offset-checkpoint` | log directory | per partition, the high watermark |
 //! | `log-start-offset-checkpoint` | log directory | per partition, the log start, where it is past the first segment |
 //! | `meta.properties` | log directory | the cluster, node and id of the directory |
-//! | `.kafka_cleanshutdown` | log directory | left by an orderly shutdown |
+//! | `.kafka_cleanshutdown` | log directory | written by a clean shutdown |
 //! | `directory-siblings` | log directory | the ids of all log directories of the broker; not in Kafka |
 //! | `leader-epoch-checkpoint` | partition | the leader epochs and their first offsets |
 //! | `partition.metadata` | partition | the topic's id |

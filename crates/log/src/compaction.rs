@@ -52,7 +52,7 @@ pub trait Throttle {
     fn on_bytes(&mut self, bytes: u64) -> Result<(), Aborted>;
 }
 
-/// The compaction is to end.
+/// The compaction must stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Aborted;
 
@@ -75,10 +75,10 @@ pub enum CleaningError {
     /// A part of the log is damaged, and waits for its repair.
     #[error("offsets {0} are damaged")]
     Damaged(crate::DamagedRange),
-    /// A batch cannot be written again.
+    /// A batch cannot be rebuilt.
     #[error("a batch cannot be written: {0}")]
     Build(#[from] BuildError),
-    /// A batch that was written again does not read.
+    /// A rebuilt batch is invalid.
     #[error("a compacted batch is wrong: {0}")]
     Written(BatchError),
     /// The log could not be read or written.

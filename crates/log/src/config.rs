@@ -132,7 +132,7 @@ pub enum ConfigError {
         /// The only value that is supported.
         default: &'static str,
     },
-    /// Records would have to be compacted before they may be.
+    /// The minimum compaction lag exceeds the maximum.
     #[error("min.compaction.lag.ms ({min_ms}) is greater than max.compaction.lag.ms ({max_ms})")]
     CompactionLags {
         /// `min.compaction.lag.ms`.
@@ -150,7 +150,7 @@ fn did_you_mean(nearest: Option<&'static str>) -> String {
 const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 
 impl ConfigError {
-    /// The most characters of a foreign text that an error repeats.
+    /// The most characters of user input that an error message includes.
     pub const TEXT_LEN_MAX: usize = 256;
 
     fn cut(text: &str) -> String {
@@ -270,7 +270,7 @@ impl LogConfig {
     }
 
     /// The defaults of a broker: of each setting, the first of its [`TopicConfigDef::broker_synonyms`] that
-    /// `properties` has, otherwise Kafka's default. Other properties are none of its business.
+    /// `properties` has, otherwise Kafka's default. Other properties are ignored.
     ///
     /// # Errors
     /// The first [`ConfigError`], with the broker's name for the setting.

@@ -68,7 +68,7 @@ pub(crate) enum OffsetKind {
 #[derive(Debug, Default)]
 struct Stored {
     offsets: OffsetCheckpoint,
-    /// The file is known to be there and to read.
+    /// The file is known to exist and to be valid.
     is_sound: bool,
 }
 
@@ -99,8 +99,8 @@ impl LogDir {
         Arc::new(Self::of(fs, path, files, None))
     }
 
-    /// Like [`new`](Self::new), for partitions' logs: their records leave some space on the disk for files that
-    /// cannot do without.
+    /// Like [`new`](Self::new), for partitions' logs: appends leave some disk space free for checkpoints and the
+    /// metadata log.
     pub(crate) fn for_partitions(fs: Arc<dyn LogFs>, path: &Path, files: Arc<FileCache>) -> Arc<Self> {
         Arc::new(Self::of(fs, path, files, Some(Room::default())))
     }
@@ -120,7 +120,7 @@ impl LogDir {
         }
     }
 
-    /// The room may have changed.
+    /// The free space may have changed.
     pub(crate) fn doubt_room(&self) {
         if let Some(room) = &self.room {
             room.doubt();
@@ -185,10 +185,10 @@ impl LogDir {
         result.map_err(|error| self.fail(error))
     }
 
-    /// Takes the directory out of service if `result` is a failure of its disk. A full disk is none.
+    /// Takes the directory out of service if `result` is a failure of its disk. A full disk does not count.
     ///
     /// # Errors
-    /// Those of `result`.
+    /// The error in `result`.
     pub fn guard<T>(&self, result: Result<T, LogError>) -> Result<T, LogError> {
         result.map_err(|error| match error {
             LogError::Storage(error) if !error.is_full() => self.fail(error).into(),
@@ -199,7 +199,7 @@ impl LogDir {
     /// Reads the recovery points of the directory's partitions. Needed once, before the first log is opened.
     ///
     /// # Errors
-    /// [`LogError::Damaged`] if the file does not read; the disk's errors.
+    /// [`LogError::Damaged`] if the file is invalid; the disk's errors.
     pub fn load_recovery_points(&self) -> Result<OffsetCheckpoint, LogError> {
         self.load_offsets(OffsetKind::RecoveryPoint)
     }
@@ -207,7 +207,7 @@ impl LogDir {
     /// Reads one of the checkpoints; empty if there is no such file.
     ///
     /// # Errors
-    /// [`LogError::Damaged`] if the file does not read; the disk's errors.
+    /// [`LogError::Damaged`] if the file is invalid; the disk's errors.
     pub(crate) fn load_offsets(&self, kind: OffsetKind) -> Result<OffsetCheckpoint, LogError> {
         // Decisions will be based on this content, so make it durable: a power cut must not restore an older file.
         self.watch(self.fs.sync_dir(&self.path).describe("sync", &self.path))?;
@@ -267,7 +267,7 @@ impl LogDir {
 
     /// Raises the stored recovery point of `partition` to `point` if it is lower. `point` is called under the
     /// checkpoint's lock, since a truncation may lower it concurrently. If the file of recovery points is lost,
-    /// nothing is written: its absence tells the next start to recover everything.
+    /// nothing is written: without it, the next start recovers everything.
     ///
     /// # Errors
     /// If the file could not be replaced; the old one then remains.
@@ -287,7 +287,7 @@ impl LogDir {
     /// Reads up to where the directory's partitions are compacted. Needed once, before the first log is compacted.
     ///
     /// # Errors
-    /// [`LogError::Damaged`] if the file does not read; the disk's errors.
+    /// [`LogError::Damaged`] if the file is invalid; the disk's errors.
     pub fn load_cleaned_offsets(&self) -> Result<OffsetCheckpoint, LogError> {
         self.load_offsets(OffsetKind::Cleaned)
     }

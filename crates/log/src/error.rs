@@ -62,7 +62,7 @@ pub enum AppendError {
     /// A batch breaks a rule.
     #[error(transparent)]
     Invalid(#[from] ValidationError),
-    /// A batch is not one.
+    /// A batch is malformed.
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// A batch cannot be recompressed for the topic's `compression.type`.
@@ -171,7 +171,7 @@ impl ProducerError {
     }
 }
 
-/// Why a read gave nothing.
+/// Why a read failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The offset is outside the log (`OFFSET_OUT_OF_RANGE`).
@@ -225,7 +225,7 @@ pub enum LogError {
         /// The directory.
         path: PathBuf,
     },
-    /// A small file that cannot be rebuilt does not read as what it should be.
+    /// A small file that cannot be rebuilt is invalid.
     #[error("{path} is damaged: {reason}")]
     Damaged {
         /// The file.

@@ -93,7 +93,7 @@ pub(crate) struct CachedFile {
 #[derive(Debug, Default)]
 struct FileState {
     handle: Option<Arc<dyn LogFile>>,
-    /// Used since the clock last came by.
+    /// Used since the last visit of the clock hand.
     used: bool,
     /// Written since the last sync began.
     dirty: bool,
@@ -275,6 +275,6 @@ impl CachedFile {
 
 fn sync(handle: &dyn LogFile) -> io::Result<()> {
     let synced = handle.sync_data();
-    // The bug of believing a second sync: the kernel has marked the lost pages clean.
+    // The bug: trusts a second sync, although the kernel has marked the lost pages clean.
     if mutant!("B28") { synced.or_else(|_| handle.sync_data()) } else { synced }
 }

@@ -52,7 +52,8 @@ impl Unflushed {
 /// The part of a log that flushing works on.
 #[derive(Debug)]
 pub(crate) struct FlushState {
-    /// Held throughout a flush or a truncation: they take turns. Taken after the writer's lock, never before it.
+    /// Held throughout a flush or a truncation, which exclude each other. Taken after the writer's lock, never before
+    /// it.
     running: Mutex<()>,
     unflushed: Mutex<Unflushed>,
     flushed: Condvar,
@@ -134,7 +135,7 @@ impl FlushState {
         self.chore_requested.store(false, Ordering::Release);
     }
 
-    /// Keeps flushes out while the files are cut.
+    /// Keeps flushes out while the files are truncated.
     pub(crate) fn exclude(&self) -> MutexGuard<'_, ()> {
         self.running.lock()
     }

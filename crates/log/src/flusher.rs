@@ -59,7 +59,7 @@ pub(crate) enum Task {
     Flush,
     /// The recovery point should move.
     Checkpoint,
-    /// The log is idle and should give back its files.
+    /// The log is idle and should close its files.
     Release,
 }
 
@@ -67,7 +67,7 @@ impl Flusher {
     /// Starts `threads` threads (at least one) under the given name.
     ///
     /// # Errors
-    /// If the system gives no more threads.
+    /// If a thread cannot be created.
     pub fn start(name: &str, threads: usize) -> std::io::Result<Self> {
         let mut flusher = Self { queue: FlushQueue(Arc::default()), threads: Vec::new(), pacer: None };
         let queue = flusher.queue.clone();

@@ -46,7 +46,7 @@ pub const DECOMPRESSED_BYTES_MAX: u64 = 128 << 20;
 /// The largest of the small files that is read, in bytes: a producer snapshot of some 1.5 million producers.
 pub const STATE_FILE_BYTES_MAX: u64 = 256 << 20;
 
-/// Why a file or directory could not be looked at, at all.
+/// Why a file or directory could not be inspected.
 #[derive(Debug, thiserror::Error)]
 pub enum InspectError {
     /// The file does not exist or cannot be read.
@@ -67,7 +67,7 @@ pub enum InspectError {
         /// The file.
         path: PathBuf,
     },
-    /// The name is none that a log's files have.
+    /// The name is not that of a log's file.
     #[error("{path} has no name that a file of a log has")]
     UnknownKind {
         /// The file.

@@ -41,7 +41,7 @@ use crate::segment::{MaxTimestamp, Segment};
 /// One lock serialises appends, truncations and other changes. Readers never take it, so that reads and writes do not
 /// block each other.
 ///
-/// A log dereferences to its [`LogReader`], which has everything that changes nothing.
+/// A log dereferences to its [`LogReader`], which has all read-only methods.
 #[derive(Debug)]
 pub struct Log {
     reader: Arc<LogReader>,
@@ -68,7 +68,7 @@ pub(crate) struct Writer {
     pub(crate) deleted: Vec<(Timestamp, Arc<Segment>)>,
     /// Bytes appended since the last checkpoint.
     pub(crate) bytes_since_checkpoint: u64,
-    /// Compaction has given files other names since the directory was last synced.
+    /// Compaction has renamed files since the directory was last synced.
     pub(crate) has_unsynced_swap: bool,
     /// The offset of the newest producer snapshot file that does not belong to a segment's start.
     pub(crate) stray_snapshot: Option<Offset>,
@@ -135,9 +135,9 @@ impl ActiveSegment {
 /// How many producers a partition remembers, and for how long.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerLimits {
-    /// The most producers; past it the longest silent are forgotten.
+    /// The maximum number of producers; above it, those that have been idle longest are removed.
     pub count_max: usize,
-    /// `producer.id.expiration.ms`: how long a silent producer is remembered.
+    /// `producer.id.expiration.ms`: how long an idle producer is remembered.
     pub expiration_ms: i64,
 }
 
@@ -209,7 +209,7 @@ impl Log {
         Arc::new(log)
     }
 
-    /// Puts other settings in force, from the next append on.
+    /// Applies new settings, from the next append on.
     pub fn set_config(&self, config: Arc<LogConfig>) {
         *self.reader.config.write() = config;
     }
@@ -258,8 +258,8 @@ impl Log {
         is_new
     }
 
-    /// Notes the epoch of a batch that was written at `base`. The first of its epoch has the epochs written with the next
-    /// flush.
+    /// Records the epoch of a batch written at `base`. If it is the first batch of its epoch, the next flush writes the
+    /// epoch file.
     pub(crate) fn note_epoch_of_batch(&self, writer: &mut Writer, epoch: LeaderEpoch, base: Offset) {
         let is_new = self.epochs.write().assign(epoch, base);
         if is_new | std::mem::take(&mut writer.has_silent_epoch) {
@@ -273,7 +273,7 @@ impl Log {
         self.writer().producers.entries()
     }
 
-    /// Forgets producers that have been silent for longer than `limits` allow.
+    /// Removes producers that have been idle for longer than `limits` allow.
     pub fn expire_producers(&self, now: Timestamp, limits: &ProducerLimits) {
         let mut writer = self.writer();
         if !writer.producers.is_empty() {
@@ -281,7 +281,7 @@ impl Log {
         }
     }
 
-    /// The part that changes nothing, to be shared.
+    /// The read-only part of the log, which can be shared.
     #[must_use]
     pub fn reader(&self) -> &Arc<LogReader> {
         &self.reader

@@ -96,7 +96,7 @@ impl Log {
         }
     }
 
-    /// Whether nothing was appended for `idle_after_ms`, and there is something to give back.
+    /// Whether nothing was appended for `idle_after_ms`, and the log has files or buffers to release.
     pub(crate) fn is_idle(&self, now: Timestamp, idle_after_ms: i64) -> bool {
         let last_append = Timestamp(self.offsets.last_append.load(Ordering::Relaxed));
         let idle = now.millis_since(last_append) >= idle_after_ms;
@@ -111,7 +111,7 @@ impl Log {
         Ok(self.dir.path().to_path_buf())
     }
 
-    /// Gives back what an idle log does not need: closes its files, once their content is durable, and writes out
+    /// Releases the resources of an idle log: closes its files, once their content is durable, and writes out
     /// what its indexes keep in memory. Everything opens again at its next use.
     ///
     /// # Errors

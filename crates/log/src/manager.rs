@@ -53,7 +53,7 @@ pub struct ManagerOptions {
     pub high_watermark_interval_ms: i64,
     /// `log.retention.check.interval.ms`.
     pub retention_interval_ms: i64,
-    /// After how long without an append a log gives its files and buffers back.
+    /// After how long without an append a log closes its files and frees its buffers.
     pub idle_after_ms: i64,
 }
 
@@ -101,8 +101,8 @@ struct ManagedDir {
     /// All log directories of the broker, according to this one.
     siblings: Mutex<Siblings>,
     flusher: Flusher,
-    /// Partitions that have a directory here and no open log. Nothing of theirs is changed, and what the checkpoints
-    /// say of them is kept.
+    /// Partitions that have a directory here and no open log. Their files and their checkpoint entries are left
+    /// unchanged.
     unopened: BTreeSet<TopicPartition>,
     /// The recovery points are lost, and at least one log could not be given a new one. None is written, so that the
     /// next start finds them lost, too.
@@ -266,12 +266,12 @@ impl LogManager {
         managed.ok_or(ManagerError::NoDirectory)
     }
 
-    /// Flushes and closes everything in an orderly way, and leaves the mark of it in each directory where all went
-    /// well: what `broker_epoch` closed needs no recovery. A directory with a log that could not be opened gets none.
-    /// The logs must not be used any more.
+    /// Flushes and closes all logs, and writes a clean-shutdown marker with `broker_epoch` to each directory without
+    /// errors, which then needs no recovery. A directory with a log that could not be opened gets none. The logs must
+    /// not be used any more.
     ///
     /// # Errors
-    /// The first error, after everything that could be closed has been.
+    /// The first error; all other logs are closed nevertheless.
     pub fn shut_down(self, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
         self.close(broker_epoch)
     }

@@ -24,9 +24,9 @@ pub use verification::TransactionGuard;
 /// The batches from which the state of the log's producers can be rebuilt if everything else is lost.
 #[derive(Debug, Default)]
 pub(crate) struct ActiveProducers {
-    /// The last offsets of the batches that are remembered. Their sequences would not do: coordinators repeat them.
+    /// The last offsets of the remembered batches. Sequences cannot identify them, because coordinators reuse these.
     pub(crate) batches: HashSet<Offset>,
-    /// The epochs of those without a batch: a marker has it.
+    /// The epochs of producers without a remembered batch, which only a marker records.
     pub(crate) epochs: HashMap<ProducerId, ProducerEpoch>,
 }
 

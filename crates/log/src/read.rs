@@ -114,7 +114,8 @@ impl LogReader {
         isolation: FetchIsolation,
     ) -> Result<ReadOutcome, ReadError> {
         self.dir.log_dir.check()?;
-        // The bounds first, once (KAFKA-9807): segments only grow after that, so that what they bound is there.
+        // Read the bounds first, and only once (KAFKA-9807). Segments only grow, so they then contain all records
+        // below.
         let log_end_offset = self.log_end_offset();
         let high_watermark = self.high_watermark().min(log_end_offset);
         let last_stable_offset = self.last_stable_offset().min(high_watermark);
@@ -132,7 +133,7 @@ impl LogReader {
         let generation = self.bound_generation();
         let segments = self.segments();
         let slice = match self.slice(&segments, generation, offset..bound, bytes_max) {
-            // A truncation came between: what looked corrupt was being cut. Or the files have been removed since.
+            // The error is due to a concurrent truncation, or the files have been removed since.
             Err(ReadError::Corrupt { .. } | ReadError::Storage(_))
                 if self.bound_generation() != generation =>
             {
@@ -208,7 +209,7 @@ impl LogReader {
             if known.bound == bound && known.segment_base == segment_base {
                 return Ok(known.position);
             }
-            // The bug of taking a position in an older segment for one past all older records (KAFKA-9196).
+            // The bug: treats a position in an older segment as being after all older records (KAFKA-9196).
             if mutant!("B22") && known.segment_base != segment_base {
                 return Ok(size);
             }
@@ -216,7 +217,7 @@ impl LogReader {
         let position = segment.position_of(bound, size)?;
         let found = BoundPosition { bound, segment_base, position };
         let mut remembered = self.bound.lock();
-        // The files have been cut since the look-up: `found` is stale.
+        // The files have been truncated since the look-up: `found` is stale.
         if remembered.generation == generation {
             remembered.looked_up = Some(found);
         }
@@ -233,7 +234,7 @@ impl LogReader {
         self.bound.lock().generation
     }
 
-    /// Forgets remembered positions: the files have been cut.
+    /// Forgets remembered positions: the files have been truncated.
     pub(crate) fn forget_bound_position(&self) {
         let mut remembered = self.bound.lock();
         let generation = remembered.generation + 1;

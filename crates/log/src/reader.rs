@@ -1,4 +1,4 @@
-//! Everything about a log that changes nothing. No reader ever takes the writer's lock.
+//! The read-only view of a log. No reader ever takes the writer's lock.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,10 +27,10 @@ pub struct LogReader {
     pub(crate) damage: RwLock<Vec<DamagedRange>>,
 }
 
-/// Positions that bound reads, remembered because many readers share one bound.
+/// Cached file positions of the offsets that limit reads. Many readers have the same limit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BoundPositions {
-    /// Counts the times that positions were forgotten: one looked up before that is not remembered after it.
+    /// Incremented when the cache is cleared, so that a lookup that began earlier does not store its result.
     pub(crate) generation: u64,
     /// The position of the log end, which the writer knows.
     pub(crate) log_end: Option<BoundPosition>,
@@ -150,7 +150,7 @@ impl LogReader {
         epochs.end_offset_for(epoch, self.log_end_offset())
     }
 
-    /// How often the log was cut.
+    /// The number of truncations so far.
     pub(crate) fn truncations(&self) -> u64 {
         self.offsets.truncations.load(Ordering::Acquire)
     }

@@ -1,4 +1,4 @@
-//! Batches of an append that have their place in the log, and are written nowhere yet.
+//! Batches of an append that have their offsets but are not written yet.
 
 use std::io::IoSlice;
 
@@ -53,7 +53,7 @@ impl<'a> Assigned<'a> {
             if place.append_time != Timestamp::NONE {
                 patched.set_append_time(place.append_time);
             } else if batch.max_timestamp() != *max_timestamp {
-                // The header's field is the client's claim.
+                // The header's field comes from the client and is not trusted.
                 patched.set_max_timestamp(*max_timestamp);
             }
             let header = *patched.header();

@@ -69,7 +69,8 @@ pub struct OpenOptions {
 pub enum FlushPoint {
     /// Everything below was durable, with indexes, epochs and producer state; zero if nothing is known to be.
     Known(Offset),
-    /// The checkpoint is lost. Damage with whole batches after it then counts as rot, other damage as torn.
+    /// The checkpoint is lost. Damage followed by complete batches then counts as corruption, other damage as a torn
+    /// write.
     Lost,
 }
 
@@ -93,8 +94,8 @@ pub struct RecoveryReport {
     /// were never flushed: the file ends within the header of a batch, or the rest of the sector with the end of the
     /// last complete batch is all zeros.
     pub cut_may_have_been_flushed: bool,
-    /// Whole batches stood after the damage at which the tail was cut. They had not been flushed, but more than one
-    /// torn write must have happened.
+    /// There were complete batches after the damage at which the tail was truncated. They had not been flushed, but
+    /// more than one torn write must have happened.
     pub batches_after_tear: bool,
     /// Damage below the flush point. Nothing was cut there.
     pub damage: Vec<DamagedRange>,
@@ -185,7 +186,7 @@ fn identify(dir: &PartitionDir, wanted: Option<TopicId>, is_new: bool) -> Result
     dir.fs().create_dir_all(&path).describe("create", &path)?;
     let metadata = path.join(PARTITION_METADATA_FILE);
     let found = match read_topic_id(dir.fs(), &metadata) {
-        // Torn, as everything in a log may be that was never flushed.
+        // A torn write: any file of a log that was never flushed may be incomplete.
         Err(LogError::Damaged { .. }) if is_new => None,
         read => read?,
     };

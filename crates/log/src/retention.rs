@@ -157,7 +157,7 @@ pub(crate) fn into_log_error(error: AppendError) -> LogError {
     match error {
         AppendError::Storage(error) | AppendError::Full(error) => LogError::Storage(error),
         AppendError::Offline(error) => LogError::Offline(error),
-        // A roll neither checks nor takes records.
+        // A roll does not validate or append records, so no other error can occur.
         other => unreachable!("a roll cannot fail with: {other}"),
     }
 }

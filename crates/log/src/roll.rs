@@ -70,7 +70,7 @@ impl Log {
     ) -> Result<(), AppendError> {
         let sealed = self.active_segment();
         if is_out_of_reach(sealed.base_offset(), base) {
-            // Recovery takes such a gap for one, and not for a loss.
+            // Recovery treats such a gap as legal, not as lost data.
             self.flush_before_gap()?;
         }
         self.seal_indexes(&sealed, &mut writer.active)?;

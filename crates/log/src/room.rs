@@ -1,4 +1,4 @@
-//! The room that records leave on a disk.
+//! Keeps some disk space free of records.
 
 use std::io;
 use std::path::Path;

@@ -13,7 +13,7 @@ pub(crate) use sound::{Fit, Promise, Sound, SoundScanner};
 /// The start of the bytes that the CRC covers: the attributes.
 const CRC_START: usize = 21;
 
-/// A batch that a [`BatchScanner`] came by.
+/// A batch found by a [`BatchScanner`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scanned {
     /// The start of the batch in the file, in bytes.
@@ -31,7 +31,7 @@ impl Scanned {
 /// Why a scan stopped before the end of its range.
 #[derive(Debug)]
 pub(crate) enum ScanError {
-    /// The bytes at `position` are no whole batch.
+    /// The bytes at `position` are not a complete batch.
     Damaged { position: u64, reason: BatchError },
     /// The disk failed.
     Io(io::Error),

@@ -131,7 +131,7 @@ impl Segment {
         self.log.open(OpenMode::Write)
     }
 
-    /// Writes `parts` behind what readers see, without showing them. On a full disk the file is as before.
+    /// Appends `parts` to the file without making them visible to readers. On a full disk the file is as before.
     pub(crate) fn write(&self, parts: &mut [IoSlice<'_>]) -> Result<(), StorageError> {
         let size = self.size();
         let file = if size == 0 { self.create_log()? } else { self.open_log()? };
@@ -177,7 +177,7 @@ impl Segment {
         let file = self.open_log()?;
         let mut batches = self.batches(file.as_ref(), position, BatchScanner::BULK_BUFFER);
         while let Some(next) = batches.next().describe("read", &self.log().path())? {
-            // Damage is for the tail's pass to report, or for a reader.
+            // Damage is reported by the recovery of the tail, or by a read.
             if let Sound::Batch(batch) = next {
                 visit(&batch, file.as_ref()).describe("read", &self.log().path())?;
             }
@@ -198,8 +198,8 @@ impl Segment {
 
     /// The first batch that ends at or past `offset`, among the first `end` bytes.
     ///
-    /// An index entry that does not match the batch it points to is not believed: then the segment is walked from
-    /// its start. Batches behind damage are found; an offset within damage is [`ReadError::Corrupt`].
+    /// An index entry that does not match the batch it points to is ignored, and the segment is scanned from its start.
+    /// Batches after damage are found; an offset within damage is [`ReadError::Corrupt`].
     pub(crate) fn locate(&self, offset: Offset, end: u64) -> Result<Option<Scanned>, ReadError> {
         match self.seek(offset, end)? {
             Place::Batch(batch) => Ok(Some(batch)),
@@ -321,7 +321,7 @@ impl Segment {
         range: std::ops::Range<u64>,
     ) -> io::Result<Place> {
         let fit = Fit { expected: self.base_offset, epoch: LeaderEpoch::NONE, end: None };
-        // A batch is judged by those after it, also by such as the caller must not see.
+        // A batch is checked against the following ones, even those beyond the caller's limit.
         let all = range.start..self.size().max(range.end);
         let mut batches = SoundScanner::new(file, all, fit, BatchScanner::LOOKUP_BUFFER)
             .promised(Promise::Everything, None)

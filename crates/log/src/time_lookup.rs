@@ -11,7 +11,7 @@ use crate::reader::LogReader;
 use crate::scan::{BatchScanner, Scanned, read_batch};
 use crate::segment::Segment;
 
-/// A batch is decompressed here only to look at its records' timestamps; more than this is not believed.
+/// The maximum decompressed size of a batch whose timestamps are read; a larger one counts as corrupt.
 const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;
 
 impl LogReader {

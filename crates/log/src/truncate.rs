@@ -1,4 +1,4 @@
-//! Cutting a log: a follower's end, a whole log, what retention no longer keeps.
+//! Truncates a log: its end, or all of it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -98,7 +98,7 @@ impl Log {
         self.settle_swap(writer)?;
         self.offsets.truncations.fetch_add(1, Ordering::AcqRel);
         let segments = self.segments();
-        // Segments go one by one: what a crash leaves of them must not look like damage.
+        // Segments are removed one by one, and what a crash leaves must not look like damage.
         let recovery_point = self.recovery_point().min(offset).min(segments[0].base_offset());
         self.lower_recovery_point(recovery_point)?;
         self.lower_cleaned_offset(offset)?;
@@ -150,7 +150,7 @@ impl Log {
         })
     }
 
-    /// Lowers up to where the log counts as compacted to `end`, durably: the records that come there are new.
+    /// Durably lowers the cleaner's checkpoint to `end`, since records appended after it are dirty.
     fn lower_cleaned_offset(&self, end: Offset) -> Result<(), LogError> {
         self.dir.log_dir.update_offsets(OffsetKind::Cleaned, |cleaned| {
             let is_past = cleaned.0.get(self.partition()).is_some_and(|cleaned| *cleaned > end);
@@ -162,8 +162,8 @@ impl Log {
         })
     }
 
-    /// Makes durable what compaction has put in place: after a crash the segments from before it would come back, and with
-    /// them what is about to be cut.
+    /// Syncs the renames of a compaction. Otherwise a crash would restore the old segments, including the records that
+    /// are about to be truncated.
     fn settle_swap(&self, writer: &mut Writer) -> Result<(), LogError> {
         if writer.has_unsynced_swap {
             self.dir.sync()?;
@@ -234,7 +234,7 @@ impl Log {
         Ok(active.sync(true)?)
     }
 
-    /// Makes the writer's state again from the files, after a cut at `end`.
+    /// Rebuilds the writer's state from the files after a truncation at `end`.
     fn reload_writer(&self, writer: &mut Writer, end: Offset, now: Timestamp) -> Result<(), LogError> {
         if self.remove_snapshots(|offset| offset > end)? {
             // These snapshots are of removed batches. They must not reappear after new batches were written at these

@@ -20,9 +20,9 @@ use tokio_util::sync::CancellationToken;
 const CONNECTIONS_MAX: usize = 32;
 /// How long a request's head may take.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a connection may last: who scrapes comes again.
+/// The maximum lifetime of a connection; scrapers reconnect.
 const CONNECTION_MAX: Duration = Duration::from_secs(60);
-/// How long the listener rests when the system cannot give it a connection.
+/// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The data of a node that the admin listener serves.

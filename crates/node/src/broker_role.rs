@@ -36,7 +36,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// The runtimes for the parts of a broker.
 #[derive(Clone, Debug)]
 pub(crate) struct Runtimes {
-    /// For the session with the controller: nothing that clients do may hold it up.
+    /// For the session with the controller, which client load must not delay.
     pub(crate) control: Handle,
     /// For clients and replication.
     pub(crate) data: Handle,
@@ -141,7 +141,7 @@ impl BrokerRole {
     /// in its own process gives up after `initial.broker.registration.timeout.ms`.
     ///
     /// # Errors
-    /// The controllers do not take it in time.
+    /// If the broker is not registered in time.
     pub(crate) async fn serve(&mut self) -> Result<(), NodeError> {
         let lifecycle = self.broker.lifecycle();
         if let Some(timeout) = self.registration_timeout {
@@ -186,10 +186,10 @@ impl BrokerRole {
             tracing::info!("partition leadership moved to other brokers");
         }
         drop(self.bound.take());
-        // Members that wait for others would hold their connections open.
+        // Group members that wait for a rebalance would keep their connections open.
         self.broker.groups().stop().await;
         self.broker.transactions().coordinator.stop().await;
-        // Followers still copy: what waits for them is answered while clients are drained.
+        // Replication still runs, so pending `acks=all` requests complete while clients are drained.
         let calls = match self.served.take() {
             Some(served) => Some(served.drain().await),
             None => None,

@@ -26,7 +26,7 @@ use crate::sockets::ListenAt;
 /// Connections of other brokers that wait to be served.
 const INCOMING_MAX: usize = 64;
 
-/// Bound sockets: who connects waits until they are served.
+/// Bound sockets. Clients can connect, and wait until the sockets are served.
 #[derive(Debug)]
 pub(crate) struct BoundSockets {
     /// With the name of the listener, which may have several.
@@ -48,7 +48,7 @@ impl BoundSockets {
     /// Binds all client listeners of a node.
     ///
     /// # Errors
-    /// An address that cannot be had.
+    /// If an address cannot be bound.
     pub(crate) async fn bind(
         config: &NodeConfig,
         backlog: u32,
@@ -71,10 +71,10 @@ impl BoundSockets {
         self.sockets.iter().find(|(other, ..)| other == name).map_or(0, |(_, _, address)| address.port())
     }
 
-    /// Serves clients on all, and the calls of other brokers on the one between brokers.
+    /// Serves clients on all listeners, and other brokers on the inter-broker listener.
     ///
     /// # Errors
-    /// A socket that is none any more.
+    /// If a socket is no longer usable.
     pub(crate) fn serve(
         self,
         socket_server: &Arc<SocketServer>,
@@ -114,7 +114,7 @@ impl ServedListeners {
         self.running.iter().map(|(name, listener)| (name.clone(), listener.address())).collect()
     }
 
-    /// Stops accepting and lets what is under way be answered, then closes the connections of clients. Other brokers
+    /// Stops accepting, waits for requests in progress, then closes the clients' connections. Other brokers
     /// are served until the rest is stopped.
     pub(crate) async fn drain(self) -> ServedCalls {
         let draining = self.running.into_iter().map(|(name, listener)| async move {
@@ -139,7 +139,7 @@ pub(crate) struct ServedCalls {
 }
 
 impl ServedCalls {
-    /// Lets calls end for a moment, and then cuts their connections.
+    /// Waits briefly for calls in progress, then closes their connections.
     pub(crate) async fn stop(self) {
         let Self { shutdown, mut serving } = self;
         drop(shutdown);

@@ -24,7 +24,7 @@ pub enum ConfigError {
         /// The directory.
         path: PathBuf,
     },
-    /// The file is no configuration.
+    /// The file is too large to be a configuration.
     #[error("{} has {bytes} bytes, no configuration is that long", path.display())]
     FileTooLong {
         /// The file.
@@ -38,7 +38,7 @@ pub enum ConfigError {
         /// The file.
         path: PathBuf,
     },
-    /// The file is no text in one encoding.
+    /// The file is not text, or mixes encodings.
     #[error("{} {source}", path.display())]
     Encoding {
         /// The file.
@@ -52,7 +52,7 @@ pub enum ConfigError {
         /// The value to use instead.
         write: String,
     },
-    /// A variable that gives a setting a value that is no text.
+    /// The variable of a setting has a value that is not UTF-8.
     #[error("variable {variable}: its value is not UTF-8 text; set it anew")]
     VariableNoText { variable: String },
     /// The file is not in the properties format.
@@ -76,7 +76,7 @@ pub enum ConfigError {
         /// Why.
         source: SettingError,
     },
-    /// A setting must be there.
+    /// A required setting is missing.
     #[error("{name} is missing: {fix}")]
     Missing {
         /// The setting.

@@ -1,4 +1,4 @@
-//! The controller of a node: its log, its listener, its end.
+//! Starts and stops the controller of a node, with its log and its listener.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -28,19 +28,20 @@ use crate::schema::TableSchema;
 use crate::sockets::{BACKLOG, ListenAt};
 use crate::storage::controller_dir;
 
-/// How long a connection may take to show what it speaks.
+/// How long to wait for the first bytes of a connection, which identify its protocol.
 pub(crate) const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
-/// Connections that have not yet shown it, or are in their TLS handshake; more wait to be accepted.
+/// The most connections that have not sent these bytes or are in their TLS handshake; further ones wait.
 const UNSORTED_MAX: usize = 256;
-/// How long connections of other nodes may take to end when the node stops, beyond the grace that they have anyway.
+/// How long connections of other nodes may take to end when the node stops, in addition to the gRPC server's grace
+/// period.
 pub(crate) const STOP_PATIENCE: Duration = Duration::from_secs(3);
-/// How long a listener rests when the system cannot give it a connection.
+/// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Between two lines about connections that speak something else.
+/// The minimum time between two log lines about connections with another protocol.
 const STRANGERS_INTERVAL: Duration = Duration::from_secs(10);
 /// Open files of the metadata log.
 const OPEN_FILES_MAX: usize = 64;
-/// The metadata log, which is no partition of a broker.
+/// The metadata log, which is separate from the broker's partitions.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(crate) struct ControllerStart<'a> {
@@ -122,7 +123,7 @@ impl ControllerRole {
         self.controller.metrics()
     }
 
-    /// Hands leadership over, stops the quorum's work, then its listener.
+    /// Transfers the leadership, stops the controller, then closes its listener.
     pub(crate) async fn shut_down(self, deadline: Deadline) {
         self.controller.shutdown(deadline).await;
         drop(self.shutdown);

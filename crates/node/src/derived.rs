@@ -44,7 +44,7 @@ impl DerivedSettings {
     /// Reads what the parts need.
     ///
     /// # Errors
-    /// A setting that a part cannot have.
+    /// If a setting has a value that its component does not support.
     pub fn new(loaded: &LoadedSettings) -> Result<Self, ConfigError> {
         let settings = &loaded.settings;
         let socket_server = socket_server(settings);
@@ -120,7 +120,7 @@ fn unfit(loaded: &LoadedSettings, name: &'static str, problem: String) -> Config
     ConfigError::Unfit { name, origin: loaded.origin(name), problem }
 }
 
-/// A setting as a number of another type; what does not fit is the most that does. The table bounds all of them.
+/// Converts a setting to another integer type, saturating. The table of settings limits all values.
 fn number<T: TryFrom<u64> + Bounded>(settings: &ServerSettings, name: &str) -> T {
     T::try_from(settings.unsigned(name)).unwrap_or(T::MOST)
 }
@@ -149,7 +149,7 @@ impl Bounded for usize {
 fn socket_server(settings: &ServerSettings) -> SocketServerConfig {
     let mut socket_server = SocketServerConfig {
         request_bytes_max: number(settings, "socket.request.max.bytes"),
-        // -1 is never, for which the socket server has the largest number.
+        // -1 means never, which the socket server represents by the largest number.
         connections_idle_max_ms: u64::try_from(settings.integer("connections.max.idle.ms"))
             .unwrap_or(i64::MAX.unsigned_abs()),
         connections_max: number(settings, "max.connections"),
@@ -254,7 +254,7 @@ fn control(settings: &ServerSettings) -> ControlConfig {
         write_caching: settings.boolean("klamm.write.caching"),
         delete_topic_enable: settings.boolean("delete.topic.enable"),
         session_timeout_ms,
-        // Only the default can be below.
+        // Only the default can be below the minimum.
         session_timeout_max_ms: session_timeout_max_ms.max(session_timeout_ms),
         heartbeat_interval_ms: number(settings, "broker.heartbeat.interval.ms"),
         rebalance_settle_ms: number(settings, "klamm.leader.rebalance.settle.ms"),

@@ -22,7 +22,7 @@ pub enum NodeError {
     /// The broker does not start.
     #[error("the broker cannot start: {}", chain(.0))]
     Broker(#[from] BrokerStartError),
-    /// The broker cannot go on.
+    /// The broker has failed.
     #[error("{}", chain(.0))]
     BrokerFailed(BrokerFailure),
     #[error(
@@ -62,7 +62,7 @@ pub enum NodeError {
     Controller(#[from] klamm_controller::StartError),
     #[error("the controller has stopped: {reason}")]
     ControllerStopped { reason: String },
-    /// No controller took this broker in time.
+    /// The broker was not registered in time.
     #[error(
         "no controller took this broker within {millis} ms (initial.broker.registration.timeout.ms); \
          check that the controllers run and that controller.quorum.voters names them"
@@ -71,17 +71,17 @@ pub enum NodeError {
         /// How long it was tried.
         millis: u128,
     },
-    /// The handlers do not fit together: a bug.
+    /// The table of handlers is invalid, which is a bug.
     #[error(transparent)]
     Table(#[from] TableError),
-    /// The system gives no threads, or lets no signals be caught.
+    /// Threads or signal handlers cannot be created.
     #[error("cannot {what}: {source}")]
     System {
         what: &'static str,
         /// Why.
         source: io::Error,
     },
-    /// A task ended that never should: a bug, which was logged.
+    /// A task ended unexpectedly. This is a bug, and was logged.
     #[error("{what} ended unexpectedly")]
     TaskEnded { what: &'static str },
 }
@@ -101,7 +101,7 @@ impl NodeError {
         )
     }
 
-    /// Whether a part has died without which nothing is left to stop in order.
+    /// Whether an essential component has failed, so that a controlled shutdown is not possible.
     pub(crate) fn is_of_a_dead_part(&self) -> bool {
         matches!(self, Self::ControllerStopped { .. } | Self::TaskEnded { .. })
     }
@@ -114,11 +114,11 @@ impl NodeError {
 /// What happens to the directories of a node whose cluster id the controllers have rejected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ForeignDirectories {
-    /// They were new, and the id is taken out of them again.
+    /// They were new, and their `meta.properties` is removed again.
     TakenBack,
     /// They were new, and a controller has written its log into them.
     MadeNow(Vec<PathBuf>),
-    /// They are those of a node of its cluster.
+    /// They already belonged to a cluster before this start.
     Older(Vec<PathBuf>),
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct HandlerDependencies<'a> {
 /// The socket server with all handlers.
 ///
 /// # Errors
-/// Handlers that do not fit together.
+/// If the table of handlers is invalid.
 pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<SocketServer>, NodeError> {
     let HandlerDependencies { config, derived, cluster_id, broker, telemetry } = parts;
     let cluster = Arc::new(Cluster {

@@ -12,7 +12,7 @@
 //! **Called by:** the binary. **Calls:** `controller`, `broker`, `kafka-api`.
 //!
 //! - The quorum and the broker's session with it run on threads of their own: load on the data path cannot make them
-//!   miss their time.
+//!   miss heartbeats.
 //! - Clients are served only once the controller has let the broker serve: before that its metadata is old.
 //! - Every wrong setting stops the start, with its name, where it was written, and what is allowed.
 #![forbid(unsafe_code)]

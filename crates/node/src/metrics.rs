@@ -43,7 +43,7 @@ pub(crate) struct ControllerView {
     pub(crate) metrics: ControllerMetrics,
 }
 
-/// The parts of a node, as they come and go.
+/// The running components of a node, and whether it serves.
 #[derive(Default)]
 struct NodeState {
     broker: Option<BrokerView>,
@@ -96,7 +96,7 @@ impl Observed {
         self.change(|parts| parts.is_stopping = true);
     }
 
-    /// Lets go of the parts, so that they end when their owners end them.
+    /// Drops the references to the components, which would keep them alive after their shutdown.
     pub(crate) fn forget_parts(&self) {
         self.change(|parts| (parts.broker, parts.controller) = (None, None));
     }
@@ -274,7 +274,7 @@ impl Samples<'_, '_> {
 }
 
 impl Samples<'_, '_> {
-    /// One gauge for each follower that is named.
+    /// One gauge for each listed follower.
     fn lagging(
         &mut self,
         name: &str,
@@ -295,7 +295,7 @@ impl Samples<'_, '_> {
     }
 }
 
-/// Sizes as gauges have them.
+/// Converts a size to the type of a gauge.
 fn as_gauge(size: usize) -> i64 {
     i64::try_from(size).unwrap_or(i64::MAX)
 }
@@ -361,9 +361,9 @@ fn of_cluster(metrics: &ControllerMetrics, samples: &mut Samples<'_, '_>) -> fmt
     Ok(())
 }
 
-/// A follower that has not held all of its leader's log for longer is named.
+/// A follower that has not been caught up for longer than this gets its own gauges.
 const LAGGING_AFTER_MS: u64 = 1_000;
-/// How many followers are named at most.
+/// The most followers with their own gauges.
 const LAGGING_NAMED_MAX: usize = 100;
 
 /// How far followers are behind, as the leaders here see it.

@@ -16,7 +16,7 @@ use crate::sources::LoadedSettings;
 
 const SECRET_FILE: &str = "klamm.node.secret.file";
 const MODE: &str = "klamm.node.tls";
-/// Between two log lines about rejected connections.
+/// The minimum time between two log lines about rejected connections.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// `klamm.node.tls`. Nodes with neighbouring modes can connect to each other, which allows rolling restarts.

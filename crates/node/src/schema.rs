@@ -64,7 +64,7 @@ impl ConfigSchema for TableSchema {
         read.map_err(|error| by_log(key, value, error))
     }
 
-    /// A minimum of the compaction lag must not be past the maximum. The topic's own hold, or the defaults of the node.
+    /// The minimum compaction lag must not exceed the maximum; each is the topic's value or else the node's default.
     /// Settings of a group must be within what brokers allow.
     fn validate_together(
         &self,

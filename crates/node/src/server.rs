@@ -1,4 +1,4 @@
-//! A node from its first breath to its last.
+//! Starts, runs and stops a node.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -185,7 +185,7 @@ fn warn_of_open_links(config: &NodeConfig, links: &NodeLinks) {
     }
 }
 
-/// Records are to stay, and systems empty their directory for temporary files.
+/// Warns about log directories under the directory for temporary files, which the system may empty.
 fn tell_temporary_dirs(config: &NodeConfig, loaded: &LoadedSettings) {
     let temporary = [std::env::temp_dir(), "/tmp".into(), "/var/tmp".into()];
     let is_given = ["log.dirs", "log.dir"].iter().any(|name| loaded.settings.given(name).is_some());
@@ -237,14 +237,14 @@ fn runtime(name: &'static str, threads: usize) -> Result<Runtime, NodeError> {
     built.map_err(|source| NodeError::System { what: "start threads", source })
 }
 
-/// How many files the logs may keep open. This process takes as many as the system gives on demand: a container often
-/// begins with 1,024 and may have a million.
+/// How many files the logs may keep open. Raises the soft limit to the hard limit first: a container often starts with
+/// 1,024 and allows a million.
 fn open_files_max() -> usize {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
     let allowed = if setrlimit(Resource::Nofile, raised).is_ok() { limit.maximum } else { limit.current };
-    // No limit is more than enough.
+    // Without a limit, the maximum for logs applies.
     let allowed = allowed.and_then(|allowed| usize::try_from(allowed).ok()).unwrap_or(usize::MAX);
     if allowed < 2 * OPEN_FILES_MAX {
         tracing::info!(limit = allowed, "low limit on open files; raise it with ulimit -Hn 100000");
@@ -288,7 +288,7 @@ struct Node {
     observed: Observed,
 }
 
-/// The admin listener at work.
+/// The running admin listener.
 struct Admin {
     shutdown: CancellationToken,
     running: Vec<JoinHandle<()>>,
@@ -302,7 +302,7 @@ struct Started {
 }
 
 impl Node {
-    /// Starts, works, and stops in order; on the control runtime.
+    /// Starts the roles, waits for a reason to stop, and shuts them down. Runs on the control runtime.
     async fn live(self, options: ServerOptions, shutdown_timeout: Duration) -> Result<(), NodeError> {
         let admin = self.start_admin().await?;
         let mut started = Started::default();
@@ -354,7 +354,7 @@ impl Node {
         Ok(Some(Admin { shutdown, running }))
     }
 
-    /// Starts the roles and waits for what ends them.
+    /// Starts the roles and waits for a signal or a failure.
     async fn work(&self, started: &mut Started) -> NodeError {
         match self.start(started).await {
             Ok(()) => {}
@@ -397,7 +397,7 @@ impl Node {
         }
     }
 
-    /// Why the broker cannot go on, in terms of this node.
+    /// Converts a failure of the broker to an error of this node.
     fn broker_failure(&self, broker: &Broker, failure: BrokerFailure) -> NodeError {
         let message = match failure {
             BrokerFailure::Refused(ControllerError::Impossible(RpcError::ForeignCluster { message })) => {
@@ -462,7 +462,7 @@ impl Node {
         }
     }
 
-    /// Has the directories name the quorum as soon as this node belongs to one.
+    /// Writes the quorum id to the directories as soon as it is known.
     fn keep_quorum(&self) {
         let (quorum, config, fs) = (self.quorum.clone(), self.config.clone(), self.fs.clone());
         tokio::spawn(async move {
@@ -504,7 +504,7 @@ impl Node {
         tracing::info!(%node_id, cluster_id, "ready");
     }
 
-    /// The broker first: its controller may be needed to let it go.
+    /// Stop the broker first: its controlled shutdown may need this node's controller.
     async fn stop(&self, started: Started, in_order: bool, deadline: Deadline) {
         let Started { controller, broker } = started;
         if let Some(broker) = broker {

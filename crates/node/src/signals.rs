@@ -33,7 +33,7 @@ impl StopReason {
 /// Waits for the first reason to stop; a signal after that ends the process at once.
 ///
 /// # Errors
-/// If the system does not let signals be caught.
+/// If the signal handlers cannot be installed.
 pub async fn stop_reason(follow_stdin: bool) -> std::io::Result<StopReason> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -53,10 +53,10 @@ pub async fn stop_reason(follow_stdin: bool) -> std::io::Result<StopReason> {
     Ok(reason)
 }
 
-/// Every wish that the process stops, as it comes: for a program that waits in its own way. Called once.
+/// Reports every request to stop, for a program with its own event loop. Call it only once.
 ///
 /// # Errors
-/// If the system does not let signals be caught, or gives no thread.
+/// If the signal handlers or the thread cannot be created.
 pub fn stop_requests() -> std::io::Result<std::sync::mpsc::Receiver<StopReason>> {
     let (sender, requests) = std::sync::mpsc::channel();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -85,7 +85,7 @@ async fn end_of_stdin(follow: bool) {
         return std::future::pending().await;
     }
     let (ended, end) = tokio::sync::oneshot::channel();
-    // A thread of its own: a read of standard input cannot be given up, and must not keep a runtime from ending.
+    // A thread of its own: a read of standard input cannot be cancelled, and must not keep a runtime from ending.
     let reading = std::thread::Builder::new().name("stdin".to_owned()).spawn(move || {
         let read = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
         if let Err(error) = read {

@@ -9,7 +9,7 @@ use crate::error::NodeError;
 
 /// Connections that wait to be accepted, for listeners that have no setting for it.
 pub(crate) const BACKLOG: u32 = 1_024;
-/// How often another port is tried where any will do, and the one of the first address is taken on another.
+/// For port 0: how often to retry if the port chosen for the first address is in use on another address.
 const ANY_PORT_TRIES: usize = 16;
 
 /// The address of a listener, and its purpose.

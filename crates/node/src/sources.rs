@@ -15,7 +15,7 @@ use crate::origin::Origin;
 /// The maximum size of a configuration file, in bytes. A larger file is probably not one.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The variable that names the directory for records where no setting does: for images.
+/// The variable with the default of `log.dirs`, for container images.
 const DATA_DIR: &str = "KLAMM_DATA_DIR";
 
 /// The sources of settings; each takes precedence over those before it.
@@ -23,7 +23,7 @@ const DATA_DIR: &str = "KLAMM_DATA_DIR";
 pub struct Sources {
     /// A file in the format of `server.properties`.
     pub file: Option<PathBuf>,
-    /// The file where neither `file` nor a variable gives any setting: for images.
+    /// The file to read if neither `file` nor a variable has any setting, for container images.
     pub fallback: Option<PathBuf>,
     /// Environment variables. Only `CLUSTER_ID`, `KLAMM_DATA_DIR` and those that start with `KAFKA_` are used. Empty
     /// ones are ignored.
@@ -124,7 +124,7 @@ fn is_known(name: &str) -> bool {
 /// The variables of this process with a text as their value.
 ///
 /// # Errors
-/// A variable that gives a setting a value that is no text.
+/// The variable of a setting has a value that is not UTF-8.
 pub fn environment() -> Result<Vec<(String, String)>, ConfigError> {
     let mut variables = Vec::new();
     for (name, value) in std::env::vars_os() {

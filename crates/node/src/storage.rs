@@ -54,7 +54,7 @@ pub enum StorageError {
         /// The directory.
         path: PathBuf,
     },
-    /// Directories that belong to different quorums: they cannot be of one node.
+    /// The directories belong to different quorums.
     #[error("{path} belongs to quorum {theirs}, and another directory of this node to {ours}: one of them is from before or after the quorum was created again; remove that one from log.dirs", path = path.display())]
     OfAnotherQuorum {
         /// The directory.
@@ -222,7 +222,7 @@ impl StorageReport {
     }
 }
 
-/// Gives the directories of a node their ids without starting it, and returns those that had none.
+/// Formats the directories of a node without starting it. Returns those that were not formatted before.
 ///
 /// # Errors
 /// Settings or directories that cannot be used.
@@ -261,7 +261,7 @@ fn directories(config: &NodeConfig) -> BTreeSet<&Path> {
     dirs.chain([config.metadata_dir.as_path()]).collect()
 }
 
-/// The quorum of the directories, which must be one.
+/// The quorum id of the directories, which must be the same in all.
 fn quorum_id(known: &[(&Path, Option<MetaProperties>)]) -> Result<Option<QuorumId>, StorageError> {
     let mut ours = None;
     for (dir, properties) in known {

@@ -40,7 +40,7 @@ const QUIET: [(&str, LevelFilter); 8] = [
 /// The most loggers with a level of their own.
 const LEVELS_MAX: usize = 200;
 
-/// From which level on each part logs.
+/// The log level of each component.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Levels {
     root: LevelFilter,
@@ -56,7 +56,7 @@ pub enum LevelError {
         /// The given text, shortened.
         text: String,
     },
-    /// The name is no logger's.
+    /// There is no logger of this name.
     #[error("{text:?} is no logger")]
     NoLogger {
         /// The given text, shortened.
@@ -94,7 +94,7 @@ impl Levels {
     /// Reads `klamm.log.level`: a level for all, and `module=level` for parts, with commas between them.
     ///
     /// # Errors
-    /// The first item that is neither.
+    /// For the first invalid item.
     pub fn read(text: &str) -> Result<Self, LevelError> {
         let own = QUIET.iter().map(|(name, level)| ((*name).to_owned(), *level)).collect();
         let mut levels = Self { root: LevelFilter::INFO, own };
@@ -110,7 +110,7 @@ impl Levels {
     /// Sets a logger's level; without one, it follows the root again.
     ///
     /// # Errors
-    /// No level, no logger, or too many.
+    /// If the level or the logger is invalid, or too many loggers have their own level.
     pub fn set(&mut self, name: &str, text: Option<&str>) -> Result<(), LevelError> {
         match (name, text) {
             (ROOT, Some(text)) => self.root = level(text)?,
@@ -187,7 +187,7 @@ impl Telemetry {
     /// Changes levels, all or none.
     ///
     /// # Errors
-    /// What is wrong with the first that cannot be set.
+    /// For the first level that cannot be set.
     pub fn change(&self, changes: &[(String, Option<String>)]) -> Result<(), LevelError> {
         let mut levels = self.levels.lock();
         let mut next = levels.clone();

@@ -1,4 +1,4 @@
-//! Telling HTTP/2 from Kafka on one listener.
+//! Distinguishes HTTP/2 from the Kafka protocol on one listener.
 
 use std::io;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use rustix::net::RecvFlags;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-/// With what every HTTP/2 connection begins (RFC 9113, 3.4).
+/// The first bytes of every HTTP/2 connection (RFC 9113, 3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// What a node sends before its TLS handshake. Clients may use TLS on the same port, with other certificates.
 pub(crate) const TLS_PREFACE: &[u8; 12] = b"KLAMM TLS 1\n";
@@ -32,7 +32,6 @@ pub enum FirstBytesError {
     /// The peer did not send enough bytes in time.
     #[error("silent for {timeout:?}")]
     Silent {
-        /// How long it was waited for.
         timeout: Duration,
     },
     /// The connection failed.
@@ -57,7 +56,8 @@ pub async fn first_bytes(stream: &TcpStream, timeout: Duration) -> Result<Protoc
 async fn decide(stream: &TcpStream) -> Result<Protocol, FirstBytesError> {
     loop {
         let ready = stream.ready(Interest::READABLE).await?;
-        // Too few bytes count as none, so that the next turn waits for more instead of seeing the same again.
+        // Report `WouldBlock` for too few bytes. That clears the readiness, so the loop waits for more instead of
+        // spinning.
         let outcome = stream.try_io(Interest::READABLE, || match peek(stream)? {
             Peeked::Undecided => Err(io::ErrorKind::WouldBlock.into()),
             decided => Ok(decided),
@@ -82,7 +82,7 @@ pub fn likely_protocol(stream: &TcpStream) -> &'static str {
     let seen = rustix::net::recv(stream, &mut buffer, RecvFlags::PEEK);
     let length = seen.map_or(0, |(_, length)| length);
     match buffer.get(..length).unwrap_or(&buffer) {
-        // A record of a handshake.
+        // A TLS handshake record.
         [0x16, 0x03, ..] => "TLS",
         [b'A'..=b'Z', ..] => "HTTP/1, or another protocol of text",
         // The length of a request, which is below 16 MiB except for the largest batches.

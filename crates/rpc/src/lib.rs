@@ -3,7 +3,7 @@
 //! **For:** the transport that `controller` and `broker` share. **Not for:** the meaning of the calls.
 //!
 //! ```text
-//!   caller:  ChannelPool::channel(address, lane) -> stub -> Deadline::{request, run} -> answer | RpcError
+//!   caller:  ChannelPool::channel(address, class) -> stub -> Deadline::{request, run} -> answer | RpcError
 //!   server:  accept -> first_bytes -> [LinkTls::accept] -> serve(routes, ..) -> NodeIdentity::admit* -> answer | status::*
 //! ```
 //!

@@ -3,13 +3,13 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The inclusive upper bounds of the buckets, in microseconds. One more bucket has what is longer.
+/// The inclusive upper bounds of the buckets, in microseconds. One more bucket counts longer durations.
 const BOUNDS: [u64; 14] = [
     500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,
     10_000_000, 30_000_000,
 ];
 
-/// Durations by their length. Threads may add at any time.
+/// A histogram of durations. Threads may add at any time.
 #[derive(Debug, Default)]
 pub struct DurationHistogram {
     buckets: [AtomicU64; BOUNDS.len() + 1],

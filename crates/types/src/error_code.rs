@@ -41,7 +41,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// One line for people, in lower case and without a final stop.
+            /// A one-line description, in lower case and without a final period.
             pub const fn message(self) -> &'static str {
                 match self {
                     $(Self::$variant => $message,)*

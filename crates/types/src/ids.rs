@@ -74,7 +74,7 @@ impl FromStr for QuorumId {
     }
 }
 
-/// A text that is no [`TopicId`].
+/// Why a text is not a [`TopicId`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicIdError {
     /// The text does not have 22 characters; it has this many.

@@ -24,7 +24,7 @@ impl Offset {
     /// The offset `count` records further on.
     ///
     /// # Panics
-    /// If the sum passes 2^63 - 1. Check with [`checked_plus`](Self::checked_plus) where `count` is foreign.
+    /// If the sum passes 2^63 - 1. Check with [`checked_plus`](Self::checked_plus) if `count` comes from outside.
     #[must_use]
     pub fn plus(self, count: i64) -> Self {
         self.checked_plus(count).expect("an offset passes 2^63 - 1")

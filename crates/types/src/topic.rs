@@ -12,7 +12,7 @@ use crate::PartitionId;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct TopicName(Arc<str>);
 
-/// Why a text is no [`TopicName`].
+/// Why a text is not a [`TopicName`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicNameError {
     /// The text is empty.

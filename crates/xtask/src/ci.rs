@@ -78,7 +78,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
 
 fn run_step(step: &Step, context: &Context<'_>) -> Outcome {
     println!("\n==> {}: {}", step.name, step.what);
-    #[expect(clippy::disallowed_methods, reason = "the summary tells how long a step took")]
+    #[expect(clippy::disallowed_methods, reason = "the summary shows how long a step took")]
     let start = Instant::now();
     let result = (step.run)(context).and_then(|()| {
         let skipped = context.skips.read()?;

@@ -19,7 +19,7 @@ pub(crate) fn cargo(root: &Path) -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")));
     command.current_dir(root).env_remove(MUTANT);
     // `cargo xtask` describes the package xtask in these. The build script of `ring` reads them, so with them cargo would
-    // compile it and all that depends on it anew.
+    // compile it and all that depends on it again.
     for (name, _) in env::vars_os() {
         let is_of_package =
             |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");

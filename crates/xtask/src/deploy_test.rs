@@ -41,7 +41,7 @@ enum Part {
     Containers,
 }
 
-/// The verb.
+/// Runs the command.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
     let program = || match std::env::var_os("KLAMM_BIN") {
         Some(named) => Ok(std::path::absolute(named)?),

@@ -31,7 +31,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "fish/vendor_completions.d/klamm.fish"),
 ];
 
-/// The verb.
+/// Runs the command.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
     for file in make(workspace, &build(workspace, &options.profile)?)? {
         println!("{}", file.display());
@@ -42,7 +42,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
 /// Makes the tarball and, where there is `dpkg-deb`, the package. Gives the files.
 pub(crate) fn make(workspace: &Workspace, program: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let version = stdout_of(Command::new(program).arg("--version"))?;
-    let version = version.split_whitespace().last().context("the program does not tell its version")?;
+    let version = version.split_whitespace().last().context("the program does not print its version")?;
     let dist = workspace.target.join("dist");
     let name = format!("klamm-{version}-{}-linux", std::env::consts::ARCH);
     let tree = dist.join(&name);

@@ -1,9 +1,9 @@
-//! `cargo xtask fix`: the one verb that writes sources.
+//! `cargo xtask fix`: applies automatic fixes to the sources.
 
 use crate::command::{self, cargo};
 use crate::workspace::Workspace;
 
-/// Lets clippy repair what it can, then formats (a repair may leave a line unformatted).
+/// Applies clippy's fixes, then formats, since a fix may leave a line unformatted.
 pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<()> {
     command::run(cargo(&workspace.root).args([
         "clippy",

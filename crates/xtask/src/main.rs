@@ -1,10 +1,10 @@
-//! The chores of this workspace, as `cargo xtask VERB`.
+//! The maintenance commands of this workspace, run as `cargo xtask COMMAND`.
 //!
-//! **For:** the one test command (`ci`), the rules that no compiler checks (`tidy`), the proof that the tests see
-//! known bugs (`mutants`), the comparison with Kafka (`bench`), the package (`dist`) and the test of what is shipped (`deploy-test`), and the verbs
-//! that change sources (`fix`, `codegen`).
+//! **For:** the one test command (`ci`), the rules that no compiler checks (`tidy`), the check that the tests catch
+//! known bugs (`mutants`), the comparison with Kafka (`bench`), the package (`dist`) and the test of what is shipped
+//! (`deploy-test`), and the commands that change sources (`fix`, `codegen`).
 //!
-//! **Not for:** anything a user runs. It sees no crate of the product, only the generator of one.
+//! **Not for:** anything a user runs. It depends on no product crate, only on `klamm-codegen`.
 //!
 //! **Called by:** developers and `.ci/run`. **Calls:** cargo, git, and what cargo built.
 
@@ -29,7 +29,7 @@ use clap::{Parser, Subcommand};
 use crate::workspace::Workspace;
 
 #[derive(Parser)]
-#[command(name = "cargo xtask", about = "The chores of the Klamm workspace", disable_help_subcommand = true)]
+#[command(name = "cargo xtask", about = "Checks and maintenance commands of the Klamm workspace", disable_help_subcommand = true)]
 struct Arguments {
     #[command(subcommand)]
     verb: Verb,
@@ -37,21 +37,21 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Measures Klamm beside Apache Kafka: `cargo xtask bench -- --help`, `cargo xtask bench -- list`
+    /// Compares Klamm with Apache Kafka: `cargo xtask bench -- --help`, `cargo xtask bench -- list`
     Bench(bench::Options),
     /// Runs every check, in order, and stops at the first that fails; changes no source
     Ci(ci::Options),
-    /// Applies what clippy can repair by itself, then formats
+    /// Applies clippy's automatic fixes, then formats
     Fix,
-    /// Build a tarball and a Debian package in `target/dist`
+    /// Builds a tarball and a Debian package in `target/dist`
     Dist(dist::Options),
-    /// Test the files of `deploy/`, the packages, the dashboard and the image
+    /// Tests the files of `deploy/`, the packages, the dashboard and the image
     DeployTest(deploy_test::Options),
-    /// Regenerate the code of the wire protocol's messages from its listing
+    /// Regenerates the code of the wire protocol's messages from its listing
     Codegen(codegen::Options),
     /// Checks layers, purity, sizes, names, texts and manifests
     Tidy(tidy::Options),
-    /// Runs the tests with known bugs, one at a time, and demands that they fail
+    /// Runs the tests with known bugs, one at a time, and checks that they fail
     Mutants(mutants::Options),
 }
 

@@ -1,4 +1,4 @@
-//! `cargo xtask mutants`: the proof that the tests see what they are for.
+//! `cargo xtask mutants`: checks that the tests catch known bugs.
 //!
 //! Each mutant is a known bug of a real system, kept in the sources behind `mutant!("ID")`. The test programs are built
 //! once; `KLAMM_MUTANT=ID` gives them the bug when they run. For each mutant the tests named in the table must fail by an
@@ -40,7 +40,7 @@ pub(crate) struct Options {
     table: bool,
 }
 
-/// The verb.
+/// Runs the command.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
     for id in &options.only {
         ensure!(
@@ -130,7 +130,7 @@ fn check_without_mutant(programs: &[TestProgram], mutants: &[&Mutant]) -> anyhow
 }
 
 fn try_mutant(programs: &[TestProgram], mutant: &Mutant) -> (Verdict, Duration) {
-    #[expect(clippy::disallowed_methods, reason = "the table tells how long a mutant took")]
+    #[expect(clippy::disallowed_methods, reason = "the table shows how long a mutant took")]
     let start = Instant::now();
     let verdict = match test_programs::run(programs, mutant.package, &mutant.tests, Some(mutant.id)) {
         Ok(runs) => classify(&runs),

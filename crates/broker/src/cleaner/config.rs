@@ -17,7 +17,7 @@ pub struct CleanerConfig {
     pub load_factor: f64,
     /// `log.cleaner.io.max.bytes.per.second`: what all threads together may read and write.
     pub io_bytes_per_second_max: f64,
-    /// `log.cleaner.backoff.ms`: milliseconds between two looks for something to clean, where there was nothing.
+    /// `log.cleaner.backoff.ms`: milliseconds to wait if no log needs cleaning.
     pub backoff_ms: u64,
 }
 

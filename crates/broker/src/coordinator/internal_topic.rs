@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use super::error::CoordinatorError;
 use crate::controller_client::{ControllerApi, ControllerClient, ControllerError, Submitted};
 
-/// How an internal topic is made.
+/// The settings with which an internal topic is created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InternalTopicConfig {
     pub name: TopicName,
@@ -32,7 +32,7 @@ pub struct InternalTopicConfig {
 pub(super) struct InternalTopic {
     config: InternalTopicConfig,
     controller: ControllerClient,
-    /// Held while the topic is being created, so that a crowd of clients creates it once.
+    /// Held while the topic is being created, so that concurrent requests create it only once.
     creating: Mutex<()>,
 }
 
@@ -46,7 +46,7 @@ impl InternalTopic {
         &self.config.name
     }
 
-    /// How the topic is made, and the way to the controller.
+    /// The topic's settings, and the client of the controller.
     pub(super) fn parts(&self) -> (InternalTopicConfig, ControllerClient) {
         (self.config.clone(), self.controller.clone())
     }

@@ -23,7 +23,7 @@ pub(super) enum Atomicity {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TooLarge;
 
-/// Batches on their way into the log.
+/// The batches of the next append.
 #[derive(Debug)]
 pub(super) struct OutgoingBatches {
     batch_bytes_max: usize,
@@ -35,12 +35,12 @@ pub(super) struct OutgoingBatches {
 #[derive(Debug, Default)]
 struct OutgoingBatch {
     records: Vec<(Timestamp, EncodedRecord)>,
-    /// At least as many bytes as the batch will have.
+    /// An upper bound of the batch's size in bytes.
     size_max: usize,
 }
 
 impl OutgoingBatches {
-    /// Nothing yet; `batch_bytes_max` is the topic's `max.message.bytes`.
+    /// Starts without batches. `batch_bytes_max` is the topic's `max.message.bytes`.
     pub(super) fn new(batch_bytes_max: usize, producer: Option<(ProducerId, i16)>) -> Self {
         Self { batch_bytes_max, producer, batches: Vec::new(), record_count: 0 }
     }
@@ -101,7 +101,7 @@ impl OutgoingBatches {
     /// The bytes to append.
     ///
     /// # Errors
-    /// [`BuildError`], for batches that no log could have.
+    /// [`BuildError`], if a batch exceeds the limits of the format.
     pub(super) fn build(&self) -> Result<Bytes, BuildError> {
         let mut bytes = Vec::with_capacity(self.size_max());
         for batch in &self.batches {

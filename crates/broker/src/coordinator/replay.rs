@@ -29,7 +29,7 @@ pub(super) enum ReplayError {
     Marker { offset: Offset, reason: ControlError },
 }
 
-/// A shard, and how much of the log is in it.
+/// A shard, and the offset up to which the log has been replayed into it.
 #[derive(Debug)]
 pub(super) struct Replay<S> {
     shard: S,
@@ -74,10 +74,10 @@ impl<S: Shard> Replay<S> {
         self.shard
     }
 
-    /// Replays everything that `isolation` lets see and that is not in the shard yet. Reads the disk.
+    /// Replays all new records that are visible under `isolation`. Reads the disk.
     ///
     /// # Errors
-    /// [`ReplayError`]; the shard is then of no use.
+    /// [`ReplayError`]; the shard must then be discarded.
     pub(super) fn catch_up(
         &mut self,
         partition: &PartitionHandle,
@@ -105,7 +105,7 @@ impl<S: Shard> Replay<S> {
         }
     }
 
-    /// Replays the whole batches of `bytes` from offset `next` on; where the next read starts.
+    /// Replays the complete batches of `bytes` from offset `next` on. Returns the offset of the next read.
     fn replay_batches(&mut self, bytes: &[u8], mut next: Offset) -> Result<Offset, ReplayError> {
         for batch in Batches::new(bytes) {
             let batch = match batch {

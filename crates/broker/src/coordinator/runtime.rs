@@ -140,7 +140,7 @@ impl RandomNumbers {
     }
 }
 
-/// The way to the task of a partition. The task ends when this is dropped.
+/// The handle of a partition's task. The task ends when this is dropped.
 struct ShardHandle<S: Shard> {
     host: Arc<ShardHost<S>>,
     mailbox: mpsc::Sender<ShardEvent<S>>,
@@ -175,7 +175,7 @@ impl<S: Shard> fmt::Debug for CoordinatorRuntime<S> {
     }
 }
 
-/// A response that may take until its records are committed, or until other members of a group have spoken.
+/// A pending response. It may wait for its records to be committed, or for other members of a group.
 #[must_use = "the response comes from `done`"]
 #[derive(Debug)]
 pub struct PendingReply<R>(Result<oneshot::Receiver<Result<R, CoordinatorError>>, CoordinatorError>);
@@ -381,7 +381,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
         }
     }
 
-    /// Has a task for each replica of the topic that this broker has, and for no other.
+    /// Starts and stops tasks so that each local replica of the topic has exactly one.
     fn host_partitions(&self, topic: Option<&Arc<TopicImage>>) {
         let replicas = topic.into_iter().flat_map(|topic| {
             let hosted = |(id, _)| Some((id, self.0.replicas.partition(topic.id, id).ok()?));

@@ -4,7 +4,7 @@
 //!                      log has more            all read; leads; everything committed
 //!   Resting ──────────────────────▶ Reading ─────────────▶ Resting ───────────▶ Active
 //!      ▲                                                                          │
-//!      └───────────────── no longer leads: starts anew from the log ◀─────────────┘
+//!      └───────────────── no longer leads: restarts from the log ◀────────────────┘
 //! ```
 
 use std::panic::AssertUnwindSafe;
@@ -63,7 +63,7 @@ pub(super) struct ShardTask<'a, S: Shard> {
     host: Arc<ShardHost<S>>,
     mailbox: &'a mut mpsc::Receiver<ShardEvent<S>>,
     phase: Phase<S>,
-    /// Since when the replica leads without serving.
+    /// When the replica became leader, as long as the shard is still loading.
     loading_since: Option<Instant>,
     pause: Duration,
 }
@@ -118,7 +118,7 @@ impl<'a, S: Shard> ShardTask<'a, S> {
         }
     }
 
-    /// When time alone changes something.
+    /// When the next timer is due.
     fn wakeup(&self) -> Option<Instant> {
         let patience = self.loading_since.map(|since| since + LOADING_PATIENCE);
         let patience = patience.filter(|end| *end > Instant::now());
@@ -154,7 +154,7 @@ impl<'a, S: Shard> ShardTask<'a, S> {
             self.phase = Phase::starting(&self.host, Instant::now());
             return self.advance();
         }
-        // A new leader skips the rest of a follower's pause, but not the pause after a failure, which starts anew.
+        // A new leader skips the rest of a follower's pause, but not the pause after a failure, which starts over.
         let may_read = leads_in.is_some() && !replay.is_new() || *not_before <= Instant::now();
         match leads_in {
             Some(epoch) if self.is_complete() || mutant!("G19") => self.activate(epoch),
@@ -163,7 +163,7 @@ impl<'a, S: Shard> ShardTask<'a, S> {
         }
     }
 
-    /// Whether the log has records that were not replayed and that may be.
+    /// Whether the log has new records that may be replayed.
     fn has_more(&self) -> bool {
         let Phase::Resting { replay, .. } = &self.phase else { return false };
         let (role, bounds) = (self.host.partition.role(), self.host.partition.bounds());
@@ -282,7 +282,7 @@ impl<S: Shard> Phase<S> {
         Self::Resting { replay: Box::new(Replay::new(host.empty.clone())), not_before }
     }
 
-    /// Waits for what the shard itself has under way. May be dropped and called again.
+    /// Waits for the shard's pending read or append. Cancellation-safe.
     async fn progress(&mut self) -> Happened<S> {
         match self {
             Self::Resting { .. } => std::future::pending().await,

@@ -13,7 +13,7 @@ use crate::log_dirs::RecoveryVerdict;
 /// The broker's data for its registration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RegistrationFacts {
-    /// Drawn at this start of the process.
+    /// Random, and new with every start of the process.
     pub incarnation: IncarnationId,
     /// The log directory that it serves from.
     pub directory: DirectoryId,
@@ -23,7 +23,7 @@ pub struct RegistrationFacts {
     pub rack: Option<String>,
     /// The features that its binary supports.
     pub features: Vec<FeatureRange>,
-    /// Whether new replicas are unwelcome (KIP-1066).
+    /// Whether the broker is cordoned: it gets no new replicas (KIP-1066).
     pub cordoned: bool,
     /// The epoch in its clean-shutdown marker, if there was one.
     pub marker_epoch: Option<BrokerEpoch>,
@@ -31,12 +31,12 @@ pub struct RegistrationFacts {
     pub verdict: RecoveryVerdict,
 }
 
-/// Registers one process, as often as it takes.
+/// Registers this process, and retries until it succeeds.
 #[derive(Debug)]
 pub(super) struct Registrar {
     facts: RegistrationFacts,
-    /// The controller has once taken this incarnation. From then on the state of the logs at the start is history:
-    /// what this process has acknowledged since, it still has.
+    /// Whether this process has been registered before. The state of the logs at its start then no longer matters: it
+    /// has lost nothing that it acknowledged since.
     was_taken: bool,
 }
 
@@ -48,7 +48,7 @@ impl Registrar {
     /// Registers; waits for a controller, and for the end of the session of a former process with the same id.
     ///
     /// # Errors
-    /// [`ControllerError`] if the broker will never be taken.
+    /// [`ControllerError`] if the broker is rejected permanently.
     pub(super) async fn register(
         &mut self,
         client: &ControllerClient,

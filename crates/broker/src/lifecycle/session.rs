@@ -9,12 +9,12 @@ use super::{BrokerPhase, RequestedTransitions};
 
 /// The most heartbeats that may be unanswered at a time.
 pub(super) const OUTSTANDING_MAX: usize = 4;
-/// The least time between two heartbeats when there is news: applied metadata that others wait for, a wish.
+/// The minimum time between two heartbeats if the applied offset or the requested state has changed.
 const NEWS_GAP_MS: i64 = 20;
 /// The interval of heartbeats during a controlled shutdown.
 const SHUTDOWN_GAP_MS: i64 = 50;
-/// How long a heartbeat may go unanswered before its stream is given up, between these bounds a third of the
-/// session: two more can be tried in what is left of it.
+/// The bounds of a heartbeat's timeout, after which its stream is closed. The timeout is a third of the session, which
+/// leaves time for two more attempts.
 const SILENCE_MS: (i64, i64) = (300, 1_000);
 
 /// The content of a heartbeat.
@@ -47,9 +47,9 @@ pub(super) struct Session {
     interval_ms: i64,
     timeout_ms: i64,
     next_sequence: u64,
-    /// Heartbeats on the present stream that are not answered yet, oldest first.
+    /// Heartbeats on the current stream that are not answered yet, oldest first.
     outstanding: VecDeque<Sent>,
-    /// The last heartbeat on the present stream.
+    /// The last heartbeat on the current stream.
     last: Option<Sent>,
 }
 

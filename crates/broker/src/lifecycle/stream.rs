@@ -20,7 +20,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Why a session is over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SessionEnd {
-    /// The broker may go.
+    /// The broker may exit.
     Released,
     /// The controller does not know the broker epoch: the broker must register again.
     EpochRefused,
@@ -29,13 +29,13 @@ pub(super) enum SessionEnd {
 /// Why a stream is over.
 enum StreamEnd {
     Session(SessionEnd),
-    /// Another stream may do better, perhaps to another node.
+    /// Retry with a new stream, perhaps to another node.
     Broken(RpcError),
     /// Another node has become the active controller.
     Moved,
 }
 
-/// Keeps one session over as many streams as it takes.
+/// Maintains one session, and reopens its stream whenever it breaks.
 pub(super) struct SessionStreams<'a> {
     options: &'a LifecycleOptions,
     epoch: i64,

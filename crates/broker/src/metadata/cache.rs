@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::recently_fenced::RecentlyFenced;
 use super::suspected_brokers::SuspectedBrokers;
 
-/// The metadata did not come as far in time.
+/// The requested metadata offset was not applied in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the metadata is applied up to {applied}, not yet to {wanted}")]
 pub struct NotApplied {
@@ -91,10 +91,10 @@ impl MetadataCache {
         }
     }
 
-    /// Waits until an image that satisfies `condition` is applied, and gives it.
+    /// Waits until an image that satisfies `condition` is applied, and returns it.
     ///
     /// # Errors
-    /// [`NotApplied`] if there is none by the deadline, wanting the offset after the newest.
+    /// [`NotApplied`] with the next offset if there is none by the deadline.
     pub async fn wait_until(
         &self,
         mut condition: impl FnMut(&MetadataImage) -> bool,

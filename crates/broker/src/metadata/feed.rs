@@ -35,10 +35,10 @@ pub enum FeedError {
     /// An event is not valid at this point of the feed.
     #[error("the feed sent an event out of place")]
     OutOfPlace,
-    /// A snapshot that was not whole, or does not fit together.
+    /// A snapshot is incomplete or inconsistent.
     #[error("the snapshot cannot be read")]
     Snapshot(#[source] SnapshotError),
-    /// An entry that this binary does not understand.
+    /// This binary cannot decode an entry.
     #[error("the entry at offset {offset} cannot be read")]
     Entry {
         offset: Offset,
@@ -52,7 +52,7 @@ pub enum FeedError {
         /// Why.
         source: ReplayError,
     },
-    /// The quorum, as a majority has confirmed, does not have what was applied.
+    /// This node has applied entries that the quorum does not have, as confirmed by a majority.
     #[error(
         "the quorum has committed the metadata before offset {committed_end} and this node had applied {applied}: the controllers' disks were replaced by older copies, and what was acknowledged since then is lost; start this node again to go on without it"
     )]
@@ -68,8 +68,8 @@ pub enum FeedError {
 }
 
 impl FeedError {
-    /// Whether the metadata itself cannot be understood, so that asking again, or asking another, does not help:
-    /// the node must stop rather than serve what is not the truth.
+    /// Whether the error is in the metadata itself, so that a retry cannot help. The node must stop, or it would serve
+    /// wrong metadata.
     #[must_use]
     pub fn is_fatal(&self) -> bool {
         match self {
@@ -95,7 +95,7 @@ pub(super) struct Step {
     pub(super) image: Arc<MetadataImage>,
 }
 
-/// The image that a feed has led to, and what of a snapshot has come since.
+/// The image built from a feed so far, and the received parts of an incomplete snapshot.
 #[derive(Debug)]
 pub(super) struct Feed {
     image: Arc<MetadataImage>,
@@ -113,13 +113,13 @@ impl Feed {
         self.image.provenance
     }
 
-    /// A new stream begins after what has been replayed; half a snapshot of the one before is dropped.
+    /// Prepares for a new stream: drops the incomplete snapshot of the previous one.
     pub(super) fn on_reconnected(&mut self) {
         self.snapshot = None;
     }
 
-    /// Takes one event; gives a step if it completes one. After an error nothing has changed, and the stream is of
-    /// no more use.
+    /// Handles one event. Returns a step if the event completes one. After an error nothing has changed, and the stream
+    /// must be closed.
     pub(super) fn on_event(&mut self, event: pb::FollowEvent) -> Result<Option<Step>, FeedError> {
         use pb::follow_event::Event;
         match event.event {

@@ -22,15 +22,15 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The maximum size of an event in bytes; a larger entry is sent alone.
 const EVENT_BYTES_MAX: u32 = 4 << 20;
-/// Between two lines that say who is followed. Of controllers that stop, or are out of touch with their quorum, several
-/// may be followed in turn, each for a moment.
+/// The minimum time between two log lines about the followed controller. It can change in quick succession while
+/// controllers stop or have no quorum.
 const TOLD_INTERVAL: Duration = Duration::from_secs(5);
-/// Between two lines about controllers of another quorum.
+/// The minimum time between two log lines about controllers of another quorum.
 const FOREIGN_INTERVAL: Duration = Duration::from_secs(30);
 /// How many records are replayed without a change of thread: some tens of microseconds of work.
 const INLINE_RECORDS_MAX: usize = 64;
 
-/// The metadata cannot be understood: the node must stop, for what it would go on to serve is not the truth.
+/// The metadata cannot be decoded or applied. The node must stop, or it would serve wrong metadata.
 #[derive(Debug, thiserror::Error)]
 #[error("the metadata after offset {applied} cannot be followed")]
 pub struct LoaderFault {
@@ -65,9 +65,9 @@ struct Follower {
 }
 
 enum Ended {
-    /// The stream is of no more use.
+    /// The stream has ended or failed.
     Broken(RpcError),
-    /// The stream made no sense.
+    /// The stream had an invalid event.
     Senseless(FeedError),
     /// The active controller is elsewhere.
     Moved,
@@ -104,7 +104,7 @@ impl MetadataLoader {
     /// Follows until `shutdown` completes.
     ///
     /// # Errors
-    /// [`LoaderFault`] if the metadata cannot be understood.
+    /// [`LoaderFault`] if the metadata cannot be decoded or applied.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<(), LoaderFault> {
         tokio::select! {
             biased;
@@ -231,7 +231,7 @@ impl Follower {
         };
         let bytes_max = TrafficClass::Control.limits().message_bytes_max;
         let mut feed = MetadataFeedClient::new(channel).max_decoding_message_size(bytes_max);
-        // Without a timeout in the request: the stream lasts.
+        // The request has no timeout, since the stream is long-lived.
         Deadline::after(OPEN_TIMEOUT).run(feed.follow(request)).await
     }
 
@@ -244,7 +244,7 @@ impl Follower {
             Ok(None) => return (self, Ok(())),
             Err(error) => return (self, Err(error)),
         };
-        // Before anything is done by it: what a broker does by a foreign quorum's metadata is to delete.
+        // Check this first: another quorum's metadata would make the broker delete its partitions.
         if let Some(Err(foreign)) = step.image.quorum_id.map(|quorum| self.quorum.settle(quorum)) {
             return (self, Err(foreign.into()));
         }
@@ -277,7 +277,7 @@ async fn replay(mut feed: Feed, event: pb::FollowEvent) -> (Feed, Result<Option<
     }
 }
 
-/// How many records an event brings; the end of a snapshot brings all of them to bear.
+/// How many records an event applies. The end of a snapshot applies all of its records.
 fn records(event: &pb::FollowEvent) -> usize {
     use pb::follow_event::Event;
     use pb::snapshot_part::Part;

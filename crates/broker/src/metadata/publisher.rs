@@ -14,7 +14,7 @@ use crate::ReplicaManager;
 /// [`MetadataCache`](super::MetadataCache) has the image. A step counts as applied when the last one returns, and
 /// then the next step follows.
 pub trait MetadataPublisher: Send + Sync + fmt::Debug + 'static {
-    /// The metadata went by `delta` to `image`.
+    /// `image` is the new metadata, and `delta` the change from the previous one.
     fn publish<'a>(
         &'a mut self,
         delta: &'a Arc<MetadataDelta>,

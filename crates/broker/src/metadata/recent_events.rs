@@ -8,7 +8,7 @@ use klamm_types::{BrokerEpoch, BrokerId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// For how long a mark is kept.
+/// How long an observation is kept.
 const KEPT: Duration = Duration::from_secs(10);
 
 /// Brokers about which something was observed, with the time of the first observation within [`KEPT`].

@@ -93,7 +93,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Ends the replicas that the image does not give to this broker; their logs are set aside as strays.
+    /// Closes the replicas that the image does not assign to this broker; their logs are set aside as strays.
     fn give_up_unassigned(&self, image: &MetadataImage) {
         let node = self.config.node_id;
         let is_mine = |key: &Key| {
@@ -111,7 +111,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Gives a replica up, and deletes its log.
+    /// Closes a replica and deletes its log.
     fn delete(&self, deleted: &DeletedReplica, image: &MetadataImage) {
         let key = (deleted.topic, deleted.partition);
         let hosted = self.hosted.write().remove(&key);

@@ -1,4 +1,4 @@
-//! How far the followers of all partitions are behind that this broker leads.
+//! The lag of followers in all partitions that this broker leads.
 
 use klamm_types::{BrokerId, TopicPartition};
 
@@ -8,9 +8,9 @@ use crate::partition::{PartitionHandle, ReplicaLag};
 /// The followers of the partitions that a broker leads, at one moment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ReplicaLags {
-    /// The most records that any lacks.
+    /// The largest lag of a follower, in records.
     pub records_max: u64,
-    /// The longest that any has not held all of its leader's log, in milliseconds.
+    /// The longest time since a follower was last caught up, in milliseconds.
     pub millis_max: u64,
     /// The number of followers that have lagged for longer than the given time.
     pub lagging: usize,

@@ -8,7 +8,7 @@ use klamm_log::LogError;
 
 use super::ReplicaManager;
 
-/// How often the logs are looked at.
+/// The interval of log maintenance.
 const TICK: Duration = Duration::from_secs(1);
 
 impl ReplicaManager {
@@ -61,7 +61,7 @@ impl ReplicaManager {
     async fn watch_dirs(&self) {
         let mut known = self.dirs.statuses();
         loop {
-            // First of all: a partition may be held up by the very disk that has failed.
+            // Do this first: a partition may be blocked on the failed disk.
             self.look_for_offline();
             for partition in self.partitions() {
                 if partition.log().log_dir().check().is_err() {
@@ -85,7 +85,7 @@ impl ReplicaManager {
         let cleaner = Arc::clone(&self.cleaner);
         let closing = tokio::task::spawn_blocking(move || {
             cleaner.stop();
-            // None of them writes after this: the mark must not be older than a record.
+            // Close the replicas first: no record may be written after the clean-shutdown marker.
             partitions.iter().for_each(|partition| partition.close(None));
             logs.close(epoch)
         });

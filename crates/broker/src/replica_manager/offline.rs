@@ -41,7 +41,7 @@ impl ReplicaManager {
         self.offline_news.notify_one();
     }
 
-    /// Whether an image from after the registration of this incarnation has been acted on: what is offline is known.
+    /// Whether an image from after the current registration has been applied, so that all offline replicas are known.
     pub(crate) fn is_caught_up(&self) -> bool {
         self.has_settings.load(Ordering::Acquire)
     }
@@ -93,7 +93,7 @@ impl ReplicaManager {
         self.leaderless_news.notified().await;
     }
 
-    /// How far the logs here reach of partitions that, by `image`, have lost all their complete replicas.
+    /// The local log ends of the partitions that have lost all their complete replicas according to `image`.
     pub(crate) fn lost_logs(&self, image: &MetadataImage) -> Vec<pb::LostLog> {
         let hosted = self.hosted.read();
         let lost = hosted.iter().filter_map(|(&(topic, partition), replica)| {

@@ -1,4 +1,4 @@
-//! The settings that apply to a topic, from the broker's own properties and from what the cluster keeps.
+//! The settings that apply to a topic, from the broker's static properties and the dynamic settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

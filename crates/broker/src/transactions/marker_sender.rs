@@ -21,7 +21,7 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a leader may take for its markers.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a leader is left alone after it did not take a marker.
+/// The pause before a retry after a leader has rejected a marker.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The most partitions in one request.
 const PARTITIONS_MAX: usize = 10_000;

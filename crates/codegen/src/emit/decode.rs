@@ -1,4 +1,4 @@
-//! Decoding functions.
+//! Generates the `decode` functions.
 
 use super::types::default_value;
 use super::{
@@ -105,7 +105,7 @@ fn read_as(layout: &Layout, field: &FieldLayout, optional: bool) -> String {
     }
 }
 
-/// The least length of an element of an array field: a number if all versions agree.
+/// The expression for the minimum length of an array's element: a constant if it is the same in all versions.
 fn len_min_expression(layout: &Layout, field: &FieldLayout) -> String {
     let lengths = runs(field.versions, |version| layout.item_len_min(field, version));
     match (lengths.as_slice(), &field.item) {

@@ -1,4 +1,4 @@
-//! A schema registry, by the HTTP interface that Confluent's has.
+//! A client for schema registries with Confluent's HTTP API.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +18,7 @@ use crate::text::urlencoded;
 
 /// How long a request may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Schemas that refer to others, and those to others again: how many are followed.
+/// The most references that are resolved for one schema, including indirect ones.
 const REFERENCES_MAX: usize = 200;
 
 /// Where a registry is, and how to log in: `http://[USER:PASSWORD@]HOST:PORT`.
@@ -127,7 +127,7 @@ struct Registered {
     id: u32,
 }
 
-/// Whether a schema fits those before it.
+/// Whether a schema is compatible with the earlier versions of its subject.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Compatibility {
     pub(crate) is_compatible: bool,
@@ -162,7 +162,7 @@ impl Registry {
         self.get(format!("/schemas/{kind}/{id}")).await
     }
 
-    /// All schemas that this one refers to, and those that they refer to, by the names that they have there.
+    /// All schemas that this one references, directly or indirectly, by reference name.
     pub(crate) async fn references_of(
         &self,
         schema: &Schema,
@@ -193,7 +193,7 @@ impl Registry {
         self.get(format!("/subjects/{}/versions/{}", urlencoded(subject), urlencoded(version))).await
     }
 
-    /// What new versions of the subject must keep to.
+    /// The subject's compatibility level, such as `BACKWARD`.
     pub(crate) async fn compatibility(&self, subject: &str) -> Result<String, RegistryError> {
         let config: Config =
             self.get(format!("/config/{}?defaultToGlobal=true", urlencoded(subject))).await?;

@@ -182,10 +182,10 @@ macro_rules! need_nothing {
 
 need_nothing! { ApiVersionsRequest SaslHandshakeRequest SaslAuthenticateRequest }
 
-// Their handlers ask, for each partition of a session and for each group.
+// Their handlers check the ACLs, for each partition of a session and for each group.
 need_nothing! { FetchRequest OffsetFetchRequest }
 
-// Their handlers ask, since the rule depends on the users of each token.
+// Their handlers check the ACLs, since the rule depends on the users of each token.
 need_nothing! { CreateDelegationTokenRequest DescribeDelegationTokenRequest }
 
 // No ACL applies: only the owner, the requester and the renewers of a token may change it.

@@ -26,7 +26,7 @@ use super::{
 use crate::handlers::add_partitions_to_txn::BATCHED_SINCE;
 
 impl AccessCheck {
-    /// Idempotent writes need no permission of their own for those who may write to any topic (KIP-679).
+    /// Idempotent writes need no permission of their own if the client may write to any topic (KIP-679).
     fn writes_idempotently(&self) -> bool {
         let (kind, name) = (ResourceType::Cluster, ResourcePattern::CLUSTER);
         self.sees(Operation::IdempotentWrite, kind, name)

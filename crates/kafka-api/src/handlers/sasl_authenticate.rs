@@ -35,7 +35,7 @@ impl Handler for SaslAuthenticateHandler {
                     error_message: Some(message),
                     ..SaslAuthenticateResponse::default()
                 };
-                // Slows down those who try out passwords (KIP-306).
+                // Slows down password guessing (KIP-306).
                 let delay = context.session.failure_delay();
                 PendingResponse::later(async move {
                     tokio::time::sleep(delay).await;

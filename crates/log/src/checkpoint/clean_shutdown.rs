@@ -1,4 +1,4 @@
-//! `.kafka_cleanshutdown`: the mark of an orderly shutdown (KIP-966).
+//! `.kafka_cleanshutdown`: the marker of a clean shutdown (KIP-966).
 
 use std::path::{Path, PathBuf};
 
@@ -30,8 +30,8 @@ impl CleanShutdown {
         dir.join(Self::FILE)
     }
 
-    /// Reads the mark of `dir` and removes it, durably, so that a crash during the start that follows is seen as
-    /// one (KAFKA-10471). A mark that does not read counts as none.
+    /// Reads the marker of `dir` and durably removes it, so that a crash during this start is detected (KAFKA-10471).
+    /// An invalid marker counts as missing.
     ///
     /// # Errors
     /// The disk's errors.
@@ -49,7 +49,7 @@ impl CleanShutdown {
         Ok(content.map(|content| Self { broker_epoch: BrokerEpoch(content.broker_epoch) }))
     }
 
-    /// Leaves the mark in `dir`. Durable on return.
+    /// Writes the marker to `dir`. Durable on return.
     ///
     /// # Errors
     /// The disk's errors.

@@ -14,7 +14,7 @@ pub const LEADER_EPOCH_FILE: &str = "leader-epoch-checkpoint";
 /// Reads `path`; an empty history if there is no such file.
 ///
 /// # Errors
-/// [`LogError::Damaged`] if it does not read or is out of order; the disk's errors.
+/// [`LogError::Damaged`] if it is invalid or out of order; the disk's errors.
 pub fn read_epochs(fs: &dyn LogFs, path: &Path) -> Result<LeaderEpochCache, LogError> {
     let entries = table::read(fs, path, parse_row)?.unwrap_or_default();
     LeaderEpochCache::from_entries(entries)

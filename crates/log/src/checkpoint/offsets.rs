@@ -17,7 +17,7 @@ impl OffsetCheckpoint {
     /// Reads `path`; empty if there is no such file.
     ///
     /// # Errors
-    /// [`LogError::Damaged`] if it does not read; the disk's errors.
+    /// [`LogError::Damaged`] if it is invalid; the disk's errors.
     pub fn read(fs: &dyn LogFs, path: &Path) -> Result<Self, LogError> {
         let rows = table::read(fs, path, parse_row)?;
         Ok(Self(rows.unwrap_or_default().into_iter().collect()))

@@ -14,7 +14,7 @@ pub const PARTITION_METADATA_FILE: &str = "partition.metadata";
 /// Reads `path`; `None` if there is no such file.
 ///
 /// # Errors
-/// [`LogError::Damaged`] if it does not read; the disk's errors.
+/// [`LogError::Damaged`] if it is invalid; the disk's errors.
 pub fn read_topic_id(fs: &dyn LogFs, path: &Path) -> Result<Option<TopicId>, LogError> {
     let Some(text) = read_text(fs, path)? else { return Ok(None) };
     let damaged = |reason: String| LogError::Damaged { path: path.to_owned(), reason };

@@ -18,7 +18,7 @@ use crate::fs::{LogFs, replace_file};
 pub(crate) struct Siblings(pub(crate) BTreeSet<Uuid>);
 
 impl Siblings {
-    /// The name of the file in a log directory. Kafka passes over it.
+    /// The name of the file in a log directory. Kafka ignores it.
     const FILE: &str = "directory-siblings";
 
     /// Reads the file of `dir`; empty if there is none. An unreadable file yields the id of a directory that does not

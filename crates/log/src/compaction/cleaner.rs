@@ -38,14 +38,14 @@ pub struct CleanerStats {
     pub bytes_before: u64,
     /// Bytes of what is left of them.
     pub bytes_after: u64,
-    /// When the last of the tombstones and markers may go that this pass has left. Another pass removes them.
+    /// When the last tombstone or marker that this pass has kept expires. Another pass removes them.
     pub last_horizon: Option<Timestamp>,
 }
 
 /// The part of a log that a pass is about.
 struct Pass<'l> {
     log: &'l Log,
-    /// How often the log had been cut.
+    /// The log's number of truncations when the pass began.
     truncations: u64,
     segments: Vec<Arc<Segment>>,
     /// The last offset of each segment in `segments`.
@@ -95,7 +95,7 @@ impl Cleaner {
             Err(error) => Err(error),
         };
         compacted.map_err(|error| match error {
-            // Files were cut or removed while they were read.
+            // Files were truncated or removed while they were read.
             CleaningError::Log(LogError::Storage(_) | LogError::Read(_))
                 if log.truncations() != truncations || log.dir.is_deleted() =>
             {
@@ -162,7 +162,7 @@ impl Cleaner {
         Ok(done)
     }
 
-    /// Fills the map with what no pass has looked at; returns the end of what is in it.
+    /// Fills the map with the keys of the dirty part. Returns the offset up to which they fit.
     fn collect_keys(
         &mut self,
         pass: &Pass<'_>,
@@ -246,7 +246,7 @@ impl<'l> Pass<'l> {
     }
 }
 
-/// Writes a group of segments again.
+/// Rewrites a group of segments.
 struct Rewrite<'a, 'l, 'r> {
     pass: &'a Pass<'l>,
     rules: &'a mut CleaningRules<'r>,

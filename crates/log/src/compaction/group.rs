@@ -13,7 +13,7 @@ pub(super) struct SegmentExtent {
     pub(super) bytes: u64,
 }
 
-/// Divides segments into groups: each as large as its segments allow if none of them gets smaller.
+/// Divides segments into groups: each fits into one segment even if nothing is removed.
 pub(super) fn groups(segments: &[SegmentExtent], bytes_max: u64) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
     let mut bytes = 0;

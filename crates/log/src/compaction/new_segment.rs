@@ -81,7 +81,7 @@ impl<'l> NewSegment<'l> {
         Ok(())
     }
 
-    /// Makes the segment durable, all but its names.
+    /// Syncs the segment's files, but not the directory.
     pub(super) fn finish(mut self) -> Result<Arc<Segment>, CleaningError> {
         let finished = self.try_finish();
         match finished {

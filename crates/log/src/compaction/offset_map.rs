@@ -8,7 +8,8 @@
 
 use klamm_types::Offset;
 
-/// The XXH3 digest of a key. The seed is fixed: who can write a key to a topic can also write a tombstone for any other.
+/// The XXH3 digest of a key. The seed is fixed: a client that could exploit a collision could also write a tombstone
+/// for any key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct KeyDigest(u128);
 
@@ -178,7 +179,7 @@ impl OffsetMap {
     }
 }
 
-/// The place that a digest names in a table of `capacity` places.
+/// The home slot of a digest in a table of `capacity` slots.
 fn home(high: u64, capacity: usize) -> usize {
     ((u128::from(high) * capacity as u128) >> u64::BITS) as usize
 }

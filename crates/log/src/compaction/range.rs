@@ -56,7 +56,7 @@ impl Log {
             return Ok(None);
         }
         self.dir.log_dir.check()?;
-        // The bounds first: they only grow, and the segments with them.
+        // Read the bounds before the segments: both only grow, so the segments then cover the bounds.
         let (high_watermark, last_stable_offset) = (self.high_watermark(), self.last_stable_offset());
         let (high_watermark, last_stable_offset) = match mutant!("G27") {
             true => (self.log_end_offset(), self.log_end_offset()),

@@ -15,7 +15,7 @@ use super::transactions::{AbortedTransactions, RemainingTransactions};
 use crate::producers::ActiveProducers;
 use crate::ready::marker_of;
 
-/// The batches that stay without records, if they have to.
+/// The batches that must be kept even if all their records are removed.
 #[derive(Debug)]
 pub(super) struct NeededBatches {
     pub(super) producers: ActiveProducers,

@@ -1,13 +1,13 @@
-//! Finds the batches in which every record is superseded, so that the second step of a pass need not read them.
+//! Finds the batches in which every record is superseded, so that the second step of a compaction can skip them.
 
 use std::ops::Range;
 
 use klamm_types::Offset;
 
-/// The most bits: 1 MiB. In a longer range, one bit stands for several offsets.
+/// The maximum size of the bitmap: 1 MiB. In a longer range, one bit covers several offsets.
 const BITS_MAX: u64 = 8 << 20;
 
-/// The offsets of a range at which the newest record of a key may be.
+/// A bitmap of the offsets in a range that may hold the newest record of a key.
 pub(super) struct Survivors {
     range: Range<Offset>,
     offsets_per_bit: u64,

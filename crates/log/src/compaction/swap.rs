@@ -53,7 +53,8 @@ impl Log {
         self.publish_segments(next);
         self.forget_bound_position();
         drop(writer);
-        // Without the writer's lock: appends need not wait for it. A truncation makes up for it if it comes first.
+        // Without the writer's lock: appends need not wait for it. If a truncation comes first, it syncs the directory
+        // itself.
         self.dir.sync().map_err(log_error)?;
         Ok(())
     }

@@ -71,7 +71,7 @@ impl LogFs for RealFs {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         match fs::rename(from, to) {
-            // A directory of a lower layer of overlayfs has no other name; its files can move.
+            // overlayfs cannot rename a directory of a lower layer, but its files can be moved.
             Err(error) if error.kind() == io::ErrorKind::CrossesDevices && from.is_dir() => {
                 move_files(from, to)
             }
@@ -89,7 +89,7 @@ impl LogFs for RealFs {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         match File::open(dir)?.sync_all() {
-            // The file system has no sync of directories (fsync(2)): its names are as durable as it makes them.
+            // The file system does not support syncing directories (fsync(2)), so there is nothing more to do.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
             synced => synced,
         }

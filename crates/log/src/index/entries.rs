@@ -111,7 +111,7 @@ impl IndexEntry for AbortedTxn {
             last_offset: Offset(next()?),
             last_stable_offset: Offset(next()?),
         };
-        // A marker comes after what it ends. Zeros, as a torn write leaves them, are no entry.
+        // A marker comes after the transaction's first offset. This also rejects the zeros of a torn write.
         (entry.last_offset > entry.first_offset && entry.first_offset.0 >= 0).then_some(entry)
     }
 

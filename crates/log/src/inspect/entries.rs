@@ -164,7 +164,7 @@ impl<E: IndexEntry> Entries<E> {
         self.ahead
     }
 
-    /// Passes over the next entry.
+    /// Skips the next entry.
     pub(super) fn advance(&mut self) -> Result<(), StorageError> {
         let used_end = (self.slots.len() - self.surplus()).saturating_sub(self.unused * E::LEN as u64);
         self.ahead = match self.slots.next_slot()? {

@@ -12,9 +12,9 @@ use crate::error::StorageError;
 /// How bad a [`Problem`] is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Severity {
-    /// Worth knowing; a log in order may show it.
+    /// Informational; it may occur in a healthy log.
     Note,
-    /// Damage: a log in order does not show it.
+    /// Damage: it never occurs in a healthy log.
     Error,
 }
 
@@ -54,15 +54,15 @@ pub enum Problem {
     /// Bytes are no batch.
     #[error("{bytes} bytes are no batch: {reason}")]
     NoBatch {
-        /// Why the first of them starts none.
+        /// Why no batch starts at the first of them.
         reason: BatchError,
         /// How many bytes, up to the next whole batch or the end of the file.
         bytes: u64,
     },
-    /// Past the recovery point, bytes are no batch, or one with a wrong checksum.
+    /// After the recovery point, bytes are not a batch, or a batch has a wrong checksum.
     #[error("{bytes} bytes are a torn write: {reason}")]
     TornWrite {
-        /// Why they are no batch.
+        /// Why they are not a valid batch.
         reason: BatchError,
         /// How many bytes.
         bytes: u64,
@@ -93,7 +93,7 @@ pub enum Problem {
         /// The offset before it.
         previous: Offset,
     },
-    /// A record of a control batch is none.
+    /// A record of a control batch is not a valid control record.
     #[error("{reason}")]
     Control {
         /// Why.
@@ -242,10 +242,10 @@ pub enum Problem {
     /// A file or directory that was being made, swapped in or removed when the process ended.
     #[error("it was left over when the process ended")]
     Leftover,
-    /// No file of a log is called so.
+    /// The name is not that of a log's file.
     #[error("no file of a log has this name")]
     UnknownFile,
-    /// No directory of a partition is called so.
+    /// The name is not that of a partition's directory.
     #[error("no directory of a partition has this name")]
     UnknownDirectory,
     /// A checkpoint names a partition that has no directory.
@@ -254,7 +254,7 @@ pub enum Problem {
     /// Durable records are missing: the recovery point is after the log end (INV9).
     #[error("the recovery point {recovery_point} lies past the log end {log_end_offset}")]
     RecoveryPointPastEnd { recovery_point: Offset, log_end_offset: Offset },
-    /// The directory was closed in order, and the log does not end where it did then.
+    /// The directory was closed cleanly, and the log does not end where it did then.
     #[error("the log ends at {log_end_offset}, but was closed at {recovery_point}")]
     NotAsClosed { recovery_point: Offset, log_end_offset: Offset },
     /// The high watermark is after the log end.
@@ -402,7 +402,7 @@ pub struct VerifyReport {
     pub partitions: u64,
     /// Segment files walked.
     pub segments: u64,
-    /// Batches that lay whole in them.
+    /// Complete batches in them.
     pub batches: u64,
     /// Records that read.
     pub records: u64,

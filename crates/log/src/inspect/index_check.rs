@@ -1,4 +1,4 @@
-//! The entries of a segment's offset and time index, held against its batches.
+//! The entries of a segment's offset and time index, checked against its batches.
 
 use klamm_types::{Offset, Timestamp};
 
@@ -8,7 +8,7 @@ use super::segment::FoundBatch;
 use super::settled::Settled;
 use crate::index::{OffsetEntry, TimeEntry};
 
-/// The absolute form of a relative offset; damage may lead it anywhere.
+/// The absolute form of a relative offset, which may have any value if the index is damaged.
 fn absolute(base_offset: Offset, relative: u32) -> Offset {
     Offset(base_offset.0.saturating_add(i64::from(relative)))
 }

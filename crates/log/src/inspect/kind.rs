@@ -9,7 +9,7 @@ use crate::dir::{CLEANED_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::manager::HIGH_WATERMARK_FILE;
 use crate::names::FileKind;
 
-/// The mark of an orderly shutdown.
+/// The marker of a clean shutdown.
 pub(super) const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 /// Suffixes of files that are being created, swapped or removed. They do not change the kind of content.
 const PASSING_SUFFIXES: [&str; 3] = [".deleted", ".cleaned", ".swap"];

@@ -9,7 +9,7 @@ use super::transactions::Transactions;
 #[derive(Debug)]
 pub(super) struct LogState {
     pub(super) settled: Settled,
-    /// The leader epochs by their checkpoint; `None` if there is none that reads.
+    /// The leader epochs by their checkpoint; `None` if it is missing or invalid.
     pub(super) epochs: Option<LeaderEpochCache>,
     /// The least offset that the next batch may have.
     pub(super) expected: Offset,

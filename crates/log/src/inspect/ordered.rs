@@ -9,7 +9,7 @@ use super::settled::Settled;
 use crate::fs::LogFs;
 use crate::index::IndexEntry;
 
-/// The entries of one index, in order; those that are not are reported and passed over.
+/// The entries of one index, in order; those that are not are reported and skipped.
 #[derive(Debug)]
 pub(super) struct Ordered<E> {
     pub(super) path: PathBuf,
@@ -62,13 +62,13 @@ impl<E: IndexEntry> Ordered<E> {
         None
     }
 
-    /// Passes over an entry that is right.
+    /// Skips an entry that is right.
     pub(super) fn accept(&mut self, entry: E, report: &mut VerifyReport) {
         self.previous = Some(entry);
         self.advance(report);
     }
 
-    /// Passes over an entry that is wrong, or cannot be judged.
+    /// Skips an entry that is wrong, or cannot be checked.
     pub(super) fn advance(&mut self, report: &mut VerifyReport) {
         if let Err(error) = self.entries.advance() {
             report.unreadable(&self.path, InspectError::from(error));

@@ -21,7 +21,7 @@ use crate::names::{FileKind, segment_file_name};
 const FOREIGN_FILES: [&str; 1] = ["quorum-state"];
 /// Endings of files that recovery removes or puts in place.
 const PASSING_SUFFIXES: [&str; 4] = [".deleted", ".cleaned", ".swap", ".tmp"];
-/// An index of this many bytes is worth missing: smaller segments need none.
+/// A missing index is reported only for segments of at least this size; smaller ones need none.
 const INDEX_EXPECTED_BYTES: u64 = 1 << 20;
 
 /// The offsets of a partition in the checkpoints of its log directory.
@@ -30,9 +30,9 @@ pub(super) struct Checkpointed {
     pub(super) recovery_point: Option<Offset>,
     pub(super) high_watermark: Option<Offset>,
     pub(super) log_start_offset: Option<Offset>,
-    /// The directory was closed in order.
+    /// The directory was closed cleanly.
     pub(super) clean_shutdown: bool,
-    /// The directory keeps recovery points: a partition without one has none of its offsets promised yet.
+    /// The directory keeps recovery points: a partition without one has no offset that is known to be durable.
     pub(super) keeps_recovery_points: bool,
 }
 

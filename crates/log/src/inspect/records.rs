@@ -15,7 +15,7 @@ pub(super) struct RecordsSeen {
     pub(super) problem: Option<Problem>,
 }
 
-/// Reads all records of `batch`. The checksum is the caller's business.
+/// Reads all records of `batch`. The caller verifies the checksum.
 pub(super) fn check(batch: &RecordBatch<'_>) -> RecordsSeen {
     let mut seen = RecordsSeen::default();
     if let Err(problem) = walk(batch, &mut seen) {

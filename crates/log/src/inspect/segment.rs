@@ -24,7 +24,7 @@ pub struct SegmentFile {
 pub enum SegmentItem {
     /// A complete batch, whose checksum may be wrong.
     Batch(FoundBatch),
-    /// Bytes that are no batch.
+    /// Bytes that are not a valid batch.
     Damage(Damage),
 }
 
@@ -47,7 +47,7 @@ impl FoundBatch {
     }
 }
 
-/// Bytes that are no batch.
+/// Bytes that are not a valid batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Damage {
     /// The start of the damaged bytes.

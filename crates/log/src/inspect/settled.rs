@@ -1,11 +1,11 @@
-//! How far the files of a log must be in order.
+//! The part of a log whose files must be intact.
 
 use klamm_types::Offset;
 
 /// How far the files of a log are known to be settled: written out, flushed, and not to be recovered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Settled {
-    /// All of them: the directory was closed in order, or nothing is known to the contrary.
+    /// All of them: the directory was closed cleanly, or nothing is known to the contrary.
     All,
     /// Everything below this offset, the recovery point. After it a crash may have left anything.
     Below(Offset),

@@ -17,7 +17,7 @@ use crate::manager::HIGH_WATERMARK_FILE;
 
 /// Locked by the process that uses the log directory.
 const LOCK_FILE: &str = ".lock";
-/// How the names of directories end that are on their way out, or not in use yet.
+/// The suffixes of directories that are being deleted, or are not in use yet.
 const PASSING_DIR_SUFFIXES: [&str; 3] = ["-delete", "-stray", "-future"];
 
 /// Checks the directory of a partition, or a log directory with all its partitions. Reads every byte of every log.

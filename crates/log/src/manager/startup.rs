@@ -51,7 +51,7 @@ pub struct DirContent {
     pub clean_shutdown: Option<CleanShutdown>,
     /// The logs, by partition.
     pub logs: Vec<LogStart>,
-    /// Directories in it that are no partition's. They are left alone.
+    /// Directories in it that do not belong to a partition. They are left alone.
     pub strays: Vec<String>,
 }
 
@@ -215,7 +215,7 @@ impl LogManager {
         }
     }
 
-    /// Checks that a directory belongs to this node, or makes a new one its own.
+    /// Checks that a directory belongs to this node, or formats a new one.
     fn identify(&self, path: &Path) -> Result<MetaProperties, LogError> {
         let (cluster_id, node_id) = (&self.options.cluster_id, self.options.node_id);
         let wrong = |reason: String| LogError::Damaged { path: path.join(MetaProperties::FILE), reason };

@@ -4,7 +4,7 @@ use klamm_types::{CoordinatorEpoch, Offset, ProducerEpoch, Timestamp};
 
 use crate::sequence::comes_after;
 
-/// A batch of a producer, as far as a repetition of it needs to be known again.
+/// The fields of a producer's batch that are needed to recognise a duplicate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchMetadata {
     /// The sequence of its last record.

@@ -14,8 +14,8 @@ use crate::ready::marker_of;
 use crate::scan::{Scanned, read_batch};
 use crate::segment::{Segment, floor_segment};
 
-/// Makes the producers' state at the log end: from the newest of `snapshots` that reads, by replaying the batches
-/// after it. Snapshots that do not read are removed. Aborted transactions that the index does not have are added.
+/// Rebuilds the producer state at the log end from the newest valid one of `snapshots` and the batches after it.
+/// Invalid snapshots are removed. Aborted transactions that the index does not have are added.
 pub(crate) fn rebuild_producers(
     dir: &PartitionDir,
     segments: &[Arc<Segment>],

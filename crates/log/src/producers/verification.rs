@@ -2,7 +2,7 @@
 //!
 //! A delayed write that arrives after its transaction was aborted would open a transaction that never ends
 //! (KAFKA-14884). So the leader asks the transaction's coordinator before the first write, and remembers the pending
-//! question. If a marker is written meanwhile, the response is no longer valid.
+//! verification. If a marker is written meanwhile, the response is no longer valid.
 
 use std::collections::HashMap;
 
@@ -15,14 +15,14 @@ pub struct TransactionGuard {
     epoch: ProducerEpoch,
 }
 
-/// The questions that are under way, by producer.
+/// The verifications in progress, by producer.
 #[derive(Debug, Default)]
 pub(super) struct Verifications {
     guards: HashMap<ProducerId, TransactionGuard, foldhash::fast::RandomState>,
     last_number: u64,
 }
 
-/// More questions at a time than this are forgotten: their producers ask again.
+/// Above this number of verifications in progress, they are dropped, and their producers retry.
 const GUARDS_MAX: usize = 100_000;
 
 impl Verifications {
@@ -40,7 +40,7 @@ impl Verifications {
         guard
     }
 
-    /// Forgets all questions. Their numbers are not used again, or an old response would count for a new question.
+    /// Drops all verifications. Their numbers are not reused, or an old response would confirm a new one.
     pub(super) fn clear(&mut self) {
         self.guards = HashMap::default();
     }
@@ -56,8 +56,8 @@ impl Verifications {
         }
     }
 
-    /// Handles a marker of `epoch`, which invalidates pending questions about the transaction that it ends. If the
-    /// producer gets a new epoch for each transaction, the marker has the epoch of the next one, and questions about
+    /// Handles a marker of `epoch`, which invalidates pending verifications of the transaction that it ends. If the
+    /// producer gets a new epoch for each transaction, the marker has the epoch of the next one, and verifications of
     /// that one stay valid.
     pub(super) fn on_marker(&mut self, producer: ProducerId, epoch: ProducerEpoch, bumps_epoch: bool) {
         let is_ended =

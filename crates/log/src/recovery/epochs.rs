@@ -55,7 +55,7 @@ fn unknown_below(tail: &Tail, end: Offset, log_start: Offset) -> Result<Vec<Epoc
         let file = segment.open_log()?;
         let mut batches = segment.batches(file.as_ref(), 0, BatchScanner::LOOKUP_BUFFER);
         while let Some(next) = batches.next().describe("read", &segment.log().path())? {
-            // Damage is for the tail's pass to report, or for a reader.
+            // Damage is reported by the recovery of the tail, or by a read.
             let Sound::Batch(Scanned { header, .. }) = next else { continue };
             if header.base_offset() >= end {
                 break;

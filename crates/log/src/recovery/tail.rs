@@ -133,7 +133,7 @@ impl Walk<'_> {
                 self.cross_gap(base);
             }
             if i > floor && base > self.expected && !self.is_flushed(self.expected) {
-                // The end of the segment before was lost, so that this one follows nothing.
+                // The end of the previous segment was lost, so this one does not continue the log.
                 self.drop_from(segments, i)?;
                 return Ok(i);
             }
@@ -282,8 +282,8 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Sees to it that the log can be appended to: what is missing below the flush point is damage, and after damage
-    /// at the very end a new segment starts.
+    /// Prepares the log for appends. Offsets missing below the flush point are damage, and after damage at the very end
+    /// a new segment starts.
     fn close_gap(&mut self, kept: &mut Vec<Arc<Segment>>) -> Result<(), LogError> {
         let flush_point = self.options.flush_point.offset();
         if kept.is_empty() {
@@ -314,7 +314,7 @@ impl Walk<'_> {
             i64::from(e.relative_offset) < flushed && u64::from(e.position) < segment.size()
         };
         let mut kept = entries.iter().take_while(usable).count();
-        // The last entry is believed if the batch it points to is there.
+        // Trust the last entry if the batch that it points to exists.
         while let Some(last) = kept.checked_sub(1) {
             let position = u64::from(entries[last].position);
             let file = segment.open_log()?;
@@ -398,7 +398,7 @@ impl Walk<'_> {
         Ok(0)
     }
 
-    /// Makes the offset and time index of a flushed segment again: their files are missing or cut short.
+    /// Rebuilds the offset and time index of a flushed segment whose index files are missing or incomplete.
     fn reindex(&mut self, segment: &Arc<Segment>) -> Result<(), LogError> {
         segment.offsets.reset()?;
         segment.times.reset()?;

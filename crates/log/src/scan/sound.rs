@@ -25,7 +25,7 @@ const MAGIC_AT: usize = 16;
 const MAGIC: u8 = 2;
 /// This many consecutive batches cannot be a coincidence.
 const CHAIN_MAX: usize = 64;
-/// A walk spends at most this many times the file's size on looking for a way on ...
+/// A walk spends at most this many times the file's size on searching for the next valid batch ...
 const SEARCH_FACTOR: u64 = 4;
 /// ... and this many bytes, whatever the size.
 const SEARCH_FLOOR: u64 = 16 << 20;
@@ -74,9 +74,9 @@ pub(crate) enum Promise {
 pub(crate) enum Sound {
     /// A batch to believe.
     Batch(Scanned),
-    /// Damage to promised bytes. What comes next is the batch behind it, more damage, or the end.
+    /// Damage to flushed bytes. The next item is the batch after it, more damage, or the end.
     Damage { position: u64, reason: BatchError },
-    /// The promised bytes end here, and what follows is not whole. Nothing comes next.
+    /// The flushed bytes end here, and the rest is a torn tail. This is the last item.
     Torn { position: u64, followed: bool },
 }
 
@@ -469,7 +469,7 @@ impl<'f> SoundScanner<'f> {
         }
     }
 
-    /// Whether what is missing before the batch can be missing: below the flush point, not past it.
+    /// Whether a gap before the batch is plausible: it is below the flush point, but not after it.
     fn is_near(&self, fit: &Fit, header: &BatchHeader) -> bool {
         match self.promise {
             Promise::Below(promised) if fit.expected < promised => header.base_offset() <= promised,

@@ -4,10 +4,10 @@ use klamm_types::{BrokerId, PartitionId, TopicId};
 
 use crate::PersistentMap;
 
-/// The replicas that their brokers, as they are registered now, cannot serve: empty almost always.
+/// The replicas that are offline under their broker's current registration. Usually empty.
 ///
-/// Each is a replica of a partition that exists, on a registered broker. It counts as one on a fenced broker: it may
-/// neither lead nor be in an ISR.
+/// Each belongs to an existing partition and a registered broker. Like a replica on a fenced broker, it may neither
+/// lead nor be in an ISR.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OfflineReplicasImage {
     replicas: PersistentMap<(BrokerId, TopicId, PartitionId), ()>,
@@ -20,7 +20,6 @@ impl OfflineReplicasImage {
         !self.replicas.is_empty() && self.replicas.contains_key(&(broker, topic, partition))
     }
 
-    /// How many there are.
     #[must_use]
     pub fn len(&self) -> usize {
         self.replicas.len()

@@ -18,7 +18,7 @@ const LAGS_MAX: usize = 1_000;
 /// How long the coordinator may take to describe its groups; later ones are left out.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Waits for the coordinator: not to be called by a task.
+/// Blocks until the coordinator responds, so it must not be called from async code.
 pub(super) fn write_groups(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
     let counts = broker.groups().metrics().counts();
     for (name, help, value) in [

@@ -73,7 +73,7 @@ struct Space {
 }
 
 impl Space {
-    /// The space available to a process that is not root, or `None` if the system does not tell.
+    /// The space available to a process that is not root, or `None` if the system does not report it.
     fn below(directory: &Path) -> Option<Self> {
         let found = rustix::fs::statvfs(directory).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);

@@ -14,7 +14,7 @@ const GRACE: Duration = Duration::from_secs(10);
 /// How long the coordinator may take to count.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Waits for the coordinator: not to be called by a task.
+/// Blocks until the coordinator responds, so it must not be called from async code.
 pub(super) fn write_transactions(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
     let Ok(runtime) = Handle::try_current() else { return Ok(()) };
     let counted =

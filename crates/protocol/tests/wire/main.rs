@@ -1,4 +1,4 @@
-//! The generated code against the listing, against two other implementations, and against hostile bytes.
+//! Tests the generated code against the listing, two other implementations, and malformed input.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod encoding;

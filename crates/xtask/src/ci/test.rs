@@ -1,8 +1,8 @@
 //! The step `test`: every test program of the workspace.
 //!
 //! Tests that start nodes mostly wait: for elections, sessions, clients. Two of their programs run at a time. The
-//! tests of services follow one program at a time: they take seconds, and have short timeouts. The programs that only compute
-//! and look at no clock run beside all of them, on what they leave of the processors.
+//! tests of services follow one program at a time: they take seconds, and have short timeouts. CPU-bound programs that
+//! do not depend on time run in parallel with them, at low priority.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -69,7 +69,7 @@ pub(super) fn run(context: &Context<'_>) -> anyhow::Result<()> {
 }
 
 fn passes(context: &Context<'_>, program: &TestProgram, in_background: bool) -> bool {
-    #[expect(clippy::disallowed_methods, reason = "the line tells how long a program took")]
+    #[expect(clippy::disallowed_methods, reason = "the line shows how long a program took")]
     let start = Instant::now();
     let (mut command, time_max) = if in_background {
         (command::in_background(&program.command()), BACKGROUND_TIME_MAX)

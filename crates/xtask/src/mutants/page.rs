@@ -1,4 +1,4 @@
-//! `docs/mutants.md`: by what each mutant is caught, and how soon.
+//! `docs/mutants.md`: which test catches each mutant, and after how many seeds.
 
 use std::fs;
 
@@ -108,7 +108,7 @@ mod tests {
             let key = key(mutant);
             let row = rows.iter().find(|row| row.starts_with(&key));
             let row = row.with_context(|| format!("{PATH} lacks {} of {}", mutant.id, mutant.package))?;
-            ensure!(row.contains(&cell(mutant.bug)), "{PATH} tells something else of {}", mutant.id);
+            ensure!(row.contains(&cell(mutant.bug)), "{PATH} has another description of {}", mutant.id);
         }
         ensure!(rows.len() == MUTANTS.len(), "{PATH} has {} rows, not {}", rows.len(), MUTANTS.len());
         Ok(())

@@ -13,7 +13,7 @@ use crate::session::{ConnectArgs, FormatArgs};
 /// Which transactions to abort.
 #[derive(Debug, clap::Args)]
 pub struct AbortArgs {
-    /// The transactional ids. Their producers are fenced: they must begin anew.
+    /// The transactional ids. Their producers are fenced and must restart.
     #[arg(required = true, value_name = "ID")]
     ids: Vec<String>,
     /// Only check that the ids exist.
