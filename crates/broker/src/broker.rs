@@ -103,7 +103,7 @@ pub enum BrokerFailure {
         reason: String,
     },
     /// A task of the broker ended unexpectedly.
-    #[error("a part of the broker has ended: {part}")]
+    #[error("a task of the broker has ended: {part}")]
     Ended { part: &'static str },
 }
 

@@ -62,7 +62,7 @@ pub enum ControllerError {
         cause: RpcError,
     },
     /// The request is invalid, so no other controller would accept it.
-    #[error("the request cannot be made")]
+    #[error("the request to the controller is invalid")]
     Impossible(#[source] RpcError),
     /// The response lacks this field.
     #[error("the controller's response has no {0}")]

@@ -161,7 +161,7 @@ async fn bring(client: &ControllerClient, broker_epoch: BrokerEpoch, batch: Batc
     match client.call(request, REQUEST_TIMEOUT).await {
         Ok(answers) => batch.answer(answers),
         Err(error) => {
-            debug!(%error, proposals = batch.0.len(), "proposals of in-sync sets are not decided");
+            debug!(%error, proposals = batch.0.len(), "ISR proposals failed at the controller");
             batch.answer_all(&undecided(&error));
         }
     }

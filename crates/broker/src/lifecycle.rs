@@ -129,7 +129,7 @@ struct ControllerContact {
 
 /// The broker was not released in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("not released by a controller in time, but {phase:?}")]
+#[error("the controlled shutdown was not approved in time; the broker is {phase:?}")]
 pub struct NotReleased {
     /// Its state instead.
     pub phase: BrokerPhase,

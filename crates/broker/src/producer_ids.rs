@@ -23,7 +23,7 @@ pub enum ProducerIdError {
     #[error("no block of producer ids")]
     Controller(#[from] ControllerError),
     /// The controller returned an invalid block.
-    #[error("the block of {length} producer ids from {first} cannot be")]
+    #[error("invalid block of {length} producer ids from {first}")]
     BadBlock {
         /// The first id.
         first: i64,

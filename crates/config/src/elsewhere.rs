@@ -1,4 +1,4 @@
-//! Names that are no settings of a node, and are known all the same: removed ones, and those of others.
+//! Known names that are not settings of a node: removed settings, and those of clients and other programs.
 
 use std::sync::LazyLock;
 

@@ -1,6 +1,6 @@
 //! The known name that a misspelt one was meant to be.
 
-/// No setting has a longer name; the time is that of a product of lengths.
+/// No setting has a longer name. The limit matters because the edit distance takes quadratic time.
 const NAME_LEN_MAX: usize = 96;
 /// One wrong letter is tolerated per this many letters.
 const LETTERS_PER_EDIT: usize = 6;

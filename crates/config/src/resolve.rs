@@ -119,7 +119,7 @@ impl BrokerLayers<'_> {
 
 /// A topic's setting: the topic's own value, else the brokers' under the setting's synonyms, else the default.
 ///
-/// A value that does not pass the check of the setting is passed over: it cannot have been accepted by this version.
+/// A value that does not pass the check of the setting is ignored: it cannot have been accepted by this version.
 #[must_use]
 pub fn resolve_topic(
     setting: &'static Setting,

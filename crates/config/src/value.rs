@@ -30,7 +30,7 @@ pub struct ValueError {
 }
 
 impl ValueError {
-    /// The most characters of a foreign text that an error repeats.
+    /// The most characters of user input that an error message includes.
     pub const TEXT_LEN_MAX: usize = 256;
 
     pub(crate) fn cut(text: &str) -> String {

@@ -137,7 +137,7 @@ async fn admit(site: &Site, mut request: Request) -> Result<Request, Rejection> 
     let (parts, body) = request.into_parts();
     let form = to_bytes(body, FORM_BYTES_MAX).await.map_err(|_| "This form is longer than 16 MiB.")?;
     if !token.begins(&form) {
-        return Err("The console was started anew since this form was opened: load its page again.".into());
+        return Err("The console was restarted since this form was opened: load its page again.".into());
     }
     Ok(Request::from_parts(parts, Body::from(form)))
 }

@@ -96,9 +96,9 @@ pub enum IsrError {
     UnknownPartition { partition: PartitionId },
     /// `NOT_CONTROLLER`: the sender knows a newer epoch, so this controller is no longer the active one
     /// (KAFKA-14154).
-    #[error("epochs {leader_epoch} and {partition_epoch} are from the future")]
+    #[error("leader epoch {leader_epoch} or partition epoch {partition_epoch} is newer than the controller's")]
     FutureEpoch { leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch },
-    #[error("leader epoch {found} is over, the current one is {current}")]
+    #[error("leader epoch {found} is stale, the current one is {current}")]
     FencedLeaderEpoch {
         /// The epoch in the proposal.
         found: LeaderEpoch,
@@ -109,7 +109,7 @@ pub enum IsrError {
     #[error("broker {broker} does not lead the partition")]
     NotLeader { broker: BrokerId },
     /// `INVALID_UPDATE_VERSION`: the partition has changed since.
-    #[error("partition epoch {found} is over, the current one is {current}")]
+    #[error("partition epoch {found} is stale, the current one is {current}")]
     OldPartitionEpoch {
         /// The epoch in the proposal.
         found: PartitionEpoch,
@@ -123,7 +123,7 @@ pub enum IsrError {
     LeaderMissing { leader: BrokerId },
     /// `INVALID_REQUEST`: a recovering leader must be the only member, and a recovered one cannot return to
     /// recovering.
-    #[error("an isr of {members} cannot go with that recovery state")]
+    #[error("the leader recovery state is invalid for an isr of {members}")]
     BadRecovery {
         /// The size of the proposed ISR.
         members: usize,

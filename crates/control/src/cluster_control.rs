@@ -102,17 +102,17 @@ pub struct HeartbeatResponse {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LifecycleError {
     /// `DUPLICATE_BROKER_REGISTRATION`: another live process with a different log directory has this id.
-    #[error("broker {broker} is registered by the living process {incarnation}")]
+    #[error("broker {broker} is already registered by the running process {incarnation}")]
     Duplicate {
         broker: BrokerId,
         /// The other process.
         incarnation: IncarnationId,
     },
     /// `INVALID_REQUEST`.
-    #[error("broker {broker} has no endpoint, or two of one name")]
+    #[error("broker {broker} has no endpoint, or two with the same name")]
     BadEndpoints { broker: BrokerId },
     /// `INVALID_REQUEST`.
-    #[error("{broker} is no broker id")]
+    #[error("{broker} is not a valid broker id")]
     BadId { broker: BrokerId },
     /// `UNSUPPORTED_VERSION`: the cluster uses a feature at a level that the broker's binary does not support.
     #[error("broker {broker} does not support {feature} at level {level}")]

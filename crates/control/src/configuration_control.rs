@@ -55,7 +55,7 @@ pub enum ConfigValueError {
     #[error("{key} cannot be set here")]
     NotDynamic { key: String },
     /// Append or subtract on a setting that is not a list.
-    #[error("{key} is no list")]
+    #[error("{key} is not a list")]
     NotAList { key: String },
     /// The value is longer than 32,767 bytes.
     #[error("the value of {key} has {bytes} bytes, more than {VALUE_BYTES_MAX}")]
@@ -90,7 +90,7 @@ pub enum ConfigError {
     )]
     MetadataVersion,
     /// `INVALID_CONFIG`.
-    #[error("a setting is refused")]
+    #[error("invalid setting")]
     Refused(#[source] ConfigValueError),
 }
 

@@ -25,7 +25,7 @@ pub enum ElectionError {
     #[error("the partition does not exist")]
     UnknownPartition,
     /// `ELECTION_NOT_NEEDED`: the preferred replica leads already, or, for an unclean election, any replica does.
-    #[error("broker {leader} leads already")]
+    #[error("broker {leader} is already the leader")]
     NotNeeded { leader: BrokerId },
     /// `PREFERRED_LEADER_NOT_AVAILABLE`: the preferred replica is fenced, shutting down or not in sync.
     #[error("the preferred leader is not available")]

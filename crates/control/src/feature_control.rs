@@ -35,7 +35,7 @@ pub enum FeatureError {
     #[error("feature {name} is named twice")]
     NamedTwice { name: String },
     /// `INVALID_UPDATE_VERSION`: a level below the finalized one needs a downgrade, one above it an upgrade.
-    #[error("feature {name} is at level {current}, so a change to {level} is no {wanted:?}")]
+    #[error("feature {name} is at level {current}, so a change to {level} is not of type {wanted:?}")]
     WrongDirection {
         name: String,
         /// The finalized level.

@@ -48,7 +48,7 @@ pub enum OfflineReportError {
     },
     /// `UNSUPPORTED_VERSION`: some nodes do not support offline replicas yet. The broker requests to be fenced
     /// instead.
-    #[error("{METADATA_VERSION} is {level}, and offline replicas are known from {OFFLINE_REPLICAS_LEVEL} on")]
+    #[error("{METADATA_VERSION} is {level}, but offline replicas need level {OFFLINE_REPLICAS_LEVEL}")]
     UnsupportedLevel {
         /// The finalized level.
         level: u16,

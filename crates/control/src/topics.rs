@@ -64,7 +64,7 @@ pub struct GrowTopic {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TopicError {
     /// `INVALID_TOPIC_EXCEPTION`.
-    #[error("no topic can have that name")]
+    #[error("invalid topic name")]
     InvalidName(#[source] TopicNameError),
     /// `INVALID_TOPIC_EXCEPTION`: the name differs from an existing one only in `.` and `_`.
     #[error("the name collides with topic {other}")]
@@ -88,7 +88,7 @@ pub enum TopicError {
     #[error("delete.topic.enable is false")]
     DeletionDisabled,
     /// `INVALID_PARTITIONS`: not positive, or not more than the current number.
-    #[error("{partitions} partitions are not more than the {current} there are")]
+    #[error("the number of partitions must be greater than {current}, but is {partitions}")]
     InvalidPartitions {
         /// The requested number.
         partitions: i32,
@@ -105,10 +105,10 @@ pub enum TopicError {
     #[error(transparent)]
     Placement(#[from] PlacementError),
     /// `INVALID_REQUEST`: both assignments and numbers are given.
-    #[error("assignments exclude a number of partitions and a replication factor")]
+    #[error("replica assignments cannot be combined with a number of partitions or a replication factor")]
     AssignedTwice,
     /// `INVALID_REPLICA_ASSIGNMENT`: the assigned partition numbers must continue the existing ones without gaps.
-    #[error("partition {expected} is not assigned in its place")]
+    #[error("assignments must be consecutive: expected partition {expected}")]
     AssignmentGap {
         /// The first missing number.
         expected: usize,
@@ -129,7 +129,7 @@ pub enum TopicError {
     #[error("all replicas of partition {partition} are fenced or shutting down")]
     NoActiveReplica { partition: usize },
     /// `INVALID_CONFIG`.
-    #[error("a setting is refused")]
+    #[error("invalid setting")]
     Config(#[source] ConfigValueError),
     /// `POLICY_VIOLATION`: the request would create too many records.
     #[error("the request leads to more than {RECORDS_PER_REQUEST_MAX} records")]

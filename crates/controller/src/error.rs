@@ -43,11 +43,11 @@ pub(crate) enum VoterRecoveryError {
     },
     /// The node is not new, but no voter has any metadata.
     #[error(
-        "the metadata log is empty and no controller has another one, but this node holds partitions or belongs to a quorum (quorum.id in meta.properties): the metadata is lost, or its directory is not mounted; restore it, or move partitions and meta.properties away to begin anew"
+        "the metadata log is empty and no controller has another one, but this node holds partitions or belongs to a quorum (quorum.id in meta.properties): the metadata is lost, or its directory is not mounted; restore it, or move partitions and meta.properties away to start over"
     )]
     NotNew,
     /// Raft knows a newer vote than all other voters do, which is a bug.
-    #[error("the vote {vote} cannot be promised after {own}")]
+    #[error("cannot adopt the vote {vote}: this node has the newer vote {own}")]
     Vote {
         /// The newest vote of the others.
         vote: String,
@@ -72,7 +72,7 @@ pub enum ControllerError {
         hint: Option<ControllerLocation>,
     },
     /// The queue is full; nothing was executed.
-    #[error("the controller has too much to do")]
+    #[error("the controller is overloaded")]
     Overloaded,
     /// The request would create an entry that is too large for the log; nothing was executed.
     #[error("the change has {bytes} bytes, more than {max}")]
@@ -86,7 +86,7 @@ pub enum ControllerError {
     #[error("the controller lost its leadership before the change was committed")]
     Interrupted,
     /// The decision panicked, which is a bug; nothing was executed.
-    #[error("the controller failed to decide")]
+    #[error("the controller failed to process the request")]
     Failed,
     /// The controller has stopped.
     #[error("the controller has stopped")]

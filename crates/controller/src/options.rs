@@ -117,7 +117,7 @@ impl fmt::Debug for ControllerOptions {
 /// Why options are invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum OptionsError {
-    #[error("{id} is no node id")]
+    #[error("{id} is not a valid node id")]
     NodeId { id: BrokerId },
     #[error("the cluster id is empty")]
     ClusterId,
@@ -127,7 +127,7 @@ pub enum OptionsError {
     VoterTwice { id: BrokerId },
     /// Timeouts that leave no room for heartbeats or for randomness.
     #[error(
-        "{timing:?} leaves no room: three heartbeats must fit into the shortest timeout, and that below the longest"
+        "invalid {timing:?}: the minimum election timeout must be at least three heartbeats, and below the maximum"
     )]
     Timing { timing: RaftTiming },
     /// A number that must be at least 1 is 0.

@@ -128,7 +128,7 @@ pub(crate) struct DevArgs {
     /// The directory for the data of all nodes.
     #[arg(long, value_name = "DIR", default_value = "klamm-data")]
     pub(crate) data: PathBuf,
-    /// The port of the first node; the others take those after it. Ports that are in use are passed over.
+    /// The port of the first node; the others take those after it. Ports that are in use are skipped.
     #[arg(long, value_name = "P", default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..=60_000))]
     pub(crate) port: u16,
     /// A setting for all nodes, as in --set num.partitions=3; may be given more than once.

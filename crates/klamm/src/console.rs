@@ -54,7 +54,7 @@ pub(crate) fn run(args: &ConsoleArgs) -> ExitCode {
 /// Serves the console on a thread of its own as long as the process lives; gives its address.
 ///
 /// # Errors
-/// The address cannot be had.
+/// If the address cannot be bound.
 pub(crate) fn start(options: ConsoleOptions) -> Result<SocketAddr, ConsoleError> {
     let listen = options.listen;
     let (runtime, console) = bind(options)?;
@@ -72,7 +72,7 @@ pub(crate) fn start(options: ConsoleOptions) -> Result<SocketAddr, ConsoleError>
 /// Serves the console of a `klamm dev` cluster on port 8080, or the next free one.
 ///
 /// # Errors
-/// No port can be had.
+/// If no port is free.
 pub(crate) fn start_on_free_port(bootstrap: &str) -> Result<SocketAddr, ConsoleError> {
     let bootstrap = Endpoint::parse_list(bootstrap).unwrap_or_default();
     let on = |port| {
@@ -110,7 +110,7 @@ fn options_of_node(config: &NodeConfig) -> Result<Option<ConsoleOptions>, String
     let listeners = &config.listeners;
     let mut clients = listeners.clients.iter().filter(|listener| listener.port > 0);
     let plain = clients.clone().find(|listener| listeners.is_plain(listener));
-    // People log in where programs have to.
+    // The console requires a login if the listener does.
     let broker = plain.or_else(|| clients.find(|listener| listeners.has_plain_login(listener))).ok_or(
         "klamm.console.listener needs a PLAINTEXT or SASL_PLAINTEXT listener for clients with a fixed port on this \
          node; run klamm console instead",

@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
-/// How long one look may take.
+/// The timeout of one probe.
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// The maximum size of a response in bytes.
 const ANSWER_BYTES_MAX: u64 = 16 << 10;

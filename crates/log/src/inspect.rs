@@ -68,7 +68,7 @@ pub enum InspectError {
         path: PathBuf,
     },
     /// The name is not that of a log's file.
-    #[error("{path} has no name that a file of a log has")]
+    #[error("{path} does not have the name of a log's file")]
     UnknownKind {
         /// The file.
         path: PathBuf,

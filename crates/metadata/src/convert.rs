@@ -27,7 +27,7 @@ const VERSION_1: u32 = 1;
 /// `metadata.version` 2 on.
 const VERSION_2: u32 = 2;
 
-/// Why bytes are no metadata records.
+/// Why bytes cannot be decoded as metadata records.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub enum RecordError {
     /// More bytes than a batch may have.
@@ -66,24 +66,24 @@ pub enum RecordError {
         /// How many bytes it has.
         bytes: usize,
     },
-    /// A topic has a name that no topic can have.
+    /// A topic has an invalid name.
     #[error("a topic has an impossible name")]
     BadTopicName(#[source] TopicNameError),
-    /// A partition is in a state that it cannot be in.
+    /// A partition has an invalid state.
     #[error("a partition is in an impossible state")]
     BadPartition(#[source] PartitionError),
 }
 
-/// Encodes the facts of one entry.
+/// Encodes the records of one entry.
 #[must_use]
 pub fn encode_batch(records: &[MetadataRecord]) -> Bytes {
     to_batch(records).encode_to_vec().into()
 }
 
-/// Decodes the facts of one entry: all of them or none.
+/// Decodes the records of one entry: all of them or none.
 ///
 /// # Errors
-/// [`RecordError`] with the first thing that cannot be understood.
+/// [`RecordError`] for the first invalid record or field.
 pub fn decode_batch(bytes: Bytes) -> Result<Vec<MetadataRecord>, RecordError> {
     if bytes.len() > BATCH_BYTES_MAX {
         return Err(RecordError::TooLong { bytes: bytes.len() });
@@ -98,7 +98,7 @@ pub fn to_batch(records: &[MetadataRecord]) -> pb::RecordBatch {
     pb::RecordBatch { records: records.iter().map(to_envelope).collect() }
 }
 
-/// The facts in the message of one entry.
+/// The records in the message of one entry.
 ///
 /// # Errors
 /// As [`decode_batch`].
@@ -501,7 +501,7 @@ pub fn recovery_to_pb(recovery: LeaderRecovery) -> pb::LeaderRecovery {
 /// The recovery state in a record or a proposal.
 ///
 /// # Errors
-/// [`RecordError::BadField`] for a number that names none.
+/// [`RecordError::BadField`] for an unknown number.
 pub fn recovery_from_pb(number: i32) -> Result<LeaderRecovery, RecordError> {
     match pb::LeaderRecovery::try_from(number) {
         Ok(pb::LeaderRecovery::Recovered) => Ok(LeaderRecovery::Recovered),

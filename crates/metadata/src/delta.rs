@@ -23,7 +23,7 @@ pub enum ReplayError {
     #[error("broker {broker}: epoch {found} does not fit epoch {known}")]
     BrokerEpoch {
         broker: BrokerId,
-        /// The epoch in the fact.
+        /// The epoch in the record.
         found: BrokerEpoch,
         /// The epoch of the registration.
         known: BrokerEpoch,
@@ -66,26 +66,26 @@ pub enum ReplayError {
     PartitionEpochs {
         topic: TopicId,
         partition: PartitionId,
-        /// Leader epoch and partition epoch in the fact.
+        /// Leader epoch and partition epoch in the record.
         found: crate::image::EpochPair,
         /// The current epochs.
         known: crate::image::EpochPair,
     },
     /// The partition would be in an invalid state.
-    #[error("partition {partition} of topic {topic} cannot be so")]
+    #[error("partition {partition} of topic {topic} would be invalid")]
     BadPartition {
         topic: TopicId,
         partition: PartitionId,
         /// The violated rule.
         source: PartitionError,
     },
-    /// A broker would not serve a replica that it does not have.
+    /// A replica is marked as offline on a broker that does not have it.
     #[error("broker {broker} has no replica of partition {partition} of topic {topic}")]
     NoReplica { broker: BrokerId, topic: TopicId, partition: PartitionId },
     /// Producer ids would be allocated twice.
-    #[error("producer ids up to {found} are given away already, up to {known}")]
+    #[error("producer ids up to {found} overlap those already allocated, up to {known}")]
     ProducerIds {
-        /// The end in the fact.
+        /// The end in the record.
         found: ProducerId,
         /// The end before it.
         known: ProducerId,
@@ -93,7 +93,7 @@ pub enum ReplayError {
     /// The quorum has an id already.
     #[error("the quorum is {known} and cannot become {found}")]
     QuorumId {
-        /// The id in the fact.
+        /// The id in the record.
         found: QuorumId,
         /// The id before it.
         known: QuorumId,
@@ -171,10 +171,10 @@ impl MetadataDelta {
         }
     }
 
-    /// Adds one fact. This is the only code that changes an image, on controllers and brokers alike.
+    /// Applies one record. This is the only code that changes an image, on controllers and brokers alike.
     ///
     /// # Errors
-    /// [`ReplayError`] if the fact cannot follow what is there; nothing has changed then.
+    /// [`ReplayError`] if the record contradicts the image; nothing has changed then.
     pub fn replay(&mut self, record: &MetadataRecord) -> Result<(), ReplayError> {
         match record {
             MetadataRecord::BrokerRegistered(registration) => {
@@ -308,7 +308,7 @@ impl MetadataDelta {
         &self.image
     }
 
-    /// Ends the step: the facts reached up to `provenance`.
+    /// Ends the step; `provenance` is the last entry that it includes.
     #[must_use]
     pub fn apply(mut self, provenance: MetadataProvenance) -> MetadataImage {
         self.image.provenance = provenance;
@@ -351,7 +351,7 @@ impl MetadataDelta {
         self.features.iter().map(String::as_str)
     }
 
-    /// Whether producer ids were given away.
+    /// Whether producer ids were allocated.
     #[must_use]
     pub fn producer_ids_changed(&self) -> bool {
         self.producer_ids

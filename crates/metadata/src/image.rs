@@ -1,4 +1,4 @@
-//! The view of the cluster that the facts up to some offset add up to.
+//! The metadata image: the state of the cluster after replaying the records up to some offset.
 
 mod cluster;
 mod configs;

@@ -4,8 +4,8 @@
 //! ([`MetadataImage`]), and the changes between two images for one broker ([`LocalReplicaChanges`]).
 //!
 //! ```text
-//!   log entry --decode--> facts --MetadataDelta::replay--> (delta, new image) --> publishers
-//!   snapshot  --decode--> facts --MetadataDelta::replay--> image --MetadataDelta::between--> the same
+//!   log entry --decode--> records --MetadataDelta::replay--> (delta, new image) --> publishers
+//!   snapshot  --decode--> records --MetadataDelta::replay--> image --MetadataDelta::between--> the same
 //! ```
 //!
 //! **Not for:** decisions (`control` makes them) and I/O: bytes come in and go out as values.

@@ -7,7 +7,7 @@ use klamm_types::{BrokerId, PartitionId, TopicId, TopicName};
 use crate::delta::PartitionStep;
 use crate::{MetadataDelta, PartitionRegistration};
 
-/// The work that one broker has with a [`MetadataDelta`]; brokers never compare metadata by hand.
+/// The changes in a [`MetadataDelta`] that affect one broker's replicas; brokers never compare metadata by hand.
 ///
 /// A partition is in at most one of the lists. All are ordered by topic id and partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

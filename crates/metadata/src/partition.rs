@@ -11,7 +11,7 @@ pub enum LeaderRecovery {
     Recovering,
 }
 
-/// One partition as registered: who has it, who leads it, who may.
+/// The state of one partition: its replicas, its leader, and the replicas that may become leader.
 ///
 /// Invariants (`docs/invariants.md`), checked by [`check`](Self::check):
 /// - `replicas` is not empty and names no broker twice; the other sets are duplicate-free parts of it;
@@ -48,14 +48,14 @@ pub struct PartitionRegistration {
     pub last_unclean_epoch: Option<LeaderEpoch>,
 }
 
-/// Why a registration cannot be.
+/// Why a registration is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PartitionError {
     /// There is no replica.
     #[error("the partition has no replicas")]
     NoReplicas,
     /// A broker id is negative.
-    #[error("broker {broker} is no valid id")]
+    #[error("{broker} is not a valid broker id")]
     BadBroker { broker: BrokerId },
     /// A broker is twice in one set.
     #[error("broker {broker} is named twice in {set}")]
@@ -65,7 +65,7 @@ pub enum PartitionError {
         set: &'static str,
     },
     /// A member of a set is no replica.
-    #[error("broker {broker} is in {set} but no replica")]
+    #[error("broker {broker} is in {set} but is not a replica")]
     NotAReplica {
         broker: BrokerId,
         /// The set's name.
@@ -82,11 +82,11 @@ pub enum PartitionError {
     },
     #[error("leader {leader} is not in the isr")]
     LeaderNotInSync { leader: BrokerId },
-    /// The last unclean election is of no epoch that has been.
-    #[error("an unclean election in epoch {last_unclean_epoch} is not of 0 to {leader_epoch}")]
+    /// The epoch of the last unclean election is negative or after the current one.
+    #[error("an unclean election in epoch {last_unclean_epoch} is outside 0 to {leader_epoch}")]
     BadUncleanEpoch { last_unclean_epoch: LeaderEpoch, leader_epoch: LeaderEpoch },
     /// An epoch is negative.
-    #[error("epochs {leader_epoch} and {partition_epoch} are not both from 0")]
+    #[error("epochs {leader_epoch} and {partition_epoch} must not be negative")]
     BadEpoch { leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch },
 }
 
@@ -109,7 +109,7 @@ impl PartitionRegistration {
         }
     }
 
-    /// The replica that leads when all are well.
+    /// The preferred leader: the first replica.
     #[must_use]
     pub fn preferred_leader(&self) -> Option<BrokerId> {
         self.replicas.first().copied()

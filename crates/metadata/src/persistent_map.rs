@@ -179,7 +179,7 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
     }
 }
 
-/// Joins a thin chunk with the one after it if both fit into one, so that many removals leave no dust.
+/// Joins a thin chunk with the one after it if both fit into one, so that many removals do not leave many tiny chunks.
 fn merge_with_next<K: Clone, V: Clone>(root: &mut Vec<Arc<Chunk<K, V>>>, at: usize) {
     let fits = match (root.get(at), root.get(at + 1)) {
         (Some(thin), Some(next)) => thin.len() + next.len() <= CHUNK_ENTRIES_MAX / 2,

@@ -1,4 +1,4 @@
-//! The facts of the metadata log.
+//! The records of the metadata log.
 
 use klamm_types::{
     BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, ProducerId, QuorumId, TopicId, TopicName,
@@ -11,7 +11,7 @@ use crate::{BrokerRegistration, LeaderRecovery, PartitionRegistration};
 pub enum MetadataRecord {
     /// A broker registered; it replaces an earlier registration of that id.
     BrokerRegistered(BrokerRegistration),
-    /// A registered broker changed its standing.
+    /// A registered broker's state changed: fenced, shutting down or cordoned.
     BrokerChanged(BrokerChanged),
     /// The registration of a broker was removed.
     BrokerUnregistered {
@@ -54,7 +54,7 @@ pub enum MetadataRecord {
         name: String,
         level: u16,
     },
-    /// All producer ids below `end` have been given away (KIP-730).
+    /// All producer ids below `end` are allocated (KIP-730).
     ProducerIdsAllocated {
         /// The broker that got the newest block.
         broker: BrokerId,
@@ -65,7 +65,7 @@ pub enum MetadataRecord {
     },
     /// A broker cannot serve some of its replicas; from `metadata.version` 4 on.
     ReplicasOffline(ReplicasOffline),
-    /// The quorum has an id, once and for all.
+    /// Sets the permanent id of the quorum.
     QuorumFounded {
         id: QuorumId,
     },
@@ -79,9 +79,9 @@ pub struct BrokerChanged {
     pub epoch: BrokerEpoch,
     /// Fenced or not.
     pub fenced: Option<bool>,
-    /// On its way out or not.
+    /// Whether it is in a controlled shutdown.
     pub shutting_down: Option<bool>,
-    /// Closed for new replicas or not.
+    /// Whether it gets no new replicas.
     pub cordoned: Option<bool>,
 }
 
@@ -110,7 +110,7 @@ pub struct ReplicasOffline {
 }
 
 impl ReplicasOffline {
-    /// The most replicas that one fact names, so that a thousand facts are still a batch that can be read.
+    /// The most replicas in one record, so that a batch of a thousand records stays within the size limit.
     pub const REPLICAS_MAX: usize = 500;
 }
 
@@ -139,7 +139,7 @@ pub struct PartitionChanged {
     pub partition_epoch: PartitionEpoch,
     /// See [`PartitionRegistration::recovery`].
     pub recovery: Option<LeaderRecovery>,
-    /// See [`PartitionRegistration::last_unclean_epoch`]; once there is one, there always is.
+    /// See [`PartitionRegistration::last_unclean_epoch`]; it is never unset.
     pub last_unclean_epoch: Option<LeaderEpoch>,
 }
 

@@ -33,7 +33,7 @@ identity!(
     DirectoryId
 );
 
-/// How bytes on a listener are protected and callers proven.
+/// How a listener encrypts traffic and authenticates clients.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SecurityProtocol {
     /// Neither encryption nor authentication.

@@ -34,7 +34,7 @@ pub enum SnapshotError {
     /// A part where it cannot be: a chunk before the header, a second header, anything after the trailer.
     #[error("a snapshot part is out of place")]
     OutOfPlace,
-    /// The trailer counts other records than came: something is missing.
+    /// The number of records differs from that in the trailer.
     #[error("the snapshot has {found} records and should have {expected}")]
     Incomplete {
         /// How many came.
@@ -42,15 +42,15 @@ pub enum SnapshotError {
         /// How many the trailer counts.
         expected: u64,
     },
-    /// A record cannot be understood.
-    #[error("a record of the snapshot cannot be understood")]
+    /// A record cannot be decoded.
+    #[error("a record of the snapshot cannot be decoded")]
     Record(#[from] RecordError),
     /// The records do not add up to an image.
-    #[error("the records of the snapshot do not fit together")]
+    #[error("the records of the snapshot contradict each other")]
     Replay(#[from] ReplayError),
 }
 
-/// The facts that make `image` out of nothing, in an order that depends on `image` alone.
+/// The records that rebuild `image` from an empty one, in an order that depends on `image` alone.
 pub fn snapshot_records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
     let features = image.features.levels();
     let features =
@@ -147,7 +147,7 @@ impl SnapshotReader {
     /// Takes the next part. After the trailer it returns the image, and takes nothing more.
     ///
     /// # Errors
-    /// [`SnapshotError`]; the reader is then of no more use.
+    /// [`SnapshotError`]; the reader must then be discarded.
     pub fn push(&mut self, part: Bytes) -> Result<Option<MetadataImage>, SnapshotError> {
         if part.len() > BATCH_BYTES_MAX {
             return Err(SnapshotError::TooLong { bytes: part.len() });

@@ -53,7 +53,7 @@ pub enum ConfigError {
         write: String,
     },
     /// The variable of a setting has a value that is not UTF-8.
-    #[error("variable {variable}: its value is not UTF-8 text; set it anew")]
+    #[error("variable {variable}: its value is not UTF-8 text; set it again")]
     VariableNoText { variable: String },
     /// The file is not in the properties format.
     #[error("{} {source}", path.display())]

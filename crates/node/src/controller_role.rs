@@ -213,8 +213,8 @@ fn tell_stranger(stream: &TcpStream, peer: SocketAddr, budget: &LogLimiter) {
             %peer,
             speaks = likely_protocol(stream),
             held_back,
-            "closed a connection to the controllers' listener: it takes only calls of other nodes, which are gRPC over \
-             HTTP/2; clients connect to a listener of a broker"
+            "closed a connection to the controllers' listener: it accepts only gRPC calls from other nodes; clients must \
+             connect to a broker's listener"
         );
     }
 }

@@ -48,7 +48,7 @@ pub enum NodeError {
         source: io::Error,
     },
     /// A client listener does not start.
-    #[error("listener {name} cannot be had: {source}; free the port or change listeners")]
+    #[error("cannot start listener {name}: {source}; free the port or change listeners")]
     Listener {
         name: String,
         /// Why.
@@ -64,7 +64,7 @@ pub enum NodeError {
     ControllerStopped { reason: String },
     /// The broker was not registered in time.
     #[error(
-        "no controller took this broker within {millis} ms (initial.broker.registration.timeout.ms); \
+        "the broker could not register with a controller within {millis} ms (initial.broker.registration.timeout.ms); \
          check that the controllers run and that controller.quorum.voters names them"
     )]
     NotRegistered {

@@ -127,7 +127,7 @@ impl NodeView for Observed {
             let status = view.status.borrow();
             is_ready &= status.is_ready;
             let leader =
-                status.leader.as_ref().map_or_else(|| "nobody".to_owned(), |at| at.node_id.to_string());
+                status.leader.as_ref().map_or_else(|| "no node".to_owned(), |at| at.node_id.to_string());
             let term = status.term;
             lines.push(format!("controller: {:?}, led by {leader} in term {term}", status.role));
             if !status.awaited.is_empty() {
@@ -326,7 +326,7 @@ fn of_cluster(metrics: &ControllerMetrics, samples: &mut Samples<'_, '_>) -> fmt
     for (name, help, value) in [
         ("controller_topics", "Topics", gauges.topics),
         ("controller_partitions", "Partitions of all topics", gauges.partitions),
-        ("controller_offline_partitions", "Partitions that nobody leads", gauges.offline_partitions),
+        ("controller_offline_partitions", "Partitions without a leader", gauges.offline_partitions),
         (
             "controller_offline_replicas",
             "Replicas that their brokers cannot serve, as log directories have failed",
@@ -334,7 +334,7 @@ fn of_cluster(metrics: &ControllerMetrics, samples: &mut Samples<'_, '_>) -> fmt
         ),
         (
             "controller_partitions_not_led_by_preferred",
-            "Partitions that the first of their replicas does not lead",
+            "Partitions whose leader is not the preferred replica",
             gauges.not_led_by_preferred,
         ),
         ("controller_active_brokers", "Brokers that are not fenced", gauges.active_brokers),
@@ -373,17 +373,17 @@ fn of_followers(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
     for (name, help, value) in [
         (
             "broker_replica_lag_records_max",
-            "The most records that a follower of a partition led here lacks",
+            "The largest lag of a follower of this broker's leaders, in records",
             as_gauge(lags.records_max),
         ),
         (
             "broker_replica_lag_milliseconds_max",
-            "The longest that a follower has not held all of a partition led here",
+            "The longest time since a follower of this broker's leaders was last caught up",
             as_gauge(lags.millis_max),
         ),
         (
             "broker_lagging_replicas",
-            "Followers that have not held all of a partition led here for a second",
+            "Followers of this broker's leaders that have not been caught up for a second",
             i64::try_from(lags.lagging).unwrap_or(i64::MAX),
         ),
     ] {
@@ -399,7 +399,7 @@ fn of_followers(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
     )?;
     samples.lagging(
         "broker_replica_lag_milliseconds",
-        "For how long a lagging follower has not held all",
+        "The time since a lagging follower was last caught up",
         &lags,
         of_millis,
     )
@@ -433,7 +433,7 @@ fn of_broker(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
     let state = broker.lifecycle().state();
     let is_active = i64::from(state.phase == BrokerPhase::Active);
     samples.gauge("broker_active", "1 while the controller lets this broker serve", is_active)?;
-    samples.gauge("broker_epoch", "The registration of this broker", state.epoch.0)?;
+    samples.gauge("broker_epoch", "The epoch of this broker's registration", state.epoch.0)?;
     let applied = broker.metadata().applied_offset().0;
     samples.gauge(
         "broker_metadata_applied_offset",
@@ -446,11 +446,11 @@ fn of_broker(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
         ("broker_leaders", "Replicas that lead", gauges.leaders),
         (
             "broker_under_replicated_partitions",
-            "Led here with a replica out of sync",
+            "Leaders on this broker with a replica out of sync",
             gauges.under_replicated,
         ),
-        ("broker_under_min_isr_partitions", "Led here below min.insync.replicas", gauges.under_min_isr),
-        ("broker_at_min_isr_partitions", "Led here just at min.insync.replicas", gauges.at_min_isr),
+        ("broker_under_min_isr_partitions", "Leaders on this broker whose ISR is below min.insync.replicas", gauges.under_min_isr),
+        ("broker_at_min_isr_partitions", "Leaders on this broker whose ISR is exactly at min.insync.replicas", gauges.at_min_isr),
         ("broker_offline_replicas", "Replicas whose log is out of service", gauges.offline),
     ] {
         samples.gauge(name, help, as_gauge(value))?;
@@ -466,9 +466,9 @@ fn of_broker(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
     for (name, help, counter) in [
         ("broker_bytes_in", "Bytes that clients appended", &metrics.bytes_in),
         ("broker_records_in", "Records that clients appended", &metrics.records_in),
-        ("broker_bytes_out", "Bytes that consumers were given", &metrics.bytes_out),
+        ("broker_bytes_out", "Bytes sent to consumers", &metrics.bytes_out),
         ("broker_replication_bytes_in", "Bytes copied from leaders", &metrics.replication_bytes_in),
-        ("broker_replication_bytes_out", "Bytes given to followers", &metrics.replication_bytes_out),
+        ("broker_replication_bytes_out", "Bytes sent to followers", &metrics.replication_bytes_out),
         ("broker_isr_expands", "In-sync sets that grew", &metrics.isr_expands),
         ("broker_isr_shrinks", "In-sync sets that shrank", &metrics.isr_shrinks),
         ("broker_failed_appends", "Appends refused or not acknowledged", &metrics.failed_appends),
@@ -478,7 +478,7 @@ fn of_broker(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
             "Bytes that the log cleaner has removed",
             &metrics.cleaner_removed_bytes,
         ),
-        ("broker_alarms", "Things that an operator must look at; each was logged", &metrics.alarms),
+        ("broker_alarms", "Problems that an operator must look at; each was logged", &metrics.alarms),
     ] {
         samples.counter(name, help, counter.get())?;
     }
@@ -502,7 +502,7 @@ fn write_socket_server(socket_server: &SocketServer, samples: &mut Samples<'_, '
         ("front_bytes_in", "Bytes read from clients", counts.bytes_in),
         ("front_bytes_out", "Bytes sent to clients", counts.bytes_out),
         ("front_memory_waits", "Times that a connection waited for memory", counts.memory_waits),
-        ("front_closed_refused", "Connections that sent what is no request", counts.closed_refused),
+        ("front_closed_refused", "Connections closed because of an invalid request", counts.closed_refused),
         ("front_closed_idle", "Connections that were idle for too long", counts.closed_idle),
         (
             "front_closed_slow_request",
@@ -511,10 +511,10 @@ fn write_socket_server(socket_server: &SocketServer, samples: &mut Samples<'_, '
         ),
         (
             "front_closed_slow_reader",
-            "Connections that took their answers too slowly",
+            "Connections that read their responses too slowly",
             counts.closed_slow_reader,
         ),
-        ("front_closed_panicked", "Connections that a defect ended", counts.closed_panicked),
+        ("front_closed_panicked", "Connections closed because a handler panicked", counts.closed_panicked),
     ] {
         samples.counter(name, help, value)?;
     }

@@ -268,7 +268,7 @@ fn of_voters(
     let is_voter = voters.iter().any(|voter| voter.id == node_id.0);
     if roles.controller != is_voter {
         let problem = if is_voter {
-            format!("names this node, {node_id}, which is no controller; add controller to process.roles")
+            format!("names this node, {node_id}, which is not a controller; add controller to process.roles")
         } else {
             format!("must include this node, {node_id}, since it is a controller")
         };

@@ -119,7 +119,7 @@ fn what_does_not_fit_is_refused_with_what_to_do() {
         ("listener.security.protocol.map=PLAINTEXT", "which is not NAME:PROTOCOL"),
         ("listener.security.protocol.map=PLAINTEXT:TLS,CONTROLLER:PLAINTEXT", "unknown protocol \"TLS\""),
         ("listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://:9093", "write advertised.listeners as well"),
-        ("advertised.listeners=PLAINTEXT://0.0.0.0:9092", "which nobody can connect to"),
+        ("advertised.listeners=PLAINTEXT://0.0.0.0:9092", "which clients cannot connect to"),
         ("advertised.listeners=OTHER://a:1", "there is no such listener"),
         ("inter.broker.listener.name=OTHER", "is \"OTHER\", which is none of PLAINTEXT"),
         ("controller.quorum.voters=2@h:1", "must include this node, 1"),

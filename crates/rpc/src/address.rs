@@ -10,13 +10,13 @@ use http::uri::Authority;
 pub struct NodeAddress {
     /// Host name, IPv4 or IPv6 address.
     pub host: String,
-    /// TCP port; 0 is nowhere.
+    /// The TCP port; 0 is not reachable.
     pub port: u16,
 }
 
 /// The host is not valid in an address.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{address} is no address of a node")]
+#[error("{address} is not a valid node address")]
 pub struct AddressError {
     /// The address as it was given.
     pub address: NodeAddress,

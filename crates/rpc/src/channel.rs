@@ -10,7 +10,7 @@ use tonic::transport::{Channel, Endpoint};
 use crate::link::LinkConnector;
 use crate::{AddressError, LinkTls, NodeAddress, TrafficClass};
 
-/// The longest HTTP/2 frame that is accepted, 1 MiB: a sixteenth of the frames, and less work for each byte.
+/// The longest HTTP/2 frame that is accepted, 1 MiB. Large frames cost less CPU time per byte.
 pub(crate) const FRAME_BYTES_MAX: u32 = 1 << 20;
 /// The longest list of headers that is accepted.
 pub(crate) const HEADER_BYTES_MAX: u32 = 16 << 10;
@@ -77,8 +77,8 @@ impl ChannelPool {
         Ok(channel)
     }
 
-    /// Gives up the channel: the next caller gets a new connection, those that hold the old one keep it. For a
-    /// connection on which a call was not answered in time, and which may lead nowhere.
+    /// Removes the channel from the pool: the next caller gets a new connection, and current users keep the old one.
+    /// Use it after a timeout, when the connection may be dead.
     pub fn forget(&self, address: &NodeAddress, traffic_class: TrafficClass) {
         let mut channels = self.channels.lock();
         channels.remove(&(address.clone(), traffic_class));

@@ -50,7 +50,7 @@ impl Deadline {
     #[must_use]
     pub fn request<T>(self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        // The encoding has at most eight digits; a timeout of zero is none to some servers.
+        // The encoding has at most eight digits; some servers treat a timeout of zero as no timeout.
         request.set_timeout(self.remaining().max(Duration::from_millis(1)));
         request
     }

@@ -30,7 +30,7 @@ pub enum FirstBytesError {
     #[error("closed before its first bytes")]
     Closed,
     /// The peer did not send enough bytes in time.
-    #[error("silent for {timeout:?}")]
+    #[error("sent nothing for {timeout:?}")]
     Silent {
         timeout: Duration,
     },

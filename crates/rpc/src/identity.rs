@@ -173,7 +173,7 @@ impl NodeIdentity {
     pub fn admit_node(&self, peer: LinkPeer, cluster_id: &str, node_id: i32) -> Result<BrokerId, Status> {
         self.admit_cluster(cluster_id)?;
         if node_id < 0 {
-            return Err(Status::invalid_argument(format!("{node_id} is no node id")));
+            return Err(Status::invalid_argument(format!("{node_id} is not a valid node id")));
         }
         peer.check(node_id.unsigned_abs().into())?;
         Ok(BrokerId(node_id))

@@ -38,7 +38,7 @@ impl KnownQuorum {
         *self.0.borrow()
     }
 
-    /// The node takes metadata of `quorum`, and belongs to it from now on.
+    /// Binds the node to `quorum`, whose metadata it is about to apply.
     ///
     /// # Errors
     /// [`ForeignQuorum`] if it belongs to another one.

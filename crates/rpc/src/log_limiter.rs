@@ -1,4 +1,4 @@
-//! Log lines that others cause, held to a number that an operator can read.
+//! Rate-limits log lines that remote peers can trigger.
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ use tower_service::Service;
 
 use crate::{LinkPeer, LogLimiter};
 
-/// Between two lines of one kind.
+/// The minimum time between two log lines of one kind.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum length in characters of logged text from a peer.
 const TEXT_LEN_MAX: usize = 200;

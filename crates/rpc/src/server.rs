@@ -25,7 +25,7 @@ pub struct ServerConfig {
     pub streams_per_connection_max: u32,
     /// How long a connection may be silent before a ping is sent. Default 2 s.
     pub keep_alive_interval: Duration,
-    /// How long that sign may take before the connection is cut. Default 4 s.
+    /// How long to wait for the response to a ping before closing the connection. Default 4 s.
     pub keep_alive_timeout: Duration,
     /// How long calls may continue after the shutdown has started; then their connections are closed. Streams that do
     /// not react to the shutdown last that long. Default 1 s.
@@ -43,8 +43,8 @@ impl Default for ServerConfig {
     }
 }
 
-/// How many calls of one connection may have been given up by their caller before this side has looked at them. A process
-/// that was stopped for a while finds many such, and must not take its peers for attackers.
+/// How many calls of one connection may be cancelled before this side has accepted them. A process that was paused
+/// finds many of these, and must not treat them as a flood attack.
 const RESET_STREAMS_MAX: usize = 1_024;
 
 /// The server could not be set up.

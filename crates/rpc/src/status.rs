@@ -29,14 +29,13 @@ pub enum RpcError {
         /// The active controller, as far as the node knows.
         hint: Option<ControllerLocation>,
     },
-    /// One of the two is of another cluster. Nothing was executed, and never will be.
+    /// The two nodes belong to different clusters. Nothing was executed, and never will be.
     #[error("foreign cluster: {message}")]
     ForeignCluster {
         /// Both clusters.
         message: String,
     },
-    /// The quorum of one of the two was founded apart from that of the other. Nothing was executed. Another node may
-    /// still be of the right one.
+    /// The two nodes belong to different quorums. Nothing was executed. Another node may belong to the right one.
     #[error("foreign quorum: {message}")]
     ForeignQuorum {
         /// Both quorums.
@@ -54,7 +53,7 @@ pub enum RpcError {
         /// How long, and what is allowed.
         message: String,
     },
-    /// The node has too much to do. Nothing was executed.
+    /// The node is overloaded. Nothing was executed.
     #[error("overloaded: {message}")]
     Overloaded {
         /// The resource that is exhausted.
@@ -66,7 +65,7 @@ pub enum RpcError {
     /// The other node's binary does not support the call.
     #[error("the call is not supported: {message}")]
     Unsupported { message: String },
-    /// The node failed. What became of the call is unknown.
+    /// The node failed. It is unknown whether the call was executed.
     #[error("failed: {message}")]
     Failed { message: String },
 }

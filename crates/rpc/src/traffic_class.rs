@@ -20,13 +20,14 @@ pub struct TrafficLimits {
     /// The longest message that may be received, in bytes. Give it to `max_decoding_message_size` of the stub on
     /// both sides: the default of the stubs, 4 MiB, is shorter than a metadata entry may be.
     pub message_bytes_max: usize,
-    /// How many bytes of one stream may be on their way unread.
+    /// How many bytes of one stream may be in flight (the HTTP/2 flow-control window).
     pub stream_window_bytes: u32,
-    /// How many bytes of all streams may be on their way unread.
+    /// How many bytes of all streams may be in flight (the HTTP/2 flow-control window).
     pub connection_window_bytes: u32,
     /// How long a connection may be silent before a ping is sent.
     pub keep_alive_interval: Duration,
-    /// How long that sign may take. A peer may be starved of processor time for a while without being dead.
+    /// How long to wait for the response to a ping. A peer may be starved of processor time for a while without being
+    /// dead.
     pub keep_alive_timeout: Duration,
 }
 

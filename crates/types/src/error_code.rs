@@ -135,10 +135,10 @@ error_codes! {
     OffsetNotAvailable = 78, OFFSET_NOT_AVAILABLE, true, "the leader has not caught up with the requested offset since its election";
     MemberIdRequired = 79, MEMBER_ID_REQUIRED, false, "the group wants the member to join again with the id it was given";
     PreferredLeaderNotAvailable = 80, PREFERRED_LEADER_NOT_AVAILABLE, true, "the preferred leader is not available";
-    GroupMaxSizeReached = 81, GROUP_MAX_SIZE_REACHED, false, "the group has its greatest number of members already";
+    GroupMaxSizeReached = 81, GROUP_MAX_SIZE_REACHED, false, "the group has reached its maximum size";
     FencedInstanceId = 82, FENCED_INSTANCE_ID, false, "another member with the same instance id has taken over";
     EligibleLeadersNotAvailable = 83, ELIGIBLE_LEADERS_NOT_AVAILABLE, true, "no replica that may become leader is available";
-    ElectionNotNeeded = 84, ELECTION_NOT_NEEDED, true, "the leader is the wanted one already";
+    ElectionNotNeeded = 84, ELECTION_NOT_NEEDED, true, "the partition already has the requested leader";
     NoReassignmentInProgress = 85, NO_REASSIGNMENT_IN_PROGRESS, false, "no reassignment of the partition is under way";
     GroupSubscribedToTopic = 86, GROUP_SUBSCRIBED_TO_TOPIC, false, "a member of the group is subscribed to the topic";
     InvalidRecord = 87, INVALID_RECORD, false, "a record is not valid for the topic";
@@ -158,7 +158,7 @@ error_codes! {
     DuplicateBrokerRegistration = 101, DUPLICATE_BROKER_REGISTRATION, false, "another broker is registered under this id";
     BrokerIdNotRegistered = 102, BROKER_ID_NOT_REGISTERED, false, "the broker id is not registered";
     InconsistentTopicId = 103, INCONSISTENT_TOPIC_ID, true, "the topic id does not match the log's topic id";
-    InconsistentClusterId = 104, INCONSISTENT_CLUSTER_ID, false, "the cluster id is another cluster's";
+    InconsistentClusterId = 104, INCONSISTENT_CLUSTER_ID, false, "the cluster id does not match this cluster";
     TransactionalIdNotFound = 105, TRANSACTIONAL_ID_NOT_FOUND, false, "no such transactional id";
     FetchSessionTopicIdError = 106, FETCH_SESSION_TOPIC_ID_ERROR, true, "the topic ids of the fetch session are inconsistent";
     IneligibleReplica = 107, INELIGIBLE_REPLICA, false, "the replica may not join the in-sync replicas";
@@ -183,11 +183,11 @@ error_codes! {
     DuplicateVoter = 126, DUPLICATE_VOTER, false, "the voter exists already";
     VoterNotFound = 127, VOTER_NOT_FOUND, false, "no such voter";
     InvalidRegularExpression = 128, INVALID_REGULAR_EXPRESSION, false, "the regular expression is not valid";
-    RebootstrapRequired = 129, REBOOTSTRAP_REQUIRED, false, "the client must look up the cluster anew from its bootstrap servers";
+    RebootstrapRequired = 129, REBOOTSTRAP_REQUIRED, false, "the client must reconnect through its bootstrap servers";
     StreamsInvalidTopology = 130, STREAMS_INVALID_TOPOLOGY, false, "the topology of the streams group is not valid";
     StreamsInvalidTopologyEpoch = 131, STREAMS_INVALID_TOPOLOGY_EPOCH, false, "the epoch of the streams topology is not valid";
     StreamsTopologyFenced = 132, STREAMS_TOPOLOGY_FENCED, false, "another topology has replaced the member's";
-    ShareSessionLimitReached = 133, SHARE_SESSION_LIMIT_REACHED, true, "the broker holds its greatest number of share sessions already";
+    ShareSessionLimitReached = 133, SHARE_SESSION_LIMIT_REACHED, true, "the broker has reached its maximum number of share sessions";
     GroupDeletionFailed = 134, GROUP_DELETION_FAILED, false, "the group could not be deleted, its own error message says why";
     StreamsTopologyDescriptionUpdateFailed = 135, STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED, false, "the description of the topology could not be stored, the error message says why";
     ControllerIdNotRegistered = 136, CONTROLLER_ID_NOT_REGISTERED, false, "the controller id is not registered";

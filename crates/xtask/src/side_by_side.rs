@@ -1,4 +1,4 @@
-//! Doing many things, a few at a time.
+//! Runs work items in parallel on a limited number of threads.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;

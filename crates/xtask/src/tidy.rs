@@ -1,4 +1,4 @@
-//! `cargo xtask tidy`: the rules of the house that no compiler checks.
+//! `cargo xtask tidy`: the project's rules that the compiler does not check.
 //!
 //! Each rule is a pure function from texts to [`Finding`]s, in a file of its own. This module gathers the texts
 //! (all files that git tracks), runs the rules and prints what they found, one line each.
@@ -60,7 +60,7 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Whether the package is one of those without a runtime, files, sockets, clocks or chance.
+/// Whether the package is one of those without a runtime, files, sockets, clocks or randomness.
 pub(crate) fn is_pure(package: &str) -> bool {
     layers::PURE.contains(&package)
 }

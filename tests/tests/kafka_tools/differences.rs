@@ -34,7 +34,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     Difference {
         steps: "topic-create-bad-name",
         kafka: &["Error while executing topic command : Topic name is invalid: *"],
-        klamm: &["Error while executing topic command : no topic can have that name: *"],
+        klamm: &["Error while executing topic command : invalid topic name: *"],
         why: WORDS,
     },
     Difference {
@@ -58,13 +58,13 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         kafka: &[
             "Error while executing topic command : The topic orders currently has 5 partition(s); 2 would not be an increase.",
         ],
-        klamm: &["Error while executing topic command : 2 partitions are not more than the 5 there are"],
+        klamm: &["Error while executing topic command : the number of partitions must be greater than 5, but is 2"],
         why: WORDS,
     },
     Difference {
         steps: "topic-alter-same",
         kafka: &["Error while executing topic command : Topic already has 5 partition(s)."],
-        klamm: &["Error while executing topic command : 5 partitions are not more than the 5 there are"],
+        klamm: &["Error while executing topic command : the number of partitions must be greater than 5, but is 5"],
         why: WORDS,
     },
     Difference {
@@ -76,7 +76,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     Difference {
         steps: "config-topic-add-unknown",
         kafka: &["! *InvalidConfigurationException: Unknown topic config name: no.such"],
-        klamm: &["! *InvalidConfigurationException: a setting is refused: unknown setting no.such"],
+        klamm: &["! *InvalidConfigurationException: invalid setting: unknown setting no.such"],
         why: WORDS,
     },
     Difference {
@@ -85,7 +85,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
             "! *InvalidConfigurationException: Invalid value soon for configuration retention.ms: Not a number of type LONG",
         ],
         klamm: &[
-            "! *InvalidConfigurationException: a setting is refused: retention.ms cannot be \"soon\": it must be at least -1",
+            "! *InvalidConfigurationException: invalid setting: retention.ms cannot be \"soon\": it must be at least -1",
         ],
         why: WORDS,
     },
@@ -95,7 +95,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
             "! *InvalidConfigurationException: Invalid value -2 for configuration retention.ms: Value must be at least -1",
         ],
         klamm: &[
-            "! *InvalidConfigurationException: a setting is refused: retention.ms cannot be \"-2\": it must be at least -1",
+            "! *InvalidConfigurationException: invalid setting: retention.ms cannot be \"-2\": it must be at least -1",
         ],
         why: WORDS,
     },
@@ -108,7 +108,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     Difference {
         steps: "config-broker-add-static",
         kafka: &["! *InvalidRequestException: Cannot update these configs dynamically: [node.id]"],
-        klamm: &["! *InvalidConfigurationException: a setting is refused: node.id cannot be set here"],
+        klamm: &["! *InvalidConfigurationException: invalid setting: node.id cannot be set here"],
         why: "the controller checks every setting by one rule, and answers with one code",
     },
     Difference {
@@ -117,7 +117,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
             "! *InvalidRequestException: Invalid value few for configuration log.cleaner.threads: Not a number of type INT",
         ],
         klamm: &[
-            "! *InvalidConfigurationException: a setting is refused: log.cleaner.threads cannot be \"few\": it must be from 0 to 2147483647",
+            "! *InvalidConfigurationException: invalid setting: log.cleaner.threads cannot be \"few\": it must be from 0 to 2147483647",
         ],
         why: "as above",
     },

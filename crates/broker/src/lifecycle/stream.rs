@@ -64,7 +64,7 @@ impl<'a> SessionStreams<'a> {
             let (address, channel) = match client.target() {
                 Ok(target) => target,
                 Err(error) => {
-                    debug!(%error, "no controller for the session");
+                    debug!(%error, "cannot reach a controller for the session");
                     tokio::time::sleep(backoff.next_pause()).await;
                     continue;
                 }
@@ -189,10 +189,10 @@ impl<'a> SessionStreams<'a> {
                     session_timeout_ms: accepted.session_timeout_ms,
                 };
                 let answered = self.session.on_answer(answer.sequence, accepted);
-                answered.ok_or_else(|| broken("an answer out of turn"))
+                answered.ok_or_else(|| broken("a heartbeat response out of order"))
             }
             Some(Outcome::Refusal(refusal)) => Err(self.on_refusal(&refusal)),
-            None => Err(broken("an answer without a result")),
+            None => Err(broken("a heartbeat response without a result")),
         }
     }
 

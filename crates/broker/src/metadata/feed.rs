@@ -33,7 +33,7 @@ pub enum FeedError {
         applied: Offset,
     },
     /// An event is not valid at this point of the feed.
-    #[error("the feed sent an event out of place")]
+    #[error("the feed sent an unexpected event")]
     OutOfPlace,
     /// A snapshot is incomplete or inconsistent.
     #[error("the snapshot cannot be read")]
@@ -46,7 +46,7 @@ pub enum FeedError {
         source: RecordError,
     },
     /// The records of an entry contradict the current image.
-    #[error("the entry at offset {offset} cannot follow what is applied")]
+    #[error("the entry at offset {offset} contradicts the applied metadata")]
     Replay {
         offset: Offset,
         /// Why.
@@ -63,7 +63,7 @@ pub enum FeedError {
         applied: Offset,
     },
     /// The metadata is that of another quorum than this node belongs to.
-    #[error("the feed is of a foreign quorum")]
+    #[error("the feed belongs to another metadata quorum")]
     Quorum(#[from] ForeignQuorum),
 }
 

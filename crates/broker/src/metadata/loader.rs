@@ -32,7 +32,7 @@ const INLINE_RECORDS_MAX: usize = 64;
 
 /// The metadata cannot be decoded or applied. The node must stop, or it would serve wrong metadata.
 #[derive(Debug, thiserror::Error)]
-#[error("the metadata after offset {applied} cannot be followed")]
+#[error("cannot apply the metadata after offset {applied}")]
 pub struct LoaderFault {
     /// The last offset that was applied.
     pub applied: Offset,
@@ -141,7 +141,7 @@ impl MetadataLoader {
                     if let Some(held_back) = follower.foreign.take() {
                         warn!(
                             controller = %address, %error, held_back,
-                            "the metadata of this controller is not followed: restore the metadata that this broker has applied, or, to start it empty, move its partitions' directories away and remove meta.properties"
+                            "refusing the metadata of this controller: restore the metadata that this broker has applied; or, to start the broker empty, move its partitions' directories away and remove meta.properties"
                         );
                     }
                     client.on_failure(&address, &error);
@@ -151,7 +151,7 @@ impl MetadataLoader {
                     client.on_failure(&address, &error);
                 }
                 Ended::Moved => {
-                    debug!(controller = %address, %applied, "metadata feed is elsewhere");
+                    debug!(controller = %address, %applied, "metadata feed moves to the active controller");
                     continue;
                 }
             }

@@ -97,7 +97,7 @@ fn outcome(outcome: MarkerOutcome) -> pb::MarkerOutcome {
 
 fn producer(id: i64, epoch: i32) -> Result<Producer, Status> {
     let epoch = i16::try_from(epoch)
-        .map_err(|_| Status::invalid_argument(format!("{epoch} is no producer epoch")))?;
+        .map_err(|_| Status::invalid_argument(format!("{epoch} is not a valid producer epoch")))?;
     Ok(Producer { id: ProducerId(id), epoch })
 }
 

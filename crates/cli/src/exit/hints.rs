@@ -21,7 +21,7 @@ pub(super) fn for_client(error: &ClientError) -> &'static str {
             "does a Kafka broker listen there, without TLS or SASL?"
         }
         ClientError::Batch { .. } => "`klamm log verify` on the leader's log directory shows details",
-        ClientError::UnknownPartition { .. } => "`klamm topic describe` shows the partitions that there are",
+        ClientError::UnknownPartition { .. } => "`klamm topic describe` shows the partitions that exist",
         ClientError::Api(error) => for_code(error.code),
     }
 }
@@ -41,27 +41,27 @@ pub(super) fn for_produce(error: &ProduceError) -> &'static str {
 pub(super) fn for_refusal(subject: &str, code: ErrorCode) -> &'static str {
     // Kafka returns this error as well if a client creates this topic.
     if code == ErrorCode::TopicAuthorizationFailed && subject.ends_with("__cluster_metadata") {
-        return "nobody can create the topic of that name, which the controllers keep; choose another name";
+        return "this name is reserved for the metadata log; choose another name";
     }
     for_code(code)
 }
 
 pub(super) fn for_code(code: ErrorCode) -> &'static str {
     match code {
-        ErrorCode::TopicAlreadyExists => "`klamm topic describe` shows it; --if-not-exists takes it for done",
+        ErrorCode::TopicAlreadyExists => "`klamm topic describe` shows it; --if-not-exists ignores this error",
         ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
-            "`klamm topic list` shows the topics that there are"
+            "`klamm topic list` shows the topics that exist"
         }
         ErrorCode::InvalidTopicException => {
             "a name has 1 to 249 letters, digits, dots, underscores and hyphens, and is not . or .."
         }
         ErrorCode::InvalidReplicationFactor | ErrorCode::InvalidReplicaAssignment => {
-            "`klamm cluster brokers` shows the brokers that there are"
+            "`klamm cluster brokers` shows the brokers that exist"
         }
         ErrorCode::InvalidPartitions => {
             "a topic has one partition or more, and can only grow; `klamm topic list` shows how many it has"
         }
-        ErrorCode::InvalidConfig => "`klamm config get RESOURCE --all` shows the settings that there are",
+        ErrorCode::InvalidConfig => "`klamm config get RESOURCE --all` shows the settings that exist",
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
             "`klamm topic describe` shows which replicas are in sync; min.insync.replicas is the required number"
         }
@@ -71,7 +71,7 @@ pub(super) fn for_code(code: ErrorCode) -> &'static str {
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
             "the topic's max.message.bytes sets the limit"
         }
-        ErrorCode::GroupIdNotFound => "`klamm group list` shows the groups that there are",
+        ErrorCode::GroupIdNotFound => "`klamm group list` shows the groups that exist",
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => {
             "stop its members first; `klamm group describe --members` shows them"
         }
@@ -79,7 +79,7 @@ pub(super) fn for_code(code: ErrorCode) -> &'static str {
         ErrorCode::TopicDeletionDisabled => "the brokers' delete.topic.enable forbids it",
         ErrorCode::TopicAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed
-        | ErrorCode::GroupAuthorizationFailed => "ask an administrator for the right",
+        | ErrorCode::GroupAuthorizationFailed => "ask an administrator for the permission",
         ErrorCode::RequestTimedOut => {
             "no answer came, or the connection to the controller was lost, and what was asked may have been done all the \
              same: check before you retry; `klamm cluster quorum` shows the controllers"

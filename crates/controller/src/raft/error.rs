@@ -59,7 +59,7 @@ pub enum EntryError {
     #[error("term {term} is larger than 2^31 - 1")]
     Term { term: u64 },
     /// The offset or epoch of the batch is invalid for an entry.
-    #[error("a batch with offset {base_offset}, epoch {epoch} and {records} records is no entry")]
+    #[error("a batch with offset {base_offset}, epoch {epoch} and {records} records is not a valid entry")]
     Header { base_offset: i64, epoch: i32, records: i32 },
     /// The entry exceeds [`ENTRY_BYTES_MAX`](super::ENTRY_BYTES_MAX).
     #[error("an entry has {len} bytes, more than {max}")]
@@ -72,7 +72,7 @@ pub enum EntryError {
     #[error(transparent)]
     Control(#[from] ControlError),
     /// The type of the control batch is unknown in this log.
-    #[error("control record type {control_type} means nothing in a metadata log")]
+    #[error("control record type {control_type} is unknown in a metadata log")]
     ControlType { control_type: i16 },
     #[error("the record has no value")]
     NoValue,

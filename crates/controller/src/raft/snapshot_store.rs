@@ -54,7 +54,7 @@ pub enum SnapshotStoreError {
         position: u64,
     },
     /// The parts do not form a valid image.
-    #[error("{path} does not read: {source}")]
+    #[error("{path} is invalid: {source}")]
     Parts { path: PathBuf, source: SnapshotError },
     /// The trailer is missing, or the parts are of another offset than the header.
     #[error("{path} is incomplete")]

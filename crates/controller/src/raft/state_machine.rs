@@ -24,10 +24,10 @@ use crate::metrics::ElectionCounter;
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub enum ApplyError {
     /// This binary cannot decode the records.
-    #[error("entry {index} cannot be understood: {source}")]
+    #[error("entry {index} cannot be decoded: {source}")]
     Record { index: u64, source: RecordError },
     /// The records contradict those before them.
-    #[error("entry {index} cannot follow what was committed before: {source}")]
+    #[error("entry {index} contradicts the committed metadata: {source}")]
     Replay { index: u64, source: ReplayError },
 }
 

@@ -25,13 +25,13 @@ pub enum WireError {
     DirectoryId { len: usize },
     #[error("a quorum id has {len} bytes instead of 16")]
     QuorumId { len: usize },
-    #[error("{port} is no port")]
+    #[error("{port} is not a valid port")]
     Port { port: u32 },
     /// A term or an index is outside the range that a log supports.
-    #[error("{field} is {value}, which no log can hold")]
+    #[error("{field} is {value}, which is out of range")]
     OutOfRange { field: &'static str, value: u64 },
     /// The entries are not consecutive, do not follow the stated previous entry, or are newer than their leader.
-    #[error("an entry of index {index} and term {term} cannot come there")]
+    #[error("an entry of index {index} and term {term} is out of order")]
     Order { index: u64, term: u64 },
     /// Voters without an address, or no voters at all.
     #[error("impossible membership: {reason}")]

@@ -52,7 +52,7 @@ fn resource(message: &pb::AlterResource) -> Result<ConfigResource, pb::RequestEr
         ResourceType::Broker if name.is_empty() => Ok(ConfigResource::BrokerDefault),
         ResourceType::Broker => match name.parse() {
             Ok(id @ 0..) => Ok(ConfigResource::Broker(BrokerId(id))),
-            _ => Err(malformed(&format!("{name:?} is no broker id"))),
+            _ => Err(malformed(&format!("{name:?} is not a valid broker id"))),
         },
         ResourceType::Group => Ok(ConfigResource::Group(name.to_owned())),
         ResourceType::ClientMetrics => Ok(ConfigResource::ClientMetrics(name.to_owned())),
@@ -111,7 +111,7 @@ fn feature_update(message: &pb::FeatureUpdate) -> Result<FeatureUpdate, pb::Requ
         Kind::Unspecified => return Err(malformed(&"a feature update without a kind")),
     };
     let level =
-        u16::try_from(message.level).map_err(|_| malformed(&format!("{} is no level", message.level)))?;
+        u16::try_from(message.level).map_err(|_| malformed(&format!("{} is not a valid feature level", message.level)))?;
     Ok(FeatureUpdate { name: message.name.clone(), level, kind })
 }
 

@@ -54,7 +54,7 @@ impl MetadataFeed for FeedService {
         let (peer, message) = LinkPeer::split(request);
         self.parts.identity.admit_follower(peer, &message)?;
         let from = u64::try_from(message.from_offset)
-            .map_err(|_| Status::invalid_argument(format!("{} is no offset", message.from_offset)))?;
+            .map_err(|_| Status::invalid_argument(format!("{} is not a valid offset", message.from_offset)))?;
         let parts = &self.parts;
         if !parts.status.borrow().is_ready {
             return Err(Status::unavailable("this controller has not caught up yet"));
@@ -181,7 +181,7 @@ impl Feed {
                 );
                 let behind = Event::Behind(pb::FeedBehind { committed_end_offset });
                 self.send(behind).await.map_err(|Disconnected| None)?;
-                return Err(Some(Status::data_loss("the quorum has gone back")));
+                return Err(Some(Status::data_loss("the quorum has lost committed metadata")));
             }
             self.wait().await?;
         }
@@ -215,7 +215,7 @@ impl Feed {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(Some(Status::unavailable("the controller has stopped"))),
             Err(_) if self.touch.is_in_touch() => self.send_idle().await.map_err(|Disconnected| None),
-            Err(_) => Err(Some(Status::unavailable("this controller is out of touch with the quorum"))),
+            Err(_) => Err(Some(Status::unavailable("this controller has no contact with the quorum"))),
         }
     }
 
@@ -235,7 +235,7 @@ impl Feed {
             let index = entry.log_id.index;
             let entry = committed_entry(entry).map_err(|error| {
                 tracing::error!(%error, index, "cannot decode a committed metadata entry");
-                Some(Status::internal("the metadata log cannot be understood"))
+                Some(Status::internal("the metadata log cannot be decoded"))
             })?;
             let len = entry.encoded_len();
             if !batch.is_empty() && bytes + len > self.bytes_max {

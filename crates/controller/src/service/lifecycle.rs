@@ -245,7 +245,7 @@ impl Session {
         };
         if self.opened != Some((broker, epoch)) {
             if self.opened.is_some() {
-                return Err(Status::invalid_argument("a session is of one registration"));
+                return Err(Status::invalid_argument("the broker id and epoch cannot change within a session"));
             }
             self.parts.handle.session(SessionEvent::Opened { broker, epoch, stream: self.number })?;
             self.opened = Some((broker, epoch));

@@ -41,7 +41,7 @@ impl QuorumService {
     ) -> Result<Option<pb::RequestError>, Status> {
         let handle = &self.parts.handle;
         if handle.describe().await?.voters.iter().any(|voter| voter.node_id == id) {
-            return Ok(Some(request_error(ErrorCode::DuplicateVoter, format!("node {id} votes already"))));
+            return Ok(Some(request_error(ErrorCode::DuplicateVoter, format!("node {id} is already a voter"))));
         }
         handle.change_voters(VoterChange::AddLearner(id, node)).await?;
         match self.until_caught_up(id, deadline).await {
@@ -104,7 +104,7 @@ fn has_caught_up(view: &QuorumView, id: u64) -> bool {
 }
 
 fn node_id(id: i32) -> Result<u64, Status> {
-    u64::try_from(id).map_err(|_| Status::invalid_argument(format!("{id} is no node id")))
+    u64::try_from(id).map_err(|_| Status::invalid_argument(format!("{id} is not a valid node id")))
 }
 
 #[tonic::async_trait]
@@ -133,7 +133,7 @@ impl Quorum for QuorumService {
         self.parts.identity.admit(peer, message.caller.as_ref())?;
         let id = node_id(message.node_id)?;
         let port = u16::try_from(message.port).ok().filter(|port| *port > 0);
-        let port = port.ok_or_else(|| Status::invalid_argument(format!("{} is no port", message.port)))?;
+        let port = port.ok_or_else(|| Status::invalid_argument(format!("{} is not a valid port", message.port)))?;
         if message.host.is_empty() {
             return Err(Status::invalid_argument("the node has no host"));
         }

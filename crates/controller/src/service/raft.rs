@@ -140,9 +140,9 @@ impl RaftRpc for RaftService {
     ) -> Result<Response<pb::SnapshotResponse>, Status> {
         use pb::snapshot_request::Part;
         let (peer, mut stream) = LinkPeer::split(request);
-        let torn = || Status::invalid_argument("the snapshot ends before its end");
+        let torn = || Status::invalid_argument("the snapshot is incomplete");
         let Some(pb::SnapshotRequest { part: Some(Part::Open(open)) }) = stream.message().await? else {
-            return Err(Status::invalid_argument("a snapshot begins with what it is"));
+            return Err(Status::invalid_argument("a snapshot must begin with its header"));
         };
         self.admit(peer, open.header.as_ref())?;
         let (vote, meta) = wire::snapshot_open_from_pb(open).map_err(malformed)?;
@@ -163,7 +163,7 @@ impl RaftRpc for RaftService {
             }
         };
         if (end.bytes, end.crc32c) != (bytes, crc32c) {
-            return Err(Status::invalid_argument("the snapshot is not what was sent"));
+            return Err(Status::invalid_argument("the snapshot does not match its checksum"));
         }
         let image = image.ok_or_else(torn)?;
         if meta.last_log_id.map(crate::raft::provenance_of) != Some(image.provenance) {
@@ -184,7 +184,7 @@ impl RaftRpc for RaftService {
         let from = wire::vote_from_pb(message.from_leader).map_err(malformed)?;
         let last_log_id = message.last_log_id.map(wire::log_id_from_pb).transpose().map_err(malformed)?;
         if !self.parts.recovery_state.get().may_become_candidate() {
-            return Err(Status::aborted("this controller may have forgotten something and cannot lead yet"));
+            return Err(Status::aborted("this controller may have lost entries and cannot lead yet"));
         }
         let transfer = TransferLeaderRequest::new(from, message.to_node, last_log_id);
         let answer = self.parts.raft.handle_transfer_leader(transfer).await.map_err(stopped)?;

@@ -27,7 +27,7 @@ const OWN_SETTINGS: [&str; 10] = [
     "klamm.console.listener",
 ];
 
-/// Why the cluster has no place.
+/// Why the directory or the ports of the cluster cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LayoutError {
     /// A file or directory.

@@ -56,7 +56,7 @@ impl RunningNode {
         Ok(Some(Ended { status: status.to_string(), end_of_log }))
     }
 
-    /// Ends its standard input, which it takes as the wish that it stops in order.
+    /// Closes its standard input, which starts its controlled shutdown.
     pub(super) fn ask_to_stop(&mut self) {
         drop(self.child.stdin.take());
     }

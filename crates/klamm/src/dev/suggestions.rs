@@ -42,7 +42,7 @@ pub(super) fn ready(
     suggest("produce orders --value 'the first'");
     suggest("consume orders --from beginning --follow");
     suggest("describe orders");
-    // Fewer than three have no majority without one.
+    // With fewer than three nodes, killing one loses the majority.
     if layout.nodes().len() >= 3 {
         let victim = processes.first().map_or(0, |(_, pid)| *pid);
         let _ = writeln!(

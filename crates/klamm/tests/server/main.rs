@@ -403,7 +403,7 @@ fn a_variable_that_is_no_text_is_not_passed_over() {
     let output = klamm().arg("server").env("KAFKA_LOG_DIRS", value).output().unwrap();
     assert_eq!(output.status.code(), Some(2));
     let stderr = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(stderr, "klamm: variable KAFKA_LOG_DIRS: its value is not UTF-8 text; set it anew\n");
+    assert_eq!(stderr, "klamm: variable KAFKA_LOG_DIRS: its value is not UTF-8 text; set it again\n");
 }
 
 #[test]

@@ -55,7 +55,7 @@ impl Apart<'_> {
     fn wait_for_warning(&self) {
         wait_for("the warning", || {
             let logged = fs::read_to_string(self.log("broker")).unwrap();
-            logged.contains("the metadata of this controller is not followed")
+            logged.contains("refusing the metadata of this controller")
         });
     }
 

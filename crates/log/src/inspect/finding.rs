@@ -52,7 +52,7 @@ pub enum Problem {
         reason: InspectError,
     },
     /// Bytes are no batch.
-    #[error("{bytes} bytes are no batch: {reason}")]
+    #[error("{bytes} bytes are not a valid batch: {reason}")]
     NoBatch {
         /// Why no batch starts at the first of them.
         reason: BatchError,
@@ -74,13 +74,13 @@ pub enum Problem {
         reason: BatchError,
     },
     /// The records of a batch cannot be read, though its checksum is right.
-    #[error("the records do not read: {reason}")]
+    #[error("the records are invalid: {reason}")]
     Records {
         /// Why.
         reason: BatchError,
     },
     /// The records were not looked at.
-    #[error("the records take more than {limit} bytes and were not looked at")]
+    #[error("the records take more than {limit} bytes and were not checked")]
     RecordsTooLarge {
         /// The limit in bytes.
         limit: u64,
@@ -108,7 +108,7 @@ pub enum Problem {
         found: Timestamp,
     },
     /// A batch starts below the end of the one before it.
-    #[error("the batch starts at offset {base_offset}, but the log had come to {expected}")]
+    #[error("the batch starts at offset {base_offset}, but the log has already reached {expected}")]
     OffsetOrder {
         /// Its first offset.
         base_offset: Offset,
@@ -243,10 +243,10 @@ pub enum Problem {
     #[error("it was left over when the process ended")]
     Leftover,
     /// The name is not that of a log's file.
-    #[error("no file of a log has this name")]
+    #[error("not the name of a log's file")]
     UnknownFile,
     /// The name is not that of a partition's directory.
-    #[error("no directory of a partition has this name")]
+    #[error("not the name of a partition's directory")]
     UnknownDirectory,
     /// A checkpoint names a partition that has no directory.
     #[error("{partition} has no directory here")]
@@ -274,7 +274,7 @@ const INDEX_WRONG: &str = "no record is lost: remove the segment's .index and .t
                            stopped, and it makes them again";
 const TXN_INDEX_WRONG: &str =
     "readers of committed data may see aborted records: take the partition from another replica";
-const CHECK_ORIGIN: &str = "what wrote these bytes was wrong, or has written since: take the partition from another \
+const CHECK_ORIGIN: &str = "these bytes were written incorrectly or changed later: take the partition from another \
                             replica";
 const EPOCHS_WRONG: &str = "a follower may cut its log in the wrong place: remove leader-epoch-checkpoint while the \
                             broker is stopped, and it makes the file again";
@@ -359,7 +359,7 @@ impl Problem {
                 "compaction leaves gaps; a log that is not compacted has none"
             }
             Self::IndexUnused { .. } => {
-                "the broker did not come to cut the file to its length; recovery does"
+                "the broker stopped before it trimmed the file; recovery does that"
             }
             Self::IndexSize { .. }
             | Self::IndexEntryInvalid
@@ -378,9 +378,9 @@ impl Problem {
             Self::IndexMissing { .. } | Self::FileMissing { .. } => {
                 "nothing is lost: the broker makes it again"
             }
-            Self::Leftover => "recovery settles it at the next start",
+            Self::Leftover => "recovery completes or removes it at the next start",
             Self::UnknownFile | Self::UnknownDirectory => "it is not looked at",
-            Self::NoSuchPartition { .. } => "deleted or moved; the entry goes with time",
+            Self::NoSuchPartition { .. } => "the partition was deleted or moved; the entry is removed later",
             Self::RecoveryPointPastEnd { .. } => {
                 "records that had been durable are gone: take them from another replica"
             }

@@ -165,7 +165,7 @@ fn decode_older_batches(
                 timestamp: Timestamp(i64::from_be_bytes(cursor.take()?)),
             };
             if !is_possible(&older) {
-                return Err("a batch with offsets that cannot be");
+                return Err("a batch with invalid offsets");
             }
             entry.push(older);
         }

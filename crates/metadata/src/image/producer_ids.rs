@@ -4,7 +4,7 @@ use klamm_types::{BrokerEpoch, BrokerId, ProducerId};
 
 use crate::delta::ReplayError;
 
-/// The end of the producer ids given away, and who got the last block.
+/// The end of the allocated producer ids, and who got the last block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ProducerIdsImage {
     newest: Option<(BrokerId, BrokerEpoch, ProducerId)>,

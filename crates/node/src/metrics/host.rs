@@ -34,7 +34,7 @@ pub(super) fn write_process(start: StartTime, samples: &mut Samples<'_, '_>) -> 
     let help = "1; the label is the version of the program";
     let mut family = samples.encoder.encode_descriptor("build_info", help, None, MetricType::Gauge)?;
     ConstGauge::new(1_i64).encode(family.encode_family(&[("version", env!("CARGO_PKG_VERSION"))])?)?;
-    let (name, help) = ("process_start_time_seconds", "When the node began, in seconds since 1970");
+    let (name, help) = ("process_start_time_seconds", "Start time of the node, in seconds since 1970");
     ConstGauge::new(start.0).encode(samples.encoder.encode_descriptor(
         name,
         help,

@@ -47,7 +47,7 @@ fn reason_of_odd_path(path: &str) -> Option<&'static str> {
     } else if names_variable {
         Some("variables are not filled in here; write the path itself")
     } else if path.contains("://") {
-        Some("it is no path; write it without the scheme")
+        Some("it is not a path; write it without the scheme")
     } else if has_drive || path.contains('\\') {
         Some("it is a path of Windows; write one of this system, as in /var/lib/klamm")
     } else {

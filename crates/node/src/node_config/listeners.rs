@@ -151,7 +151,7 @@ fn check_roles(
         }
         (_, true) if clients.is_empty() => "lacks a listener for clients; add PLAINTEXT://:9092".to_owned(),
         (false, _) if !controller.is_empty() => {
-            format!("has a listener of controllers ({names}), and this node is none; remove it")
+            format!("has a listener of controllers ({names}), and this node is not a controller; remove it")
         }
         (_, false) if !clients.is_empty() => {
             let first = clients.first().map(|endpoint| endpoint.name.as_str()).unwrap_or_default();
@@ -172,7 +172,7 @@ fn advertised(
     if loaded.settings.given(ADVERTISED).is_none() {
         let explicit = |endpoint: &&Endpoint| endpoint.is_every_address() && !endpoint.host.is_empty();
         if let Some(endpoint) = clients.iter().find(explicit) {
-            let problem = format!("has {endpoint}, which nobody can connect to; write {ADVERTISED} as well");
+            let problem = format!("has {endpoint}, which clients cannot connect to; write {ADVERTISED} as well");
             return Err(unfit(loaded, LISTENERS, problem));
         }
         return Ok(clients.to_vec());
@@ -187,7 +187,7 @@ fn advertised(
             return Err(unfit(loaded, ADVERTISED, format!("has {endpoint}, and there is no such listener")));
         }
         if endpoint.is_every_address() && !endpoint.host.is_empty() {
-            return Err(unfit(loaded, ADVERTISED, format!("has {endpoint}, which nobody can connect to")));
+            return Err(unfit(loaded, ADVERTISED, format!("has {endpoint}, which clients cannot connect to")));
         }
         advertised.push(endpoint);
     }

@@ -99,8 +99,8 @@ fn corpora(seeds: &Path) -> anyhow::Result<Vec<String>> {
     Ok(names)
 }
 
-/// Half of the time is for single requests, in equal parts, and half for the others: those few see as much code each as
-/// all of the first together.
+/// Half of the time is for single requests, in equal parts, and half for the others: each of those covers as much code
+/// as all requests together.
 fn runs(corpora: Vec<String>, time: Duration) -> anyhow::Result<Vec<Run>> {
     let all = corpora.into_iter().map(|corpus| Run { corpus, time: Duration::ZERO });
     let (requests, others): (Vec<_>, Vec<_>) = all.partition(|run| run.request().is_some());

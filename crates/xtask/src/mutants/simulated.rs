@@ -1,4 +1,4 @@
-//! How many simulated clusters it takes to see a mutant.
+//! Counts how many simulated clusters it takes to catch a mutant.
 
 use std::process::Command;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub(super) enum Simulated {
     Endless,
 }
 
-/// Runs the simulation with the mutant until it breaks a promise.
+/// Runs the simulation with the mutant until a check fails.
 pub(super) fn simulate(workspace: &Workspace, mutant: &Mutant) -> anyhow::Result<Simulated> {
     // The mutants of groups, compaction and transactions are not simulated.
     let is_left_out = mutant.id.starts_with(['G', 'T']);

@@ -1,5 +1,5 @@
-//! The mutants. To add one: put the bug behind `mutant!("ID")` of `klamm_types`, then add a row here that names the tests
-//! that must see it.
+//! The mutants. To add one: put the bug behind `mutant!("ID")` of `klamm_types`, then add a row here that names the
+//! tests that must catch it.
 //!
 //! These known bugs of groups (G) and transactions (T) have no mutant of their own:
 //!
@@ -18,13 +18,13 @@ use crate::test_programs::Tests;
 
 /// A known bug that the tests can be run with.
 pub(crate) struct Mutant {
-    /// Its name in `mutant!("ID")`, from the list of historical bugs in the replication design.
+    /// Its name in `mutant!("ID")`.
     pub(crate) id: &'static str,
     /// The package that contains it.
     pub(crate) package: &'static str,
     /// The bug.
     pub(crate) bug: &'static str,
-    /// The tests that must see it.
+    /// The tests that must catch it.
     pub(crate) tests: Tests,
 }
 
@@ -55,7 +55,7 @@ const fn on_a_faulty_disk(names: &'static [&'static str]) -> Tests {
 
 const CONTROLLER: &str = "klamm-controller";
 
-/// Failing disks, and every crash of a scripted life.
+/// Failing disks, and every crash point of a scripted workload.
 const LOG_STORE: Tests = Tests { programs: &["log_store"], names: &["crash", "faults"] };
 
 const fn controller(id: &'static str, bug: &'static str) -> Mutant {
@@ -191,7 +191,7 @@ pub(crate) const MUTANTS: [Mutant; 108] = [
     replica("B14", "KAFKA-15021: a follower that is shutting down holds the high watermark back"),
     replica("B19", "KAFKA-14704: a diverging follower takes over the leader's high watermark"),
     replica("B20", "KAFKA-8400: a refused fetch counts as progress"),
-    replica("B23", "KAFKA-9491: a log that starts anew leaves its high watermark behind"),
+    replica("B23", "KAFKA-9491: a log that restarts at a new offset leaves its high watermark behind"),
     replica("B27", "KAFKA-10533: what a replica has not flushed counts as held"),
     replica("B33", "an append is acknowledged at another offset than the stored one"),
     replica("B46", "a proposal is taken back on a refusal although an earlier attempt was lost"),

@@ -1,4 +1,4 @@
-//! Rule: imports point down. The table is the picture in the first chapter of the design, as data.
+//! Rule: imports point down. The table is the diagram of layers in `docs/architecture.md`.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +44,7 @@ const KLAMM: &str = "klamm";
 const CODEGEN: &str = "klamm-codegen";
 const XTASK: &str = "xtask";
 
-/// Every crate that the design names, built yet or not.
+/// All crates of the workspace.
 const TABLE: [Row; 27] = [
     row(TYPES, 0, &[]),
     row(RECORD, 0, &[TYPES]),
@@ -108,7 +108,7 @@ const TABLE: [Row; 27] = [
 /// Crates that all tests may use: basic types, a real log, and the sampler of wire messages.
 const TESTS_MAY_USE: [&str; 4] = [TYPES, RECORD, LOG, CODEGEN];
 
-/// The crates without a runtime, files, sockets, clocks or chance.
+/// The crates without a runtime, files, sockets, clocks or randomness.
 pub(super) const PURE: [&str; 9] =
     [TYPES, RECORD, PB, CONFIG, METADATA, PROTOCOL, REPLICA, CONTROL, COORDINATOR];
 

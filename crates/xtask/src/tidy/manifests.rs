@@ -22,7 +22,7 @@ fn check_crate(directory: &Path, files: &[TrackedFile]) -> Vec<Finding> {
         let file = files.iter().find(|file| file.path == path)?;
         Some((path, file.text.as_deref().unwrap_or_default()))
     };
-    // A crate that is not tracked yet is its author's own business.
+    // Skip a crate that git does not track yet.
     let Some((manifest, text)) = text_of("Cargo.toml") else { return Vec::new() };
     let mut findings = Vec::new();
     if !takes_workspace_lints(text) {

@@ -1,4 +1,4 @@
-//! Rule: the pure crates have no runtime, files, sockets, threads, clocks, environment or chance, so that they
+//! Rule: the pure crates have no runtime, files, sockets, threads, clocks, environment or randomness, so that they
 //! can be simulated and replayed.
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};

@@ -66,7 +66,7 @@ async fn plan(admin: &Admin, drained: BrokerId) -> Result<(Vec<Move>, Vec<TopicP
     if cluster.brokers.iter().all(|broker| broker.id != drained) {
         return Err(Failure::Usage {
             message: format!("there is no broker {drained}"),
-            hint: "`klamm cluster brokers` shows the brokers that there are",
+            hint: "`klamm cluster brokers` shows the brokers that exist",
         });
     }
     let others = cluster.brokers.into_iter().filter(|broker| broker.id != drained && !broker.is_fenced);

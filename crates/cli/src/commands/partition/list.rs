@@ -68,7 +68,7 @@ pub(super) async fn run(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit
     {
         return Err(Failure::Usage {
             message: format!("there is no topic {unknown}"),
-            hint: "`klamm topic list` shows the topics that there are",
+            hint: "`klamm topic list` shows the topics that exist",
         });
     }
     let wanted =
