@@ -29,7 +29,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub struct IsrProposer {
     queue: Mutex<Vec<Proposed>>,
-    news: Notify,
+    proposed: Notify,
 }
 
 /// A proposal and its sender.
@@ -84,7 +84,7 @@ impl IsrProposer {
     pub async fn run(self: Arc<Self>, client: ControllerClient, shutdown: impl Future<Output = ()>) {
         let bring = async {
             loop {
-                self.news.notified().await;
+                self.proposed.notified().await;
                 for (broker_epoch, proposed) in self.take() {
                     bring(&client, broker_epoch, proposed).await;
                 }
@@ -99,7 +99,7 @@ impl IsrProposer {
 
     fn push(&self, proposed: Proposed) {
         self.queue.lock().push(proposed);
-        self.news.notify_one();
+        self.proposed.notify_one();
     }
 
     /// Takes all waiting proposals, grouped into requests by broker epoch.

@@ -42,7 +42,7 @@ impl LogReporter {
     async fn report(&self) {
         let (mut said, mut said_at) = ((BrokerEpoch::NONE, Vec::new()), Instant::now());
         loop {
-            self.replicas.leaderless_news().await;
+            self.replicas.leaderless_changed().await;
             let image = self.replicas.image();
             let now = (self.replicas.broker_epoch(), self.replicas.lost_logs(&image));
             if now == said && said_at.elapsed() < SAY_AGAIN {

@@ -79,11 +79,11 @@ impl OfflineReporter {
             match outcome {
                 ReportOutcome::Settled if full.is_empty() => {
                     backoff.reset();
-                    self.replicas.offline_news().await;
+                    self.replicas.offline_changed().await;
                 }
                 ReportOutcome::Settled => {
                     backoff.reset();
-                    let _ = tokio::time::timeout(ROOM_INTERVAL, self.replicas.offline_news()).await;
+                    let _ = tokio::time::timeout(ROOM_INTERVAL, self.replicas.offline_changed()).await;
                 }
                 ReportOutcome::Reported => backoff.reset(),
                 ReportOutcome::Failed => tokio::time::sleep(backoff.next_pause()).await,

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn many_callers_share_blocks_and_nobody_gets_an_id_twice() {
+    async fn many_callers_share_blocks_and_no_id_is_used_twice() {
         let blocks = Arc::new(Threes::default());
         let ids = Arc::new(ProducerIds::new(Arc::clone(&blocks) as Arc<dyn ProducerIdBlocks>));
         let callers: Vec<_> = (0..30)

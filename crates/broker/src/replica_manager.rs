@@ -46,9 +46,9 @@ pub struct ReplicaManager {
     /// An image has been applied: every log has its topic's settings, and retention may act on them.
     has_settings: AtomicBool,
     /// Notified when more replicas may have gone offline, or their reporting must change.
-    offline_news: Notify,
+    offline_changed: Notify,
     /// Notified when there may be replicas of partitions without a leader.
-    leaderless_news: Notify,
+    leaderless_changed: Notify,
 }
 
 /// A replica that the metadata gives to this broker.
@@ -99,8 +99,8 @@ impl ReplicaManager {
             broker_epoch: AtomicI64::new(BrokerEpoch::NONE.0),
             applying: Mutex::new(()),
             has_settings: AtomicBool::new(false),
-            offline_news: Notify::new(),
-            leaderless_news: Notify::new(),
+            offline_changed: Notify::new(),
+            leaderless_changed: Notify::new(),
         })
     }
 

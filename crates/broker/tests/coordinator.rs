@@ -373,7 +373,7 @@ async fn records_of_a_transaction_count_once_it_is_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shard_that_panics_starts_anew() {
+async fn a_shard_that_panics_restarts() {
     let all = Coordinators::of(&[1], &[]).await;
     all.put(1, "a", "1").await;
     assert_eq!(all.ask(1, Request::Panic).done().await, Err(CoordinatorError::NotCoordinator));

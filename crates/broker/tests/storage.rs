@@ -360,7 +360,7 @@ async fn a_new_registration_ends_what_the_old_one_led() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_goes_while_the_broker_registers_anew_goes_here_too() {
+async fn a_topic_deleted_while_the_broker_registers_again_is_deleted_here_too() {
     let cluster = Cluster::of(&[1]).await;
     cluster.create_topic(&[1], &[]).await;
     cluster.append(1, Acks::All, &["a"]).await.unwrap();

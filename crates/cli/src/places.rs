@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_read_by_both_marks() {
+    fn partitions_are_read_with_a_dash_or_a_colon() {
         for text in ["or-ders-12", "or-ders:12"] {
             assert_eq!(text.parse::<PartitionArg>().unwrap().0.to_string(), "or-ders-12");
         }

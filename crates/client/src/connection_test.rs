@@ -73,7 +73,7 @@ fn named(cluster_id: &str) -> MetadataResponse {
 }
 
 #[tokio::test]
-async fn the_newest_shared_version_is_spoken() {
+async fn the_newest_common_version_is_used() {
     let (connection, mut peer) = pair().await;
     let request = MetadataRequest::default();
     let (answer, ()) = tokio::join!(connection.call(&request), async {
@@ -149,7 +149,7 @@ async fn an_overdue_answer_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn an_answer_to_something_else_ends_the_connection() {
+async fn a_wrong_correlation_id_ends_the_connection() {
     let (connection, mut peer) = pair().await;
     let request = MetadataRequest::default();
     let (answer, ()) = tokio::join!(connection.call(&request), async {
@@ -161,7 +161,7 @@ async fn an_answer_to_something_else_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn everything_under_way_fails_when_the_peer_goes() {
+async fn all_requests_in_flight_fail_when_the_peer_disconnects() {
     let (connection, mut peer) = pair().await;
     let request = MetadataRequest::default();
     let limit = Duration::from_secs(10);
@@ -177,7 +177,7 @@ async fn everything_under_way_fails_when_the_peer_goes() {
 }
 
 #[tokio::test]
-async fn an_answer_still_comes_when_the_connection_was_let_go() {
+async fn a_response_still_arrives_after_the_connection_is_dropped() {
     let (connection, mut peer) = pair().await;
     let pending = connection.start(&MetadataRequest::default(), 9, Duration::from_secs(10)).await.unwrap();
     drop(connection);

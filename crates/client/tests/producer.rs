@@ -104,7 +104,7 @@ async fn nothing_is_lost_doubled_or_reordered_under_many_faults() {
 }
 
 #[tokio::test]
-async fn a_refusal_for_good_fails_its_batch_and_says_which_others_may_be_lost() {
+async fn a_permanent_error_fails_its_batch_and_says_which_others_may_be_lost() {
     let broker = Broker::start(&[Fault::None, Fault::Refuse(ErrorCode::MessageTooLarge)]).await;
     let fates = send(&broker, small(), 100).await;
     let refused: Vec<_> = fates.iter().filter_map(|fate| fate.as_ref().err()).collect();

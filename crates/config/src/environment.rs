@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_of_other_images_are_told_by_ours() {
+    fn variables_of_other_images_are_reported_with_our_equivalent() {
         for (variable, ours) in [
             ("KAFKA_CFG_NODE_ID", "KAFKA_NODE_ID"),
             ("KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP", "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP"),

@@ -160,11 +160,11 @@ fn own_candidate(setting: &'static Setting, own: &dyn DynamicValues) -> Option<(
     Some((candidate, Some(value)))
 }
 
-/// As in Kafka, candidates before the first one named `name` are not reported.
+/// As in Kafka, candidates before the first one named `name` are not given.
 fn finish(name: &str, value: Option<String>, found: Vec<(Candidate, Option<String>)>) -> Resolved {
-    let told =
+    let given =
         found.into_iter().map(|(candidate, _)| candidate).skip_while(|candidate| candidate.name != name);
-    let candidates: Vec<Candidate> = told.collect();
+    let candidates: Vec<Candidate> = given.collect();
     let source = candidates.first().map_or(Source::Default, |candidate| candidate.source);
     Resolved { value, source, candidates }
 }

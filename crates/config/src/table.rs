@@ -154,10 +154,7 @@ const REASONS: [(&str, &str); 28] = [
     ("purgatory", "parked requests are woken and removed one by one; there is nothing to purge"),
     ("grpc", "nodes speak gRPC to each other on connections of their own, which has its own limits"),
     ("raft", "the quorum replicates by its own Raft timing, which has no such step"),
-    (
-        "metadata-log",
-        "metadata snapshots are taken by number of entries, and the log before them is purged",
-    ),
+    ("metadata-log", "metadata snapshots are taken by number of entries, and the log before them is purged"),
     ("buffers", "the system sizes the buffers of its sockets better"),
     ("groups", "the group coordinator works without it"),
     (

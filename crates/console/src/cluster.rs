@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_judged_by_what_clients_notice() {
+    fn partitions_are_classified_by_their_effect_on_clients() {
         let partitions = vec![
             partition(0, Some(1), &[1, 2, 3], &[1, 2, 3]),
             partition(1, None, &[1, 2, 3], &[1]),

@@ -247,13 +247,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_told_from_empty() {
+    fn null_is_distinguished_from_empty() {
         assert_eq!(Shown::of(None, None, None, 10).kind, "null");
         assert_eq!(shown(b"").kind, "empty");
     }
 
     #[test]
-    fn a_schema_id_is_told_and_json_behind_it_is_read() {
+    fn a_schema_id_is_recognised_and_json_after_it_is_read() {
         let found = shown(b"\0\0\0\0\x0c{\"a\":1}");
         assert_eq!((found.kind, found.schema), ("json", Some(SchemaId::Number(12))));
         let binary = shown(b"\0\0\0\0\x0c\x02\x04");

@@ -96,7 +96,9 @@ pub enum IsrError {
     UnknownPartition { partition: PartitionId },
     /// `NOT_CONTROLLER`: the sender knows a newer epoch, so this controller is no longer the active one
     /// (KAFKA-14154).
-    #[error("leader epoch {leader_epoch} or partition epoch {partition_epoch} is newer than the controller's")]
+    #[error(
+        "leader epoch {leader_epoch} or partition epoch {partition_epoch} is newer than the controller's"
+    )]
     FutureEpoch { leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch },
     #[error("leader epoch {found} is stale, the current one is {current}")]
     FencedLeaderEpoch {

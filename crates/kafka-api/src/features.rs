@@ -74,7 +74,7 @@ mod tests {
     use crate::test_cluster::TestCluster;
 
     #[test]
-    fn levels_of_the_metadata_are_told_as_kafkas_and_understood_again() {
+    fn metadata_versions_are_converted_to_kafkas_levels_and_back() {
         for (ours, kafkas) in [(0, 0), (1, 27), (2, 28), (3, 29), (4, 30), (7, 33)] {
             assert_eq!(shown_level(METADATA_VERSION, ours), kafkas);
             assert_eq!(meant_level(METADATA_VERSION, kafkas), Some(ours));

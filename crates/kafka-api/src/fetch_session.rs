@@ -228,7 +228,8 @@ impl FetchSessions {
                 if state.epoch() != *epoch {
                     return Err(ErrorCode::InvalidFetchSessionEpoch);
                 }
-                let changed = fetched.into_iter().filter(|(key, data)| state.is_news(key, data)).collect();
+                let changed =
+                    fetched.into_iter().filter(|(key, data)| state.has_changed(key, data)).collect();
                 Ok((*id, changed))
             }
         }

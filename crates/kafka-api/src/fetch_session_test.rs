@@ -74,7 +74,7 @@ fn a_session_returns_only_partitions_that_changed() {
 }
 
 #[test]
-fn who_was_given_records_is_served_last_the_next_time() {
+fn a_partition_that_returned_records_is_served_last_the_next_time() {
     let sessions = sessions(10);
     let now = Instant::now();
     let id = open(&sessions, "t", 3, now);

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn who_gives_up_leaves_the_line_and_a_grant_that_nobody_takes_returns() {
+    fn a_dropped_waiter_leaves_the_queue_and_an_unclaimed_permit_is_returned() {
         let pool = MemoryPool::new(100, false);
         let held = pool.take(100).try_now().unwrap();
         let first = pool.take(60);

@@ -82,7 +82,7 @@ pub(crate) struct RefusedSequences {
 
 #[derive(Debug, Default)]
 struct Memory {
-    refused: HashMap<Key, Refused>,
+    refused: HashMap<Key, RejectedBatch>,
     /// The time and key of each rejection, by number. Later rejections have higher numbers.
     by_age: BTreeMap<u64, (Instant, Key)>,
     /// The number of the next rejection.
@@ -90,7 +90,7 @@ struct Memory {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Refused {
+struct RejectedBatch {
     first_sequence: i32,
     number: u64,
     /// The last sequence that had to wait for this one since it was rejected.
@@ -205,7 +205,7 @@ impl Memory {
         }
         let number = self.next;
         self.next += 1;
-        self.refused.insert(key.clone(), Refused { first_sequence, number, waiting: None });
+        self.refused.insert(key.clone(), RejectedBatch { first_sequence, number, waiting: None });
         self.by_age.insert(number, (now, key));
     }
 
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_for_good_is_waited_for_no_more() {
+    fn a_permanently_rejected_batch_is_no_longer_waited_for() {
         let (memory, now) = (RefusedSequences::default(), Instant::now());
         memory.remember(named("t"), sequenced(3), now);
         memory.give_up(&[named("t")], sequenced(5), now);

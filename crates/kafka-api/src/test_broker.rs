@@ -110,8 +110,8 @@ impl TestBroker {
         version: i16,
         request: H::Request,
     ) -> <H::Request as ApiRequest>::Response {
-        let ticket = handler.handle(context_of::<H::Request>(version), request);
-        match outcome(ticket).await {
+        let pending = handler.handle(context_of::<H::Request>(version), request);
+        match outcome(pending).await {
             Response::Message(response) | Response::WithFiles(response, _) => response,
             Response::NotExpected | Response::CloseConnection => panic!("there is a response"),
         }
@@ -119,8 +119,8 @@ impl TestBroker {
 }
 
 /// Waits until the request is completed.
-pub(crate) async fn outcome<R: Send + 'static>(ticket: PendingResponse<R>) -> Response<R> {
-    tokio::time::timeout(Duration::from_secs(20), ticket.into_response()).await.expect("an answer in time")
+pub(crate) async fn outcome<R: Send + 'static>(pending: PendingResponse<R>) -> Response<R> {
+    tokio::time::timeout(Duration::from_secs(20), pending.into_response()).await.expect("an answer in time")
 }
 
 pub(crate) fn context<R: ApiRequest>(version: i16) -> RequestContext {

@@ -48,8 +48,8 @@ pub(crate) fn context_of<R: ApiRequest>(version: i16) -> RequestContext {
 }
 
 /// The response of a handler that does not have to wait for anything.
-pub(crate) fn answer<R: Send + 'static>(ticket: PendingResponse<R>) -> R {
-    match ticket.into_response().now_or_never().expect("the answer is there") {
+pub(crate) fn answer<R: Send + 'static>(pending: PendingResponse<R>) -> R {
+    match pending.into_response().now_or_never().expect("the answer is there") {
         Response::Message(response) => response,
         Response::WithFiles(..) | Response::NotExpected | Response::CloseConnection => {
             panic!("there is a response")

@@ -75,7 +75,7 @@ impl DevError {
 pub(crate) fn run(args: &DevArgs) -> Result<(), DevError> {
     let stop = klamm_node::stop_requests()?;
     let layout = Layout::plan(args)?;
-    tell(&layout.head())?;
+    print_text(&layout.head())?;
     let mut cluster = DevCluster { nodes: Vec::new(), stop };
     for plan in layout.nodes() {
         let node = RunningNode::start(plan).map_err(|source| DevError::Start { node: plan.id, source })?;
@@ -87,7 +87,7 @@ pub(crate) fn run(args: &DevArgs) -> Result<(), DevError> {
 }
 
 /// Prints lines for the user. A closed stdout is no reason to stop the cluster.
-fn tell(text: &str) -> io::Result<()> {
+fn print_text(text: &str) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -116,11 +116,11 @@ impl DevCluster {
         let console = match console::start_on_free_port(&layout.bootstrap()) {
             Ok(address) => Some(address),
             Err(error) => {
-                tell(&format!("{error}\n"))?;
+                print_text(&format!("{error}\n"))?;
                 None
             }
         };
-        tell(&suggestions::ready(layout, &nodes, console, now().duration_since(started)))?;
+        print_text(&suggestions::ready(layout, &nodes, console, now().duration_since(started)))?;
         while !self.stop_wanted(TICK) {
             self.revive()?;
         }
@@ -153,7 +153,7 @@ impl DevCluster {
             if now() >= next_word {
                 next_word += PATIENCE;
                 for (id, text) in waiting {
-                    tell(&format!("node {id} is not ready: {text}\n"))?;
+                    print_text(&format!("node {id} is not ready: {text}\n"))?;
                 }
             }
             if self.stop_wanted(TICK) {
@@ -172,11 +172,13 @@ impl DevCluster {
                 let id = node.plan.id;
                 *node =
                     RunningNode::start(&node.plan).map_err(|source| DevError::Start { node: id, source })?;
-                tell(&format!("node {id} runs again, as process {}\n", node.pid()))?;
+                print_text(&format!("node {id} runs again, as process {}\n", node.pid()))?;
             } else if let Some(Ended { status, .. }) = node.ended()? {
                 node.down_since = Some(now());
                 let (id, seconds) = (node.plan.id, REVIVE_AFTER.as_secs());
-                tell(&format!("node {id} has ended ({status}); it will be started again in {seconds} s\n"))?;
+                print_text(&format!(
+                    "node {id} has ended ({status}); it will be started again in {seconds} s\n"
+                ))?;
             }
         }
         Ok(())
@@ -185,7 +187,7 @@ impl DevCluster {
     /// Stops all nodes in order and in parallel. Kills those that take too long, or all of them at a second request.
     fn stop_all(mut self) -> Result<(), DevError> {
         let started = now();
-        tell("\nstopping\n")?;
+        print_text("\nstopping\n")?;
         self.nodes.iter_mut().for_each(RunningNode::ask_to_stop);
         loop {
             let mut left = 0;
@@ -199,13 +201,13 @@ impl DevCluster {
             }
             let asked_again = self.stop.try_recv().is_ok();
             if asked_again || now().duration_since(started) > STOP_TIMEOUT {
-                tell(&format!("killing {left} nodes that have not stopped\n"))?;
+                print_text(&format!("killing {left} nodes that have not stopped\n"))?;
                 self.nodes.iter_mut().for_each(RunningNode::kill);
                 break;
             }
             thread::sleep(TICK);
         }
         let millis = now().duration_since(started).as_millis();
-        Ok(tell(&format!("stopped after {millis} ms; the data stays\n"))?)
+        Ok(print_text(&format!("stopped after {millis} ms; the data stays\n"))?)
     }
 }

@@ -163,7 +163,7 @@ impl Log {
         let before = self.flushed_end_offset();
         let end = self.flush_quietly()?;
         if end > before {
-            self.tell_listener();
+            self.notify_listener();
         }
         Ok(end)
     }
@@ -304,7 +304,7 @@ impl Log {
     }
 
     /// Calls the listener with the flushed end offset. Must not be called with a lock of the log held.
-    pub(crate) fn tell_listener(&self) {
+    pub(crate) fn notify_listener(&self) {
         let listener = self.flush.listener.lock().clone();
         if let Some(FlushListener(listener)) = listener {
             listener(self.flushed_end_offset());

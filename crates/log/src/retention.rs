@@ -60,7 +60,7 @@ impl Log {
         }
         let gone = self.retire_expired(now)?;
         if gone > 0 {
-            self.tell_listener();
+            self.notify_listener();
         }
         Ok(gone)
     }

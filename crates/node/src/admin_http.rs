@@ -204,9 +204,9 @@ mod tests {
             (get("/other"), "404", "there are /metrics, /livez, /readyz and /metadata\n"),
             (get("/livez").replace("GET", "DELETE"), "405", "only GET\n"),
         ] {
-            let told = ask(address, &request).await;
-            assert!(told.starts_with(&format!("HTTP/1.1 {status} ")), "{told}");
-            assert!(told.ends_with(body), "{told}");
+            let response = ask(address, &request).await;
+            assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{response}");
+            assert!(response.ends_with(body), "{response}");
         }
         assert!(!ask(address, "nonsense\r\n\r\n").await.contains("200 OK"));
         shutdown.cancel();

@@ -192,7 +192,7 @@ async fn accept(
         let (sender, links, strangers) = (sender.clone(), links.clone(), Arc::clone(&strangers));
         tokio::spawn(async move {
             match first_bytes(&stream, FIRST_BYTES_TIMEOUT).await {
-                Ok(Protocol::Kafka) => tell_stranger(&stream, peer, &strangers),
+                Ok(Protocol::Kafka) => log_wrong_protocol(&stream, peer, &strangers),
                 Ok(protocol) => {
                     let Some(link) = links.accept(stream, protocol, is_plain).await else { return };
                     drop(permit);
@@ -207,7 +207,7 @@ async fn accept(
     }
 }
 
-fn tell_stranger(stream: &TcpStream, peer: SocketAddr, budget: &LogLimiter) {
+fn log_wrong_protocol(stream: &TcpStream, peer: SocketAddr, budget: &LogLimiter) {
     if let Some(held_back) = budget.take() {
         tracing::warn!(
             %peer,

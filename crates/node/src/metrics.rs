@@ -449,8 +449,16 @@ fn of_broker(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
             "Leaders on this broker with a replica out of sync",
             gauges.under_replicated,
         ),
-        ("broker_under_min_isr_partitions", "Leaders on this broker whose ISR is below min.insync.replicas", gauges.under_min_isr),
-        ("broker_at_min_isr_partitions", "Leaders on this broker whose ISR is exactly at min.insync.replicas", gauges.at_min_isr),
+        (
+            "broker_under_min_isr_partitions",
+            "Leaders on this broker whose ISR is below min.insync.replicas",
+            gauges.under_min_isr,
+        ),
+        (
+            "broker_at_min_isr_partitions",
+            "Leaders on this broker whose ISR is exactly at min.insync.replicas",
+            gauges.at_min_isr,
+        ),
         ("broker_offline_replicas", "Replicas whose log is out of service", gauges.offline),
     ] {
         samples.gauge(name, help, as_gauge(value))?;

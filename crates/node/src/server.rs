@@ -100,7 +100,7 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
     let telemetry = Arc::new(Telemetry::start(config.log_format, levels));
     log_panics();
     warn_of_open_links(&config, &links);
-    tell(&config, &loaded, &derived);
+    log_settings(&config, &loaded, &derived);
     let fs: Arc<dyn LogFs> = Arc::new(RealFs);
     let identity = format_directories(&*fs, &config)?;
     for dir in &identity.formatted {
@@ -137,14 +137,14 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
     outcome
 }
 
-fn tell(config: &NodeConfig, loaded: &LoadedSettings, derived: &DerivedSettings) {
+fn log_settings(config: &NodeConfig, loaded: &LoadedSettings, derived: &DerivedSettings) {
     for (origin, notice) in &loaded.notices {
         tracing::info!(setting = notice.name, %origin, reason = %notice.reason, "setting has no effect");
     }
     for (origin, notice) in &loaded.unknown {
         tracing::warn!(setting = notice.name, %origin, reason = %notice.reason, "setting has no effect");
     }
-    tell_temporary_dirs(config, loaded);
+    warn_of_temporary_dirs(config, loaded);
     for (origin, notice) in &derived.notices {
         tracing::warn!(
             setting = notice.name, %origin, reason = %notice.reason,
@@ -186,7 +186,7 @@ fn warn_of_open_links(config: &NodeConfig, links: &NodeLinks) {
 }
 
 /// Warns about log directories under the directory for temporary files, which the system may empty.
-fn tell_temporary_dirs(config: &NodeConfig, loaded: &LoadedSettings) {
+fn warn_of_temporary_dirs(config: &NodeConfig, loaded: &LoadedSettings) {
     let temporary = [std::env::temp_dir(), "/tmp".into(), "/var/tmp".into()];
     let is_given = ["log.dirs", "log.dir"].iter().any(|name| loaded.settings.given(name).is_some());
     for dir in config.log_dirs.iter().filter(|dir| temporary.iter().any(|tmp| dir.starts_with(tmp))) {
@@ -373,14 +373,14 @@ impl Node {
                     // An error means that it has stopped, which is noticed elsewhere.
                     let _ = controller.status().wait_for(|status| status.is_ready).await;
                 }
-                self.tell_ready(&[]);
+                self.report_ready(&[]);
                 return std::future::pending().await;
             };
             let failing = broker.broker().clone();
             let serving = async {
                 match broker.serve().await {
                     Ok(()) => {
-                        self.tell_ready(&broker.addresses());
+                        self.report_ready(&broker.addresses());
                         std::future::pending().await
                     }
                     Err(error) => error,
@@ -495,7 +495,7 @@ impl Node {
         starting.await.unwrap_or(Err(NodeError::TaskEnded { what: "the start of the broker" }))
     }
 
-    fn tell_ready(&self, addresses: &[(String, SocketAddr)]) {
+    fn report_ready(&self, addresses: &[(String, SocketAddr)]) {
         self.observed.set_serving();
         for (listener, address) in addresses {
             tracing::info!(listener, %address, "accepting client connections");

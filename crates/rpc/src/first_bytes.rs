@@ -31,9 +31,7 @@ pub enum FirstBytesError {
     Closed,
     /// The peer did not send enough bytes in time.
     #[error("sent nothing for {timeout:?}")]
-    Silent {
-        timeout: Duration,
-    },
+    Silent { timeout: Duration },
     /// The connection failed.
     #[error("cannot be read")]
     Io(#[from] io::Error),

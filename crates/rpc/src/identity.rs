@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_has_the_metadata_of_another_quorum_is_refused() {
+    fn a_node_of_another_quorum_is_rejected() {
         let quorum = |byte| KnownQuorum::new(Some(QuorumId([byte; 16])));
         let node = |quorum: KnownQuorum| NodeIdentity::new("c1", BrokerId(1)).of_quorum(quorum);
         let asked = |me: &NodeIdentity, other: &NodeIdentity| {

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_per_interval_tells_how_many_were_held_back() {
+    fn one_line_per_interval_counts_the_suppressed_ones() {
         let budget = LogLimiter::new(Duration::from_secs(10));
         let start = Instant::now();
         let at = |seconds| budget.take_at(start + Duration::from_secs(seconds));

@@ -29,7 +29,11 @@ use clap::{Parser, Subcommand};
 use crate::workspace::Workspace;
 
 #[derive(Parser)]
-#[command(name = "cargo xtask", about = "Checks and maintenance commands of the Klamm workspace", disable_help_subcommand = true)]
+#[command(
+    name = "cargo xtask",
+    about = "Checks and maintenance commands of the Klamm workspace",
+    disable_help_subcommand = true
+)]
 struct Arguments {
     #[command(subcommand)]
     verb: Verb,

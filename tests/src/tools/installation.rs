@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn half_an_installation_is_made_anew() {
+    fn an_incomplete_installation_is_repeated() {
         let root = tempfile::tempdir().unwrap();
         let directory = root.path().join("thing");
         fs::create_dir_all(&directory).unwrap();

@@ -58,13 +58,17 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         kafka: &[
             "Error while executing topic command : The topic orders currently has 5 partition(s); 2 would not be an increase.",
         ],
-        klamm: &["Error while executing topic command : the number of partitions must be greater than 5, but is 2"],
+        klamm: &[
+            "Error while executing topic command : the number of partitions must be greater than 5, but is 2",
+        ],
         why: WORDS,
     },
     Difference {
         steps: "topic-alter-same",
         kafka: &["Error while executing topic command : Topic already has 5 partition(s)."],
-        klamm: &["Error while executing topic command : the number of partitions must be greater than 5, but is 5"],
+        klamm: &[
+            "Error while executing topic command : the number of partitions must be greater than 5, but is 5",
+        ],
         why: WORDS,
     },
     Difference {

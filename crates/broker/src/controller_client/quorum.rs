@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn without_controllers_there_is_an_address_that_nobody_has() {
+    fn without_controllers_the_address_is_unreachable() {
         let mut quorum = Quorum::new(Vec::new());
         let asked = quorum.target().clone();
         assert_eq!(asked.port, 0);

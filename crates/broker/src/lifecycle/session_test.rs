@@ -48,7 +48,7 @@ fn answers_out_of_turn_are_not_taken() {
 }
 
 #[test]
-fn heartbeats_are_due_at_once_on_a_new_stream_then_at_intervals_and_earlier_with_news() {
+fn heartbeats_are_due_at_once_on_a_new_stream_then_at_intervals_and_earlier_after_a_change() {
     let mut session = session();
     assert_eq!(session.due_at(Offset(3), CALM), Some(Timestamp(i64::MIN)));
     session.heartbeat(Timestamp(100), Offset(3), CALM);

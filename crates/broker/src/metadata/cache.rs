@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_suspicion_ends_when_the_broker_is_fenced_or_comes_anew() {
+    async fn a_suspicion_ends_when_the_broker_is_fenced_or_registers_again() {
         let fenced = BrokerChanged { fenced: Some(true), ..BrokerChanged::of(&registration(7)) };
         for record in
             [MetadataRecord::BrokerChanged(fenced), MetadataRecord::BrokerRegistered(registration(8))]
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn streams_that_break_again_and_again_hold_nobody_up_twice() {
+    async fn a_stream_that_breaks_repeatedly_delays_clients_only_once() {
         let cache = cache();
         let begin = Instant::now();
         while begin.elapsed() < Duration::from_secs(5) {

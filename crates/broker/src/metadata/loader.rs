@@ -68,7 +68,7 @@ enum Ended {
     /// The stream has ended or failed.
     Broken(RpcError),
     /// The stream had an invalid event.
-    Senseless(FeedError),
+    Invalid(FeedError),
     /// The active controller is elsewhere.
     Moved,
 }
@@ -129,11 +129,11 @@ impl MetadataLoader {
             follower = back;
             let applied = follower.feed.provenance().last_offset;
             match ended {
-                Ended::Senseless(source) if source.is_fatal() => {
+                Ended::Invalid(source) if source.is_fatal() => {
                     error!(%applied, error = %source, "cannot apply the metadata; the broker stops");
                     return LoaderFault { applied, source };
                 }
-                Ended::Senseless(error) => {
+                Ended::Invalid(error) => {
                     warn!(controller = %address, %applied, %error, "invalid metadata feed; trying another controller");
                     client.on_failure(&address, &RpcError::Failed { message: error.to_string() });
                 }
@@ -195,18 +195,18 @@ impl Follower {
                 backoff.reset();
                 debug!(controller = %address, "metadata feed started");
             }
-            self.tell_followed(address);
+            self.log_followed(address);
             let (back, outcome) = self.take(event).await;
             self = back;
             if let Err(error) = outcome {
-                return (self, Ended::Senseless(error));
+                return (self, Ended::Invalid(error));
             }
         }
     }
 
     /// Logs the controller that is followed if it has changed. If the log limit suppresses this, a later event of the
     /// stream logs it.
-    fn tell_followed(&mut self, address: &NodeAddress) {
+    fn log_followed(&mut self, address: &NodeAddress) {
         if self.logged_address.as_ref() == Some(address) {
             return;
         }

@@ -89,7 +89,7 @@ impl ReplicaManager {
         }
         touched.extend(self.touched_by_brokers(delta, image));
         for key in touched {
-            self.tell(key, image);
+            self.update_replica(key, image);
         }
     }
 
@@ -276,7 +276,7 @@ impl ReplicaManager {
     }
 
     /// Passes the image's registration to a replica.
-    fn tell(&self, key: Key, image: &MetadataImage) {
+    fn update_replica(&self, key: Key, image: &MetadataImage) {
         let (Ok(partition), Some(new)) = (self.partition(key.0, key.1), image.topics.partition(key.0, key.1))
         else {
             return;

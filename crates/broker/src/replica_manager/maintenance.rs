@@ -46,7 +46,7 @@ impl ReplicaManager {
                 is_leaderless |= partition.role().leader.is_none();
             }
             if is_leaderless {
-                self.leaderless_news.notify_one();
+                self.leaderless_changed.notify_one();
             }
             // A single log may have failed, or the step of a partition.
             let offline = self.count_offline();

@@ -32,13 +32,13 @@ impl Hosted {
 
 impl ReplicaManager {
     /// Waits until more replicas may have gone offline, or another change affects their reporting.
-    pub(crate) async fn offline_news(&self) {
-        self.offline_news.notified().await;
+    pub(crate) async fn offline_changed(&self) {
+        self.offline_changed.notified().await;
     }
 
     /// Wakes the reporter of offline replicas.
     pub(super) fn look_for_offline(&self) {
-        self.offline_news.notify_one();
+        self.offline_changed.notify_one();
     }
 
     /// Whether an image from after the current registration has been applied, so that all offline replicas are known.
@@ -89,8 +89,8 @@ impl ReplicaManager {
     }
 
     /// Waits until there may be replicas of partitions without a leader.
-    pub(crate) async fn leaderless_news(&self) {
-        self.leaderless_news.notified().await;
+    pub(crate) async fn leaderless_changed(&self) {
+        self.leaderless_changed.notified().await;
     }
 
     /// The local log ends of the partitions that have lost all their complete replicas according to `image`.

@@ -48,7 +48,9 @@ pub(super) fn for_refusal(subject: &str, code: ErrorCode) -> &'static str {
 
 pub(super) fn for_code(code: ErrorCode) -> &'static str {
     match code {
-        ErrorCode::TopicAlreadyExists => "`klamm topic describe` shows it; --if-not-exists ignores this error",
+        ErrorCode::TopicAlreadyExists => {
+            "`klamm topic describe` shows it; --if-not-exists ignores this error"
+        }
         ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
             "`klamm topic list` shows the topics that exist"
         }
@@ -101,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_metadata_topic_is_nobodys_to_create() {
+    fn the_name_of_the_metadata_topic_is_reserved() {
         let code = ErrorCode::TopicAuthorizationFailed;
         assert!(for_refusal("topic __cluster_metadata", code).contains("choose another name"));
         assert_eq!(for_refusal("topic orders", code), for_code(code));

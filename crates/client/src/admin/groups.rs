@@ -271,9 +271,9 @@ impl Admin {
         group: &str,
         version_max: i16,
         choose: impl Fn(i16) -> R,
-        judge: impl FnMut(R::Response) -> Result<T, ClientError>,
+        decode: impl FnMut(R::Response) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        self.ask_coordinator_of((KeyType::Group, group), version_max, choose, judge).await
+        self.ask_coordinator_of((KeyType::Group, group), version_max, choose, decode).await
     }
 
     /// Like [`Self::ask_coordinator`], but also for the coordinator of a transactional id.
@@ -282,7 +282,7 @@ impl Admin {
         (key_type, key): (KeyType, &str),
         version_max: i16,
         choose: impl Fn(i16) -> R,
-        mut judge: impl FnMut(R::Response) -> Result<T, ClientError>,
+        mut decode: impl FnMut(R::Response) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
         let mut backoff = Backoff::for_operation(self.cluster.options());
         loop {
@@ -291,7 +291,7 @@ impl Admin {
                 let version = connection.newest(R::KEY, version_max)?;
                 connection.start(&choose(version), version, self.request_timeout()).await?.wait().await
             };
-            match asked.await.and_then(&mut judge) {
+            match asked.await.and_then(&mut decode) {
                 Ok(found) => return Ok(found),
                 Err(error) if is_passing(&error) => backoff.pause(error).await?,
                 Err(error) => return Err(error),

@@ -126,10 +126,10 @@ impl Admin {
             transaction_timeout_ms: known.timeout_ms,
             ..InitProducerIdRequest::default()
         };
-        let judge = |answer: klamm_protocol::messages::InitProducerIdResponse| {
+        let decode = |answer: klamm_protocol::messages::InitProducerIdResponse| {
             Ok(ApiError::check(answer.error_code, None)?)
         };
-        self.ask_coordinator_of((KeyType::Transaction, id), 5, |_| request.clone(), judge).await
+        self.ask_coordinator_of((KeyType::Transaction, id), 5, |_| request.clone(), decode).await
     }
 
     /// Returns the active producers of a partition, as known by its leader.

@@ -82,7 +82,7 @@ fn a_wrong_checksum_is_an_error() {
 }
 
 #[test]
-fn aborted_records_are_seen_only_by_who_reads_uncommitted() {
+fn aborted_records_are_visible_only_with_read_uncommitted() {
     let bytes = [
         batch(0, 2, Some(7)),
         batch(2, 1, Some(8)),

@@ -85,7 +85,7 @@ impl PartitionSender {
                     None => self.records.recv().await,
                 };
                 let Some(item) = next else { return };
-                self.gather(item).await;
+                self.build_batch(item).await;
             }
             if let Err(error) = self.send_unsent().await {
                 self.retry(error, false).await;
@@ -93,13 +93,13 @@ impl PartitionSender {
             }
             let has_room = self.window.len() < self.window_max();
             if has_room && let Some(item) = self.carried.take() {
-                self.gather(item).await;
+                self.build_batch(item).await;
                 continue;
             }
             tokio::select! {
                 biased;
                 response = self.window.response(), if !self.window.is_empty() => self.on_response(response).await,
-                Some(item) = self.records.recv(), if has_room => self.gather(item).await,
+                Some(item) = self.records.recv(), if has_room => self.build_batch(item).await,
                 else => {}
             }
         }
@@ -114,8 +114,8 @@ impl PartitionSender {
     }
 
     /// Creates a batch from `first` and the records that follow it.
-    async fn gather(&mut self, first: Item) {
-        if let Err(error) = self.identify().await {
+    async fn build_batch(&mut self, first: Item) {
+        if let Err(error) = self.ensure_producer_id().await {
             let error = ProduceError::Client { partition: self.at.clone(), error };
             // The caller may have stopped waiting.
             let _ = first.done.send(Err(error));
@@ -173,7 +173,7 @@ impl PartitionSender {
     }
 
     /// Requests a producer id, unless there is one or none is needed.
-    async fn identify(&mut self) -> Result<(), ClientError> {
+    async fn ensure_producer_id(&mut self) -> Result<(), ClientError> {
         if self.options.acks != Acks::All || self.identity.is_some() {
             return Ok(());
         }
@@ -235,7 +235,7 @@ impl PartitionSender {
         let (response, partition) = match response {
             Ok(mut response) => match take_partition(&mut response) {
                 Some(partition) => (response, partition),
-                None => return self.retry(missing(), false).await,
+                None => return self.retry(missing_partition(), false).await,
             },
             Err(error) => return self.retry(error, false).await,
         };
@@ -243,8 +243,8 @@ impl PartitionSender {
             Ok(()) => self.complete(&partition),
             Err(error) if error.code == ErrorCode::DuplicateSequenceNumber => self.complete(&partition),
             Err(error) if error.is_retryable() => {
-                let has_news = self.learn_leader(&response, &partition);
-                self.retry(error.into(), has_news).await;
+                let has_new_leader = self.learn_leader(&response, &partition);
+                self.retry(error.into(), has_new_leader).await;
             }
             Err(error) => {
                 self.give_up(ProduceError::Refused { partition: self.at.clone(), error }).await;
@@ -271,17 +271,17 @@ impl PartitionSender {
     }
 
     /// Schedules all batches in flight to be sent again: at once if there is a new leader, otherwise after a delay.
-    async fn retry(&mut self, error: ClientError, has_news: bool) {
+    async fn retry(&mut self, error: ClientError, has_new_leader: bool) {
         let Some(front) = self.window.front() else { return };
         let deadline = front.deadline;
         if !error.is_retryable() {
             return self.give_up(ProduceError::Client { partition: self.at.clone(), error }).await;
         }
-        if !has_news && error.is_stale_view() {
+        if !has_new_leader && error.is_stale_view() {
             self.cluster.mark_stale(&self.at);
         }
         let backoff = self.backoff.get_or_insert_with(|| Backoff::new(self.cluster.options(), deadline));
-        if !has_news && let Err(last) = backoff.pause(error).await {
+        if !has_new_leader && let Err(last) = backoff.pause(error).await {
             let last = Box::new(last);
             return self.give_up(ProduceError::TimedOut { partition: self.at.clone(), last }).await;
         }
@@ -311,7 +311,7 @@ impl PartitionSender {
     }
 }
 
-fn missing() -> ClientError {
+fn missing_partition() -> ClientError {
     ApiError { code: ErrorCode::NetworkException, message: Some("the response has no partition".to_owned()) }
         .into()
 }
@@ -372,7 +372,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sequence_numbers_go_around() {
+    fn sequence_numbers_wrap_around() {
         assert_eq!(sequence_after(0, 3), 3);
         assert_eq!(sequence_after(i32::MAX, 1), 0);
         assert_eq!(sequence_after(i32::MAX - 1, 5), 3);

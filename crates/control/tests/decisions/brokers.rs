@@ -81,7 +81,7 @@ fn a_second_process_waits_for_the_session_of_the_first() {
 }
 
 #[test]
-fn who_comes_with_the_log_directory_of_the_first_need_not_wait() {
+fn a_process_with_the_same_log_directory_registers_at_once() {
     let mut cluster = Cluster::new(3);
     let old = cluster.epoch(1);
     let second = cluster.register_request(1, RecoveryVerdict::CrashedDurable);

@@ -34,7 +34,7 @@ fn a_replica_that_is_lost_is_led_and_followed_elsewhere_and_others_stay() {
 }
 
 #[test]
-fn a_replica_that_is_lost_neither_joins_nor_leads_before_its_broker_starts_anew() {
+fn an_offline_replica_neither_joins_nor_leads_before_its_broker_restarts() {
     let mut cluster = cluster(1);
     cluster.lose(1, &[("t", 0)]);
     let proposal = cluster.proposal("t", &[1, 2, 3]);
@@ -61,7 +61,7 @@ fn a_replica_that_is_lost_neither_joins_nor_leads_before_its_broker_starts_anew(
 }
 
 #[test]
-fn who_has_just_come_back_is_elected_last() {
+fn a_broker_that_has_just_registered_is_elected_last() {
     for (newcomers, leader) in [(&[2][..], 3), (&[2, 3], 2), (&[], 2)] {
         let mut cluster = cluster(1);
         let report = cluster.offline_report(1, &[("t", 0)]);

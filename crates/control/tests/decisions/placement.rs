@@ -25,7 +25,7 @@ fn too_few_brokers_are_refused() {
 }
 
 #[test]
-fn those_who_carry_less_get_more() {
+fn brokers_with_fewer_replicas_get_more() {
     let mut brokers = vec![broker(1, None, true), broker(2, None, true)];
     brokers[0].load = BrokerLoad { replicas: 10, leaders: 10, preferred: 10 };
     let mut placer = ReplicaPlacer::new(brokers, &mut SplitMix64::new(1));

@@ -100,7 +100,7 @@ impl RaftTransport {
         let deadline = Deadline::after(self.timeouts.short);
         let request = pb::RecallRequest { header: Some(connection.header()) };
         let answer = deadline.run(client.recall(deadline.request(request))).await;
-        answer.inspect_err(|error| connection.tell_if_foreign(error))
+        answer.inspect_err(|error| connection.log_if_foreign(error))
     }
 }
 
@@ -128,7 +128,7 @@ impl Connection {
         match error {
             RpcError::TimedOut | RpcError::Lost { .. } => RPCError::Network(NetworkError::new(error)),
             error => {
-                self.tell_if_foreign(error);
+                self.log_if_foreign(error);
                 tracing::debug!(target = self.target, %error, "cannot call controller");
                 RPCError::Unreachable(Unreachable::new(error))
             }
@@ -136,7 +136,7 @@ impl Connection {
     }
 
     /// Logs now and then that this controller belongs to another cluster or quorum, if `error` says so.
-    pub(crate) fn tell_if_foreign(&self, error: &RpcError) {
+    pub(crate) fn log_if_foreign(&self, error: &RpcError) {
         let advice = match error {
             RpcError::ForeignCluster { .. } => {
                 "a voter is of another cluster: one of the two has the wrong CLUSTER_ID or controller.quorum.voters"

@@ -110,8 +110,8 @@ fn feature_update(message: &pb::FeatureUpdate) -> Result<FeatureUpdate, pb::Requ
         Kind::UnsafeDowngrade => FeatureUpdateKind::UnsafeDowngrade,
         Kind::Unspecified => return Err(malformed(&"a feature update without a kind")),
     };
-    let level =
-        u16::try_from(message.level).map_err(|_| malformed(&format!("{} is not a valid feature level", message.level)))?;
+    let level = u16::try_from(message.level)
+        .map_err(|_| malformed(&format!("{} is not a valid feature level", message.level)))?;
     Ok(FeatureUpdate { name: message.name.clone(), level, kind })
 }
 

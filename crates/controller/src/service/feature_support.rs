@@ -70,8 +70,8 @@ mod tests {
         let problem = |update| problem_of(&supported, &[update]);
         assert_eq!(problem(update("metadata.version", 2)), None);
         assert_eq!(problem(update("other", 0)), None);
-        let told = problem(update("metadata.version", 3));
-        assert_eq!(told.as_deref(), Some("does not support level 3 of metadata.version"));
+        let reported = problem(update("metadata.version", 3));
+        assert_eq!(reported.as_deref(), Some("does not support level 3 of metadata.version"));
         assert!(problem(update("other", 1)).is_some());
         // A binary that cannot answer this request yet supports no new levels.
         assert!(problem_of(&[], &[update("metadata.version", 2)]).is_some());

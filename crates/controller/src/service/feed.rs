@@ -53,8 +53,9 @@ impl MetadataFeed for FeedService {
     ) -> Result<Response<Self::FollowStream>, Status> {
         let (peer, message) = LinkPeer::split(request);
         self.parts.identity.admit_follower(peer, &message)?;
-        let from = u64::try_from(message.from_offset)
-            .map_err(|_| Status::invalid_argument(format!("{} is not a valid offset", message.from_offset)))?;
+        let from = u64::try_from(message.from_offset).map_err(|_| {
+            Status::invalid_argument(format!("{} is not a valid offset", message.from_offset))
+        })?;
         let parts = &self.parts;
         if !parts.status.borrow().is_ready {
             return Err(Status::unavailable("this controller has not caught up yet"));

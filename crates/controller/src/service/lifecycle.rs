@@ -144,10 +144,10 @@ impl BrokerLifecycle for LifecycleService {
         use pb::report_logs_response::Result as R;
         let (peer, message) = LinkPeer::split(request);
         let broker = self.parts.identity.admit(peer, message.caller.as_ref())?;
-        let told = lost_logs_from_pb(broker, message)?;
+        let report = lost_logs_from_pb(broker, message)?;
         let decided = self.parts.handle.lifecycle(move |context| {
             let control = ReplicationControl::new(context.image, context.config);
-            outcome(control.logs_reported(context.log_reports, &told, context.now))
+            outcome(control.logs_reported(context.log_reports, &report, context.now))
         });
         let result = match decided.await? {
             (offset, Ok(recovered)) => {
@@ -245,7 +245,9 @@ impl Session {
         };
         if self.opened != Some((broker, epoch)) {
             if self.opened.is_some() {
-                return Err(Status::invalid_argument("the broker id and epoch cannot change within a session"));
+                return Err(Status::invalid_argument(
+                    "the broker id and epoch cannot change within a session",
+                ));
             }
             self.parts.handle.session(SessionEvent::Opened { broker, epoch, stream: self.number })?;
             self.opened = Some((broker, epoch));

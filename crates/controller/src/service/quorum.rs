@@ -41,7 +41,10 @@ impl QuorumService {
     ) -> Result<Option<pb::RequestError>, Status> {
         let handle = &self.parts.handle;
         if handle.describe().await?.voters.iter().any(|voter| voter.node_id == id) {
-            return Ok(Some(request_error(ErrorCode::DuplicateVoter, format!("node {id} is already a voter"))));
+            return Ok(Some(request_error(
+                ErrorCode::DuplicateVoter,
+                format!("node {id} is already a voter"),
+            )));
         }
         handle.change_voters(VoterChange::AddLearner(id, node)).await?;
         match self.until_caught_up(id, deadline).await {
@@ -133,7 +136,8 @@ impl Quorum for QuorumService {
         self.parts.identity.admit(peer, message.caller.as_ref())?;
         let id = node_id(message.node_id)?;
         let port = u16::try_from(message.port).ok().filter(|port| *port > 0);
-        let port = port.ok_or_else(|| Status::invalid_argument(format!("{} is not a valid port", message.port)))?;
+        let port =
+            port.ok_or_else(|| Status::invalid_argument(format!("{} is not a valid port", message.port)))?;
         if message.host.is_empty() {
             return Err(Status::invalid_argument("the node has no host"));
         }

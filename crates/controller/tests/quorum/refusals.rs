@@ -214,7 +214,7 @@ fn options_that_cannot_be_are_refused() {
     assert!(refused(|options| options.voters.clear()).contains("no voters"));
     assert!(refused(|options| options.cluster_id.clear()).contains("cluster id"));
     assert!(refused(|options| options.voters.push(options.voters[0].clone())).contains("twice"));
-    assert!(refused(|options| options.timing.heartbeat_interval_ms = 400).contains("no room"));
+    assert!(refused(|options| options.timing.heartbeat_interval_ms = 400).contains("three heartbeats"));
     assert!(refused(|options| options.snapshot_entries = 0).contains("snapshot_entries"));
     assert!(refused(|options| options.control.session_timeout_ms = 0).contains("session_timeout_ms"));
 }

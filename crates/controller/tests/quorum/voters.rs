@@ -114,7 +114,7 @@ fn a_node_joins_and_another_leaves_while_changes_go_on() {
 }
 
 #[test]
-fn a_node_takes_the_place_of_one_that_is_gone_for_good() {
+fn a_node_replaces_a_voter_that_is_permanently_gone() {
     let mut cluster = Cluster::start(3);
     accepted(cluster.submit(set("m", "k", "1")));
     let active = cluster.active();

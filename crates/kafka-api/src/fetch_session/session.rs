@@ -104,7 +104,7 @@ impl Session {
     }
 
     /// Whether the response must include `data`. If so, it is stored as received by the client.
-    pub(super) fn is_news(&mut self, key: &PartitionKey, data: &PartitionData) -> bool {
+    pub(super) fn has_changed(&mut self, key: &PartitionKey, data: &PartitionData) -> bool {
         let Some((place, state)) = self.partition(key) else { return false };
         if !state.differs(data) {
             return false;

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_wait_is_not_told_that_time_ran_out() {
+    fn a_client_that_does_not_wait_gets_no_timeout() {
         let test = TestCluster::with_brokers(&[(1, false)]);
         *test.voters_refused.lock() = Some(timed_out());
         assert_eq!(ask(&test, request()), ErrorCode::RequestTimedOut.code());

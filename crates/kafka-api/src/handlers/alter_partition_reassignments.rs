@@ -170,7 +170,7 @@ mod tests {
         let response = ask(&test, 1, wanted);
         assert_eq!((response.error_code, response.error_message.as_deref()), (0, None));
         assert!(!response.allow_replication_factor_change);
-        let told: Vec<_> = response
+        let reported: Vec<_> = response
             .responses
             .iter()
             .map(|t| {
@@ -178,7 +178,7 @@ mod tests {
                 (t.name.as_str(), partitions.collect::<Vec<_>>())
             })
             .collect();
-        assert_eq!(told, [("b", vec![(1, 0), (0, code.code())]), ("none", vec![]), ("a", vec![(0, 0)])]);
+        assert_eq!(reported, [("b", vec![(1, 0), (0, code.code())]), ("none", vec![]), ("a", vec![(0, 0)])]);
         let [Change::AlterReassignments(change)] = &test.changes()[..] else { panic!("one change") };
         let replicas: Vec<_> = change.partitions.iter().map(|p| p.replicas.clone().map(|r| r.ids)).collect();
         assert_eq!(replicas, [Some(vec![2, 3]), None, Some(vec![1])]);

@@ -165,10 +165,10 @@ mod tests {
         let test = TestCluster::with_brokers(&[(1, false)]);
         test.reply(Ok(outcome(&[ErrorCode::None, ErrorCode::InvalidPartitions])));
         let results = ask(&test, vec![grow("a", 3), grow("twice", 2), grow("b", 1), grow("twice", 3)]);
-        let told: Vec<_> =
+        let reported: Vec<_> =
             results.iter().map(|r| (r.name.as_str(), r.error_code, r.error_message.as_deref())).collect();
         assert_eq!(
-            told,
+            reported,
             [
                 ("twice", ErrorCode::InvalidRequest.code(), Some("Duplicate topic name.")),
                 ("a", 0, None),

@@ -140,12 +140,13 @@ async fn submit_topics(
     match outcome {
         Ok(topics) => {
             let configs = ConfigView::of(cluster);
-            let told = topics.into_iter().zip(asked);
-            told.map(|(topic, (name, own))| {
-                let configs = details.then(|| configs.created_topic(&own));
-                result(name, topic, configs)
-            })
-            .collect()
+            let reported = topics.into_iter().zip(asked);
+            reported
+                .map(|(topic, (name, own))| {
+                    let configs = details.then(|| configs.created_topic(&own));
+                    result(name, topic, configs)
+                })
+                .collect()
         }
         Err(refused) => asked.into_iter().map(|(name, _)| refused_result(name, refused.clone())).collect(),
     }

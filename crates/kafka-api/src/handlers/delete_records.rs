@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn the_log_starts_where_it_is_told() {
+    async fn the_log_starts_at_the_requested_offset() {
         let test = bed_with_records().await;
         assert_eq!(delete(&test, "t", 0, 3).await, (ErrorCode::None, 3));
         assert_eq!(delete(&test, "t", 0, 1).await, (ErrorCode::None, 3), "nothing comes back");

@@ -170,7 +170,7 @@ mod tests {
         DeletedTopic { refusal: Some(refusal), ..DeletedTopic::default() }
     }
 
-    fn told(results: &[DeletableTopicResult]) -> Vec<(Option<&str>, Uuid, i16)> {
+    fn reported(results: &[DeletableTopicResult]) -> Vec<(Option<&str>, Uuid, i16)> {
         results.iter().map(|r| (r.name.as_deref(), r.topic_id, r.error_code)).collect()
     }
 
@@ -181,7 +181,10 @@ mod tests {
         let topics = vec![deleted("a", 7), refused(unknown)];
         test.reply(Ok(Outcome::DeleteTopics(DeleteTopicsOutcome { topics })));
         let results = ask(&test, 1, names(&["a", "b"]));
-        assert_eq!(told(&results), [(Some("a"), Uuid([7; 16]), 0), (Some("b"), Uuid::ZERO, unknown.code())]);
+        assert_eq!(
+            reported(&results),
+            [(Some("a"), Uuid([7; 16]), 0), (Some("b"), Uuid::ZERO, unknown.code())]
+        );
         assert_eq!(results[1].error_message.as_deref(), Some(unknown.message()));
         assert_eq!(test.asked.lock()[0].1, Duration::from_millis(500));
         assert_eq!(test.waited.lock().len(), 1);
@@ -208,7 +211,7 @@ mod tests {
         let results = ask(&test, 6, DeleteTopicsRequest { topics, ..DeleteTopicsRequest::default() });
         let invalid = ErrorCode::InvalidRequest.code();
         assert_eq!(
-            told(&results),
+            reported(&results),
             [
                 (None, Uuid::ZERO, invalid),
                 (Some("x"), Uuid([9; 16]), invalid),

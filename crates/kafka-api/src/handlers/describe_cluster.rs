@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn fenced_brokers_are_told_only_to_those_who_ask() {
+    fn fenced_brokers_are_listed_only_on_request() {
         let request =
             DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
         let response = ask(2, request.clone());
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_are_told_if_asked_for() {
+    fn authorized_operations_are_returned_on_request() {
         assert_eq!(ask(0, DescribeClusterRequest::default()).cluster_authorized_operations, i32::MIN);
         let request = DescribeClusterRequest {
             include_cluster_authorized_operations: true,

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn directories_tell_their_partitions_and_space() {
+    async fn directories_are_described_with_their_partitions_and_space() {
         let test = TestBroker::new().await;
         for version in DescribeLogDirsRequest::VERSIONS.iter() {
             let response = ask(&test, version, None).await;
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn only_what_is_asked_for_is_told() {
+    async fn only_requested_partitions_are_described() {
         let test = TestBroker::new().await;
         let some = ask(&test, 5, Some(&[("t", &[1, 2, 7]), ("nobody", &[0])])).await;
         assert_eq!(contents(&some), [("t", 1)]);

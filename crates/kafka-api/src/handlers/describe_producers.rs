@@ -99,7 +99,7 @@ mod tests {
     use crate::test_broker::{TestBroker, append, wall};
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn producers_are_told_by_partition() {
+    async fn producers_are_described_by_partition() {
         let test = TestBroker::new().await;
         let builder = BatchBuilder::new(Compression::NONE);
         let mut builder = builder.producer(ProducerId(4000), ProducerEpoch(3), 0);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_follower_tells_what_it_knows() {
+    async fn a_follower_describes_its_producers() {
         let test = TestBroker::new().await;
         test.learn(&crate::test_cluster::topic(2, "u", &[&[1, 2]])).await;
         let topic = crate::test_cluster::topic_id(2);

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn the_quorum_is_told_as_its_leader_sees_it() {
+    async fn the_quorum_is_described_as_its_leader_sees_it() {
         let test = TestBroker::new().await;
         let voter = QuorumReplica {
             node: BrokerId(2),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_leader_tells_of_its_own_partitions_and_of_no_other() {
+    async fn a_leader_describes_only_its_own_partitions() {
         let test = TestBroker::new().await;
         let options = AppendOptions {
             acks: Acks::All,

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_whose_directory_has_failed_are_told_as_offline() {
+    fn replicas_whose_directory_has_failed_are_listed_as_offline() {
         let test = test();
         test.learn(&[offline(1, &[(1, 0), (1, 2), (3, 0)])]);
         let handler = DescribeTopicPartitionsHandler::new(test.cluster());

@@ -154,8 +154,8 @@ mod tests {
     }
 
     async fn ask(handler: &InitProducerIdHandler, request: InitProducerIdRequest) -> InitProducerIdResponse {
-        let ticket = handler.handle(context::<InitProducerIdRequest>(5), request);
-        match outcome(ticket).await {
+        let pending = handler.handle(context::<InitProducerIdRequest>(5), request);
+        match outcome(pending).await {
             Response::Message(response) => response,
             Response::WithFiles(..) | Response::NotExpected | Response::CloseConnection => {
                 panic!("there is a response")

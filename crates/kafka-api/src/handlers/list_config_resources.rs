@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn all_kinds_are_told_in_order_and_one_at_a_time() {
+    fn all_kinds_are_listed_in_order_and_one_at_a_time() {
         let all = [(2, "a"), (2, "b"), (4, "1"), (8, "1"), (16, "m"), (32, "g")];
         assert_eq!(reported(&ask(1, &[], None)), all);
         assert_eq!(

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_moves_is_told() {
+    fn only_partitions_being_reassigned_are_listed() {
         let moving = OngoingPartitionReassignment {
             partition_index: 1,
             replicas: vec![2, 3, 1],

@@ -239,9 +239,9 @@ async fn what_takes_long_does_not_keep_the_connection_busy() {
     let test = TestBroker::new().await;
     let handler = ProduceHandler::new(test.plane.clone(), Arc::new(NoTransactions));
     let goes_aside = async |records: Bytes| {
-        let ticket = handler.handle(context::<ProduceRequest>(9), request(-1, vec![data(0, records)]));
-        let aside = ticket.waits_for_order();
-        outcome(ticket).await;
+        let pending = handler.handle(context::<ProduceRequest>(9), request(-1, vec![data(0, records)]));
+        let aside = pending.waits_for_order();
+        outcome(pending).await;
         aside
     };
     let long = "again and again ".repeat(5_000);

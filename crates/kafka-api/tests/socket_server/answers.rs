@@ -3,11 +3,11 @@
 use klamm_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use klamm_protocol::{ApiKey, ErrorCode};
 
-use crate::harness::{TestFront, api_versions, config, eventually, produce, request, script};
+use crate::harness::{TestServer, api_versions, config, eventually, produce, request, script};
 
 #[test]
 fn answers_leave_in_the_order_of_requests_whenever_they_are_ready() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let mut client = test.connect();
     client.send(&[script("wait:a", 1), script("now", 2), script("wait:b", 3), script("now", 4)].concat());
     eventually("all handlers were entered", || test.stage.entered().len() == 4);
@@ -23,7 +23,7 @@ fn answers_leave_in_the_order_of_requests_whenever_they_are_ready() {
 
 #[test]
 fn the_next_request_waits_until_the_order_of_the_last_is_fixed() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let mut client = test.connect();
     client.send(&[script("order:a", 1), script("now", 2)].concat());
     // The first response is ready before the order of its request is fixed, and may be sent at once.
@@ -37,7 +37,7 @@ fn the_next_request_waits_until_the_order_of_the_last_is_fixed() {
 
 #[test]
 fn api_versions_returns_the_table_in_every_version() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let mut client = test.connect();
     for version in 0..=4 {
         client.send(&api_versions(version, 1));
@@ -67,7 +67,7 @@ fn api_versions_returns_the_table_in_every_version() {
 
 #[test]
 fn api_versions_refuses_a_software_name_and_goes_on() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let mut client = test.connect();
     for (name, version) in [("", "1"), ("a b", "1"), ("a", "-1"), ("a", "")] {
         let body = ApiVersionsRequest {
@@ -86,7 +86,7 @@ fn api_versions_refuses_a_software_name_and_goes_on() {
 
 #[test]
 fn acks_0_has_no_answer_and_later_answers_follow() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let mut client = test.connect();
     client.send(&[produce(0, None, 100), script("now", 2)].concat());
     assert_eq!(client.scripted_answer(2), "now");
@@ -95,7 +95,7 @@ fn acks_0_has_no_answer_and_later_answers_follow() {
 
 #[test]
 fn a_handler_may_end_the_connection_after_earlier_answers() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let mut client = test.connect();
     client.send(&[script("wait:a", 1), script("close", 2), script("now", 3)].concat());
     eventually("all handlers were entered", || test.stage.entered().len() == 3);
@@ -109,7 +109,7 @@ fn a_handler_may_end_the_connection_after_earlier_answers() {
 
 #[test]
 fn an_answer_that_the_version_cannot_carry_ends_the_connection() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let mut client = test.connect();
     client.send(&[script("now", 1), script("misfit", 2), script("now", 3)].concat());
     assert_eq!(client.scripted_answer(1), "now");
@@ -121,7 +121,7 @@ fn an_answer_that_the_version_cannot_carry_ends_the_connection() {
 
 #[test]
 fn a_handler_that_panics_ends_its_connection_and_no_other() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let (mut bystander, mut client) = (test.connect(), test.connect());
     bystander.send(&script("wait:a", 1));
     eventually("the bystander is pending", || test.stage.entered().len() == 1);

@@ -39,7 +39,7 @@ pub(crate) fn config() -> SocketServerConfig {
 }
 
 /// A server with one listener.
-pub(crate) struct TestFront {
+pub(crate) struct TestServer {
     pub(crate) stage: Stage,
     pub(crate) server: Arc<SocketServer>,
     pub(crate) address: SocketAddr,
@@ -47,7 +47,7 @@ pub(crate) struct TestFront {
     runtime: Runtime,
 }
 
-impl TestFront {
+impl TestServer {
     pub(crate) fn start(config: SocketServerConfig) -> Self {
         Self::start_as(config, |listener| listener)
     }

@@ -5,11 +5,11 @@ use std::thread;
 use klamm_kafka_api::{Drained, SocketServerConfig};
 use klamm_protocol::messages::MetadataResponse;
 
-use crate::harness::{Client, TestFront, config, eventually, produce, script};
+use crate::harness::{Client, TestServer, config, eventually, produce, script};
 
 #[test]
 fn a_client_that_disconnects_within_a_request_leaves_no_resources_in_use() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     test.assert_serves();
     let request = produce(1, None, 100_000);
     for cut in [1, 3, 4, 5, 12, 30, 4_000, 99_000] {
@@ -24,7 +24,7 @@ fn a_client_that_disconnects_within_a_request_leaves_no_resources_in_use() {
 
 #[test]
 fn a_client_that_disconnects_within_a_response_leaves_no_resources_in_use() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     test.assert_serves();
     for _ in 0..10 {
         let mut client = test.connect();
@@ -39,7 +39,7 @@ fn a_client_that_disconnects_within_a_response_leaves_no_resources_in_use() {
 
 #[test]
 fn a_client_that_closes_its_sending_side_still_gets_its_responses() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     test.assert_serves();
     let mut client = test.connect();
     client.send(&[script("wait:a", 1), script("now", 2)].concat());
@@ -55,7 +55,7 @@ fn a_client_that_closes_its_sending_side_still_gets_its_responses() {
 
 #[test]
 fn a_pending_request_of_a_disconnected_client_ends_after_the_drain_timeout() {
-    let test = TestFront::start(SocketServerConfig { drain_timeout_ms: 100, ..config() });
+    let test = TestServer::start(SocketServerConfig { drain_timeout_ms: 100, ..config() });
     let mut client = test.connect();
     client.send(&script("wait:never", 1));
     eventually("it is pending", || test.stage.entered().len() == 1);
@@ -66,7 +66,7 @@ fn a_pending_request_of_a_disconnected_client_ends_after_the_drain_timeout() {
 
 #[test]
 fn shutdown_answers_what_is_under_way_and_takes_no_more() {
-    let mut test = TestFront::start(config());
+    let mut test = TestServer::start(config());
     let (mut busy, mut idle) = (test.connect(), test.connect());
     busy.send(&script("wait:a", 1));
     idle.send(&script("now", 1));
@@ -88,7 +88,7 @@ fn shutdown_answers_what_is_under_way_and_takes_no_more() {
 
 #[test]
 fn shutdown_does_not_wait_for_ever() {
-    let mut test = TestFront::start(SocketServerConfig { drain_timeout_ms: 100, ..config() });
+    let mut test = TestServer::start(SocketServerConfig { drain_timeout_ms: 100, ..config() });
     let mut client = test.connect();
     client.send(&script("wait:never", 1));
     eventually("it is pending", || test.stage.entered().len() == 1);
@@ -99,7 +99,7 @@ fn shutdown_does_not_wait_for_ever() {
 
 #[test]
 fn clients_that_come_and_go_under_load_leave_nothing() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let address = test.address;
     let threads: Vec<_> = (0..4)
         .map(|_| {
@@ -123,7 +123,7 @@ fn clients_that_come_and_go_under_load_leave_nothing() {
 
 #[test]
 fn answers_on_their_way_survive_a_refusal_and_the_bytes_behind_it() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let mut client = test.connect();
     let refused = i32::MAX.to_be_bytes();
     let junk = vec![0x55; 300_000];

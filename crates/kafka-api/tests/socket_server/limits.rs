@@ -6,11 +6,11 @@ use std::time::Duration;
 use klamm_kafka_api::SocketServerConfig;
 use klamm_protocol::messages::MetadataResponse;
 
-use crate::harness::{Client, TestFront, api_versions, config, eventually, produce, script};
+use crate::harness::{Client, TestServer, api_versions, config, eventually, produce, script};
 
 #[test]
 fn many_large_requests_share_the_memory_and_all_get_through() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let request = produce(1, None, 900 << 10);
     let (head, tail) = request.split_at(request.len() / 2);
     let mut clients: Vec<_> = (0..40).map(|_| test.connect()).collect();
@@ -40,7 +40,7 @@ fn many_large_requests_share_the_memory_and_all_get_through() {
 
 #[test]
 fn halves_of_requests_spend_the_memory_and_are_finished_one_by_one() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let request = produce(1, None, 900 << 10);
     let half = request.len() / 2;
     let mut clients: Vec<_> = (0..30).map(|_| test.connect()).collect();
@@ -62,8 +62,8 @@ fn halves_of_requests_spend_the_memory_and_are_finished_one_by_one() {
 }
 
 #[test]
-fn who_finishes_on_the_reserve_may_not_dawdle() {
-    let test = TestFront::start(SocketServerConfig { request_read_timeout_ms: 300, ..config() });
+fn a_request_on_reserve_memory_must_arrive_within_one_timeout() {
+    let test = TestServer::start(SocketServerConfig { request_read_timeout_ms: 300, ..config() });
     let request = produce(1, None, 900 << 10);
     let mut holder = test.connect();
     holder.send(&produce(1, Some("hold"), 500 << 10));
@@ -112,7 +112,7 @@ fn push_until(clients: &mut [Client], request: &[u8], sent: &mut [usize], end: u
 
 #[test]
 fn a_connection_has_so_many_requests_in_flight_and_no_more() {
-    let test = TestFront::start(SocketServerConfig { requests_in_flight_max: 3, ..config() });
+    let test = TestServer::start(SocketServerConfig { requests_in_flight_max: 3, ..config() });
     let mut client = test.connect();
     let requests: Vec<_> = (0..8).map(|id| script("wait:a", id)).collect();
     client.send(&requests.concat());
@@ -127,7 +127,7 @@ fn a_connection_has_so_many_requests_in_flight_and_no_more() {
 
 #[test]
 fn pending_requests_that_release_their_buffers_use_no_memory() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let mut clients: Vec<_> = (0..100).map(|_| test.connect()).collect();
     for client in &mut clients {
         client.send(&script("wait:a", 1));
@@ -142,7 +142,7 @@ fn pending_requests_that_release_their_buffers_use_no_memory() {
 
 #[test]
 fn idle_connections_are_closed_unless_they_have_a_pending_request() {
-    let test = TestFront::start(SocketServerConfig { connections_idle_max_ms: 150, ..config() });
+    let test = TestServer::start(SocketServerConfig { connections_idle_max_ms: 150, ..config() });
     let (mut pending, mut idle, mut used) = (test.connect(), test.connect(), test.connect());
     pending.send(&script("wait:a", 1));
     eventually("one is pending", || test.stage.entered().len() == 1);
@@ -165,7 +165,7 @@ fn idle_connections_are_closed_unless_they_have_a_pending_request() {
 #[test]
 fn an_unlimited_idle_time_closes_no_connection() {
     let never = i64::MAX.unsigned_abs();
-    let test = TestFront::start(SocketServerConfig { connections_idle_max_ms: never, ..config() });
+    let test = TestServer::start(SocketServerConfig { connections_idle_max_ms: never, ..config() });
     let mut client = test.connect();
     for id in 0..3 {
         client.send(&script("now", id));
@@ -176,7 +176,7 @@ fn an_unlimited_idle_time_closes_no_connection() {
 
 #[test]
 fn slow_readers_are_cut_off_and_what_waits_for_them_is_bounded() {
-    let test = TestFront::start(SocketServerConfig {
+    let test = TestServer::start(SocketServerConfig {
         response_write_timeout_ms: 300,
         responses_queued_bytes_max: 1 << 20,
         ..config()
@@ -196,7 +196,7 @@ fn slow_readers_are_cut_off_and_what_waits_for_them_is_bounded() {
 
 #[test]
 fn a_reader_that_goes_on_reading_gets_answers_of_any_size() {
-    let test = TestFront::start(SocketServerConfig { responses_queued_bytes_max: 1 << 20, ..config() });
+    let test = TestServer::start(SocketServerConfig { responses_queued_bytes_max: 1 << 20, ..config() });
     let mut client = test.connect();
     let requests: Vec<_> = (0..20).map(|id| script("large:6000000", id)).collect();
     client.send(&requests.concat());
@@ -207,7 +207,7 @@ fn a_reader_that_goes_on_reading_gets_answers_of_any_size() {
 
 #[test]
 fn a_connection_beyond_the_limit_waits_for_another_to_close() {
-    let test = TestFront::start(SocketServerConfig { connections_max: 5, ..config() });
+    let test = TestServer::start(SocketServerConfig { connections_max: 5, ..config() });
     let mut clients: Vec<_> = (0..5).map(|_| test.connect()).collect();
     for client in &mut clients {
         client.send(&script("now", 1));
@@ -228,7 +228,7 @@ fn a_connection_beyond_the_limit_waits_for_another_to_close() {
 
 #[test]
 fn connections_of_one_address_are_limited() {
-    let test = TestFront::start(SocketServerConfig { connections_per_ip_max: 2, ..config() });
+    let test = TestServer::start(SocketServerConfig { connections_per_ip_max: 2, ..config() });
     let mut clients = [test.connect(), test.connect()];
     for client in &mut clients {
         client.send(&script("now", 1));
@@ -247,7 +247,7 @@ fn connections_of_one_address_are_limited() {
 #[test]
 fn a_thousand_idle_and_a_thousand_short_connections_are_accepted() {
     // With a short backlog, the kernel makes clients wait for seconds, which is not tested here.
-    let test = TestFront::start(SocketServerConfig { listen_backlog: 4_096, ..config() });
+    let test = TestServer::start(SocketServerConfig { listen_backlog: 4_096, ..config() });
     test.assert_serves();
     let mut idle: Vec<_> = (0..1_000).map(|_| test.connect()).collect();
     eventually("all are open", || test.counts().connections_opened == 1_001);

@@ -7,14 +7,14 @@ use klamm_protocol::messages::{ApiVersionsResponse, MetadataResponse};
 use klamm_protocol::{ApiKey, ErrorCode};
 
 use crate::harness::{
-    Client, TestFront, api_versions, code, config, eventually, framed, header, produce, request, script,
+    Client, TestServer, api_versions, code, config, eventually, framed, header, produce, request, script,
 };
 
 /// Sends each input on a new connection, which must be closed without a response and without a call to a handler.
 /// Valid requests on other connections must succeed before and after.
 #[track_caller]
 fn assert_all_refused(inputs: &[Vec<u8>]) {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     test.assert_serves();
     for (index, input) in inputs.iter().enumerate() {
         let before = test.counts();
@@ -49,7 +49,7 @@ fn sizes_beyond_the_limit_close_the_connection() {
 
 #[test]
 fn a_declared_size_reserves_no_memory_and_an_unfinished_request_times_out() {
-    let test = TestFront::start(SocketServerConfig { request_read_timeout_ms: 300, ..config() });
+    let test = TestServer::start(SocketServerConfig { request_read_timeout_ms: 300, ..config() });
     test.assert_serves();
     let before = test.server.memory().used_peak;
     let declared = i32::try_from(config().request_bytes_max).unwrap().to_be_bytes();
@@ -76,7 +76,7 @@ fn other_protocols_close_the_connection() {
 
 #[test]
 fn a_request_that_arrives_too_slowly_times_out() {
-    let test = TestFront::start(SocketServerConfig { request_read_timeout_ms: 300, ..config() });
+    let test = TestServer::start(SocketServerConfig { request_read_timeout_ms: 300, ..config() });
     test.assert_serves();
     let mut client = test.connect();
     client.send(&1000_i32.to_be_bytes());
@@ -95,7 +95,7 @@ fn a_request_that_arrives_too_slowly_times_out() {
 
 #[test]
 fn requests_are_read_however_the_stream_is_split() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let (first, second) = (script("a", 1), api_versions(3, 2));
     let glued = [first, second].concat();
     let expect = |client: &mut Client| {
@@ -130,7 +130,7 @@ fn trailing_bytes_close_the_connection_after_earlier_responses() {
     let body = longer.split_off(4);
     assert_all_refused(&[framed(&body)]);
 
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     test.assert_serves();
     let mut client = test.connect();
     client.send(&[script("a", 1), framed(&body), script("c", 3)].concat());
@@ -164,7 +164,7 @@ fn unsupported_versions_close_the_connection_except_for_api_versions() {
 
 #[test]
 fn unsupported_versions_of_api_versions_are_answered_in_version_0() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     test.assert_serves();
     let mut client = test.connect();
     for version in [6, 99, i16::MAX, -1, i16::MIN] {
@@ -196,7 +196,7 @@ fn client_ids_may_be_null_or_long_but_must_be_utf8() {
         framed(&header(18, 0, 1, Some(&[0xff, 0xfe]))),
         framed(&header(18, 0, 1, Some(b"\xc3"))),
     ]);
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     test.assert_serves();
     let mut client = test.connect();
     let long = [b'c'; 32_767];
@@ -209,7 +209,7 @@ fn client_ids_may_be_null_or_long_but_must_be_utf8() {
 
 #[test]
 fn any_correlation_id_is_returned() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     test.assert_serves();
     let mut client = test.connect();
     let ids = [0, 0, -1, i32::MIN, i32::MAX, 7, 7];
@@ -237,7 +237,7 @@ fn too_many_tagged_fields_in_the_header_close_the_connection() {
     let declared_only = [header(18, 3, 1, None), vec![0xff, 0xff, 0xff, 0xff, 0x0f], body.to_vec()].concat();
     assert_all_refused(&[with_tags(tagged(65)), with_tags(tagged(10_000)), framed(&declared_only)]);
 
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     test.assert_serves();
     let mut client = test.connect();
     client.send(&with_tags(tagged(64)));
@@ -257,7 +257,7 @@ fn too_many_elements_close_the_connection() {
 
 #[test]
 fn produce_of_every_version_that_is_served_gets_through() {
-    let test = TestFront::start(config());
+    let test = TestServer::start(config());
     let mut client = test.connect();
     client.send(&produce(1, None, 1000));
     assert!(client.frame().is_some());

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use klamm_kafka_api::{BoxFuture, Drained, ProtocolRouter, SocketServerConfig};
 use tokio::net::TcpStream;
 
-use crate::harness::{TestFront, config, eventually};
+use crate::harness::{TestServer, config, eventually};
 
 /// The first bytes of the other protocol.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0";
@@ -31,10 +31,10 @@ impl ProtocolRouter for FirstByte {
     }
 }
 
-fn shared(config: SocketServerConfig) -> (TestFront, Arc<AtomicUsize>) {
+fn shared(config: SocketServerConfig) -> (TestServer, Arc<AtomicUsize>) {
     let sorter = FirstByte::default();
     let kept = sorter.kept.clone();
-    let test = TestFront::start_as(config, |listener| listener.named("INTERNAL").shared(Arc::new(sorter)));
+    let test = TestServer::start_as(config, |listener| listener.named("INTERNAL").shared(Arc::new(sorter)));
     (test, kept)
 }
 

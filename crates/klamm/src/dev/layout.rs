@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_in_use_are_passed_over_and_told() {
+    fn ports_in_use_are_skipped_and_reported() {
         let dir = tempfile::tempdir().unwrap();
         let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = taken.local_addr().unwrap().port().min(60_000);
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_taken_controller_port_is_told() {
+    fn a_taken_controller_port_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let layout = Layout::plan(&args(dir.path(), Some(1), 31_000)).unwrap();
         let port = layout.nodes[0].controller_port;
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_told() {
+    fn a_damaged_file_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(CLUSTER_FILE), "cluster.id=x\ncontroller.ports=1,a\n").unwrap();
         let refused = Layout::plan(&args(dir.path(), None, 31_000)).unwrap_err();

@@ -41,7 +41,7 @@ fn a_node_starts_serves_and_keeps_its_topics_over_a_restart() {
 }
 
 #[test]
-fn a_node_with_partitions_and_without_metadata_does_not_begin_anew() {
+fn a_node_with_partitions_and_without_metadata_creates_no_quorum() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let node = Alone::start(&data);

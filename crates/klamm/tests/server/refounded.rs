@@ -73,7 +73,7 @@ impl Apart<'_> {
 /// Records acknowledged under the old quorum are not lost silently: the broker keeps the old metadata, also over
 /// restarts, and continues as soon as that metadata is restored.
 #[test]
-fn a_broker_does_not_follow_a_quorum_that_was_founded_anew() {
+fn a_broker_does_not_follow_a_recreated_quorum() {
     let dir = tempfile::tempdir().unwrap();
     let [controller, client, admin] = ports();
     let nodes = Apart { dir: dir.path(), controller, client, admin };

@@ -358,9 +358,7 @@ impl Problem {
             Self::OffsetGaps { .. } | Self::SegmentGap { .. } => {
                 "compaction leaves gaps; a log that is not compacted has none"
             }
-            Self::IndexUnused { .. } => {
-                "the broker stopped before it trimmed the file; recovery does that"
-            }
+            Self::IndexUnused { .. } => "the broker stopped before it trimmed the file; recovery does that",
             Self::IndexSize { .. }
             | Self::IndexEntryInvalid
             | Self::IndexOrder

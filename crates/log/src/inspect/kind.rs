@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_tell_what_a_file_holds() {
+    fn the_name_determines_the_kind_of_a_file() {
         let of = ContentKind::of_name;
         assert_eq!(of("00000000000000000042.log"), Some(ContentKind::Batches));
         assert_eq!(of("00000000000000000042.log.deleted"), Some(ContentKind::Batches));

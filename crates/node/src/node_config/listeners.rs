@@ -172,7 +172,8 @@ fn advertised(
     if loaded.settings.given(ADVERTISED).is_none() {
         let explicit = |endpoint: &&Endpoint| endpoint.is_every_address() && !endpoint.host.is_empty();
         if let Some(endpoint) = clients.iter().find(explicit) {
-            let problem = format!("has {endpoint}, which clients cannot connect to; write {ADVERTISED} as well");
+            let problem =
+                format!("has {endpoint}, which clients cannot connect to; write {ADVERTISED} as well");
             return Err(unfit(loaded, LISTENERS, problem));
         }
         return Ok(clients.to_vec());
@@ -187,7 +188,11 @@ fn advertised(
             return Err(unfit(loaded, ADVERTISED, format!("has {endpoint}, and there is no such listener")));
         }
         if endpoint.is_every_address() && !endpoint.host.is_empty() {
-            return Err(unfit(loaded, ADVERTISED, format!("has {endpoint}, which clients cannot connect to")));
+            return Err(unfit(
+                loaded,
+                ADVERTISED,
+                format!("has {endpoint}, which clients cannot connect to"),
+            ));
         }
         advertised.push(endpoint);
     }

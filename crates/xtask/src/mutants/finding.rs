@@ -9,21 +9,21 @@ pub(super) fn panics(output: &str) -> Vec<String> {
             continue;
         }
         let said: Vec<_> = std::iter::from_fn(|| lines.next_if(|line| !is_end(line))).collect();
-        let told = said.iter().map(|line| line.trim()).find(|line| !line.is_empty());
+        let message = said.iter().map(|line| line.trim()).find(|line| !line.is_empty());
         // A comparison is meaningless without its two sides.
         let sides = said
             .iter()
             .map(|line| line.trim())
             .filter(|line| line.starts_with("left:") || line.starts_with("right:"));
-        let told = told.map(|told| {
-            let bare = told.ends_with("failed") && told.starts_with("assertion `");
+        let message = message.map(|message| {
+            let bare = message.ends_with("failed") && message.starts_with("assertion `");
             if bare {
-                [told].into_iter().chain(sides).collect::<Vec<_>>().join("; ")
+                [message].into_iter().chain(sides).collect::<Vec<_>>().join("; ")
             } else {
-                told.to_owned()
+                message.to_owned()
             }
         });
-        panics.extend(told);
+        panics.extend(message);
     }
     panics
 }
@@ -36,7 +36,7 @@ fn is_end(line: &str) -> bool {
 }
 
 /// The panic to report: the first one that names an invariant, or else the first one.
-pub(super) fn telling(panics: &[String]) -> Option<&str> {
+pub(super) fn main_panic(panics: &[String]) -> Option<&str> {
     let named = panics.iter().find(|panic| invariant(panic).is_some());
     named.or(panics.first()).map(String::as_str)
 }
@@ -65,16 +65,16 @@ mod tests {
         failures:\n    a\n    b\n";
 
     #[test]
-    fn panics_are_told_by_their_first_line_or_by_their_sides() {
+    fn a_panic_is_reported_by_its_first_line_or_the_compared_values() {
         let found = panics(OUTPUT);
         let expected = [
             "assertion `left == right` failed; left: 1; right: 2",
             "assertion `left == right` failed: R-1: leads unelected",
         ];
         assert_eq!(found, expected);
-        assert_eq!(telling(&found), Some(expected[1]));
-        assert_eq!(telling(&found[..1]), Some(expected[0]));
-        assert_eq!(telling(&[]), None);
+        assert_eq!(main_panic(&found), Some(expected[1]));
+        assert_eq!(main_panic(&found[..1]), Some(expected[0]));
+        assert_eq!(main_panic(&[]), None);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::Context;
 
-use super::finding::{invariant, telling};
+use super::finding::{invariant, main_panic};
 use super::simulated::{SEEDS_MAX, Simulated};
 use super::table::{MUTANTS, Mutant};
 use crate::workspace::Workspace;
@@ -50,15 +50,15 @@ pub(super) struct Finding<'a> {
 impl Finding<'_> {
     fn row(&self) -> String {
         let Mutant { id, package, bug, .. } = self.mutant;
-        let told = telling(&self.panics).unwrap_or_default();
+        let message = main_panic(&self.panics).unwrap_or_default();
         let (seeds, broken) = match &self.simulated {
             Simulated::NotPart => (String::new(), ""),
             Simulated::Held => ("-".to_owned(), ""),
             Simulated::Endless => ("no end".to_owned(), ""),
             Simulated::Broken { seeds, what } => (seeds.to_string(), what.as_str()),
         };
-        let named = invariant(told).or_else(|| invariant(broken)).unwrap_or_default();
-        let seen = [told, broken].map(cell);
+        let named = invariant(message).or_else(|| invariant(broken)).unwrap_or_default();
+        let seen = [message, broken].map(cell);
         let seen = seen.iter().filter(|seen| !seen.is_empty()).cloned().collect::<Vec<_>>().join("<br>");
         format!("| {id} | {package} | {} | `{}` | {seeds} | {named} | {seen} |\n", cell(bug), self.test)
     }
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_written_anew_and_the_others_stay_as_they_are() {
+    fn a_row_is_replaced_and_the_others_stay_as_they_are() {
         let first = page("", &finding(&MUTANTS[0]));
         check(&first).unwrap();
         assert_eq!(first.matches("| not run |").count(), MUTANTS.len() - 1);
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_tells_of_other_mutants_is_found_out() {
+    fn a_page_with_other_mutants_is_detected() {
         let complete = page("", &finding(&MUTANTS[0]));
         let key = key(&MUTANTS[3]);
         let lines = complete.lines().filter(|line| !line.starts_with(&key));
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_tells_of_all_mutants() {
+    fn the_page_lists_all_mutants() {
         let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/mutants.md");
         check(&fs::read_to_string(page).unwrap()).unwrap();
     }

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn telling_names_pass() {
+    fn descriptive_names_pass() {
         assert!(findings("crates/log/src/segment.rs", "mod recovery {}\n").is_empty());
         assert!(findings("crates/log/src/base_offset.rs", "\n").is_empty());
         assert!(findings("tests/interop/golden/core/x.log", "\n").is_empty());

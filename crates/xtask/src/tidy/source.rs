@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn test_code_is_told_from_product_code() {
+    fn test_code_is_distinguished_from_product_code() {
         let text = "//! Doc.\n\nfn product() {}\n\n/// Doc.\n#[cfg(test)]\nmod tests {\n    fn t() {}\n}\n";
         let files = [file("crates/log/src/log.rs", text)];
         let (sources, findings) = Sources::parse(&files);

@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told() {
+    fn problems_are_reported() {
         let well = seen(false, vec![(BrokerId(1), Ok(vec![dir(50 << 30)]))]).classify(Some(2));
         assert!(well.healthy && well.problems.is_empty(), "{well:?}");
         let full = seen(false, vec![(BrokerId(1), Ok(vec![dir(1 << 30)]))]).classify(None);

@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_result_tells_rates_and_percentiles() {
+    fn a_result_has_rates_and_percentiles() {
         let meter = Meter::new();
         for ms in 1..=100 {
             meter.done(10, 1 << 20, Some(Duration::from_millis(ms)));

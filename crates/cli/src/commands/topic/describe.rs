@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn lags_are_told_of_those_who_lag() {
+    fn only_lagging_followers_are_shown() {
         let lag = |replica: i32, records, millis| FollowerLag { replica: BrokerId(replica), records, millis };
         assert_eq!(lag_text(None), "?");
         assert_eq!(lag_text(Some(&[lag(2, Some(0), Some(0))])), "-");
