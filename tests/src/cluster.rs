@@ -37,12 +37,7 @@ pub struct ClusterSpec {
 pub enum HarnessError {
     /// A file or process of the harness failed.
     #[error("{what}: {source}")]
-    Io {
-        /// The operation.
-        what: String,
-        /// Why it failed.
-        source: io::Error,
-    },
+    Io { what: String, source: io::Error },
     /// The program could not be built.
     #[error("cannot build klamm: {output}")]
     Build {

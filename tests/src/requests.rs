@@ -136,7 +136,6 @@ pub enum RecordError {
     Io {
         /// The record.
         path: PathBuf,
-        /// Why.
         source: std::io::Error,
     },
     /// A line is not `CLIENT API VERSION...`.

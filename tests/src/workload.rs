@@ -35,7 +35,6 @@ pub enum Fate {
     Acknowledged {
         /// The offset, if the broker reported it.
         offset: Option<Offset>,
-        /// When.
         at: Instant,
     },
     /// It was rejected, so it must not be in the log.

@@ -57,10 +57,7 @@ pub enum ControllerError {
     },
     /// The request was sent and not answered: it may have been carried out, or still be.
     #[error("no response from the controller: {cause}")]
-    OutcomeUnknown {
-        /// The error.
-        cause: RpcError,
-    },
+    OutcomeUnknown { cause: RpcError },
     /// The request is invalid, so no other controller would accept it.
     #[error("the request to the controller is invalid")]
     Impossible(#[source] RpcError),

@@ -27,7 +27,6 @@ pub enum ProducerIdError {
     BadBlock {
         /// The first id.
         first: i64,
-        /// How many.
         length: i32,
     },
 }
@@ -43,7 +42,6 @@ pub trait ProducerIdBlocks: Send + Sync + fmt::Debug {
 pub struct ControllerBlocks {
     /// The client of the active controller.
     pub client: ControllerClient,
-    /// The registration.
     pub lifecycle: BrokerLifecycle,
 }
 

@@ -4,7 +4,7 @@ use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 
 use crate::exit::Failure;
 
-/// Lets a command go on without a question.
+/// Lets a command continue without asking for confirmation.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct ConfirmArgs {
     /// Do not ask.

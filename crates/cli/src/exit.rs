@@ -51,16 +51,11 @@ pub(crate) enum Failure {
     Refused {
         /// The topic, partition or other thing.
         subject: String,
-        /// Why.
         error: ApiError,
     },
     /// The leader of a partition returned an error.
     #[error("partition {partition}: {error}")]
-    Partition {
-        partition: TopicPartition,
-        /// Why.
-        error: ClientError,
-    },
+    Partition { partition: TopicPartition, error: ClientError },
     /// Every other broker has a replica of the partition already.
     #[error("partition {partition} cannot be moved: every other broker has a replica of it")]
     NoPlace { partition: TopicPartition },
@@ -69,7 +64,6 @@ pub(crate) enum Failure {
     Line {
         /// Its number, from 1.
         number: u64,
-        /// Why.
         error: LineError,
     },
     /// A record did not arrive, or may not have.
@@ -77,7 +71,6 @@ pub(crate) enum Failure {
     Produce {
         /// Its number, from 1.
         number: u64,
-        /// Why.
         error: ProduceError,
     },
     /// Standard input cannot be read.
@@ -85,26 +78,16 @@ pub(crate) enum Failure {
     Input(#[source] io::Error),
     /// A file of the command line cannot be used.
     #[error("cannot use {}: {source}", path.display())]
-    File {
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
     /// The file of the contexts cannot be read or written.
     #[error("cannot use the contexts in {}: {source}", path.display())]
-    Contexts {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
+    Contexts { path: PathBuf, source: io::Error },
     /// A record of a measurement was not delivered.
     #[error(transparent)]
     Batch(#[from] BuildError),
     /// The arguments contradict each other, or what there is.
     #[error("{message}")]
     Usage {
-        /// The error.
         message: String,
         /// What to do instead.
         hint: &'static str,

@@ -143,7 +143,7 @@ impl From<ClientError> for Ended {
     }
 }
 
-/// Writes a line to standard error. That it is closed is no failure.
+/// Writes a line to standard error. A closed stream is not an error.
 fn warn(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }

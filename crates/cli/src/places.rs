@@ -44,7 +44,6 @@ pub(crate) enum Place {
     Beginning,
     /// After the last record.
     End,
-    /// This offset.
     Offset(Offset),
     /// This many records before the end.
     Last(i64),

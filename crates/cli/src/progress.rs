@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Between two lines in a log.
+/// The interval between two progress lines if the output is not a terminal.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Shows the progress of an operation on standard error.

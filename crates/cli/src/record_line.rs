@@ -56,11 +56,11 @@ enum LineFormat {
 /// A field of a line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 enum Field {
-    /// The topic; passed over when records are read.
+    /// The topic; ignored when records are read.
     Topic,
     /// The number of the partition.
     Partition,
-    /// The offset; passed over when records are read.
+    /// The offset; ignored when records are read.
     Offset,
     /// Milliseconds since 1970.
     Timestamp,
@@ -184,7 +184,7 @@ fn row(record: &ConsumedRecord) -> RecordRow<'_> {
     }
 }
 
-/// A separator as shells let one write it.
+/// A separator with escapes such as `\t`.
 fn unescape(text: &str) -> Result<Bytes, &'static str> {
     const BAD: &str =
         "after a backslash must follow t, n, r, 0, a backslash, or x and two hexadecimal digits";

@@ -20,7 +20,6 @@ pub enum SchemaError {
     /// A field of a structure type without a definition.
     #[error("{message}: no structure {name}")]
     UnknownStruct {
-        /// The message.
         message: String,
         /// The missing structure.
         name: String,
@@ -41,42 +40,25 @@ pub enum SchemaError {
     BadProperty {
         /// The message or its file.
         message: String,
-        /// The property.
         property: &'static str,
     },
     /// A field that no Rust code is generated for.
     #[error("{message}.{field}: {problem}")]
     Unsupported {
-        /// The message.
         message: String,
-        /// The field.
         field: String,
         /// The unsupported property.
         problem: &'static str,
     },
     /// The archive is not a readable ZIP file.
     #[error("archive: {problem} at byte {at}")]
-    BadArchive {
-        problem: &'static str,
-        /// The position.
-        at: usize,
-    },
+    BadArchive { problem: &'static str, at: usize },
     /// JSON that does not parse.
     #[error("{file}: {source}")]
-    BadJson {
-        /// The file.
-        file: String,
-        /// Why.
-        source: serde_json::Error,
-    },
+    BadJson { file: String, source: serde_json::Error },
     /// A file that cannot be read or written.
     #[error("{path}: {source}", path = path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: std::io::Error,
-    },
+    File { path: PathBuf, source: std::io::Error },
     /// rustfmt is missing or failed.
     #[error("rustfmt: {problem}")]
     Rustfmt {

@@ -11,11 +11,9 @@ use crate::schema::{Field, FieldType, Item, Message, MessageKind, Scalar, Versio
 pub enum DefaultValue {
     /// Zero, false, empty, or a structure of defaults.
     Zero,
-    /// Null.
     Null,
     /// `true`.
     True,
-    /// A number.
     Number(i64),
     /// A text that is not empty.
     Text(String),
@@ -53,7 +51,6 @@ pub struct FieldLayout {
 /// A structure; the first one of a message is the message itself.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StructLayout {
-    /// Its name.
     pub name: String,
     /// The versions of the message in which it occurs.
     pub versions: Versions,

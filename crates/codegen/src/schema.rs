@@ -223,7 +223,6 @@ pub struct Tag {
 pub struct Field {
     /// The name in the schema's upper camel case.
     pub name: String,
-    /// The type.
     pub kind: FieldType,
     /// The versions that carry the field.
     pub versions: Versions,
@@ -250,7 +249,6 @@ pub struct Field {
 /// A structure that several fields of a message share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Struct {
-    /// Its name.
     pub name: String,
     /// The versions of the message in which it may occur.
     pub versions: Versions,

@@ -19,7 +19,6 @@ pub enum DynamicError {
     /// The setting is read only at the start, or needs a separate value for each broker.
     #[error("{name} {}", if *for_all { "cannot be set for all brokers at once" } else { "can only be set where the broker is started" })]
     NotDynamic {
-        /// The setting.
         name: &'static str,
         /// Whether it could be set for one broker.
         for_all: bool,

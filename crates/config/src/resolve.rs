@@ -45,7 +45,6 @@ pub struct Candidate {
     pub name: &'static str,
     /// The value as it was given, in the unit of that name. `None` is `null`.
     pub value: Option<String>,
-    /// The place.
     pub source: Source,
 }
 
@@ -160,7 +159,7 @@ fn own_candidate(setting: &'static Setting, own: &dyn DynamicValues) -> Option<(
     Some((candidate, Some(value)))
 }
 
-/// As in Kafka, candidates before the first one named `name` are not given.
+/// As in Kafka, candidates before the first one named `name` are not reported.
 fn finish(name: &str, value: Option<String>, found: Vec<(Candidate, Option<String>)>) -> Resolved {
     let given =
         found.into_iter().map(|(candidate, _)| candidate).skip_while(|candidate| candidate.name != name);

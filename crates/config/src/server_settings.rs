@@ -43,11 +43,9 @@ pub enum SettingError {
     /// A setting of Kafka for which only the default is supported.
     #[error("{name} cannot be {value:?}: {reason}; leave it out{}", or_default(*default))]
     Refused {
-        /// The setting.
         name: &'static str,
         /// The value, cut.
         value: String,
-        /// Why.
         reason: &'static str,
         /// The only accepted value, if it is not `null`.
         default: Option<&'static str>,
@@ -65,7 +63,6 @@ fn or_default(default: Option<&'static str>) -> String {
 /// A setting that was accepted without having an effect.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Notice {
-    /// The setting.
     pub name: String,
     /// Why it has none.
     pub reason: Cow<'static, str>,

@@ -18,7 +18,6 @@ pub enum Kind {
     Long,
     /// A floating-point number of 64 bits.
     Double,
-    /// A text.
     String,
     /// Texts with commas between them.
     List,
@@ -89,7 +88,6 @@ pub(crate) enum Allowed {
 pub struct Setting {
     /// Its name in Kafka, or a name that starts with `klamm.`.
     pub name: &'static str,
-    /// Its type.
     pub kind: Kind,
     /// Its default as text. `None` is Kafka's `null`.
     pub default: Option<&'static str>,

@@ -21,7 +21,6 @@ pub enum Value {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{name} cannot be {value:?}: it must be {allowed}")]
 pub struct ValueError {
-    /// The setting.
     pub name: &'static str,
     /// The value, cut to [`Self::TEXT_LEN_MAX`] characters; of a secret, no part of it.
     pub value: String,

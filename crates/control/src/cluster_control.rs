@@ -72,7 +72,6 @@ pub struct Registered {
     pub epoch: BrokerEpoch,
 }
 
-/// A heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HeartbeatRequest {
     pub broker: BrokerId,

@@ -76,12 +76,7 @@ pub enum ControllerError {
     Overloaded,
     /// The request would create an entry that is too large for the log; nothing was executed.
     #[error("the change has {bytes} bytes, more than {max}")]
-    TooLarge {
-        /// Its size.
-        bytes: usize,
-        /// The limit.
-        max: usize,
-    },
+    TooLarge { bytes: usize, max: usize },
     /// The controller lost its leadership after it had appended the change, which may still be committed.
     #[error("the controller lost its leadership before the change was committed")]
     Interrupted,

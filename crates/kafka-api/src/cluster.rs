@@ -33,7 +33,6 @@ pub(crate) fn is_internal(topic: &str) -> bool {
 
 /// This broker, with its access to the metadata and the controller. Shared by all handlers.
 pub struct Cluster {
-    /// This broker's id.
     pub broker: BrokerId,
     /// 22 characters of URL-safe base64.
     pub cluster_id: Arc<str>,

@@ -40,18 +40,13 @@ pub(crate) enum DevError {
     Layout(#[from] LayoutError),
     /// A process cannot be started.
     #[error("node {node} cannot be started: {source}")]
-    Start {
-        node: u16,
-        /// Why.
-        source: io::Error,
-    },
+    Start { node: u16, source: io::Error },
     /// A node ended before the cluster was ready.
     #[error("node {node} ended before it was ready ({status}); the end of {}:\n{end}", log.display())]
     Ended {
         node: u16,
         /// How its process ended.
         status: String,
-        /// Its log.
         log: PathBuf,
         /// The last lines of it.
         end: String,

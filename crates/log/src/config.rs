@@ -126,7 +126,6 @@ pub enum ConfigError {
     /// The value means something in Kafka that is not built here.
     #[error("value {value:?} for {name} is not supported yet: only the default, {default}, is")]
     NotSupported {
-        /// The setting.
         name: &'static str,
         value: String,
         /// The only value that is supported.

@@ -48,7 +48,6 @@ impl<T> Describe<T> for io::Result<T> {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("log directory {dir} is out of service: {reason}")]
 pub struct DirOffline {
-    /// The directory.
     pub dir: PathBuf,
     /// The failure that took it out of service.
     pub reason: String,
@@ -186,12 +185,7 @@ pub enum ReadError {
     },
     /// The bytes are damaged (`CORRUPT_MESSAGE`).
     #[error("{path} is damaged at byte {position}: {reason}")]
-    Corrupt {
-        /// The file.
-        path: PathBuf,
-        position: u64,
-        reason: BatchError,
-    },
+    Corrupt { path: PathBuf, position: u64, reason: BatchError },
     /// The offset is in a damaged range that awaits repair (`KAFKA_STORAGE_ERROR`).
     #[error("offset {offset} is in the damaged range {range}")]
     Damaged {
@@ -221,23 +215,15 @@ pub enum LogError {
     Deleted(TopicPartition),
     /// Another process has locked the log directory.
     #[error("{path} is in use by another process: stop that, or give another directory")]
-    InUse {
-        /// The directory.
-        path: PathBuf,
-    },
+    InUse { path: PathBuf },
     /// A small file that cannot be rebuilt is invalid.
     #[error("{path} is damaged: {reason}")]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        reason: String,
-    },
+    Damaged { path: PathBuf, reason: String },
     /// An offset was given that the operation does not allow.
     #[error(
         "cannot {verb} to offset {offset}: the log has {log_start_offset}..{log_end_offset}, high watermark {high_watermark}"
     )]
     OutOfRange {
-        /// The operation.
         verb: &'static str,
         /// The offset given.
         offset: Offset,

@@ -57,34 +57,19 @@ pub enum InspectError {
     Damaged(LogError),
     /// A file was expected, and this is a directory.
     #[error("{path} is a directory")]
-    IsDirectory {
-        /// The directory.
-        path: PathBuf,
-    },
+    IsDirectory { path: PathBuf },
     /// A directory was expected, and this is a file.
     #[error("{path} is not a directory")]
-    NotDirectory {
-        /// The file.
-        path: PathBuf,
-    },
+    NotDirectory { path: PathBuf },
     /// The name is not that of a log's file.
     #[error("{path} does not have the name of a log's file")]
-    UnknownKind {
-        /// The file.
-        path: PathBuf,
-    },
+    UnknownKind { path: PathBuf },
     /// The directory has nothing in it.
     #[error("{path} is empty")]
-    EmptyDirectory {
-        /// The directory.
-        path: PathBuf,
-    },
+    EmptyDirectory { path: PathBuf },
     /// The directory contains neither the files of a partition nor directories of partitions.
     #[error("{path} contains no log")]
-    NoLog {
-        /// The directory.
-        path: PathBuf,
-    },
+    NoLog { path: PathBuf },
 }
 
 impl From<LogError> for InspectError {

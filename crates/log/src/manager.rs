@@ -138,11 +138,7 @@ pub enum ManagerError {
     /// The partition has files in a directory but no open log: opening it at the start failed, or its creation was
     /// interrupted. The files are left alone, and an operator must look at them.
     #[error("partition {partition} has files in {path} that belong to no open log")]
-    Occupied {
-        partition: TopicPartition,
-        /// Its directory.
-        path: PathBuf,
-    },
+    Occupied { partition: TopicPartition, path: PathBuf },
     /// The partition has no log here.
     #[error("partition {0} has no log here")]
     Unknown(TopicPartition),

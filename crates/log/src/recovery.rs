@@ -60,7 +60,6 @@ pub struct OpenOptions {
     pub log_start_offset: Offset,
     /// The high watermark in the directory's checkpoint; zero if there is none.
     pub high_watermark: Offset,
-    /// The time now.
     pub now: Timestamp,
 }
 

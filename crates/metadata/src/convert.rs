@@ -38,11 +38,7 @@ pub enum RecordError {
     },
     /// The bytes are not protobuf of that message.
     #[error("malformed {what}")]
-    Malformed {
-        /// The message.
-        what: &'static str,
-        source: prost::DecodeError,
-    },
+    Malformed { what: &'static str, source: prost::DecodeError },
     /// A type of record from a newer binary, or garbage.
     #[error("unknown record type {record_type}")]
     UnknownType {

@@ -30,10 +30,7 @@ pub enum ReplayError {
     },
     /// Another topic has this id, or it is the reserved zero id.
     #[error("topic id {topic} is taken")]
-    TopicIdTaken {
-        /// The identity.
-        topic: TopicId,
-    },
+    TopicIdTaken { topic: TopicId },
     /// Another topic has this name, or one that differs only in `.` and `_`.
     #[error("topic name {name} is taken by {topic}")]
     TopicNameTaken {
@@ -43,10 +40,7 @@ pub enum ReplayError {
     },
     /// There is no such topic.
     #[error("topic {topic} does not exist")]
-    UnknownTopic {
-        /// The identity.
-        topic: TopicId,
-    },
+    UnknownTopic { topic: TopicId },
     /// Settings of a topic that does not exist.
     #[error("topic {name} does not exist")]
     UnknownTopicName { name: TopicName },

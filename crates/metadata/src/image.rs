@@ -46,15 +46,11 @@ impl Default for MetadataProvenance {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MetadataImage {
     pub provenance: MetadataProvenance,
-    /// Topics and partitions.
     pub topics: TopicsImage,
-    /// Brokers.
     pub cluster: ClusterImage,
     /// Replicas that their brokers cannot serve.
     pub offline: OfflineReplicasImage,
-    /// Settings.
     pub configs: ConfigurationsImage,
-    /// Feature levels.
     pub features: FeaturesImage,
     /// Producer ids given away.
     pub producer_ids: ProducerIdsImage,

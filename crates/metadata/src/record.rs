@@ -21,14 +21,12 @@ pub enum MetadataRecord {
     },
     /// A topic exists, without partitions yet.
     TopicCreated {
-        /// Its identity.
         id: TopicId,
         /// Its name, which no other topic has at this time.
         name: TopicName,
     },
     /// A topic was deleted, with its partitions and settings.
     TopicDeleted {
-        /// Its identity.
         id: TopicId,
     },
     /// A partition exists.
@@ -36,14 +34,12 @@ pub enum MetadataRecord {
         topic: TopicId,
         /// The number that follows the topic's last partition.
         partition: PartitionId,
-        /// Its state.
         registration: PartitionRegistration,
     },
     PartitionChanged(PartitionChanged),
     /// A setting has a new value, or none of its own any more.
     ConfigChanged {
         resource: ConfigResource,
-        /// Its name.
         key: String,
         /// The value; `None` removes it.
         value: Option<String>,

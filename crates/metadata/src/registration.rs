@@ -38,7 +38,6 @@ identity!(
 pub enum SecurityProtocol {
     /// Neither encryption nor authentication.
     Plaintext,
-    /// TLS.
     Ssl,
     /// SASL on a bare connection.
     SaslPlaintext,

@@ -12,39 +12,19 @@ use crate::origin::Origin;
 pub enum ConfigError {
     /// The file cannot be read.
     #[error("cannot read {}: {source}", path.display())]
-    ReadFile {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
+    ReadFile { path: PathBuf, source: io::Error },
     /// The path is that of a directory.
     #[error("{} is a directory; name the file in it", path.display())]
-    Directory {
-        /// The directory.
-        path: PathBuf,
-    },
+    Directory { path: PathBuf },
     /// The file is too large to be a configuration.
     #[error("{} has {bytes} bytes, no configuration is that long", path.display())]
-    FileTooLong {
-        /// The file.
-        path: PathBuf,
-        /// Its length.
-        bytes: u64,
-    },
+    FileTooLong { path: PathBuf, bytes: u64 },
     /// All users can change the file.
     #[error("{path} can be written by anybody; run: chmod o-w {path}", path = path.display())]
-    WritableByAll {
-        /// The file.
-        path: PathBuf,
-    },
+    WritableByAll { path: PathBuf },
     /// The file is not text, or mixes encodings.
     #[error("{} {source}", path.display())]
-    Encoding {
-        /// The file.
-        path: PathBuf,
-        source: EncodingError,
-    },
+    Encoding { path: PathBuf, source: EncodingError },
     /// A variable that another image of Kafka reads for a setting.
     #[error("variable {variable}: another image reads it; here {write} sets the same")]
     OtherImage {
@@ -57,11 +37,7 @@ pub enum ConfigError {
     VariableNoText { variable: String },
     /// The file is not in the properties format.
     #[error("{} {source}", path.display())]
-    Format {
-        /// The file.
-        path: PathBuf,
-        source: PropertiesError,
-    },
+    Format { path: PathBuf, source: PropertiesError },
     /// An override without a value.
     #[error("--override {text:?} must be name=value")]
     Override {
@@ -73,13 +49,11 @@ pub enum ConfigError {
     Setting {
         /// The source of the setting.
         origin: Origin,
-        /// Why.
         source: SettingError,
     },
     /// A required setting is missing.
     #[error("{name} is missing: {fix}")]
     Missing {
-        /// The setting.
         name: &'static str,
         /// The value to use.
         fix: String,
@@ -87,7 +61,6 @@ pub enum ConfigError {
     /// A setting contradicts others, or is malformed.
     #[error("{origin}: {name} {problem}")]
     Unfit {
-        /// The setting.
         name: &'static str,
         /// The source of the setting.
         origin: Origin,

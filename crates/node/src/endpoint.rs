@@ -72,7 +72,6 @@ pub fn host_and_port(text: &str) -> Option<(String, u16)> {
 /// A voter of the metadata quorum: `id@host:port`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Voter {
-    /// The node.
     pub id: i32,
     /// The host of the controller.
     pub host: String,

@@ -13,10 +13,8 @@ use crate::storage::StorageError;
 /// Why a node does not start, or stops by itself. Each error is one line with a solution, if there is one.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// The settings.
     #[error("{0}")]
     Config(ConfigErrors),
-    /// The directories.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The broker does not start.
@@ -44,16 +42,11 @@ pub enum NodeError {
         name: String,
         /// The setting that it comes from.
         setting: &'static str,
-        /// Why.
         source: io::Error,
     },
     /// A client listener does not start.
     #[error("cannot start listener {name}: {source}; free the port or change listeners")]
-    Listener {
-        name: String,
-        /// Why.
-        source: ListenerError,
-    },
+    Listener { name: String, source: ListenerError },
     /// A client listener cannot be protected as its settings say.
     #[error("listener {name} {problem}")]
     ListenerSecurity { name: String, problem: String },
@@ -76,11 +69,7 @@ pub enum NodeError {
     Table(#[from] TableError),
     /// Threads or signal handlers cannot be created.
     #[error("cannot {what}: {source}")]
-    System {
-        what: &'static str,
-        /// Why.
-        source: io::Error,
-    },
+    System { what: &'static str, source: io::Error },
     /// A task ended unexpectedly. This is a bug, and was logged.
     #[error("{what} ended unexpectedly")]
     TaskEnded { what: &'static str },

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Origin {
     File {
-        /// The file.
         path: PathBuf,
         /// The line, from 1.
         line: usize,
@@ -14,7 +13,6 @@ pub enum Origin {
     /// In the environment.
     Variable(String),
     CommandLine,
-    /// The default.
     Default,
 }
 

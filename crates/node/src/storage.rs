@@ -22,16 +22,10 @@ const KAFKA_METADATA_DIR: &str = "__cluster_metadata-0";
 pub enum StorageError {
     /// A directory cannot be made or read.
     #[error("log directory {} cannot be used: {source}", path.display())]
-    Unusable {
-        /// The directory.
-        path: PathBuf,
-        /// Why.
-        source: LogError,
-    },
+    Unusable { path: PathBuf, source: LogError },
     /// A directory belongs to another node.
     #[error("{path} belongs to node {theirs}, and this is node {ours}; give node {ours} another directory (log.dirs)", path = path.display())]
     OfAnotherNode {
-        /// The directory.
         path: PathBuf,
         /// Its node.
         theirs: BrokerId,
@@ -41,7 +35,6 @@ pub enum StorageError {
     /// Directories of several clusters, or of another one than the settings name.
     #[error("{path} belongs to cluster {theirs}, and this node to {ours}; use the directory of {ours}, or set CLUSTER_ID={theirs}", path = path.display())]
     OfAnotherCluster {
-        /// The directory.
         path: PathBuf,
         /// Its cluster.
         theirs: String,
@@ -50,14 +43,10 @@ pub enum StorageError {
     },
     /// A directory contains metadata of Apache Kafka, which has another format.
     #[error("{path} contains metadata of Apache Kafka; give this node a new directory (log.dirs)", path = path.display())]
-    OfKafka {
-        /// The directory.
-        path: PathBuf,
-    },
+    OfKafka { path: PathBuf },
     /// The directories belong to different quorums.
     #[error("{path} belongs to quorum {theirs}, and another directory of this node to {ours}: one of them is from before or after the quorum was created again; remove that one from log.dirs", path = path.display())]
     OfAnotherQuorum {
-        /// The directory.
         path: PathBuf,
         theirs: QuorumId,
         /// The quorum of the others.

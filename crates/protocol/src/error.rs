@@ -9,7 +9,6 @@ pub enum DecodeError {
     /// The version is not one that Kafka 4.4 serves.
     #[error("{message} has no version {version}")]
     UnsupportedVersion {
-        /// The message.
         message: &'static str,
         /// The version asked for.
         version: i16,
@@ -19,7 +18,6 @@ pub enum DecodeError {
     Truncated {
         /// Where the value begins.
         at: usize,
-        /// Its length.
         needed: usize,
         /// What there is.
         remaining: usize,
@@ -29,7 +27,6 @@ pub enum DecodeError {
     NegativeLength {
         /// Where the length stands.
         at: usize,
-        /// The length.
         length: i32,
     },
     /// Null for a field that is never null in this version.
@@ -93,7 +90,6 @@ pub enum DecodeError {
     TagOrder {
         /// Where the value of the tag would begin.
         at: usize,
-        /// The tag.
         tag: u32,
         /// The tag before it.
         previous: u32,
@@ -103,7 +99,6 @@ pub enum DecodeError {
     TagSize {
         /// Where the field's value really ends.
         at: usize,
-        /// The tag.
         tag: u32,
         /// How many bytes are left of its declared size.
         unread: usize,
@@ -134,7 +129,6 @@ pub enum EncodeError {
     /// The version is not one that Kafka 4.4 serves.
     #[error("{message} has no version {version}")]
     UnsupportedVersion {
-        /// The message.
         message: &'static str,
         /// The version asked for.
         version: i16,
@@ -159,7 +153,6 @@ pub enum EncodeError {
     /// A text, array or byte field longer than its length prefix can tell.
     #[error("value of length {length}, at most {max} can be written")]
     TooLong {
-        /// The length.
         length: usize,
         /// The most that the prefix can tell.
         max: usize,

@@ -30,7 +30,6 @@ pub enum FrameError {
     TooLong {
         /// The declared length.
         len: usize,
-        /// The limit.
         max: usize,
     },
 }

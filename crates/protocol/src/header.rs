@@ -6,7 +6,6 @@ use crate::{ApiKey, DecodeError, EncodeError, Reader, Writer};
 /// A request that is known to this build, before its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHead {
-    /// The API.
     pub key: ApiKey,
     /// The version of the body; one that can be decoded.
     pub version: i16,
@@ -29,7 +28,6 @@ pub enum HeaderError {
     /// (KIP-511), for all others the connection ends.
     #[error("{key} has no version {version}")]
     UnsupportedVersion {
-        /// The API.
         key: ApiKey,
         /// The version in the frame.
         version: i16,

@@ -12,7 +12,7 @@ use crate::decompress::{CodecError, CodecMemory, Decompressor};
 use crate::error::RecordError;
 use crate::varint::{self, Decoded, VARLONG_LEN_MAX};
 
-/// Why a walk cannot go on.
+/// Why a scan cannot continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     Record(RecordError),

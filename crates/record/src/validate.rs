@@ -137,7 +137,6 @@ pub enum ValidationError {
     RecordTooLong {
         /// The record's position, from 0.
         index: u32,
-        /// Its length.
         len: usize,
         /// The topic's limit.
         max: usize,

@@ -13,7 +13,6 @@ pub(crate) struct Options {
     arguments: Vec<String>,
 }
 
-/// Runs the command.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
     let mut build = cargo(&workspace.root);
     command::run(build.args(["build", "--release", "--locked", "-p", "klamm", "-p", "klamm-bench"]))?;

@@ -41,7 +41,6 @@ enum Part {
     Containers,
 }
 
-/// Runs the command.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
     let program = || match std::env::var_os("KLAMM_BIN") {
         Some(named) => Ok(std::path::absolute(named)?),

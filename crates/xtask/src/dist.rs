@@ -31,7 +31,6 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "fish/vendor_completions.d/klamm.fish"),
 ];
 
-/// Runs the command.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
     for file in make(workspace, &build(workspace, &options.profile)?)? {
         println!("{}", file.display());

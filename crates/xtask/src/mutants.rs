@@ -40,7 +40,6 @@ pub(crate) struct Options {
     table: bool,
 }
 
-/// Runs the command.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
     for id in &options.only {
         ensure!(

@@ -17,10 +17,7 @@ pub(crate) enum Verdict {
         output: String,
     },
     /// All tests passed.
-    Survived {
-        /// How many.
-        tests: usize,
-    },
+    Survived { tests: usize },
     /// No test was run, so nothing is known.
     NoTests,
     /// The program ended otherwise than by failing tests.

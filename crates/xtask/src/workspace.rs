@@ -49,7 +49,6 @@ pub(crate) struct Dependency {
 /// Something cargo builds from a package.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Target {
-    /// Its name.
     pub(crate) name: String,
     /// `lib`, `bin`, `test`, `bench`, `example`, `custom-build`.
     pub(crate) kind: Vec<String>,

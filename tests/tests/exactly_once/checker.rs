@@ -29,7 +29,6 @@ pub(crate) struct Evidence {
     pub(crate) offsets: BTreeMap<i32, i64>,
 }
 
-/// The result.
 #[derive(Default, Debug)]
 pub(crate) struct CheckResult {
     /// The first few; empty for a correct copy.

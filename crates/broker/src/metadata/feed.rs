@@ -40,18 +40,10 @@ pub enum FeedError {
     Snapshot(#[source] SnapshotError),
     /// This binary cannot decode an entry.
     #[error("the entry at offset {offset} cannot be read")]
-    Entry {
-        offset: Offset,
-        /// Why.
-        source: RecordError,
-    },
+    Entry { offset: Offset, source: RecordError },
     /// The records of an entry contradict the current image.
     #[error("the entry at offset {offset} contradicts the applied metadata")]
-    Replay {
-        offset: Offset,
-        /// Why.
-        source: ReplayError,
-    },
+    Replay { offset: Offset, source: ReplayError },
     /// This node has applied entries that the quorum does not have, as confirmed by a majority.
     #[error(
         "the quorum has committed the metadata before offset {committed_end} and this node had applied {applied}: the controllers' disks were replaced by older copies, and what was acknowledged since then is lost; start this node again to go on without it"

@@ -17,23 +17,51 @@ pub(crate) enum Row<'a> {
     /// A record of the batch before it.
     Record(RecordRow<'a>),
     /// Bytes that are not a batch, or a batch with unreadable records.
-    Damage { position: u64, size: u64, reason: String },
+    Damage {
+        position: u64,
+        size: u64,
+        reason: String,
+    },
     /// An entry of an offset index: the batch that ends at `offset` starts at `target`.
-    OffsetEntry { position: u64, offset: i64, target: u32 },
+    OffsetEntry {
+        position: u64,
+        offset: i64,
+        target: u32,
+    },
     /// An entry of a time index.
-    TimeEntry { position: u64, timestamp_ms: i64, offset: i64 },
+    TimeEntry {
+        position: u64,
+        timestamp_ms: i64,
+        offset: i64,
+    },
     /// An entry of a transaction index.
-    TxnEntry { position: u64, producer_id: i64, first_offset: i64, last_offset: i64, last_stable_offset: i64 },
+    TxnEntry {
+        position: u64,
+        producer_id: i64,
+        first_offset: i64,
+        last_offset: i64,
+        last_stable_offset: i64,
+    },
     /// Bytes of an index that cannot be an entry.
-    InvalidEntry { position: u64 },
+    InvalidEntry {
+        position: u64,
+    },
     /// An entry of a producer snapshot.
     Producer(ProducerRow),
     /// An entry of a leader epoch checkpoint.
-    LeaderEpoch { epoch: i32, start_offset: i64 },
-    /// A topic's id.
-    TopicId { topic_id: String },
+    LeaderEpoch {
+        epoch: i32,
+        start_offset: i64,
+    },
+    TopicId {
+        topic_id: String,
+    },
     /// An entry of a checkpoint with an offset per partition.
-    PartitionOffset { topic: &'a str, partition: i32, offset: i64 },
+    PartitionOffset {
+        topic: &'a str,
+        partition: i32,
+        offset: i64,
+    },
     /// The identity of a log directory.
     MetaProperties {
         cluster_id: &'a str,
@@ -44,10 +72,11 @@ pub(crate) enum Row<'a> {
         quorum_id: Option<String>,
     },
     /// The mark of an orderly shutdown.
-    CleanShutdown { broker_epoch: i64 },
+    CleanShutdown {
+        broker_epoch: i64,
+    },
 }
 
-/// A batch.
 #[derive(Debug, Serialize)]
 pub(crate) struct BatchRow {
     pub(crate) position: u64,
@@ -73,7 +102,6 @@ pub(crate) struct BatchRow {
     pub(crate) crc_ok: bool,
 }
 
-/// A record.
 #[derive(Debug, Serialize)]
 pub(crate) struct RecordRow<'a> {
     pub(crate) offset: i64,

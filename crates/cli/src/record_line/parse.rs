@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::{Encoding, Field, LineArgs, LineFormat, WrittenRecord};
 
-/// Why a line is no record.
+/// Why a line cannot be parsed as a record.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum LineError {
     /// Fewer separators than there are between the fields.

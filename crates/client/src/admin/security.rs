@@ -96,7 +96,7 @@ impl<'a> SecurityAdmin<'a> {
         Ok(())
     }
 
-    /// Takes all passwords of a user away.
+    /// Deletes all passwords of a user.
     ///
     /// # Errors
     /// [`ClientError`] if there is no response, or the cluster refuses; RESOURCE_NOT_FOUND if there is no such user.

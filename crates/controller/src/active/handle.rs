@@ -55,7 +55,6 @@ pub(crate) enum Command {
     Session(SessionEvent),
     /// An observation about whether a broker is alive.
     Evidence(BrokerId, BrokerEpoch, Evidence),
-    /// Change the voters.
     ChangeVoters(VoterChange, oneshot::Sender<Result<(), ControllerError>>),
     /// Return the voters and the progress of all replicas.
     Describe(oneshot::Sender<Result<QuorumView, ControllerError>>),

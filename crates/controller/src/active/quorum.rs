@@ -12,11 +12,9 @@ use crate::raft::{ControllerNode, Metrics};
 pub(crate) enum VoterChange {
     /// Adds a node as learner: it replicates but does not vote.
     AddLearner(u64, ControllerNode),
-    /// Removes a learner.
     RemoveLearner(u64),
     /// Makes a learner a voter.
     AddVoter(u64),
-    /// Removes a voter.
     RemoveVoter(u64),
 }
 

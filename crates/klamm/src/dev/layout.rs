@@ -32,39 +32,22 @@ const OWN_SETTINGS: [&str; 10] = [
 pub(crate) enum LayoutError {
     /// A file or directory.
     #[error("cannot {verb} {}: {source}", path.display())]
-    File {
-        verb: &'static str,
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
+    File { verb: &'static str, path: PathBuf, source: io::Error },
     /// The directory has a cluster of another size.
     #[error("{dir} has a cluster of {has} nodes; leave --brokers out, or give another --data directory", dir = dir.display())]
     OtherSize {
-        /// The directory.
         dir: PathBuf,
         /// Its nodes.
         has: u16,
     },
     /// The file of the cluster cannot be understood.
     #[error("{path} does not say {what}; remove {dir} to start with a new cluster", path = path.display(), dir = dir.display())]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        what: String,
-        /// Its directory.
-        dir: PathBuf,
-    },
+    Damaged { path: PathBuf, what: String, dir: PathBuf },
     /// Nodes find each other by these ports, which the cluster has written down.
     #[error(
         "port {port} of node {node} is in use, perhaps by another run of this cluster; stop that, or give another --data directory"
     )]
-    PortTaken {
-        /// The node.
-        node: u16,
-        /// The port.
-        port: u16,
-    },
+    PortTaken { node: u16, port: u16 },
     /// A node could not start with its settings, or would put its records elsewhere.
     #[error("{problem}")]
     Settings {
@@ -75,16 +58,12 @@ pub(crate) enum LayoutError {
     #[error(
         "--set {name}: `klamm dev` gives each node its own; `klamm server` starts single nodes with any settings"
     )]
-    OwnSetting {
-        /// The setting.
-        name: String,
-    },
+    OwnSetting { name: String },
     /// No free ports.
     #[error("no free port can be found: {0}")]
     NoPort(#[source] io::Error),
 }
 
-/// One node.
 #[derive(Clone, Debug)]
 pub(super) struct NodePlan {
     pub(super) id: u16,

@@ -16,7 +16,6 @@ pub enum ConfigKind {
     Long,
     /// A floating-point number of 64 bits.
     Double,
-    /// A text.
     String,
     /// Texts with commas between them.
     List,
@@ -40,7 +39,6 @@ pub struct TopicConfigDef {
     pub default: &'static str,
     /// The broker properties with its default, in order of precedence. Empty if there is none.
     pub broker_synonyms: &'static [BrokerSynonym],
-    /// The description.
     pub doc: &'static str,
     slot: Slot,
 }
@@ -105,7 +103,6 @@ impl TopicConfigDef {
         definitions().iter().find(|def| def.name == name)
     }
 
-    /// Its type.
     #[must_use]
     pub fn kind(&self) -> ConfigKind {
         match self.slot {

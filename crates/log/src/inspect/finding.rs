@@ -42,15 +42,11 @@ pub struct Finding {
     pub problem: Problem,
 }
 
-/// The problem.
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
     /// A file or directory could not be read.
     #[error("cannot be read: {reason}")]
-    Unreadable {
-        /// Why.
-        reason: InspectError,
-    },
+    Unreadable { reason: InspectError },
     /// Bytes are no batch.
     #[error("{bytes} bytes are not a valid batch: {reason}")]
     NoBatch {
@@ -64,7 +60,6 @@ pub enum Problem {
     TornWrite {
         /// Why they are not a valid batch.
         reason: BatchError,
-        /// How many bytes.
         bytes: u64,
     },
     /// A batch's checksum is wrong.
@@ -75,10 +70,7 @@ pub enum Problem {
     },
     /// The records of a batch cannot be read, though its checksum is right.
     #[error("the records are invalid: {reason}")]
-    Records {
-        /// Why.
-        reason: BatchError,
-    },
+    Records { reason: BatchError },
     /// The records were not looked at.
     #[error("the records take more than {limit} bytes and were not checked")]
     RecordsTooLarge {
@@ -95,10 +87,7 @@ pub enum Problem {
     },
     /// A record of a control batch is not a valid control record.
     #[error("{reason}")]
-    Control {
-        /// Why.
-        reason: ControlError,
-    },
+    Control { reason: ControlError },
     /// The header's max timestamp is not that of the records.
     #[error("the header has max timestamp {field}, the records have {found}")]
     MaxTimestamp {
@@ -160,10 +149,7 @@ pub enum Problem {
     IndexOrder,
     /// An index ends in entries of zeros.
     #[error("the last {entries} entries are zeros")]
-    IndexUnused {
-        /// How many.
-        entries: u64,
-    },
+    IndexUnused { entries: u64 },
     /// An entry of the offset index points to where no batch starts.
     #[error("the entry points to byte {target} of the segment, where no batch starts")]
     OffsetEntryNoBatch {
@@ -183,7 +169,6 @@ pub enum Problem {
     /// An entry of the time index gives another timestamp than the largest up to its offset.
     #[error("the entry says that the largest timestamp so far is {entry}, but that is {found}")]
     TimeEntryWrong {
-        /// The entry's timestamp.
         entry: Timestamp,
         /// The largest of the batches up to the entry's offset.
         found: Timestamp,

@@ -34,7 +34,6 @@ pub struct StartReport {
 /// The result of one directory.
 #[derive(Debug)]
 pub struct DirStart {
-    /// The directory.
     pub path: PathBuf,
     /// Its content, or why it is not in service.
     pub result: Result<DirContent, LogError>,

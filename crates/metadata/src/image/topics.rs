@@ -10,7 +10,6 @@ use crate::{PartitionChanged, PartitionRegistration, PersistentMap};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicImage {
-    /// Its identity.
     pub id: TopicId,
     pub name: TopicName,
     partitions: PersistentMap<PartitionId, Arc<PartitionRegistration>>,

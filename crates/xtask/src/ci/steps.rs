@@ -8,7 +8,6 @@ use super::{Context, fuzz, test};
 use crate::command::{cargo, run};
 use crate::{mutants, test_programs, tidy};
 
-/// One step.
 pub(super) struct Step {
     /// Its name for `--only`.
     pub(super) name: &'static str,
@@ -17,7 +16,6 @@ pub(super) struct Step {
     pub(super) run: fn(&Context<'_>) -> anyhow::Result<()>,
 }
 
-/// All steps.
 pub(super) const STEPS: [Step; 9] = [
     Step { name: "fmt", what: "sources are formatted", run: fmt },
     Step { name: "clippy", what: "no warnings", run: clippy },

@@ -22,7 +22,6 @@ pub(crate) struct Mutant {
     pub(crate) id: &'static str,
     /// The package that contains it.
     pub(crate) package: &'static str,
-    /// The bug.
     pub(crate) bug: &'static str,
     /// The tests that must catch it.
     pub(crate) tests: Tests,

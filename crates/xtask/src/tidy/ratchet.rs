@@ -11,7 +11,6 @@ const HEADER: &str = "\
 # A number may only fall; `cargo xtask tidy --update` lowers and removes, and never adds.
 ";
 
-/// The exceptions.
 pub(super) struct Ratchet {
     path: &'static str,
     /// Each entry with its line number.

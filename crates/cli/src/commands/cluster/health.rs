@@ -19,7 +19,7 @@ const FREE_PER_MILLE_MIN: u64 = 20;
 /// The space that nodes leave free on a disk, in bytes, or as a fraction of a smaller disk.
 const RESERVE: u64 = 64 << 20;
 const RESERVE_PART: u64 = 20;
-/// Between two looks while something is waited for.
+/// The polling interval of `--wait` and `--watch`.
 const TICK: Duration = Duration::from_millis(200);
 
 /// Options of the check.

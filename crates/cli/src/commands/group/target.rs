@@ -1,4 +1,4 @@
-//! From where a group is to go on.
+//! The position at which a group should continue.
 
 use std::collections::BTreeMap;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::Instant;
 
-/// How far the clockwork may run ahead of those who send: more waits in its own time, which is not lost, as a request's
-/// due time follows from its number.
+/// How far the timer may run ahead of the senders. Beyond that it waits, which hides no latency, since a request's due
+/// time follows from its number.
 const AHEAD_MAX: usize = 1024;
 
 /// A request to send.
