@@ -188,6 +188,13 @@ impl FollowerFetches for ReplicaFetchers {
         }
     }
 
+    fn report_flushed(&self, partition: &PartitionHandle, leader: BrokerId, fetch: FollowerFetch) {
+        let key = PartitionKey::of(partition);
+        if let Some(session) = self.shared.session(leader, key) {
+            session.report_flushed(key, fetch);
+        }
+    }
+
     fn cancel(&self, partition: &PartitionHandle, id: FetchId) {
         let key = PartitionKey::of(partition);
         let sessions: Vec<_> = self.shared.sessions().by_stream.values().cloned().collect();

@@ -29,6 +29,8 @@ struct Alone;
 impl FollowerFetches for Alone {
     fn send(&self, _: &PartitionHandle, _: FetchId, _: BrokerId, _: FollowerFetch) {}
 
+    fn report_flushed(&self, _: &PartitionHandle, _: BrokerId, _: FollowerFetch) {}
+
     fn cancel(&self, _: &PartitionHandle, _: FetchId) {}
 }
 

@@ -118,6 +118,9 @@ pub enum Effect {
         leader: BrokerId,
         fetch: FollowerFetch,
     },
+    /// Send the leader the outstanding fetch again, because its flushed offset has advanced. The fetch keeps its
+    /// place and still gets one response, which may already be on its way.
+    ReportFlushed { leader: BrokerId, fetch: FollowerFetch },
     /// The response to this fetch is no longer needed.
     CancelFetch(FetchId),
     /// Read within the bounds and respond to the follower. If there is nothing to read, hold the response, and get

@@ -91,8 +91,11 @@ pub struct FollowerFetch {
     pub broker_epoch: BrokerEpoch,
     /// The leader epoch that the follower knows.
     pub leader_epoch: LeaderEpoch,
-    /// The offset to read from. It also acknowledges that the follower has everything before it.
+    /// The offset to read from: the follower's log end. It acknowledges nothing.
     pub offset: Offset,
+    /// Acknowledges that the follower has everything before it: on disk, or with `write.caching=true` in the page
+    /// cache. At most `offset`.
+    pub flushed_offset: Offset,
     /// The epoch of its last record before `offset`, or [`LeaderEpoch::NONE`].
     pub last_epoch: LeaderEpoch,
     /// The first offset of its log.
@@ -100,6 +103,15 @@ pub struct FollowerFetch {
     /// Its high watermark. If the leader's is higher, the leader responds at once even without new records
     /// (KIP-1166).
     pub high_watermark: Offset,
+}
+
+impl FollowerFetch {
+    /// Whether this is the fetch `earlier` with a higher flushed offset.
+    #[must_use]
+    pub fn updates(&self, earlier: &Self) -> bool {
+        let identity = |fetch: &Self| (fetch.broker, fetch.broker_epoch, fetch.leader_epoch, fetch.offset);
+        identity(self) == identity(earlier) && self.flushed_offset > earlier.flushed_offset
+    }
 }
 
 /// What a follower needs to know about fetched records.
@@ -113,11 +125,14 @@ pub struct FetchedRecords {
     pub high_watermark: Offset,
     /// The leader's first offset.
     pub log_start_offset: Offset,
+    /// The leader's log end. `None` from a leader of format version 1, which takes the offset of a fetch as
+    /// acknowledged.
+    pub leader_end_offset: Option<Offset>,
 }
 
 impl Hash for FetchedRecords {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.end_offset, self.high_watermark, self.log_start_offset).hash(state);
+        (self.end_offset, self.high_watermark, self.log_start_offset, self.leader_end_offset).hash(state);
         for start in &self.epoch_starts {
             (start.epoch, start.start_offset).hash(state);
         }
@@ -223,6 +238,8 @@ pub enum Event {
     Flushed(FlushToken),
     /// A follower sent a fetch request.
     FollowerFetched { id: FollowerFetchId, fetch: FollowerFetch },
+    /// A follower repeated its fetch with a higher flushed offset. This gets no response.
+    FollowerFlushed(FollowerFetch),
     /// A fetch of this replica got a result.
     FetchAnswered { fetch: FetchId, answer: FetchResponse },
     /// A proposal of this replica got a result.

@@ -1,7 +1,7 @@
 //! The follower role: fetches and appends records, and truncates its log where it diverges from the leader's.
 //!
 //! ```text
-//!   Ready ──Fetch──▶ Outstanding ──Records──▶ (append, flush) ──▶ Ready
+//!   Ready ──Fetch──▶ Outstanding ──Records──▶ (append, start a flush) ──▶ Ready
 //!     ▲                  │ Diverging, out of range ──▶ (truncate) ──▶ Ready
 //!     │                  │ Unreachable, NotLeader, Unknown…, Log… ──▶ BackingOff ──time or metadata──▶ Ready
 //!     │                  │ Fenced ──▶ AwaitingMetadata
@@ -17,27 +17,33 @@ use crate::effect::Effect;
 use crate::errors::{Alarm, FetchError};
 use crate::event::{FetchId, FetchResponse, FetchedRecords, FollowerFetch};
 use crate::partition::{LogOperation, Partition, Step, backoff_ms};
-use crate::registration::Registration;
+use crate::registration::{Durability, Registration};
 use crate::truncation::truncation_target;
+
+/// How many responses a follower appends between two completed flushes. It bounds the data that waits for the disk, and
+/// with it the duration of a flush.
+const APPENDS_PER_FLUSH_MAX: u8 = 8;
 
 /// A fetch without a result yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct OutstandingFetch {
     pub(crate) id: FetchId,
     pub(crate) offset: Offset,
+    /// The flushed offset that the leader was sent last.
+    flushed_offset: Offset,
 }
 
 /// The id only matches responses to requests, so it does not affect behaviour.
 impl Hash for OutstandingFetch {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.offset.hash(state);
+        (self.offset, self.flushed_offset).hash(state);
     }
 }
 
 /// The state of the follower's fetching.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FetchState {
-    /// May fetch as soon as all written records are flushed.
+    /// Fetches when all written records are flushed, or earlier: see `Follower::may_fetch_ahead`.
     Ready,
     /// A fetch is in flight.
     Outstanding(OutstandingFetch),
@@ -61,12 +67,17 @@ pub(crate) struct Follower {
     failures: u32,
     /// The leader's high watermark in its last response. Adopted once this log is flushed up to it.
     leader_high_watermark: Offset,
+    /// The leader's log end in its last response, if it sends one.
+    leader_end_offset: Option<Offset>,
+    /// The number of responses appended since a flush last completed, while records count only once flushed.
+    appends_since_flush: u8,
 }
 
 /// Leaves out the retry timing.
 impl Hash for Follower {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.leader, self.epoch, self.leader_high_watermark).hash(state);
+        (self.leader_end_offset, self.appends_since_flush).hash(state);
         std::mem::discriminant(&self.fetch).hash(state);
         if let FetchState::Outstanding(outstanding) = self.fetch {
             outstanding.hash(state);
@@ -84,8 +95,15 @@ impl Follower {
     ) -> Self {
         let leader_high_watermark = partition.log.high_watermark;
         let epoch = registration.leader_epoch;
-        let mut follower =
-            Self { leader, epoch, fetch: FetchState::Ready, failures: 0, leader_high_watermark };
+        let mut follower = Self {
+            leader,
+            epoch,
+            fetch: FetchState::Ready,
+            failures: 0,
+            leader_high_watermark,
+            leader_end_offset: None,
+            appends_since_flush: 0,
+        };
         let log = &partition.log;
         // B01: truncates to the local high watermark, which may be below the leader's (KIP-101).
         if mutant!("B01") && log.high_watermark < log.log_end_offset {
@@ -132,30 +150,45 @@ impl Follower {
         }
     }
 
-    /// Fetches from the end of what this replica has flushed. A higher offset would acknowledge records that a power
-    /// cut can still lose.
+    /// Fetches from the log end, or reports that more is flushed than the outstanding fetch said.
     pub(crate) fn maybe_fetch(&mut self, partition: &mut Partition, step: &mut Step<'_>) {
-        let Some(leader) = self.leader else { return };
-        let held_end_offset = partition.log.held_end_offset(partition.config.durability);
-        let log_end_offset = partition.log.log_end_offset;
-        if self.fetch != FetchState::Ready
-            || partition.operation.is_some()
-            || held_end_offset < log_end_offset
-        {
-            return;
-        }
-        let id = FetchId(partition.next_id());
+        let Some(leader) = self.leader.filter(|_| partition.operation.is_none()) else { return };
+        let log = &partition.log;
+        let (offset, flushed_offset) = (log.log_end_offset, log.held_end_offset(partition.config.durability));
         let fetch = FollowerFetch {
             broker: partition.broker,
             broker_epoch: partition.broker_epoch,
             leader_epoch: self.epoch,
-            offset: log_end_offset,
-            last_epoch: partition.log.epoch_before(log_end_offset),
-            log_start_offset: partition.log.log_start_offset,
-            high_watermark: partition.log.high_watermark,
+            offset,
+            flushed_offset,
+            last_epoch: log.epoch_before(offset),
+            log_start_offset: log.log_start_offset,
+            high_watermark: log.high_watermark,
         };
-        self.fetch = FetchState::Outstanding(OutstandingFetch { id, offset: log_end_offset });
-        step.push(Effect::Fetch { id, leader, fetch });
+        match self.fetch {
+            FetchState::Ready if flushed_offset == offset || self.may_fetch_ahead(offset) => {
+                let id = FetchId(partition.next_id());
+                self.fetch = FetchState::Outstanding(OutstandingFetch { id, offset, flushed_offset });
+                step.push(Effect::Fetch { id, leader, fetch });
+            }
+            FetchState::Outstanding(outstanding) if outstanding.flushed_offset < flushed_offset => {
+                self.fetch = FetchState::Outstanding(OutstandingFetch { flushed_offset, ..outstanding });
+                step.push(Effect::ReportFlushed { leader, fetch });
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether to fetch although records wait for their flush: to acknowledge a flush that has just completed, or
+    /// because the leader has more. Otherwise one message after the flush does for both.
+    ///
+    /// Never with a leader that sends no log end, since it would take the fetched offset as acknowledged. A leader
+    /// epoch belongs to one process, so this cannot change under a fetch.
+    fn may_fetch_ahead(&self, log_end_offset: Offset) -> bool {
+        self.leader_end_offset.is_some_and(|leader_end_offset| match self.appends_since_flush {
+            0 => true,
+            appends => appends < APPENDS_PER_FLUSH_MAX && leader_end_offset > log_end_offset,
+        })
     }
 
     pub(crate) fn on_fetch_answered(
@@ -230,17 +263,22 @@ impl Follower {
         }
         log.log_end_offset.advance_to(records.end_offset);
         step.push(Effect::AdvanceLogEnd(records.end_offset));
+        if partition.config.durability == Durability::Flushed {
+            self.appends_since_flush = self.appends_since_flush.saturating_add(1);
+        }
         partition.request_flush(step);
         self.adopt_bounds(records, partition, step);
         self.maybe_fetch(partition, step);
     }
 
     pub(crate) fn on_flushed(&mut self, partition: &mut Partition, step: &mut Step<'_>) {
+        self.appends_since_flush = 0;
         self.advance_high_watermark(partition, step);
         self.maybe_fetch(partition, step);
     }
 
     fn adopt_bounds(&mut self, records: &FetchedRecords, partition: &mut Partition, step: &mut Step<'_>) {
+        self.leader_end_offset = records.leader_end_offset;
         self.leader_high_watermark.advance_to(records.high_watermark);
         self.advance_high_watermark(partition, step);
         let log_start_offset = records.log_start_offset.min(partition.log.high_watermark);

@@ -327,7 +327,7 @@ pub(crate) fn check_offset(fetch: &FollowerFetch, partition: &Partition) -> Resu
             });
         }
     }
-    if fetch.offset > log_end_offset {
+    if fetch.offset > log_end_offset || fetch.flushed_offset > fetch.offset {
         return Err(out_of_range);
     }
     Ok(())

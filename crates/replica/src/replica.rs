@@ -34,9 +34,10 @@ pub(crate) enum Role {
 /// | `RegistrationChanged`, same leader epoch | takes its role | asks again if it backed off | settles or keeps its proposal | stays |
 /// | `AppendRequested` | refuses | refuses | `Append`, or refuses | refuses |
 /// | `FollowerFetched` | refuses | refuses | answers or refuses | refuses |
+/// | `FollowerFlushed` | ignores | ignores | notes, may advance | ignores |
 /// | `FetchAnswered` | ignores | appends, truncates or waits | ignores | ignores |
 /// | `IsrProposalAnswered` | ignores | ignores | settles, keeps or resends | ignores |
-/// | `Flushed` | notes | notes, fetches | notes, may advance | ignores |
+/// | `Flushed` | notes | notes, fetches or reports | notes, may advance | ignores |
 /// | `Tick` | - | asks again | expires, resends, shrinks | - |
 /// | `LogFailed` | failed | failed | answers `LogFailed`, failed | - |
 ///
@@ -107,6 +108,7 @@ impl Replica {
             Event::Truncated { log_end_offset } => self.on_truncated(log_end_offset, step),
             Event::Flushed(token) => self.on_flushed(token, step),
             Event::FollowerFetched { id, fetch } => self.on_follower_fetched(id, &fetch, step),
+            Event::FollowerFlushed(fetch) => self.on_follower_flushed(&fetch, step),
             Event::FetchAnswered { fetch, answer } => {
                 if let Role::Follower(follower) = &mut self.role {
                     follower.on_fetch_answered(fetch, answer, &mut self.partition, step);
@@ -356,6 +358,15 @@ impl Replica {
         match checked {
             Ok(_) => leader::answer_fetch(id, fetch.offset, &self.partition, step),
             Err(refusal) => step.push(Effect::RejectFetch { id, refusal }),
+        }
+    }
+
+    fn on_follower_flushed(&mut self, fetch: &FollowerFetch, step: &mut Step<'_>) {
+        if self.check_fetch(fetch).is_ok()
+            && let Role::Leader(leader) = &mut self.role
+            && leader.followers.get(&fetch.broker).is_some_and(|progress| progress.is_advanced_by(fetch))
+        {
+            leader.on_follower_fetched(fetch, &mut self.partition, step);
         }
     }
 

@@ -16,6 +16,7 @@ fn fetch(epoch: i32, offset: i64, last_epoch: i32, log_start: i64, high_watermar
         broker_epoch: BrokerEpoch(11),
         leader_epoch: LeaderEpoch(epoch),
         offset: Offset(offset),
+        flushed_offset: Offset(offset),
         last_epoch: LeaderEpoch(last_epoch),
         log_start_offset: Offset(log_start),
         high_watermark: Offset(high_watermark),
@@ -41,6 +42,7 @@ fn records(end: i64, epoch_starts: &[(i32, i64)], high_watermark: i64, log_start
         epoch_starts,
         high_watermark: Offset(high_watermark),
         log_start_offset: Offset(log_start),
+        leader_end_offset: Some(Offset(end)),
     }
 }
 
@@ -78,7 +80,7 @@ fn a_follower_asks_for_what_comes_after_all_it_holds() {
 }
 
 #[test]
-fn asking_again_acknowledges_so_it_waits_for_the_flush() {
+fn with_all_of_the_leaders_records_it_fetches_after_the_flush() {
     let mut solo = Solo::following(three_epochs());
     let more = records(12, &[(4, 10), (5, 11)], 11, 0);
     let effects = solo.step(answered(1, FetchResponse::Records(more)));
@@ -95,6 +97,61 @@ fn asking_again_acknowledges_so_it_waits_for_the_flush() {
         solo.step(answered(2, FetchResponse::Records(records(12, &[], 12, 0)))),
         [advances(12), fetches(3, 2, fetch(5, 12, 5, 0, 12))]
     );
+}
+
+/// Appends the record at `offset`, which the fetch `id` has returned from a leader whose log ends at `leader_end`.
+fn copy_one(solo: &mut Solo, id: u64, offset: i64, leader_end: Option<i64>) -> Vec<Effect> {
+    let leader_end_offset = leader_end.map(Offset);
+    let one = FetchedRecords { leader_end_offset, ..records(offset + 1, &[(5, offset)], 0, 0) };
+    solo.step(answered(id, FetchResponse::Records(one)));
+    let effects = solo.step(appended(offset + 1));
+    assert_eq!(effects[..2], [Effect::AdvanceLogEnd(Offset(offset + 1)), Effect::Flush(token(offset + 1))]);
+    effects[2..].to_vec()
+}
+
+fn token(end: i64) -> FlushToken {
+    FlushToken { end_offset: Offset(end), generation: 0 }
+}
+
+/// A fetch from `offset` that acknowledges only what is before `flushed`.
+fn ahead(offset: i64, flushed: i64) -> FollowerFetch {
+    FollowerFetch { flushed_offset: Offset(flushed), ..fetch(5, offset, 5, 0, 0) }
+}
+
+#[test]
+fn while_the_leader_has_more_it_fetches_during_the_flush_and_reports_each_flush() {
+    let mut solo = Solo::following(LogPosition::empty());
+    assert_eq!(copy_one(&mut solo, 1, 0, Some(3)), [fetches(2, 2, ahead(1, 0))]);
+    assert_eq!(copy_one(&mut solo, 2, 1, Some(3)), [fetches(3, 2, ahead(2, 0))]);
+    let report = Effect::ReportFlushed { leader: BrokerId(2), fetch: ahead(2, 1) };
+    assert_eq!(solo.step(Event::Flushed(token(1))), [report]);
+    assert_eq!(solo.step(Event::Tick), [], "it is reported once");
+    assert_eq!(copy_one(&mut solo, 3, 2, Some(3)), [], "the leader has no more");
+    assert_eq!(solo.step(Event::Flushed(token(2))), [fetches(4, 2, ahead(3, 2))]);
+    let report = Effect::ReportFlushed { leader: BrokerId(2), fetch: ahead(3, 3) };
+    assert_eq!(solo.step(Event::Flushed(token(3))), [report]);
+}
+
+#[test]
+fn a_slow_disk_limits_how_far_it_fetches_ahead() {
+    let mut solo = Solo::following(LogPosition::empty());
+    for (id, offset) in (1..).zip(0..7) {
+        assert_eq!(copy_one(&mut solo, id, offset, Some(100)), [fetches(id + 1, 2, ahead(offset + 1, 0))]);
+    }
+    assert_eq!(copy_one(&mut solo, 8, 7, Some(100)), []);
+    assert_eq!(solo.step(Event::Flushed(token(1))), [fetches(9, 2, ahead(8, 1))]);
+}
+
+#[test]
+fn a_leader_of_the_first_format_version_only_gets_fetches_that_acknowledge_their_offset() {
+    let mut solo = Solo::following(LogPosition::empty());
+    assert_eq!(copy_one(&mut solo, 1, 0, None), []);
+    assert_eq!(solo.step(Event::Tick), []);
+    assert_eq!(solo.step(Event::Flushed(token(1))), [fetches(2, 2, ahead(1, 1))]);
+    // What the leader of one epoch supports says nothing about the next one.
+    assert_eq!(copy_one(&mut solo, 2, 1, Some(9)), [fetches(3, 2, ahead(2, 1))]);
+    assert_eq!(solo.step(image(registration(3, &[1, 2, 3], 6, 6))), [Effect::CancelFetch(FetchId(3))]);
+    assert_eq!(solo.step(Event::Flushed(token(2))), [fetches(4, 3, fetch(6, 2, 5, 0, 0))]);
 }
 
 #[test]

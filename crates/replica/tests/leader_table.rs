@@ -507,3 +507,28 @@ fn the_body_must_finish_a_write_before_the_next_event() {
     solo.step(Event::AppendRequested(request));
     solo.step(image(registration(2, &[1, 2], 2, 2)));
 }
+
+#[test]
+fn only_the_flushed_offset_of_a_follower_moves_the_high_watermark() {
+    let mut solo = Solo::leading(&[1, 2]);
+    solo.append(1, 2);
+    solo.append(2, 2);
+    solo.flush();
+    let fetch = solo.fetch_of(2, 4, 1);
+    let ahead = |flushed| klamm_replica::FollowerFetch { flushed_offset: Offset(flushed), ..fetch };
+    let effects = solo.step(Event::FollowerFetched { id: FollowerFetchId(1), fetch: ahead(0) });
+    assert!(matches!(effects[..], [Effect::RespondToFetch { bounds, .. }] if bounds.offset == Offset(4)));
+    assert_eq!(solo.step(Event::FollowerFlushed(ahead(2))), [advances(2), acknowledged(1, 0)]);
+    let acknowledged_end = |solo: &Solo| solo.replica.follower(BrokerId(2))?.fetched().map(|f| f.end_offset);
+    for (what, report) in [
+        ("a late report", ahead(1)),
+        ("more than was fetched", ahead(5)),
+        ("another leader epoch", klamm_replica::FollowerFetch { leader_epoch: LeaderEpoch(0), ..ahead(4) }),
+        ("another process", klamm_replica::FollowerFetch { broker_epoch: BrokerEpoch(99), ..ahead(4) }),
+        ("a log that diverges", klamm_replica::FollowerFetch { last_epoch: LeaderEpoch(0), ..ahead(4) }),
+    ] {
+        assert_eq!(solo.step(Event::FollowerFlushed(report)), [], "{what}");
+        assert_eq!(acknowledged_end(&solo), Some(Offset(2)), "{what}");
+    }
+    assert_eq!(solo.step(Event::FollowerFlushed(ahead(4))), [advances(4), acknowledged(2, 2)]);
+}

@@ -105,6 +105,7 @@ fn setup(brokers: i32, limits: Limits) -> Setup {
         limits,
         instant_flush: true,
         instant_replies: true,
+        records_per_response_max: 1_000,
         stale_fetches_max: 1,
         skip_images: false,
     }
@@ -177,6 +178,21 @@ fn two_brokers_and_a_flush_that_takes_its_time() {
     exhaust(setup, 20_000);
 }
 
+/// Slow flushes and one record per response: followers fetch while they flush.
+fn fetching_ahead(setup: Setup) -> Setup {
+    Setup { instant_flush: false, records_per_response_max: 1, ..setup }
+}
+
+#[test]
+fn two_brokers_and_a_follower_that_fetches_while_it_flushes() {
+    exhaust(fetching_ahead(setup(2, Limits { values: 3, ..NONE })), 20_000);
+}
+
+#[test]
+fn two_brokers_and_a_crash_while_the_follower_fetches_ahead() {
+    sample(fetching_ahead(setup(2, Limits { values: 2, crashes: 1, ..NONE })), 10_000);
+}
+
 #[test]
 fn two_brokers_two_values_and_a_fence() {
     exhaust(setup(2, Limits { values: 2, fences: 1, ..NONE }), 5_000);
@@ -207,8 +223,8 @@ fn three_brokers_near_the_start() {
 fn three_brokers_all_faults() -> Setup {
     let faults =
         Limits { values: 3, crashes: 2, lossy: 1, fences: 2, lags: 2, lost_proposals: 2, deletions: 1 };
-    let setup = setup(3, faults);
-    Setup { instant_flush: false, instant_replies: false, skip_images: true, stale_fetches_max: 2, ..setup }
+    let setup = fetching_ahead(setup(3, faults));
+    Setup { instant_replies: false, skip_images: true, stale_fetches_max: 2, ..setup }
 }
 
 #[test]

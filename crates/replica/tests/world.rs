@@ -69,6 +69,7 @@ impl World {
             limits: unlimited,
             instant_flush: chance.one_in(4),
             instant_replies: false,
+            records_per_response_max: [1, 2, 1_000][chance.below(3)],
             stale_fetches_max: 6,
             skip_images: true,
         };
@@ -130,10 +131,9 @@ impl World {
                     Some(Action::LoseProposal(*from))
                 }
                 Message::Fetch { from, .. } if self.chance.one_in(2) => Some(Action::LoseFetch(*from)),
-                Message::Fetch { .. } | Message::FetchReply { .. } if self.chance.one_in(2) => {
-                    Some(Action::Duplicate(at))
+                Message::Fetch { .. } | Message::Flushed { .. } | Message::FetchReply { .. } => {
+                    Some(if self.chance.one_in(2) { Action::Duplicate(at) } else { Action::Lose(at) })
                 }
-                Message::Fetch { .. } | Message::FetchReply { .. } => Some(Action::Lose(at)),
             };
         }
         None

@@ -172,6 +172,10 @@ impl Hosted {
                 let message = Message::Fetch { post: self.post, partition: self.partition, id, fetch };
                 out.push(Request::Send(Address::Broker(leader), message));
             }
+            Effect::ReportFlushed { leader, fetch } => {
+                let message = Message::Flushed { partition: self.partition, fetch };
+                out.push(Request::Send(Address::Broker(leader), message));
+            }
             Effect::RespondToFetch { id, bounds } => self.answer_fetch(now, id, bounds, out),
             Effect::RejectFetch { id, refusal } => self.refuse_fetch(id, refusal, out),
             Effect::ProposeIsr(proposal) => out.push(Request::Propose(self.partition, self.post, proposal)),
@@ -309,6 +313,15 @@ impl Hosted {
         self.feed(now, Event::FollowerFetched { id: held_id, fetch }, out);
     }
 
+    /// A follower reports that it has flushed more.
+    pub(crate) fn follower_flushed(&mut self, now: Timestamp, fetch: FollowerFetch, out: &mut Vec<Request>) {
+        for held in self.held.values_mut().filter(|held| fetch.updates(&held.fetch)) {
+            held.fetch = fetch;
+        }
+        self.feed(now, Event::FollowerFlushed(fetch), out);
+        self.tell_waiting(now, out);
+    }
+
     fn answer_fetch(
         &mut self,
         now: Timestamp,
@@ -318,7 +331,7 @@ impl Hosted {
     ) {
         let Some(held) = self.held.get(&id) else { return };
         let news = bounds.offset < bounds.log_end_offset
-            || bounds.high_watermark > held.fetch.high_watermark
+            || bounds.high_watermark.min(held.fetch.flushed_offset) > held.fetch.high_watermark
             || bounds.log_start_offset > held.fetch.log_start_offset;
         if !news && now < held.until {
             return;
@@ -330,6 +343,7 @@ impl Hosted {
             epoch_starts,
             high_watermark: bounds.high_watermark,
             log_start_offset: bounds.log_start_offset,
+            leader_end_offset: Some(bounds.log_end_offset),
         });
         self.send_answer(id, answer, records, out);
     }

@@ -75,6 +75,11 @@ pub(crate) enum Message {
         id: FetchId,
         fetch: FollowerFetch,
     },
+    /// A follower's outstanding fetch with a higher flushed offset.
+    Flushed {
+        partition: PartitionId,
+        fetch: FollowerFetch,
+    },
     FetchResponse {
         post: Post,
         partition: PartitionId,

@@ -457,6 +457,11 @@ impl World {
                     );
                 });
             }
+            Message::Flushed { partition, fetch } => {
+                self.with_replica(id, None, partition, |hosted, now, out| {
+                    hosted.follower_flushed(now, fetch, out)
+                });
+            }
             Message::FetchResponse { post, partition, id: fetch_id, answer, records } => {
                 self.with_replica(id, Some(post), partition, |hosted, now, out| {
                     hosted.fetch_answered(now, (fetch_id, answer), records, out);

@@ -47,6 +47,8 @@ pub(crate) struct InFlightFetches<P> {
     /// Fetches to send later. May contain ids of fetches that are no longer pending.
     held: Vec<u64>,
     cancelled: Vec<u64>,
+    /// Fetches that were sent, and whose flushed offset has advanced since.
+    flushed: HashMap<PartitionKey, FollowerFetch>,
     last_wire_id: u64,
 }
 
@@ -69,6 +71,7 @@ impl<P> InFlightFetches<P> {
             unsent: VecDeque::new(),
             held: Vec::new(),
             cancelled: Vec::new(),
+            flushed: HashMap::new(),
             last_wire_id: 0,
         }
     }
@@ -94,11 +97,26 @@ impl<P> InFlightFetches<P> {
         }
         let fetch = InFlightFetch { key, partition, id, fetch, was_sent: false, parts: None };
         self.by_wire_id.insert(wire_id, fetch);
-        match hold {
-            true => self.held.push(wire_id),
-            false => self.unsent.push_back(wire_id),
+        if hold {
+            self.held.push(wire_id);
+        } else {
+            self.unsent.push_back(wire_id);
+            self.flushed.remove(&key);
         }
         self.forget_stale();
+    }
+
+    /// Takes over the higher flushed offset of the partition's fetch. The leader needs it even if its response has
+    /// arrived meanwhile.
+    pub(crate) fn report_flushed(&mut self, key: PartitionKey, fetch: FollowerFetch) {
+        let pending = self.by_partition.get(&key).and_then(|wire_id| self.by_wire_id.get_mut(wire_id));
+        if let Some(pending) = pending {
+            pending.fetch = fetch;
+            if !pending.was_sent {
+                return;
+            }
+        }
+        self.flushed.insert(key, fetch);
     }
 
     pub(crate) fn has_held(&self) -> bool {
@@ -129,6 +147,8 @@ impl<P> InFlightFetches<P> {
         let mut request = pb::FetchRequest::default();
         let cancelled = self.cancelled.len().min(FETCHES_PER_REQUEST_MAX);
         request.cancelled.extend(self.cancelled.drain(..cancelled));
+        let flushed = self.flushed.extract_if(|_, _| true).take(FETCHES_PER_REQUEST_MAX);
+        request.flushed.extend(flushed.map(|(key, fetch)| fetch_to_pb(0, key, &fetch)));
         while request.fetches.len() < FETCHES_PER_REQUEST_MAX
             && let Some(wire_id) = self.unsent.pop_front()
         {
@@ -137,12 +157,13 @@ impl<P> InFlightFetches<P> {
                 request.fetches.push(fetch_to_pb(wire_id, fetch.key, &fetch.fetch));
             }
         }
-        (!request.fetches.is_empty() || !request.cancelled.is_empty()).then_some(request)
+        (request != pb::FetchRequest::default()).then_some(request)
     }
 
     /// The stream is lost: all fetches must be sent again, oldest first.
     pub(crate) fn on_stream_lost(&mut self) {
         self.cancelled.clear();
+        self.flushed.clear();
         self.unsent.clear();
         self.held.clear();
         for fetch in self.by_wire_id.values_mut() {
@@ -202,6 +223,7 @@ impl<P> InFlightFetches<P> {
         self.unsent.clear();
         self.held.clear();
         self.cancelled.clear();
+        self.flushed.clear();
         self.by_partition.clear();
         self.by_wire_id.drain().map(|(_, fetch)| fetch).collect()
     }
@@ -242,6 +264,7 @@ mod tests {
             broker_epoch: BrokerEpoch(1),
             leader_epoch: LeaderEpoch(1),
             offset: Offset(offset),
+            flushed_offset: Offset(0),
             last_epoch: LeaderEpoch::NONE,
             log_start_offset: Offset(0),
             high_watermark: Offset(0),
@@ -305,6 +328,33 @@ mod tests {
         assert_eq!(request.fetches.len(), 1);
         let Ok(Received::Whole(_, bytes)) = fetches.receive(1, batch_of(100), false) else { panic!() };
         assert_eq!(bytes, batch_of(100));
+    }
+
+    #[test]
+    fn a_higher_flushed_offset_reaches_the_leader_once_whatever_became_of_the_fetch() {
+        let flushed = |to| FollowerFetch { flushed_offset: Offset(to), ..fetch(10) };
+        let offsets = |fetches: &mut InFlightFetches<()>| {
+            let request = fetches.take_request().unwrap_or_default();
+            [request.fetches, request.flushed]
+                .map(|of| of.iter().filter_map(|f| f.flushed_offset).collect::<Vec<_>>())
+        };
+        let mut fetches = InFlightFetches::new();
+        fetches.add(key(0), (), FetchId(1), fetch(10), false);
+        fetches.report_flushed(key(0), flushed(1));
+        assert_eq!(offsets(&mut fetches), [vec![1], vec![]], "not sent yet");
+        fetches.report_flushed(key(0), flushed(2));
+        fetches.report_flushed(key(0), flushed(3));
+        assert_eq!(offsets(&mut fetches), [vec![], vec![3]], "sent");
+        fetches.report_flushed(key(0), flushed(4));
+        fetches.on_stream_lost();
+        assert_eq!(offsets(&mut fetches), [vec![4], vec![]], "to be sent again");
+        fetches.take(1).unwrap();
+        fetches.report_flushed(key(0), flushed(5));
+        assert_eq!(offsets(&mut fetches), [vec![], vec![5]], "answered");
+        fetches.report_flushed(key(0), flushed(6));
+        fetches.add(key(0), (), FetchId(2), flushed(6), false);
+        assert_eq!(offsets(&mut fetches), [vec![6], vec![]], "followed by the next one");
+        assert!(fetches.take_request().is_none());
     }
 
     /// Bytes that begin like a batch of this size.

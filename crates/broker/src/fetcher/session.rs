@@ -73,6 +73,13 @@ impl Session {
         }
     }
 
+    /// Sends the higher flushed offset of a fetch. Called with the partition's lock held.
+    pub(crate) fn report_flushed(&self, key: PartitionKey, fetch: FollowerFetch) {
+        let mut state = self.state();
+        state.fetches.report_flushed(key, fetch);
+        wake(state);
+    }
+
     /// Cancels a fetch, if it is pending here. Called with the partition's lock held.
     pub(crate) fn cancel(&self, key: PartitionKey, id: FetchId) {
         let waker = {
@@ -375,7 +382,8 @@ impl SessionTask {
     }
 
     fn on_records(&self, fetch_id: u64, records: pb::FetchedRecords) -> Result<(), WireError> {
-        let pb::FetchedRecords { batches, high_watermark, log_start_offset, continues } = records;
+        let pb::FetchedRecords { batches, high_watermark, log_start_offset, log_end_offset, continues } =
+            records;
         let received = self.session.state().fetches.receive(fetch_id, batches, continues)?;
         if let Received::Whole(fetch, batches) = received {
             if self.context.is_throttled(&fetch.partition) {
@@ -385,6 +393,7 @@ impl SessionTask {
                 records: batches,
                 high_watermark: Offset(high_watermark),
                 log_start_offset: Offset(log_start_offset),
+                log_end_offset: log_end_offset.map(Offset),
             };
             fetch.partition.on_fetch_answer(fetch.id, outcome);
         }

@@ -52,6 +52,7 @@ pub(crate) fn fetch_to_pb(fetch_id: u64, key: PartitionKey, fetch: &FollowerFetc
         broker_epoch: fetch.broker_epoch.0,
         leader_epoch: fetch.leader_epoch.0,
         offset: fetch.offset.0,
+        flushed_offset: (fetch.flushed_offset != fetch.offset).then_some(fetch.flushed_offset.0),
         last_epoch: fetch.last_epoch.0,
         log_start_offset: fetch.log_start_offset.0,
         high_watermark: fetch.high_watermark.0,
@@ -71,6 +72,7 @@ pub(crate) fn fetch_from_pb(
         broker_epoch: BrokerEpoch(fetch.broker_epoch),
         leader_epoch: LeaderEpoch(fetch.leader_epoch),
         offset: Offset(fetch.offset),
+        flushed_offset: Offset(fetch.flushed_offset.unwrap_or(fetch.offset)),
         last_epoch: LeaderEpoch(fetch.last_epoch),
         log_start_offset: Offset(fetch.log_start_offset),
         high_watermark: Offset(fetch.high_watermark),
@@ -151,12 +153,16 @@ mod tests {
             broker_epoch: BrokerEpoch(11),
             leader_epoch: LeaderEpoch(4),
             offset: Offset(100),
+            flushed_offset: Offset(95),
             last_epoch: LeaderEpoch::NONE,
             log_start_offset: Offset(10),
             high_watermark: Offset(90),
         };
         let sent = fetch_to_pb(5, key, &fetch);
         assert_eq!(fetch_from_pb(BrokerId(2), &sent), Ok((key, fetch)));
+        let first_version = pb::PartitionFetch { flushed_offset: None, ..sent.clone() };
+        let flushed = FollowerFetch { flushed_offset: fetch.offset, ..fetch };
+        assert_eq!(fetch_from_pb(BrokerId(2), &first_version), Ok((key, flushed)));
         let cut = pb::PartitionFetch { topic_id: Bytes::from_static(b"short"), ..sent };
         assert_eq!(fetch_from_pb(BrokerId(2), &cut), Err(WireError::TopicId { len: 5 }));
     }

@@ -123,6 +123,7 @@ impl PartitionHandle {
             Effect::CompleteAppend { id, outcome } => complete_append(state, id, outcome, io),
             Effect::CompleteDeletion { id, outcome } => complete_deletion(state, id, outcome, io),
             Effect::Fetch { id, leader, fetch } => context.fetches.send(self, id, leader, fetch),
+            Effect::ReportFlushed { leader, fetch } => context.fetches.report_flushed(self, leader, fetch),
             Effect::CancelFetch(id) => context.fetches.cancel(self, id),
             Effect::RespondToFetch { bounds, .. } => io.follower = Some(Ok(bounds)),
             Effect::RejectFetch { refusal, .. } => io.follower = Some(Err(refusal)),

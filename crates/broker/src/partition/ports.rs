@@ -17,6 +17,10 @@ pub trait FollowerFetches: Send + Sync + fmt::Debug {
     /// Asks `leader` for the records that follow `fetch.offset`. It replaces any earlier fetch of the partition.
     fn send(&self, partition: &PartitionHandle, id: FetchId, leader: BrokerId, fetch: FollowerFetch);
 
+    /// Sends `leader` the outstanding fetch with a higher flushed offset, for
+    /// [`PartitionHandle::on_follower_flushed`].
+    fn report_flushed(&self, partition: &PartitionHandle, leader: BrokerId, fetch: FollowerFetch);
+
     /// The response to the fetch is no longer needed.
     fn cancel(&self, partition: &PartitionHandle, id: FetchId);
 }
@@ -43,6 +47,8 @@ pub enum FetchOutcome {
         high_watermark: Offset,
         /// The leader's first offset.
         log_start_offset: Offset,
+        /// The leader's log end, if it sends one.
+        log_end_offset: Option<Offset>,
     },
     /// The leader returned an error.
     Refused(FetchError),

@@ -29,6 +29,13 @@ impl PartitionHandle {
         io.follower.unwrap_or(Err(FetchError::LogFailed))
     }
 
+    /// Records that a follower has flushed more since it sent this fetch.
+    pub fn on_follower_flushed(&self, fetch: &FollowerFetch) {
+        let Ok(mut state) = self.enter() else { return };
+        self.run(&mut state, Event::FollowerFlushed(*fetch), &mut StepIo::default());
+        self.leave(state);
+    }
+
     /// New bounds for a fetch whose response was held, without recording the fetch again.
     ///
     /// # Errors
@@ -68,11 +75,11 @@ impl PartitionHandle {
 
     /// Checks a response before the lock is taken. Damaged records count as a missing response.
     fn fetch_answer(&self, outcome: FetchOutcome) -> (FetchResponse, StepIo) {
-        let (mut records, high_watermark, log_start_offset) = match outcome {
+        let (mut records, high_watermark, log_start_offset, leader_end_offset) = match outcome {
             FetchOutcome::Refused(refusal) => return (FetchResponse::Refused(refusal), StepIo::default()),
             FetchOutcome::Unreachable => return (FetchResponse::Unreachable, StepIo::default()),
-            FetchOutcome::Records { records, high_watermark, log_start_offset } => {
-                (records, high_watermark, log_start_offset)
+            FetchOutcome::Records { records, high_watermark, log_start_offset, log_end_offset } => {
+                (records, high_watermark, log_start_offset, log_end_offset)
             }
         };
         let mut surveyed = match survey(&records) {
@@ -97,6 +104,7 @@ impl PartitionHandle {
             epoch_starts: surveyed.epoch_starts,
             high_watermark,
             log_start_offset,
+            leader_end_offset,
         };
         (FetchResponse::Records(described), StepIo::following(records, fetched_base))
     }

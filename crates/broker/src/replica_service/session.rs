@@ -65,7 +65,7 @@ struct FollowedPartition {
     fetch: Option<PendingFetch>,
     /// Whether it is in the read queue.
     queued: bool,
-    bell: Arc<PartitionWaker>,
+    waker: Arc<PartitionWaker>,
     _watch: Watch,
 }
 
@@ -209,13 +209,29 @@ impl FollowerSession {
         for fetch_id in &request.cancelled {
             self.on_cancelled(*fetch_id);
         }
+        let follower = self.follower;
+        let decode = |fetch| {
+            fetch_from_pb(follower, fetch).map_err(|error| Status::invalid_argument(error.to_string()))
+        };
+        for fetch in &request.flushed {
+            let (key, follower_fetch) = decode(fetch)?;
+            self.on_flushed(key, follower_fetch);
+        }
         for fetch in &request.fetches {
-            let decoded = fetch_from_pb(self.follower, fetch);
-            let (key, follower_fetch) =
-                decoded.map_err(|error| Status::invalid_argument(error.to_string()))?;
+            let (key, follower_fetch) = decode(fetch)?;
             self.on_fetch(fetch.fetch_id, key, follower_fetch);
         }
         Ok(())
+    }
+
+    fn on_flushed(&mut self, key: PartitionKey, fetch: FollowerFetch) {
+        let Some(followed) = self.followed.get_mut(&key) else { return };
+        followed.partition.on_follower_flushed(&fetch);
+        if let Some(pending) = followed.fetch.as_mut().filter(|pending| fetch.updates(&pending.fetch)) {
+            pending.fetch = fetch;
+            // The follower may be able to adopt a higher high watermark now.
+            self.recheck(key);
+        }
     }
 
     fn on_cancelled(&mut self, fetch_id: u64) {
@@ -244,7 +260,7 @@ impl FollowerSession {
         }
         self.by_fetch_id.insert(id, key);
         // Arm it before the check, or a change right after the check would be missed.
-        followed.bell.armed.store(true, Ordering::Release);
+        followed.waker.armed.store(true, Ordering::Release);
         let checked = followed.partition.on_follower_fetch(&fetch);
         self.on_checked(key, checked);
     }
@@ -274,7 +290,7 @@ impl FollowerSession {
     fn recheck(&mut self, key: PartitionKey) {
         let Some(followed) = self.followed.get_mut(&key) else { return };
         let Some(pending) = followed.fetch.filter(|_| !followed.queued) else { return };
-        followed.bell.armed.store(true, Ordering::Release);
+        followed.waker.armed.store(true, Ordering::Release);
         let checked = followed.partition.check_follower_fetch(&pending.fetch);
         self.on_checked(key, checked);
     }
@@ -317,7 +333,7 @@ impl FollowerSession {
         self.by_fetch_id.remove(&answer.fetch_id);
         if let Some(followed) = self.followed.get_mut(&key) {
             followed.fetch = None;
-            followed.bell.armed.store(false, Ordering::Release);
+            followed.waker.armed.store(false, Ordering::Release);
         }
         self.answers.push_back(answer);
     }
@@ -388,10 +404,10 @@ impl FollowerSession {
 
 impl FollowedPartition {
     fn new(key: PartitionKey, partition: PartitionHandle, changed: &Arc<ChangedPartitions>) -> Self {
-        let bell =
+        let waker =
             Arc::new(PartitionWaker { key, armed: AtomicBool::new(false), changed: Arc::clone(changed) });
-        let watch = partition.watch_with(Interest::Anything, Arc::clone(&bell) as Arc<dyn WakeTarget>);
-        Self { partition, fetch: None, queued: false, bell, _watch: watch }
+        let watch = partition.watch_with(Interest::Anything, Arc::clone(&waker) as Arc<dyn WakeTarget>);
+        Self { partition, fetch: None, queued: false, waker, _watch: watch }
     }
 }
 
@@ -400,7 +416,7 @@ fn readiness(bounds: &FetchBounds, fetch: &FollowerFetch) -> FetchReadiness {
     if bounds.log_end_offset > fetch.offset {
         return FetchReadiness::Records;
     }
-    let high_watermark = bounds.high_watermark.min(fetch.offset).max(fetch.high_watermark);
+    let high_watermark = bounds.high_watermark.min(fetch.flushed_offset).max(fetch.high_watermark);
     let log_start_offset = bounds.log_start_offset.min(high_watermark);
     if high_watermark > fetch.high_watermark || log_start_offset > fetch.log_start_offset {
         return FetchReadiness::Bounds;
@@ -413,6 +429,7 @@ fn records(fetch_id: u64, batches: Bytes, bounds: &FetchBounds, continues: bool)
         batches,
         high_watermark: bounds.high_watermark.0,
         log_start_offset: bounds.log_start_offset.0,
+        log_end_offset: Some(bounds.log_end_offset.0),
         continues,
     };
     pb::PartitionResponse { fetch_id, outcome: Some(pb::partition_response::Outcome::Records(records)) }

@@ -85,13 +85,18 @@ impl Network {
 
 type Sent<T> = mpsc::UnboundedSender<T>;
 
+/// Fetches, and without an id reports of flushes.
 #[derive(Debug)]
-struct Fetches(Sent<(PartitionHandle, FetchId, BrokerId, FollowerFetch)>);
+struct Fetches(Sent<(PartitionHandle, Option<FetchId>, BrokerId, FollowerFetch)>);
 
 impl FollowerFetches for Fetches {
     fn send(&self, partition: &PartitionHandle, id: FetchId, leader: BrokerId, fetch: FollowerFetch) {
         // The receiver is gone if the broker has stopped.
-        let _ = self.0.send((partition.clone(), id, leader, fetch));
+        let _ = self.0.send((partition.clone(), Some(id), leader, fetch));
+    }
+
+    fn report_flushed(&self, partition: &PartitionHandle, leader: BrokerId, fetch: FollowerFetch) {
+        let _ = self.0.send((partition.clone(), None, leader, fetch));
     }
 
     fn cancel(&self, _: &PartitionHandle, _: FetchId) {
@@ -121,6 +126,10 @@ pub(crate) fn start(
     tasks.spawn(async move {
         let mut under_way = JoinSet::new();
         while let Some((partition, id, leader, fetch)) = sent.recv().await {
+            let Some(id) = id else {
+                report(&net, me, leader, &partition, &fetch);
+                continue;
+            };
             let net = Arc::clone(&net);
             under_way.spawn(async move {
                 let outcome = ask(&net, me, leader, &partition, &fetch).await;
@@ -138,6 +147,20 @@ pub(crate) fn start(
         }
     });
     (Arc::new(Fetches(fetches)), Arc::new(Proposals(proposals)))
+}
+
+fn report(
+    network: &Network,
+    me: BrokerId,
+    leader: BrokerId,
+    partition: &PartitionHandle,
+    fetch: &FollowerFetch,
+) {
+    if let Some(manager) = network.leader(me, leader)
+        && let Ok(theirs) = manager.partition(partition.topic_id(), partition.partition().partition)
+    {
+        theirs.on_follower_flushed(fetch);
+    }
 }
 
 async fn ask(
@@ -177,7 +200,8 @@ async fn answer(theirs: &PartitionHandle, fetch: &FollowerFetch) -> Result<Fetch
     let Ok(slice) = theirs.read_for_follower(&bounds, 1 << 20) else { return Ok(FetchOutcome::Unreachable) };
     let records = slice.map(|slice| slice.to_vec().unwrap()).unwrap_or_default().into();
     let (high_watermark, log_start_offset) = (bounds.high_watermark, bounds.log_start_offset);
-    Ok(FetchOutcome::Records { records, high_watermark, log_start_offset })
+    let log_end_offset = Some(bounds.log_end_offset);
+    Ok(FetchOutcome::Records { records, high_watermark, log_start_offset, log_end_offset })
 }
 
 /// The controller's response to a proposal.

@@ -52,6 +52,7 @@ fn holds(test: &TestBroker, id: i32, end: i64) {
         broker_epoch: BrokerEpoch(i64::from(id)),
         leader_epoch: LeaderEpoch(0),
         offset: Offset(end),
+        flushed_offset: Offset(end),
         last_epoch: if end > 0 { LeaderEpoch(0) } else { LeaderEpoch::NONE },
         log_start_offset: Offset(0),
         high_watermark: Offset(0),

@@ -1,6 +1,6 @@
 //! A follower's progress, as its leader sees it.
 
-use klamm_types::{BrokerEpoch, Offset, Timestamp};
+use klamm_types::{BrokerEpoch, Offset, Timestamp, mutant};
 
 use crate::event::FollowerFetch;
 
@@ -18,7 +18,7 @@ pub struct FollowerProgress {
 /// The state of a follower. All fields are of the same fetch (KAFKA-15221).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Fetched {
-    /// The follower has everything before this offset.
+    /// The follower has everything before this offset: the flushed offset of its fetch.
     pub end_offset: Offset,
     /// The first offset of its log.
     pub log_start_offset: Offset,
@@ -26,7 +26,8 @@ pub struct Fetched {
     pub broker_epoch: BrokerEpoch,
     /// When the leader received the fetch.
     pub at: Timestamp,
-    leader_end_offset: Offset,
+    /// A moment and the leader's log end then. A follower that reaches this end was caught up at that moment.
+    target: (Timestamp, Offset),
 }
 
 impl FollowerProgress {
@@ -47,21 +48,33 @@ impl FollowerProgress {
         self.caught_up_at
     }
 
-    /// Records a fetch that passed all checks. A follower is caught up *now* if it is at the leader's end, and was
-    /// caught up at its previous fetch if it has now reached the end that the leader had then.
+    /// Records a fetch that passed all checks. A follower is caught up *now* if it has flushed up to the leader's
+    /// end, and was caught up at an earlier fetch if it has now flushed up to the end that the leader had then.
     pub(crate) fn record(&mut self, now: Timestamp, fetch: &FollowerFetch, leader_end_offset: Offset) {
-        if fetch.offset >= leader_end_offset {
+        // B49: counts records that the follower has fetched, although a power cut can still take them.
+        let end_offset = if mutant!("B49") { fetch.offset } else { fetch.flushed_offset };
+        let mut target = (now, leader_end_offset);
+        if end_offset >= leader_end_offset {
             self.caught_up_at = self.caught_up_at.max(Some(now));
-        } else if let Some(previous) = self.fetched.filter(|p| fetch.offset >= p.leader_end_offset) {
-            self.caught_up_at = self.caught_up_at.max(Some(previous.at));
+        } else if let Some((at, offset)) = self.fetched.map(|previous| previous.target) {
+            if end_offset >= offset {
+                self.caught_up_at = self.caught_up_at.max(Some(at));
+            } else if fetch.offset >= offset || self.out_since.is_none() {
+                // Under steady load a follower is always several fetches behind, so it needs a target that stays.
+                // One that still copies a backlog gets a new one: the high watermark must not wait for it yet.
+                target = (at, offset);
+            }
         }
-        self.fetched = Some(Fetched {
-            end_offset: fetch.offset,
-            log_start_offset: fetch.log_start_offset,
-            broker_epoch: fetch.broker_epoch,
-            at: now,
-            leader_end_offset,
-        });
+        let FollowerFetch { log_start_offset, broker_epoch, .. } = *fetch;
+        self.fetched = Some(Fetched { end_offset, log_start_offset, broker_epoch, at: now, target });
+    }
+
+    /// Whether `fetch` acknowledges more than the recorded fetch of the same process. A late report does not.
+    pub(crate) fn is_advanced_by(&self, fetch: &FollowerFetch) -> bool {
+        let is_behind = |known: Fetched| {
+            known.broker_epoch == fetch.broker_epoch && known.end_offset < fetch.flushed_offset
+        };
+        self.fetched.is_some_and(is_behind)
     }
 
     /// Called before the leader's log grows beyond `end_offset`. A follower that is at this end is caught up *now*,
@@ -123,6 +136,7 @@ mod tests {
             broker_epoch: BrokerEpoch(7),
             leader_epoch: LeaderEpoch(1),
             offset: Offset(offset),
+            flushed_offset: Offset(offset),
             last_epoch: LeaderEpoch(1),
             log_start_offset: Offset::ZERO,
             high_watermark: Offset::ZERO,
@@ -143,6 +157,41 @@ mod tests {
         assert!(progress.is_caught_up(Timestamp(400), Offset(40), 100));
         assert!(!progress.is_caught_up(Timestamp(401), Offset(40), 100));
         assert!(progress.is_caught_up(Timestamp(9999), Offset(21), 100));
+    }
+
+    #[test]
+    fn a_member_that_is_always_several_fetches_behind_keeps_up() {
+        let mut progress = FollowerProgress::in_sync_since(Timestamp(0));
+        for round in 0..1_000 {
+            let now = Timestamp(round * 10);
+            let ahead = FollowerFetch { offset: Offset(round + 2), ..fetch(round) };
+            progress.record(now, &ahead, Offset(round + 5));
+            assert!(progress.is_caught_up(now, Offset(round + 5), 100), "round {round}");
+        }
+    }
+
+    #[test]
+    fn a_follower_that_fetches_but_does_not_flush_falls_behind() {
+        let mut progress = FollowerProgress::in_sync_since(Timestamp(0));
+        for round in 1..20 {
+            let ahead = FollowerFetch { offset: Offset(round), ..fetch(0) };
+            progress.record(Timestamp(round * 10), &ahead, Offset(round));
+        }
+        assert_eq!(progress.caught_up_at(), Some(Timestamp(0)));
+    }
+
+    #[test]
+    fn a_follower_outside_the_set_is_not_caught_up_while_it_copies_a_backlog() {
+        let mut progress = FollowerProgress::default();
+        progress.set_in_sync(Timestamp(0), false);
+        for round in 0..100 {
+            progress.record(Timestamp(round), &fetch(round * 2), Offset(110 + round));
+        }
+        assert_eq!(progress.caught_up_at(), None);
+        let ahead = |flushed| FollowerFetch { offset: Offset(210), ..fetch(flushed) };
+        progress.record(Timestamp(100), &ahead(200), Offset(211));
+        progress.record(Timestamp(101), &ahead(210), Offset(212));
+        assert_eq!(progress.caught_up_at(), Some(Timestamp(99)));
     }
 
     #[test]

@@ -191,7 +191,7 @@ impl Cluster {
             Message::ProposalReply { to, id, incarnation, .. } => {
                 nodes[to].awaits_proposal(*incarnation, *id)
             }
-            Message::Proposal { .. } => true,
+            Message::Proposal { .. } | Message::Flushed { .. } => true,
         };
         // Keep the newest stale requests.
         let mut kept: Vec<Message> = self.wire.drain(..).rev().filter(|message| keeps(message)).collect();

@@ -62,6 +62,7 @@ impl Cluster {
                 let incarnation = node.incarnation;
                 self.wire.push(Message::Fetch { from: id, to: leader, id: fetch_id, incarnation, fetch });
             }
+            Effect::ReportFlushed { leader, fetch } => self.wire.push(Message::Flushed { to: leader, fetch }),
             Effect::CancelFetch(_) => self.node_mut(id).outstanding_fetch = None,
             Effect::ProposeIsr(proposal) => {
                 let node = self.node_mut(id);
@@ -87,8 +88,8 @@ impl Cluster {
     fn begin_flush(&mut self, id: BrokerId, token: klamm_replica::FlushToken) {
         let node = self.node_mut(id);
         let snapshot = node.log.clone();
-        match node.flushes.last_mut() {
-            // A flush that has not begun is extended.
+        match node.flushes.iter_mut().skip(1).next_back() {
+            // The first flush is running. One that has not begun is extended.
             Some(last) if last.0.generation == token.generation => *last = (token, snapshot),
             _ => node.flushes.push((token, snapshot)),
         }
@@ -142,6 +143,7 @@ impl Cluster {
                     self.wire.push(reply);
                 }
             }
+            Message::Flushed { to, fetch } => self.feed(to, Event::FollowerFlushed(fetch)),
             Message::FetchReply { to, id, incarnation, answer, records } => {
                 let node = self.node_mut(to);
                 if node.incarnation != incarnation || node.replica.is_none() {
@@ -183,15 +185,17 @@ impl Cluster {
         for effect in queue {
             match effect {
                 Effect::RespondToFetch { bounds, .. } => {
-                    let (from, end) = (index(bounds.offset), index(bounds.log_end_offset));
+                    let from = index(bounds.offset);
+                    let end = index(bounds.log_end_offset).min(from + self.setup.records_per_response_max);
                     let log = &self.nodes[&to].log;
                     let records = (from..end).map(|offset| log.get(offset).expect("read within bounds"));
                     let records: Vec<Entry> = records.collect();
                     let fetched = FetchedRecords {
-                        end_offset: bounds.log_end_offset,
+                        end_offset: Offset(end as i64),
                         epoch_starts: log.epoch_starts(from, end),
                         high_watermark: bounds.high_watermark,
                         log_start_offset: bounds.log_start_offset,
+                        leader_end_offset: Some(bounds.log_end_offset),
                     };
                     answer = Some((FetchResponse::Records(fetched), records));
                 }

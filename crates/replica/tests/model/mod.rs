@@ -56,6 +56,8 @@ pub(crate) struct Setup {
     pub(crate) instant_flush: bool,
     /// Whether a leader's response arrives before anything else happens. It makes the search shorter.
     pub(crate) instant_replies: bool,
+    /// The most records in a response. With more in the leader's log, followers fetch while they flush.
+    pub(crate) records_per_response_max: usize,
     /// The number of stale fetch requests that stay on the wire; older ones are lost.
     pub(crate) stale_fetches_max: usize,
     /// Whether a broker may apply several metadata images as one.
@@ -66,6 +68,7 @@ pub(crate) struct Setup {
 #[derive(Clone, Hash, Debug)]
 pub(crate) enum Message {
     Fetch { from: BrokerId, to: BrokerId, id: FetchId, incarnation: u32, fetch: FollowerFetch },
+    Flushed { to: BrokerId, fetch: FollowerFetch },
     FetchReply { to: BrokerId, id: FetchId, incarnation: u32, answer: FetchResponse, records: Vec<Entry> },
     Proposal { from: BrokerId, incarnation: u32, proposal_id: ProposalId, proposal: Proposal },
     ProposalReply { to: BrokerId, incarnation: u32, id: ProposalId, answer: IsrResponse },
@@ -238,6 +241,7 @@ impl Cluster {
             Message::Fetch { from, to, id, incarnation, fetch } => {
                 (0, from, to, waits(*from, *incarnation, *id), fetch).hash(&mut hasher);
             }
+            Message::Flushed { to, fetch } => (4, to, fetch).hash(&mut hasher),
             Message::FetchReply { to, id, incarnation, answer, records } => {
                 if !waits(*to, *incarnation, *id) {
                     return None;

@@ -147,6 +147,7 @@ impl Solo {
             broker_epoch: BrokerEpoch(i64::from(broker) + 10),
             leader_epoch: self.replica.leader_epoch(),
             offset: Offset(offset),
+            flushed_offset: Offset(offset),
             last_epoch: LeaderEpoch(last_epoch),
             log_start_offset: Offset::ZERO,
             high_watermark: Offset::ZERO,

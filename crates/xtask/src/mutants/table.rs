@@ -197,6 +197,7 @@ pub(crate) const MUTANTS: [Mutant; 108] = [
     replica("B46", "a proposal is taken back on a refusal although an earlier attempt was lost"),
     replica("B47", "the leader's log start hides a divergence below it"),
     replica("B48", "a lowered min.insync.replicas counts for the leader that the same image deposes"),
+    replica("B49", "the high watermark counts what a follower has fetched instead of what it has flushed"),
     coordinator(
         "G01",
         "crabka #521: a partition is assigned before its owner has given it back",
