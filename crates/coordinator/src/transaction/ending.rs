@@ -154,7 +154,7 @@ impl TransactionShard {
             TransactionState::PrepareAbort
         };
         let bump = if mutant!("T10") { 2 } else { 1 };
-        let epoch = value.producer.epoch + if preparation.bumps_epoch { bump } else { 0 };
+        let epoch = value.producer.epoch.saturating_add(if preparation.bumps_epoch { bump } else { 0 });
         let last_epoch = match (preparation.bumps_epoch, preparation.may_repeat) {
             (true, true) => value.producer.epoch,
             (true, false) => -1,
@@ -169,6 +169,8 @@ impl TransactionShard {
             partitions: if is_open { value.partitions.clone() } else { BTreeSet::new() },
             update_time: context.wall.0,
             start_time: if is_open { value.start_time } else { value.next_start_time(context.wall) },
+            // Partitions check the markers by how the transaction ends, whichever request opened it.
+            bumps_epoch: epoch > value.producer.epoch,
             ..TransactionValue::clone(&value)
         };
         self.write(context, effects, TransactionRecord { id: id.clone(), value: Some(value) });
@@ -268,7 +270,7 @@ fn validate_bumping_end(value: &TransactionValue, end: &End) -> EndAction {
     if end.producer.id != value.producer.id {
         return EndAction::Refused(ErrorCode::InvalidProducerIdMapping);
     }
-    if end.producer.epoch != value.producer.epoch {
+    if !value.is_current_epoch(end.producer.epoch) {
         let code = if mutant!("T23") { ErrorCode::InvalidTxnState } else { ErrorCode::ProducerFenced };
         return EndAction::Refused(code);
     }

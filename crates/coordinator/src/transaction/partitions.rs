@@ -37,7 +37,10 @@ impl TransactionShard {
         };
         let is_open = value.state == TransactionState::Ongoing;
         if is_open && partitions.is_subset(&value.partitions) {
-            self.note_add(id, connection, false);
+            // A leader that asks again for a partition says nothing about the client's connections.
+            if connection.is_some() {
+                self.note_add(id, connection, false);
+            }
             return ErrorCode::None;
         }
         let mut all = if is_open { value.partitions.clone() } else { BTreeSet::new() };
@@ -87,7 +90,7 @@ impl TransactionShard {
         if producer.id != value.producer.id {
             return Err(ErrorCode::InvalidProducerIdMapping);
         }
-        if producer.epoch != value.producer.epoch {
+        if !value.is_current_epoch(producer.epoch) {
             return Err(ErrorCode::ProducerFenced);
         }
         Ok(value)

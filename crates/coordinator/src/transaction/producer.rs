@@ -64,10 +64,13 @@ impl TransactionShard {
                 None => return TransactionResponse::NeedsProducerId,
             },
         };
+        // The previous id lets its owner repeat a request. An instance that was replaced must not get the new id so.
+        let previous = stored.map(|value| value.producer.id);
+        let previous = previous.filter(|id| *id == producer.id || init.expected.is_some());
         let value = TransactionValue {
             producer,
             last_epoch,
-            previous_producer: stored.map_or(ProducerId::NONE, |value| value.producer.id),
+            previous_producer: previous.unwrap_or(ProducerId::NONE),
             next_producer: ProducerId::NONE,
             timeout_ms: init.timeout_ms,
             state: TransactionState::Empty,

@@ -40,7 +40,7 @@ pub struct PendingMarkers {
     pub started: i64,
     /// Whether the markers commit or abort.
     pub committed: bool,
-    /// The client gets a new epoch for each transaction, so partitions apply the stricter epoch check to markers.
+    /// The markers have a higher epoch than the transaction, so partitions apply the stricter epoch check to them.
     pub bumps_epoch: bool,
     /// The partitions that need a marker.
     pub partitions: BTreeSet<TopicPartition>,
@@ -177,10 +177,11 @@ impl TransactionShard {
                 && value.update_time <= oldest
         };
         let idle = self.values.iter().filter(|(_, value)| is_idle(value)).map(|(id, _)| id.clone());
-        for id in idle.take(EXPIRED_PER_STEP_MAX).collect::<Vec<_>>() {
+        let idle: Vec<_> = idle.take(EXPIRED_PER_STEP_MAX).collect();
+        let is_partial = idle.len() == EXPIRED_PER_STEP_MAX;
+        for id in idle {
             self.write(context, effects, TransactionRecord { id, value: None });
         }
-        let is_partial = effects.records.len() >= EXPIRED_PER_STEP_MAX;
         let pause = if is_partial { 0 } else { self.config.expiration_interval_ms };
         self.timers.set(TimerKey::Expiration, context.now.plus_millis(pause));
     }
@@ -200,6 +201,9 @@ impl TransactionShard {
 
 /// The most ids that expire in one step, so that their tombstones fit into one batch.
 const EXPIRED_PER_STEP_MAX: usize = 1_000;
+/// The most timers that run in one step. Steps of timers are at least a millisecond apart, and many transactions time
+/// out together if their producers fail together.
+const TIMERS_PER_STEP_MAX: usize = 200;
 
 impl Shard for TransactionShard {
     type Request = TransactionRequest;
@@ -268,12 +272,13 @@ impl Shard for TransactionShard {
     }
 
     fn on_tick(&mut self, context: &Context, effects: &mut TransactionEffects) {
-        // One timer per call: the runtime calls again at once while more are due.
-        match self.timers.take_due(context.now) {
-            Some(TimerKey::Timeout(id)) => self.abort_overdue(context, effects, &id),
-            Some(TimerKey::Parked(id)) => self.refuse_parked(effects, &id),
-            Some(TimerKey::Expiration) => self.expire_ids(context, effects),
-            None => {}
+        for _ in 0..TIMERS_PER_STEP_MAX {
+            match self.timers.take_due(context.now) {
+                Some(TimerKey::Timeout(id)) => self.abort_overdue(context, effects, &id),
+                Some(TimerKey::Parked(id)) => self.refuse_parked(effects, &id),
+                Some(TimerKey::Expiration) => return self.expire_ids(context, effects),
+                None => return,
+            }
         }
     }
 

@@ -359,6 +359,67 @@ fn a_producer_whose_last_transaction_timed_out_gets_a_new_id() {
 }
 
 #[test]
+fn the_last_epoch_opens_and_ends_nothing() {
+    let mut bed = Bed::starting_at(32_766);
+    let last = bed.shard.value(ID).unwrap().producer;
+    bed.add(last, true);
+    bed.wait(60_000);
+    bed.mark();
+    let of_markers = with_epoch(last, 32_767);
+    assert_eq!(bed.add(of_markers, true), ProducerFenced);
+    assert_eq!(bed.end(of_markers, false, true), Err(ProducerFenced));
+}
+
+#[test]
+fn an_old_instance_does_not_get_the_producer_id_of_its_successor() {
+    let mut bed = Bed::starting_at(32_766);
+    let old = bed.shard.value(ID).unwrap().producer;
+    assert_ne!(bed.init(None).unwrap().id, old.id);
+    bed.fail_over();
+    assert_eq!(bed.init(Some(old)), Err(ProducerFenced), "T-3");
+}
+
+/// A partition refuses a marker that claims a new epoch and has none, and the transaction would hang there.
+#[test]
+fn markers_say_whether_the_end_has_bumped_the_epoch() {
+    let ends = [Some(false), Some(true), None];
+    for (add_bumps, end_bumps) in [false, true].into_iter().flat_map(|add| ends.map(|end| (add, end))) {
+        let mut bed = Bed::new();
+        let producer = bed.init(None).unwrap();
+        bed.add(producer, add_bumps);
+        match end_bumps {
+            Some(bumps_epoch) => _ = bed.end(producer, true, bumps_epoch).unwrap(),
+            None => _ = bed.wait(60_000),
+        }
+        bed.fail_over();
+        let pending = bed.shard.pending_markers().next().unwrap();
+        assert_eq!(pending.bumps_epoch, pending.producer > producer, "{add_bumps}, {end_bumps:?}");
+    }
+}
+
+#[test]
+fn transactions_that_time_out_together_are_aborted_in_one_step() {
+    let mut bed = Bed::new();
+    for number in 0..50 {
+        let (id, fresh) = (TransactionalId::from(format!("{ID}-{number}")), Some(bed.fresh()));
+        let init =
+            TransactionRequest::InitProducerId { id: id.clone(), timeout_ms: 10, expected: None, fresh };
+        let producer = producer(bed.ask(init)).unwrap();
+        let partitions = BTreeSet::from([partition(0)]);
+        bed.ask(TransactionRequest::AddPartitions {
+            id,
+            producer,
+            partitions,
+            bumps_epoch: true,
+            connection: None,
+        });
+    }
+    bed.now += 10;
+    bed.shard.on_tick(&bed.context(), &mut TransactionEffects::default());
+    assert_eq!(bed.shard.pending_markers().count(), 50);
+}
+
+#[test]
 fn a_new_instance_aborts_what_the_old_one_left_open() {
     let mut bed = Bed::new();
     let old = bed.init(None).unwrap();

@@ -91,7 +91,7 @@ pub struct TransactionValue {
     pub update_time: i64,
     /// When the transaction started (since 1970); -1 if there was none.
     pub start_time: i64,
-    /// The client gets a new epoch for each transaction.
+    /// While the transaction is open: the client gets a new epoch for each. Afterwards: its end has bumped the epoch.
     pub bumps_epoch: bool,
 }
 
@@ -100,6 +100,11 @@ impl TransactionValue {
     /// which keep their epoch, only the start time distinguishes two transactions.
     pub(super) fn next_start_time(&self, wall: Timestamp) -> i64 {
         wall.0.max(self.start_time.saturating_add(1))
+    }
+
+    /// Whether a producer may send new requests with `epoch`.
+    pub(super) fn is_current_epoch(&self, epoch: i16) -> bool {
+        epoch == self.producer.epoch && epoch != EPOCH_LAST
     }
 
     /// Whether a request from `producer` is a retry of the one that led to the current epoch.
