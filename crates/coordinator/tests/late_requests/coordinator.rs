@@ -1,10 +1,11 @@
 //! The coordinator: the real state machine, with a log of its own.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use klamm_coordinator::transaction::{
-    PendingMarkers, TransactionConfig, TransactionRecord, TransactionRequest, TransactionResponse,
-    TransactionShard, TransactionState,
+    PendingMarkers, Producer, TransactionConfig, TransactionRecord, TransactionRequest, TransactionResponse,
+    TransactionShard, TransactionState, TransactionValue,
 };
 use klamm_coordinator::{Context, Effects, RecordPosition, RequestId, Shard};
 use klamm_metadata::MetadataImage;
@@ -26,6 +27,35 @@ impl Coordinator {
     pub(crate) fn new() -> Self {
         let shard = TransactionShard::new(TransactionConfig::default());
         Self { shard, log: Vec::new(), epoch: 0, fresh: 1_000, responses: Vec::new() }
+    }
+
+    /// With a producer that has used this many epochs.
+    pub(crate) fn starting_at(epoch: i16) -> Self {
+        let mut this = Self::new();
+        let value = TransactionValue {
+            producer: Producer { id: ProducerId(this.fresh), epoch },
+            last_epoch: -1,
+            previous_producer: ProducerId::NONE,
+            next_producer: ProducerId::NONE,
+            timeout_ms: 60_000,
+            state: TransactionState::Empty,
+            partitions: BTreeSet::new(),
+            update_time: this.context(0).wall.0,
+            start_time: -1,
+            bumps_epoch: false,
+        };
+        this.log.push(TransactionRecord { id: ID.into(), value: Some(value) });
+        this.fail_over(0);
+        this
+    }
+
+    pub(crate) fn value(&self) -> Option<Arc<TransactionValue>> {
+        self.shard.value(ID).cloned()
+    }
+
+    /// The response to a request, if it has one that was not sent yet.
+    pub(crate) fn response(&self, request_id: RequestId) -> Option<&TransactionResponse> {
+        self.responses.iter().find(|(id, _)| *id == request_id).map(|(_, response)| response)
     }
 
     fn context(&self, now: i64) -> Context {
@@ -85,11 +115,20 @@ impl Coordinator {
             let read = TransactionShard::decode(&key, value.as_deref()).unwrap().unwrap();
             shard.replay(RecordPosition { offset: Offset(offset), producer: None }, &read);
         }
+        if let Some(value) = self.shard.value(ID) {
+            assert_eq!(shard.value(ID), Some(value), "T-13");
+        }
         let mut effects = Effects::default();
         shard.on_loaded(&self.context(now), &mut effects);
         self.log.append(&mut effects.records);
         self.shard = shard;
         self.epoch += 1;
+    }
+
+    /// Whether the last record has taken a new epoch. For an older client, the coordinator has then aborted by itself.
+    pub(crate) fn has_aborted(&self) -> bool {
+        let producer = |record: &TransactionRecord| record.value.as_ref().map(|value| value.producer);
+        matches!(&self.log[..], [.., before, last] if producer(last) != producer(before))
     }
 
     /// Whether a transaction is open or waits for markers.
@@ -102,13 +141,19 @@ impl Coordinator {
     pub(crate) fn check_log(&self) {
         for pair in self.log.windows(2) {
             let (before, after) = (pair[0].value.as_ref().unwrap(), pair[1].value.as_ref().unwrap());
-            assert!(after.producer >= before.producer && after.producer.epoch >= 0, "{pair:?}");
+            let (old, new) = (before.producer, after.producer);
+            let epochs = if new.id == old.id { old.epoch..=old.epoch.saturating_add(1) } else { 0..=0 };
+            assert!(new >= old && epochs.contains(&new.epoch), "T-8: {pair:?}");
             let is_allowed = match before.state {
                 TransactionState::PrepareCommit => after.state == TransactionState::CompleteCommit,
                 TransactionState::PrepareAbort => after.state == TransactionState::CompleteAbort,
-                _ => true,
+                // A producer whose epochs are used up gets a new id in the same state.
+                TransactionState::CompleteAbort if new.id != old.id => true,
+                _ => {
+                    !matches!(after.state, TransactionState::CompleteCommit | TransactionState::CompleteAbort)
+                }
             };
-            assert!(is_allowed, "{:?} after {:?}", after.state, before.state);
+            assert!(is_allowed, "T-2: {:?} after {:?}", after.state, before.state);
         }
     }
 }

@@ -13,8 +13,8 @@ use klamm_log::{
 use klamm_protocol::ErrorCode;
 use klamm_record::{BatchBuilder, Batches, Compression, EndTxnMarker, NewRecord, TransactionResult};
 use klamm_types::{
-    CoordinatorEpoch, LeaderEpoch, Offset, PartitionId, ProducerEpoch, Timestamp, TopicId, TopicName,
-    TopicPartition,
+    CoordinatorEpoch, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId,
+    TopicName, TopicPartition,
 };
 
 use super::group::Group;
@@ -30,8 +30,20 @@ pub(crate) struct Write {
     pub(crate) value: u64,
 }
 
+impl Write {
+    /// The values of a transaction start at its number times this.
+    pub(crate) const VALUES_PER_TRANSACTION: u64 = 100;
+
+    pub(crate) fn transaction(&self) -> u64 {
+        self.value / Self::VALUES_PER_TRANSACTION
+    }
+}
+
 pub(crate) struct Leader {
     pub(crate) at: TopicPartition,
+    /// Rises with each restart.
+    pub(crate) life: u32,
+    fs: Arc<MemoryFs>,
     log: Arc<Log>,
     /// The group whose offsets the partition holds.
     group: Option<Group>,
@@ -42,18 +54,29 @@ impl Leader {
         let fs = MemoryFs::new();
         fs.create_dir_all(Path::new("/data")).unwrap();
         let at = TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(number));
-        let options = OpenOptions {
-            log_dir: LogDir::new(Arc::new(fs), Path::new("/data"), FileCache::new(100)),
-            partition: at.clone(),
-            topic_id: Some(TopicId([7; 16])),
-            config: Arc::new(LogConfig::default()),
-            producers: ProducerLimits::default(),
-            flush_point: FlushPoint::Known(Offset::ZERO),
-            log_start_offset: Offset::ZERO,
-            high_watermark: Offset::ZERO,
-            now: NOW,
-        };
-        Self { at, log: Log::open(options).unwrap().0, group: (number == 0).then(|| Group::new(NOW)) }
+        let fs = Arc::new(fs);
+        let log = open(&fs, &at, Offset::ZERO);
+        Self { at, life: 0, fs, log, group: (number == 0).then(|| Group::new(NOW)) }
+    }
+
+    /// The next leader: it knows only what the log says.
+    pub(crate) fn restarted(self) -> Self {
+        let Self { at, life, fs, log, group } = self;
+        let end = log.log_end_offset();
+        drop(log);
+        let log = open(&fs, &at, end);
+        assert_eq!(log.log_end_offset(), end);
+        Self { at, life: life + 1, fs, log, group }
+    }
+
+    pub(crate) fn end_offset(&self) -> Offset {
+        self.log.log_end_offset()
+    }
+
+    /// The producers with an open transaction here.
+    pub(crate) fn open_producers(&self) -> Vec<ProducerId> {
+        let producers = self.log.producers().into_iter();
+        producers.filter(|(_, entry)| entry.txn_first_offset.is_some()).map(|(id, _)| id).collect()
     }
 
     /// Whether the coordinator must be asked before this write, with the guard to pass then.
@@ -150,4 +173,19 @@ impl Leader {
             }
         }
     }
+}
+
+fn open(fs: &Arc<MemoryFs>, at: &TopicPartition, high_watermark: Offset) -> Arc<Log> {
+    let options = OpenOptions {
+        log_dir: LogDir::new(Arc::<MemoryFs>::clone(fs), Path::new("/data"), FileCache::new(100)),
+        partition: at.clone(),
+        topic_id: Some(TopicId([7; 16])),
+        config: Arc::new(LogConfig::default()),
+        producers: ProducerLimits::default(),
+        flush_point: FlushPoint::Known(Offset::ZERO),
+        log_start_offset: Offset::ZERO,
+        high_watermark,
+        now: NOW,
+    };
+    Log::open(options).unwrap().0
 }

@@ -1,5 +1,6 @@
 //! Simulates a transactional producer, its coordinator and the leaders of its partitions, while requests and responses are
-//! lost, late and doubled, instances of the producer are replaced, and coordinators fail over.
+//! lost, late and doubled, instances of the producer are replaced, coordinators fail over, and leaders restart.
+//! With every second seed the producer starts a few epochs before its id must be replaced.
 //!
 //! The coordinator is the real state machine, and the partitions are real logs on a file system in memory. The values
 //! that are written to one of them are also offsets of a group in the real group coordinator. Time, the
@@ -10,6 +11,7 @@
 mod chance;
 mod coordinator;
 mod group;
+mod invariants;
 mod leader;
 mod producer;
 mod world;
@@ -25,7 +27,7 @@ enum Level {
     New,
 }
 
-/// Seeds for each level: a second and a half in a debug build.
+/// Seeds for each level.
 const SEEDS: u64 = 30;
 
 #[test]

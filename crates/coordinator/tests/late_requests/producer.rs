@@ -49,11 +49,11 @@ pub(crate) fn run(seed: u64, level: Level) {
     world.wait(20_000);
 
     let what = format!("seed {seed}, {level:?}");
-    assert!(!world.coordinator.is_busy(), "{what}: a transaction does not end");
+    assert!(!world.coordinator.is_busy(), "T-10, {what}: a transaction does not end");
     world.coordinator.check_log();
     let mut visible = BTreeSet::new();
     for (at, leader) in world.leaders.iter().enumerate() {
-        assert!(leader.is_stable(), "{what}: a transaction hangs in {}", leader.at);
+        assert!(leader.is_stable(), "T-10, {what}: a transaction hangs in {}", leader.at);
         let values = leader.committed();
         assert!(values.is_sorted(), "{what}: {} is out of order: {values:?}", leader.at);
         for value in values {
@@ -67,7 +67,7 @@ pub(crate) fn run(seed: u64, level: Level) {
             Outcome::Aborted => seen == 0,
             Outcome::Unknown => seen == 0 || seen == sent.len(),
         };
-        assert!(is_whole, "{what}: {seen} of {sent:?} of transaction {number} are visible: {outcome:?}");
+        assert!(is_whole, "T-1, {what}: {seen} of {sent:?} of transaction {number} are visible: {outcome:?}");
     }
 }
 
@@ -127,7 +127,7 @@ impl Client {
     fn write(&mut self, number: u64, sent: &mut Vec<Sent>) -> bool {
         for record in 0..1 + self.world.chance.below(4) {
             let at = usize::try_from(self.world.chance.below(2)).unwrap();
-            let value = number * 100 + record.unsigned_abs();
+            let value = number * Write::VALUES_PER_TRANSACTION + record.unsigned_abs();
             if self.level == Level::Old && !self.add(at) {
                 return false;
             }

@@ -10,6 +10,7 @@ use klamm_protocol::ErrorCode;
 use super::Level;
 use super::chance::Chance;
 use super::coordinator::{Coordinator, ID};
+use super::invariants::{Invariants, Step};
 use super::leader::{Leader, Write};
 
 /// How often the coordinator looks for missing markers.
@@ -20,13 +21,22 @@ const RESPONSE_TIMEOUT: i64 = 300;
 /// A request of the producer, by number: it waits for the response to the newest one alone.
 type Call = u64;
 
+/// A first write that waits for the coordinator.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Question {
+    write: Write,
+    guard: TransactionGuard,
+    /// The life of the leader that has asked.
+    life: u32,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
     ToCoordinator(Call, TransactionRequest),
     Produce(Call, usize, Write),
     /// The leader asks the coordinator before the first write.
-    Enrol(Call, usize, (Write, TransactionGuard)),
-    Enrolled(Call, usize, (Write, TransactionGuard), ErrorCode),
+    Enrol(Call, usize, Question),
+    Enrolled(Call, usize, Question, ErrorCode),
     Marker(usize, PendingMarkers, i32),
     Marked(usize, PendingMarkers),
     Response(Call, Reply),
@@ -36,7 +46,7 @@ pub(crate) enum Message {
 /// Who waits for a response of the coordinator.
 enum Origin {
     Producer(Call),
-    Leader(Call, usize, (Write, TransactionGuard)),
+    Leader(Call, usize, Question),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,6 +71,7 @@ pub(crate) struct World {
     pub(crate) connection: u64,
     pub(crate) is_healed: bool,
     level: Level,
+    invariants: Invariants,
 }
 
 impl World {
@@ -68,7 +79,11 @@ impl World {
         let mut world = Self {
             now: 0,
             chance: Chance(seed),
-            coordinator: Coordinator::new(),
+            coordinator: if seed.is_multiple_of(2) {
+                Coordinator::new()
+            } else {
+                Coordinator::starting_at(32_760)
+            },
             leaders: (0..partitions).map(Leader::new).collect(),
             network: BTreeMap::new(),
             sent: 0,
@@ -78,6 +93,7 @@ impl World {
             connection: 0,
             is_healed: false,
             level,
+            invariants: Invariants::new(seed, level),
         };
         world.arrive_in(MARKER_INTERVAL, Message::LookForMarkers);
         world
@@ -141,6 +157,10 @@ impl World {
                 Message::Response(call, reply) if call == awaited => return Some(reply),
                 other => self.deliver(other),
             }
+            let value = self.coordinator.value();
+            for leader in &self.leaders {
+                self.invariants.check_open(leader, value.as_deref());
+            }
         }
         self.now = end;
         self.coordinator.on_time(end);
@@ -152,23 +172,23 @@ impl World {
         match message {
             Message::ToCoordinator(call, request) => self.ask(Some(Origin::Producer(call)), request),
             Message::Produce(call, at, write) => match self.leaders[at].begin(&write) {
-                Ok(Some(guard)) => self.send(Message::Enrol(call, at, (write, guard))),
+                Ok(Some(guard)) => {
+                    let life = self.leaders[at].life;
+                    self.send(Message::Enrol(call, at, Question { write, guard, life }));
+                }
                 Ok(None) => self.append(call, at, (write, None)),
                 Err(code) => self.send(Message::Response(call, Reply::Code(code))),
             },
             Message::Enrol(call, at, question) => {
-                let request = self.enrolment(at, question.0.producer);
+                let request = self.enrolment(at, question.write.producer);
                 self.ask(Some(Origin::Leader(call, at, question)), request);
             }
-            Message::Enrolled(call, at, (write, guard), ErrorCode::None) => {
+            Message::Enrolled(_, at, question, _) if question.life != self.leaders[at].life => {}
+            Message::Enrolled(call, at, Question { write, guard, .. }, ErrorCode::None) => {
                 self.append(call, at, (write, Some(guard)));
             }
             Message::Enrolled(call, _, _, code) => self.send(Message::Response(call, Reply::Code(code))),
-            Message::Marker(at, pending, epoch) => {
-                if self.leaders[at].mark(&pending, epoch) {
-                    self.send_copies(Message::Marked(at, pending));
-                }
-            }
+            Message::Marker(at, pending, epoch) => self.mark(at, pending, epoch),
             Message::Marked(at, PendingMarkers { id, producer, started, .. }) => {
                 let partitions = BTreeSet::from([self.leaders[at].at.clone()]);
                 let report = TransactionRequest::MarkersWritten { id, producer, started, partitions };
@@ -181,15 +201,38 @@ impl World {
     }
 
     fn append(&mut self, call: Call, at: usize, (write, guard): (Write, Option<TransactionGuard>)) {
+        let end = self.leaders[at].end_offset();
         let code = self.leaders[at].append(&write, guard);
+        if self.leaders[at].end_offset() > end {
+            self.invariants.on_write(&write);
+        }
         self.send(Message::Response(call, Reply::Code(code)));
+    }
+
+    fn mark(&mut self, at: usize, pending: PendingMarkers, coordinator_epoch: i32) {
+        let leader = &mut self.leaders[at];
+        let (end, open) = (leader.end_offset(), leader.open_producers());
+        let is_done = leader.mark(&pending, coordinator_epoch);
+        if leader.end_offset() > end {
+            self.invariants.on_marker(&leader.at, pending.producer.id, coordinator_epoch);
+        }
+        if leader.open_producers() != open {
+            self.invariants.on_transaction_ended(&pending, &self.coordinator.pending());
+        }
+        if is_done {
+            self.send_copies(Message::Marked(at, pending));
+        }
     }
 
     fn ask(&mut self, origin: Option<Origin>, request: TransactionRequest) {
         self.asked += 1;
         let id = RequestId(self.asked);
         self.origins.extend(origin.map(|origin| (id, origin)));
-        self.coordinator.ask(self.now, id, request);
+        let before = self.coordinator.value();
+        self.coordinator.ask(self.now, id, request.clone());
+        let (response, after) = (self.coordinator.response(id), self.coordinator.value());
+        let (before, after) = (before.as_deref(), after.as_deref());
+        self.invariants.on_request(&Step { request: &request, response, before, after });
         self.send_responses();
     }
 
@@ -233,14 +276,21 @@ impl World {
         if self.chance.percent(2) && !self.is_healed {
             self.coordinator.fail_over(self.now);
         }
+        if self.chance.percent(1) && !self.is_healed {
+            let at = usize::try_from(self.chance.below(i64::try_from(self.leaders.len()).unwrap())).unwrap();
+            let restarted = self.leaders.remove(at).restarted();
+            self.leaders.insert(at, restarted);
+        }
         for pending in self.coordinator.pending() {
             for at in 0..self.leaders.len() {
                 if pending.partitions.contains(&self.leaders[at].at) {
                     let message = Message::Marker(at, pending.clone(), self.coordinator.epoch);
-                    // A coordinator sends an older client's marker again only when it has the response to the first.
-                    match self.level {
-                        Level::New => self.send_copies(message),
-                        Level::Old => self.arrive_in(0, message),
+                    // Only its epoch tells a late marker from one of the next transaction. Without a new epoch, the
+                    // coordinator relies on its marker arriving before the call's deadline, or never.
+                    if self.level == Level::New || self.coordinator.has_aborted() {
+                        self.send_copies(message);
+                    } else {
+                        self.arrive_in(0, message);
                     }
                 }
             }

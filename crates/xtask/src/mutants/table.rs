@@ -338,7 +338,7 @@ pub(crate) const MUTANTS: [Mutant; 108] = [
     in_transactions(
         "T01",
         "KIP-890: a late EndTxn of an older client ends its next transaction",
-        &["a_late_end"],
+        &["an_old_producers_transactions"],
     ),
     in_log("T02", "KIP-890: a late write opens a transaction that never ends", &["a_write_that_comes_after"]),
     in_log(
