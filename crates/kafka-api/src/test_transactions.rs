@@ -38,8 +38,6 @@ impl TransactionApi for NoTransactions {
         Box::pin(async { Ok(Vec::new()) })
     }
 
-    fn on_decided(&self) {}
-
     fn enrol(&self, enrolment: Enrolment) -> BoxFuture<'static, BTreeMap<TopicPartition, ErrorCode>> {
         Box::pin(async { enrolment.partitions.into_iter().map(|at| (at, ErrorCode::None)).collect() })
     }

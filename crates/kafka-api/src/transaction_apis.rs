@@ -40,7 +40,7 @@ pub(crate) fn add_transaction_apis(
         .handler(AddOffsetsToTxnHandler::new(parts.clone()))
         .handler(EndTxnHandler::new(transactions.clone(), producer_ids.clone()))
         .handler(TxnOffsetCommitHandler::new(parts.clone()))
-        .handler(WriteTxnMarkersHandler::new(transactions.clone()))
+        .handler(WriteTxnMarkersHandler::new(cluster.clone(), transactions.clone()))
         .handler(DescribeTransactionsHandler::new(transactions.clone()))
         .handler(ListTransactionsHandler::new(transactions.clone()))
 }

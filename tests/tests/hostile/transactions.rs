@@ -139,15 +139,25 @@ async fn unexpected_markers(bed: &mut Bed, producer_id: i64) {
     let records = marker.batch(ProducerId(producer_id), ProducerEpoch(0), NOW, LeaderEpoch(0)).unwrap();
     let code = write(bed, "marker in a produce request", records.to_vec(), Some("txn")).await;
     bed.expect("marker in a produce request", &[code], ErrorCode::InvalidRecord);
-    for (name, partition) in [("no-such-topic", 0), ("t", 99), ("t", -1), ("", 0)] {
+    let unknown = ErrorCode::UnknownTopicOrPartition;
+    for (case, name, partition, (producer_id, producer_epoch), expected) in [
+        ("marker for an unknown topic", "no-such-topic", 0, (77, 0), unknown),
+        ("marker for a topic without a name", "", 0, (77, 0), unknown),
+        ("marker for an unknown partition", "t", 99, (77, 0), unknown),
+        ("marker for a negative partition", "t", -1, (77, 0), unknown),
+        ("marker without a producer", "t", 0, (-1, 0), ErrorCode::InvalidRequest),
+        ("marker without an epoch", "t", 0, (producer_id, -1), ErrorCode::InvalidRequest),
+        ("marker of an earlier transaction", "t", 0, (producer_id, 0), ErrorCode::InvalidProducerEpoch),
+    ] {
         let topic = WritableTxnMarkerTopic { name: name.to_owned(), partition_indexes: vec![partition] };
-        let marker =
-            WritableTxnMarker { producer_id: 77, topics: vec![topic], ..WritableTxnMarker::default() };
-        let request = WriteTxnMarkersRequest { markers: vec![marker] };
-        let answer = bed.answered("marker for an unknown partition", 1, &request).await;
-        let code = answer.markers[0].topics[0].partitions[0].error_code;
-        bed.expect_that("marker for an unknown partition", code != 0, || {
-            format!("{name}-{partition} has taken one")
-        });
+        let marker = WritableTxnMarker {
+            producer_id,
+            producer_epoch,
+            topics: vec![topic],
+            transaction_version: 2,
+            ..WritableTxnMarker::default()
+        };
+        let answer = bed.answered(case, 2, &WriteTxnMarkersRequest { markers: vec![marker] }).await;
+        bed.expect(case, &[answer.markers[0].topics[0].partitions[0].error_code], expected);
     }
 }

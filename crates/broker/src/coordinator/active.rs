@@ -69,6 +69,8 @@ pub(super) struct ActiveShard<S: Shard> {
     uncommitted: VecDeque<(Offset, S)>,
     /// The newest committed state; `None` if `uncommitted` is empty.
     committed: Option<S>,
+    /// How many appends of this shard are known to be committed.
+    committed_appends: u64,
     waiting: HashMap<RequestId, Responder<S::Response>, foldhash::fast::FixedState>,
     last_request: u64,
     /// Timers do not run before this time.
@@ -87,6 +89,7 @@ impl<S: Shard> ActiveShard<S> {
             awaited: VecDeque::new(),
             uncommitted: VecDeque::new(),
             committed: None,
+            committed_appends: 0,
             waiting: HashMap::default(),
             last_request: 0,
             next_tick_min: Timestamp(i64::MIN),
@@ -104,6 +107,11 @@ impl<S: Shard> ActiveShard<S> {
     pub(super) fn committed(&self) -> &S {
         let open = self.open.before.as_ref().unwrap_or(&self.state);
         self.committed.as_ref().unwrap_or(open)
+    }
+
+    /// Identifies the newest committed state within this leader epoch.
+    pub(super) fn committed_appends(&self) -> u64 {
+        self.committed_appends
     }
 
     pub(super) fn has_pending_work(&self) -> bool {
@@ -361,6 +369,7 @@ impl<S: Shard> ActiveShard<S> {
     fn on_committed(&mut self, end: Offset) {
         while let Some((_, copy)) = self.uncommitted.pop_front_if(|(end_offset, _)| *end_offset <= end) {
             self.committed = Some(copy);
+            self.committed_appends += 1;
         }
         if self.uncommitted.is_empty() {
             self.committed = None;

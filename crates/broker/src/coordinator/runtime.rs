@@ -16,7 +16,7 @@ use klamm_types::{
 };
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -95,6 +95,8 @@ pub(super) struct ShardHost<S: Shard> {
     pub(super) topics: Mutex<TopicChanges>,
     /// Whether the shard is active and [has pending work](Shard::has_pending_work), committed or not.
     pub(super) has_pending_work: AtomicBool,
+    /// Notified when a shard has a new committed state with pending work. All shards of the topic share it.
+    pub(super) work_committed: Arc<Notify>,
     random: RandomNumbers,
     replicas: Arc<ReplicaManager>,
 }
@@ -153,6 +155,7 @@ struct Shared<S: Shard> {
     clock: Clock,
     metrics: Arc<CoordinatorMetrics>,
     loads: Arc<Semaphore>,
+    work_committed: Arc<Notify>,
     shards: RwLock<HashMap<PartitionId, ShardHandle<S>, foldhash::fast::FixedState>>,
     tasks: Mutex<JoinSet<()>>,
     /// The runtime for the tasks.
@@ -213,6 +216,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
             replicas,
             clock,
             metrics: Arc::default(),
+            work_committed: Arc::default(),
             shards: RwLock::default(),
             tasks: Mutex::default(),
             runtime: Handle::current(),
@@ -306,6 +310,11 @@ impl<S: Shard> CoordinatorRuntime<S> {
     /// The same for the shards that [have pending work](Shard::has_pending_work). The tasks of the others are not woken.
     pub(super) async fn shards_with_pending_work(&self) -> Vec<(LeaderEpoch, S)> {
         self.committed_shards_where(|host| host.has_pending_work.load(Ordering::Acquire)).await
+    }
+
+    /// Waits until a shard has a new committed state with pending work. Returns at once if one had since the last wait.
+    pub(super) async fn work_committed(&self) {
+        self.0.work_committed.notified().await;
     }
 
     async fn committed_shards_where(&self, is_wanted: fn(&ShardHost<S>) -> bool) -> Vec<(LeaderEpoch, S)> {
@@ -409,6 +418,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
             changes: PartitionWakeUp::new(),
             topics: Mutex::default(),
             has_pending_work: AtomicBool::new(false),
+            work_committed: Arc::clone(&shared.work_committed),
             random: RandomNumbers::default(),
             replicas: Arc::clone(&shared.replicas),
         });

@@ -66,6 +66,8 @@ pub(super) struct ShardTask<'a, S: Shard> {
     /// Since when the replica leads without serving.
     loading_since: Option<Instant>,
     pause: Duration,
+    /// The committed state whose pending work was announced last.
+    announced: Option<(LeaderEpoch, u64)>,
 }
 
 impl<'a, S: Shard> ShardTask<'a, S> {
@@ -84,7 +86,7 @@ impl<'a, S: Shard> ShardTask<'a, S> {
 
     fn new(host: Arc<ShardHost<S>>, mailbox: &'a mut mpsc::Receiver<ShardEvent<S>>) -> Self {
         let phase = Phase::starting(&host, Instant::now());
-        Self { host, mailbox, phase, loading_since: None, pause: RETRY_PAUSES.0 }
+        Self { host, mailbox, phase, loading_since: None, pause: RETRY_PAUSES.0, announced: None }
     }
 
     async fn run(mut self) {
@@ -92,9 +94,7 @@ impl<'a, S: Shard> ShardTask<'a, S> {
         let _watch = host.partition.watch(Interest::Committed, &host.changes);
         loop {
             self.advance();
-            // Published before the response that announces the work, which waits for a commit.
-            let has_work = matches!(&self.phase, Phase::Active(active) if active.has_pending_work());
-            host.has_pending_work.store(has_work, Ordering::Release);
+            self.announce_work();
             match self.happened().await {
                 Happened::Changed => self.on_changed(),
                 Happened::Read(outcome) => self.on_read(outcome),
@@ -103,6 +103,21 @@ impl<'a, S: Shard> ShardTask<'a, S> {
                 Happened::Closed => return self.resign(),
             }
         }
+    }
+
+    /// Publishes whether the shard has pending work, and wakes the task that does it once for each committed state.
+    fn announce_work(&mut self) {
+        let active = match &self.phase {
+            Phase::Active(active) if active.has_pending_work() => Some(active),
+            _ => None,
+        };
+        self.host.has_pending_work.store(active.is_some(), Ordering::Release);
+        let committed = active.filter(|active| active.committed().has_pending_work());
+        let state = committed.map(|active| (active.epoch(), active.committed_appends()));
+        if state.is_some() && state != self.announced {
+            self.host.work_committed.notify_one();
+        }
+        self.announced = state;
     }
 
     async fn happened(&mut self) -> Happened<S> {

@@ -11,7 +11,6 @@ use klamm_coordinator::transaction::{
 };
 use klamm_rpc::Deadline;
 use klamm_types::{BrokerId, CoordinatorEpoch, TopicName};
-use tokio::sync::Notify;
 
 use super::error::CoordinatorError;
 use super::finding::find_coordinator;
@@ -55,8 +54,7 @@ pub struct TransactionCoordinator {
     topic: Arc<InternalTopic>,
     metadata: Arc<MetadataCache>,
     clock: Clock,
-    /// Notified when the decision to commit or abort a transaction is committed, so that its markers can be written.
-    decided: Arc<Notify>,
+    timeout_max: Duration,
 }
 
 impl fmt::Debug for TransactionCoordinator {
@@ -82,7 +80,7 @@ impl TransactionCoordinator {
             topic: Arc::new(InternalTopic::new(topic, controller)),
             metadata,
             clock,
-            decided: Arc::default(),
+            timeout_max: Duration::from_millis(transactions.timeout_max_ms.unsigned_abs().into()),
         }
     }
 
@@ -139,15 +137,16 @@ impl TransactionCoordinator {
         Box::pin(async move { runtime.query_all(|| query.clone()).await })
     }
 
-    /// Must be called when the decision to commit or abort a transaction is committed. Wakes the task that writes the
-    /// markers.
-    pub fn on_decided(&self) {
-        self.decided.notify_one();
+    /// Waits until a decision to commit or abort may be new: it was committed, or loaded after an election. Returns at
+    /// once if there was one since the last wait.
+    pub(crate) async fn decided(&self) {
+        self.runtime.work_committed().await;
     }
 
-    /// Waits for a call of [`on_decided`](Self::on_decided). Returns at once if there was one since the last wait.
-    pub(crate) async fn decided(&self) {
-        self.decided.notified().await;
+    /// `transaction.max.timeout.ms`.
+    #[must_use]
+    pub fn timeout_max(&self) -> Duration {
+        self.timeout_max
     }
 
     /// How many transactions have exceeded their timeout by more than `grace`, and have not ended.

@@ -36,9 +36,6 @@ pub trait TransactionApi: Send + Sync + fmt::Debug {
         query: TransactionQuery,
     ) -> BoxFuture<'static, Result<Vec<TransactionResponse>, CoordinatorError>>;
 
-    /// A decision is committed: its markers can be written.
-    fn on_decided(&self);
-
     /// Makes partitions part of a transaction, or checks that they are, at whichever broker coordinates it.
     fn enrol(&self, enrolment: Enrolment) -> BoxFuture<'static, BTreeMap<TopicPartition, ErrorCode>>;
 
@@ -72,10 +69,6 @@ impl TransactionApi for Transactions {
         query: TransactionQuery,
     ) -> BoxFuture<'static, Result<Vec<TransactionResponse>, CoordinatorError>> {
         self.coordinator.query_all(query)
-    }
-
-    fn on_decided(&self) {
-        self.coordinator.on_decided();
     }
 
     fn enrol(&self, enrolment: Enrolment) -> BoxFuture<'static, BTreeMap<TopicPartition, ErrorCode>> {

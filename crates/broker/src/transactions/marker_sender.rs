@@ -15,16 +15,18 @@ use klamm_types::{BrokerId, CoordinatorEpoch, TopicPartition, mutant};
 
 use super::{BrokerPeers, Marker, MarkerOutcome, Transactions};
 
-/// How often to look for transactions that were aborted by their timeout, for which no request wakes this task.
+/// How often to look if no marker is missing. A new decision wakes this task at once.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 /// How often to look while markers are missing: a partition without a leader may have one again.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a leader may take for its markers.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a leader is left alone after it did not take a marker.
+/// The pause before a marker is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The most partitions in one request.
 const PARTITIONS_MAX: usize = 10_000;
+/// The most requests in flight in one [`Lane`]. With only one, each marker would wait for the commit of earlier ones.
+const REQUESTS_MAX: usize = 4;
 
 /// A decided transaction.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -41,7 +43,7 @@ impl Decision {
     }
 }
 
-/// Partitions that have their marker.
+/// Partitions by their transaction.
 type Marked = BTreeMap<Decision, BTreeSet<TopicPartition>>;
 
 /// The markers that are written, of transactions that are not complete yet. They are not sent again: a second one could
@@ -88,6 +90,60 @@ impl WrittenMarkers {
     }
 }
 
+/// Markers that are sent together. Those that have failed before travel apart: a partition that lacks replicas must not
+/// delay the markers of healthy partitions with the same leader.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Lane {
+    leader: BrokerId,
+    is_retry: bool,
+}
+
+/// The markers that are on their way, and those that have failed.
+#[derive(Default)]
+struct Attempts {
+    /// By leader, so that a new leader gets its marker while the old one does not respond.
+    in_flight: BTreeSet<(BrokerId, Decision, TopicPartition)>,
+    requests: BTreeMap<Lane, usize>,
+    failed: Marked,
+}
+
+impl Attempts {
+    /// The lane in which to send a marker now; `None` if it has to wait.
+    fn lane(&self, leader: BrokerId, decision: &Decision, at: &TopicPartition) -> Option<Lane> {
+        let lane = Lane { leader, is_retry: self.failed.get(decision).is_some_and(|all| all.contains(at)) };
+        let has_room = self.requests.get(&lane).is_none_or(|count| *count < REQUESTS_MAX);
+        (has_room && !self.in_flight.contains(&(leader, decision.clone(), at.clone()))).then_some(lane)
+    }
+
+    fn on_sent(&mut self, lane: Lane, parcels: &[Parcel]) {
+        *self.requests.entry(lane).or_default() += 1;
+        for Parcel { decision, partitions, .. } in parcels {
+            self.in_flight.extend(partitions.iter().map(|at| (lane.leader, decision.clone(), at.clone())));
+        }
+    }
+
+    /// Returns the partitions that need no marker any more.
+    fn on_delivery(&mut self, Delivery { lane, outcomes }: Delivery) -> Marked {
+        self.requests.entry(lane).and_modify(|count| *count -= 1);
+        let mut done = Marked::new();
+        for (decision, at, outcome) in outcomes {
+            self.in_flight.remove(&(lane.leader, decision.clone(), at.clone()));
+            let partitions = match outcome {
+                MarkerOutcome::Done | MarkerOutcome::ProducerFenced => &mut done,
+                // A coordinator that was replaced resigns as soon as it knows, and its successor sends the marker.
+                MarkerOutcome::Retry | MarkerOutcome::CoordinatorFenced => &mut self.failed,
+            };
+            partitions.entry(decision).or_default().insert(at);
+        }
+        done
+    }
+
+    /// Forgets the transactions that are complete.
+    fn retain(&mut self, open: &BTreeSet<Decision>) {
+        self.failed.retain(|decision, _| open.contains(decision));
+    }
+}
+
 /// Markers for partitions of one leader.
 struct Parcel {
     decision: Decision,
@@ -97,7 +153,7 @@ struct Parcel {
 
 /// The results of a leader for its parcels.
 struct Delivery {
-    leader: BrokerId,
+    lane: Lane,
     outcomes: Vec<(Decision, TopicPartition, MarkerOutcome)>,
 }
 
@@ -106,9 +162,8 @@ pub(crate) struct MarkerSender {
     transactions: Transactions,
     written: WrittenMarkers,
     reports: FuturesUnordered<BoxFuture<'static, Decision>>,
-    /// One request at a time to each leader.
     sending: FuturesUnordered<BoxFuture<'static, Delivery>>,
-    busy: BTreeSet<BrokerId>,
+    attempts: Attempts,
     interval: Duration,
 }
 
@@ -119,7 +174,7 @@ impl MarkerSender {
             written: WrittenMarkers::default(),
             reports: FuturesUnordered::new(),
             sending: FuturesUnordered::new(),
-            busy: BTreeSet::new(),
+            attempts: Attempts::default(),
             interval: IDLE_INTERVAL,
         }
     }
@@ -136,7 +191,10 @@ impl MarkerSender {
                     self.written.on_report_answered(&decision);
                     continue;
                 }
-                Some(delivery) = self.sending.next(), if !self.sending.is_empty() => self.on_delivery(delivery),
+                Some(delivery) = self.sending.next(), if !self.sending.is_empty() => {
+                    let done = self.attempts.on_delivery(delivery);
+                    self.report(done);
+                }
                 () = self.transactions.coordinator.decided() => {}
                 () = tokio::time::sleep(self.interval) => {}
             }
@@ -144,19 +202,20 @@ impl MarkerSender {
         }
     }
 
-    /// Finds the missing markers and sends them to every leader that is not busy.
+    /// Finds the missing markers and sends those that need not wait.
     async fn look(&mut self) {
         let pending = self.transactions.coordinator.pending_markers().await;
         let open: BTreeSet<Decision> = pending.iter().map(|(_, one)| Decision::of(one)).collect();
         self.interval = if pending.is_empty() { IDLE_INTERVAL } else { LOOK_INTERVAL };
         self.written.retain(&open);
-        let mut parcels: BTreeMap<BrokerId, Vec<Parcel>> = BTreeMap::new();
+        self.attempts.retain(&open);
+        let mut parcels: BTreeMap<Lane, Vec<Parcel>> = BTreeMap::new();
         for (epoch, pending) in pending {
             self.sort(epoch, &pending, &mut parcels);
         }
-        for (leader, parcels) in parcels {
-            self.busy.insert(leader);
-            self.sending.push(Box::pin(deliver(self.transactions.clone(), leader, parcels)));
+        for (lane, parcels) in parcels {
+            self.attempts.on_sent(lane, &parcels);
+            self.sending.push(Box::pin(deliver(self.transactions.clone(), lane, parcels)));
         }
     }
 
@@ -165,11 +224,11 @@ impl MarkerSender {
         &mut self,
         coordinator_epoch: CoordinatorEpoch,
         pending: &PendingMarkers,
-        parcels: &mut BTreeMap<BrokerId, Vec<Parcel>>,
+        parcels: &mut BTreeMap<Lane, Vec<Parcel>>,
     ) {
         let decision = Decision::of(pending);
         let image = self.transactions.peers.metadata.image();
-        let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
+        let mut by_lane: BTreeMap<Lane, Vec<TopicPartition>> = BTreeMap::new();
         let mut done = BTreeSet::new();
         for at in &pending.partitions {
             let topic = image.topics.topic_by_name(&at.topic);
@@ -180,8 +239,10 @@ impl MarkerSender {
                 (MarkerStep::Report, _) | (MarkerStep::Send, None) => _ = done.insert(at.clone()),
                 // Without a leader it waits for one.
                 (MarkerStep::Send, Some(partition)) => {
-                    if let Some(leader) = partition.leader.filter(|leader| !self.busy.contains(leader)) {
-                        by_leader.entry(leader).or_default().push(at.clone());
+                    if let Some(lane) =
+                        partition.leader.and_then(|leader| self.attempts.lane(leader, &decision, at))
+                    {
+                        by_lane.entry(lane).or_default().push(at.clone());
                     }
                 }
             }
@@ -192,8 +253,8 @@ impl MarkerSender {
             committed: pending.committed,
             bumps_epoch: pending.bumps_epoch,
         };
-        for (leader, mut partitions) in by_leader {
-            let parcels = parcels.entry(leader).or_default();
+        for (lane, mut partitions) in by_lane {
+            let parcels = parcels.entry(lane).or_default();
             let sent: usize = parcels.iter().map(|parcel| parcel.partitions.len()).sum();
             partitions.truncate(PARTITIONS_MAX.saturating_sub(sent));
             if !partitions.is_empty() {
@@ -203,19 +264,6 @@ impl MarkerSender {
         if !done.is_empty() {
             self.report(Marked::from([(decision, done)]));
         }
-    }
-
-    fn on_delivery(&mut self, delivery: Delivery) {
-        self.busy.remove(&delivery.leader);
-        let mut done = Marked::new();
-        for (decision, at, outcome) in delivery.outcomes {
-            match outcome {
-                MarkerOutcome::Done => _ = done.entry(decision).or_default().insert(at),
-                // The coordinator that took over sends it. This one resigns as soon as it knows.
-                MarkerOutcome::Retry | MarkerOutcome::CoordinatorFenced => {}
-            }
-        }
-        self.report(done);
     }
 
     /// Reports to the coordinator that these partitions need no marker any more. The response takes a commit, for which
@@ -236,7 +284,11 @@ impl MarkerSender {
     }
 }
 
-async fn deliver(transactions: Transactions, leader: BrokerId, parcels: Vec<Parcel>) -> Delivery {
+async fn deliver(transactions: Transactions, lane: Lane, parcels: Vec<Parcel>) -> Delivery {
+    let Lane { leader, is_retry } = lane;
+    if is_retry {
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
     let is_here = leader == transactions.peers.identity.node_id();
     let outcomes = if is_here {
         let writes = parcels.iter().flat_map(|parcel| {
@@ -252,10 +304,7 @@ async fn deliver(transactions: Transactions, leader: BrokerId, parcels: Vec<Parc
     let outcomes = outcomes.unwrap_or_default().into_iter().chain(std::iter::repeat(MarkerOutcome::Retry));
     let outcomes: Vec<_> =
         partitions.zip(outcomes).map(|((decision, at), outcome)| (decision, at, outcome)).collect();
-    if outcomes.iter().any(|(_, _, outcome)| *outcome != MarkerOutcome::Done) {
-        tokio::time::sleep(RETRY_PAUSE).await;
-    }
-    Delivery { leader, outcomes }
+    Delivery { lane, outcomes }
 }
 
 /// The results in the order of the parcels and their partitions; `None` without a response.
@@ -297,6 +346,32 @@ mod tests {
     use klamm_types::ProducerId;
 
     use super::*;
+
+    #[test]
+    fn a_marker_waits_neither_for_a_failing_partition_nor_for_a_former_leader() {
+        let producer = Producer { id: ProducerId(7), epoch: 0 };
+        let decision = Decision { id: "copier".into(), producer, started: 1 };
+        let marker =
+            Marker { producer, coordinator_epoch: CoordinatorEpoch(0), committed: true, bumps_epoch: true };
+        let [failing, healthy] =
+            ["orders-0", "orders-1"].map(|name| TopicPartition::parse_dir_name(name).unwrap());
+        let parcels = [Parcel { decision: decision.clone(), marker, partitions: vec![failing.clone()] }];
+        let (leader, mut attempts) = (BrokerId(1), Attempts::default());
+        let first = attempts.lane(leader, &decision, &failing).unwrap();
+        attempts.on_sent(first, &parcels);
+        assert_eq!(attempts.lane(leader, &decision, &failing), None, "it is on its way");
+        assert_eq!(attempts.lane(leader, &decision, &healthy), Some(first));
+        assert!(attempts.lane(BrokerId(2), &decision, &failing).is_some());
+        let outcomes = vec![(decision.clone(), failing.clone(), MarkerOutcome::Retry)];
+        assert!(attempts.on_delivery(Delivery { lane: first, outcomes }).is_empty());
+        let retry = attempts.lane(leader, &decision, &failing).unwrap();
+        assert!(retry.is_retry);
+        for _ in 0..REQUESTS_MAX {
+            attempts.on_sent(retry, &[]);
+        }
+        assert_eq!(attempts.lane(leader, &decision, &failing), None, "the lane is full");
+        assert_eq!(attempts.lane(leader, &decision, &healthy), Some(first));
+    }
 
     #[test]
     fn a_marker_that_the_coordinator_has_forgotten_is_reported_again() {

@@ -31,8 +31,10 @@ pub struct Marker {
 /// The result of a marker in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MarkerOutcome {
-    /// Written and committed, or not needed any more.
+    /// Written and committed, or not needed.
     Done,
+    /// The producer has written with a newer epoch, so the partition will never accept this marker.
+    ProducerFenced,
     /// Try again, at the broker that leads then.
     Retry,
     /// Another coordinator has taken over.
@@ -129,8 +131,7 @@ fn left_open(log: &Log, marker: Marker) -> Option<Offset> {
 
 fn outcome_of(error: CoordinatorError) -> MarkerOutcome {
     match error {
-        // The producer has written with a newer epoch, so the partition will never accept this marker.
-        CoordinatorError::ProducerFenced => MarkerOutcome::Done,
+        CoordinatorError::ProducerFenced => MarkerOutcome::ProducerFenced,
         CoordinatorError::TransactionCoordinatorFenced => MarkerOutcome::CoordinatorFenced,
         CoordinatorError::NotCoordinator if mutant!("T14") => MarkerOutcome::Done,
         CoordinatorError::NotCoordinator

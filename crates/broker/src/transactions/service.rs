@@ -89,7 +89,7 @@ impl TransactionsRpc for TransactionService {
 
 fn outcome(outcome: MarkerOutcome) -> pb::MarkerOutcome {
     match outcome {
-        MarkerOutcome::Done => pb::MarkerOutcome::Done,
+        MarkerOutcome::Done | MarkerOutcome::ProducerFenced => pb::MarkerOutcome::Done,
         MarkerOutcome::Retry => pb::MarkerOutcome::Retry,
         MarkerOutcome::CoordinatorFenced => pb::MarkerOutcome::CoordinatorFenced,
     }

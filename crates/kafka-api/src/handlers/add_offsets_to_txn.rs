@@ -58,9 +58,10 @@ impl Handler for AddOffsetsToTxnHandler {
             bumps_epoch: false,
             connection: Some(connection_of(&context)),
         };
-        let asked = self.parts.transactions.request(&request.transactional_id, add);
+        let transactions = self.parts.transactions.clone();
         PendingResponse::later(async move {
-            let code = match asked.done().await {
+            // Queued here, like an EndTxn, so that it cannot overtake one that came before it on the connection.
+            let code = match transactions.request(&request.transactional_id, add).done().await {
                 Ok(TransactionResponse::Done(code)) => code,
                 Ok(_) => ErrorCode::UnknownServerError,
                 Err(error) => coordinator_code(error),

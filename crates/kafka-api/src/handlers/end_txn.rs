@@ -53,7 +53,6 @@ impl Handler for EndTxnHandler {
                 connection,
             };
             let outcome = with_fresh_id(&transactions, &producer_ids, &transactional_id, end).await;
-            transactions.on_decided();
             Response::Message(match outcome {
                 Ok(next) if bumps_epoch => EndTxnResponse {
                     producer_id: next.id.0,

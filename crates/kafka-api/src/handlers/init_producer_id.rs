@@ -23,6 +23,8 @@ use crate::transaction_apis::{fenced_code, producer};
 const FENCED_SINCE: i16 = 4;
 /// How long a producer waits until this broker gets more ids from the controller.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(5);
+/// How much of a client's names is logged.
+const LOGGED_CHARS_MAX: usize = 200;
 
 pub trait ProducerIdSource: Send + Sync + fmt::Debug + 'static {
     /// Returns an unused producer id; `None` if none is left and the controller does not respond.
@@ -52,7 +54,7 @@ impl InitProducerIdHandler {
     /// Forwards the request of a transactional producer to its coordinator.
     fn coordinate(
         &self,
-        version: i16,
+        context: RequestContext,
         id: String,
         request: &InitProducerIdRequest,
     ) -> PendingResponse<InitProducerIdResponse> {
@@ -67,17 +69,18 @@ impl InitProducerIdHandler {
                 fresh,
             };
             let outcome = with_fresh_id(&transactions, &ids, &id, init).await;
+            if let Ok(producer) = outcome
+                && given.id.0 < 0
+            {
+                log_instance(&context, &id, producer.id);
+            }
             Response::Message(match outcome {
                 Ok(producer) => InitProducerIdResponse {
                     producer_id: producer.id.0,
                     producer_epoch: producer.epoch,
                     ..InitProducerIdResponse::default()
                 },
-                Err(code) => {
-                    // The coordinator may have decided to abort the transaction of an earlier instance.
-                    transactions.on_decided();
-                    refusal(fenced_code(code, version >= FENCED_SINCE))
-                }
+                Err(code) => refusal(fenced_code(code, context.version >= FENCED_SINCE)),
             })
         })
     }
@@ -98,7 +101,7 @@ impl Handler for InitProducerIdHandler {
             return PendingResponse::ready(Response::Message(refusal(code)));
         }
         if let Some(id) = request.transactional_id.take() {
-            return self.coordinate(context.version, id, &request);
+            return self.coordinate(context, id, &request);
         }
         let id = Arc::clone(&self.ids).next();
         PendingResponse::later(async move {
@@ -112,6 +115,16 @@ impl Handler for InitProducerIdHandler {
             })
         })
     }
+}
+
+/// No response of the protocol says where a transactional producer runs, so operators find it in the log.
+fn log_instance(context: &RequestContext, id: &str, producer: ProducerId) {
+    let shortened = |text: &str| text.chars().take(LOGGED_CHARS_MAX).collect::<String>();
+    tracing::info!(
+        transactional_id = ?shortened(id), producer_id = producer.0,
+        client_id = ?shortened(context.client_id.as_deref().unwrap_or_default()), client_address = %context.peer,
+        "transactional producer started"
+    );
 }
 
 fn check(request: &InitProducerIdRequest) -> Result<(), ErrorCode> {

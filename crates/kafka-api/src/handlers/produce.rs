@@ -44,7 +44,7 @@ use crate::leader_hints::LeaderHints;
 use crate::partition_errors::append_code;
 use crate::refused_sequences::{Sequenced, comes_again};
 use crate::table::{Handler, PendingResponse, Response};
-use transactional::Admissions;
+use transactional::{Admissions, Questions};
 
 /// First version with topic ids instead of names (KIP-516).
 const BY_ID_SINCE: i16 = 13;
@@ -77,13 +77,13 @@ impl Handler for ProduceHandler {
 
     fn handle(&self, context: RequestContext, request: ProduceRequest) -> PendingResponse<ProduceResponse> {
         let (plane, transactions) = (Arc::clone(&self.plane), Arc::clone(&self.transactions));
-        let job = Job { plane, transactions, context, admissions: Admissions::default() };
+        let mut job = Job { plane, transactions, context, admissions: Admissions::default() };
         let Some(acks) = acks_of(request.acks) else {
             let topics = refuse_all(request, ErrorCode::InvalidRequiredAcks);
             return PendingResponse::ready(Response::Message(job.response(topics)));
         };
-        if Job::is_transactional(&request) {
-            return job.append_in_transaction(acks, request);
+        if let Some(questions) = job.admit_open(&request) {
+            return job.append_in_transaction(acks, request, questions);
         }
         if job.takes_long(&request) {
             return job.append_aside(acks, request);
@@ -244,6 +244,7 @@ impl Job {
         mut self,
         acks: Acks,
         request: ProduceRequest,
+        questions: Questions,
     ) -> PendingResponse<ProduceResponse> {
         let (writing, written) = oneshot::channel::<()>();
         let accepted = async move {
@@ -251,13 +252,15 @@ impl Job {
             drop(written.await);
         };
         let done = async move {
-            self.admissions = self.admit(&request).await;
-            let appending = tokio::task::spawn_blocking(move || {
+            self.admit_confirmed(questions).await;
+            let takes_long = self.takes_long(&request);
+            let append = move || {
                 let appends = self.append_all(acks, request);
                 drop(writing);
                 (self, appends)
-            });
-            let Ok((job, appends)) = appending.await else { return Response::CloseConnection };
+            };
+            let appended = if takes_long { tokio::task::spawn_blocking(append).await } else { Ok(append()) };
+            let Ok((job, appends)) = appended else { return Response::CloseConnection };
             job.context.memory.release();
             job.answer(acks, appends).await
         };

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use klamm_broker::transactions::{Marker, MarkerOutcome, TransactionApi};
+use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use klamm_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
@@ -12,6 +13,7 @@ use klamm_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::{CoordinatorEpoch, PartitionId, TopicName, TopicPartition};
 
+use crate::cluster::Cluster;
 use crate::context::RequestContext;
 use crate::table::{Handler, PendingResponse, Response};
 use crate::transaction_apis::producer;
@@ -20,12 +22,13 @@ use crate::transaction_apis::producer;
 const BUMPS_EPOCH: i8 = 2;
 
 pub(crate) struct WriteTxnMarkersHandler {
+    cluster: Arc<Cluster>,
     transactions: Arc<dyn TransactionApi>,
 }
 
 impl WriteTxnMarkersHandler {
-    pub(crate) fn new(transactions: Arc<dyn TransactionApi>) -> Self {
-        Self { transactions }
+    pub(crate) fn new(cluster: Arc<Cluster>, transactions: Arc<dyn TransactionApi>) -> Self {
+        Self { cluster, transactions }
     }
 }
 
@@ -39,18 +42,22 @@ impl Handler for WriteTxnMarkersHandler {
         _context: RequestContext,
         request: WriteTxnMarkersRequest,
     ) -> PendingResponse<WriteTxnMarkersResponse> {
-        let transactions = self.transactions.clone();
+        let (image, transactions) = (self.cluster.metadata.image(), self.transactions.clone());
         PendingResponse::later(async move {
             let mut markers = Vec::with_capacity(request.markers.len());
             for marker in request.markers {
-                markers.push(write(&transactions, marker).await);
+                markers.push(write(&image, &transactions, marker).await);
             }
             Response::Message(WriteTxnMarkersResponse { markers })
         })
     }
 }
 
-async fn write(transactions: &Arc<dyn TransactionApi>, marker: WritableTxnMarker) -> WritableTxnMarkerResult {
+async fn write(
+    image: &MetadataImage,
+    transactions: &Arc<dyn TransactionApi>,
+    marker: WritableTxnMarker,
+) -> WritableTxnMarkerResult {
     let end = Marker {
         producer: producer(marker.producer_id, marker.producer_epoch),
         coordinator_epoch: CoordinatorEpoch(marker.coordinator_epoch),
@@ -59,15 +66,17 @@ async fn write(transactions: &Arc<dyn TransactionApi>, marker: WritableTxnMarker
     };
     let mut topics = Vec::with_capacity(marker.topics.len());
     for topic in marker.topics {
-        let name = TopicName::new(&topic.name).ok();
+        let known = TopicName::new(&topic.name).ok().and_then(|name| image.topics.topic_by_name(&name));
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for partition_index in topic.partition_indexes {
-            let code = match &name {
+            let code = match known.filter(|known| known.partition(PartitionId(partition_index)).is_some()) {
                 None => ErrorCode::UnknownTopicOrPartition,
-                Some(name) => {
-                    let at = TopicPartition::new(name.clone(), PartitionId(partition_index));
+                Some(_) if marker.producer_id < 0 || marker.producer_epoch < 0 => ErrorCode::InvalidRequest,
+                Some(known) => {
+                    let at = TopicPartition::new(known.name.clone(), PartitionId(partition_index));
                     match transactions.write_marker(end, at).await {
                         MarkerOutcome::Done => ErrorCode::None,
+                        MarkerOutcome::ProducerFenced => ErrorCode::InvalidProducerEpoch,
                         MarkerOutcome::Retry => ErrorCode::NotLeaderOrFollower,
                         MarkerOutcome::CoordinatorFenced => ErrorCode::TransactionCoordinatorFenced,
                     }

@@ -1,10 +1,10 @@
 //! Transactional batches: the first write to a partition waits until the transaction coordinator has confirmed it.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use klamm_broker::partition::{AppendOrigin, TransactionGuard};
 use klamm_broker::transactions::{Enrolment, EnrolmentKind};
-use klamm_coordinator::transaction::Producer;
+use klamm_coordinator::transaction::{Producer, TransactionalId};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::ProduceRequest;
 use klamm_types::{PartitionId, ProducerEpoch, TopicId, TopicPartition};
@@ -36,23 +36,18 @@ struct Question {
     guard: TransactionGuard,
 }
 
-impl Job {
-    /// Whether the request has a transactional id and at least one transactional batch.
-    pub(super) fn is_transactional(request: &ProduceRequest) -> bool {
-        let mut data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-        request.transactional_id.is_some()
-            && data.any(|data| {
-                let header = records_of(data).and_then(|records| header_of(records));
-                header.is_some_and(|header| header.attributes().is_transactional())
-            })
-    }
+/// The partitions of a request in which a transaction has no records yet.
+pub(super) struct Questions {
+    id: TransactionalId,
+    by_producer: BTreeMap<Producer, Vec<Question>>,
+}
 
-    /// Checks for each transactional batch whether it may be appended. Sends the coordinator at most one request per
-    /// producer id and epoch.
-    pub(super) async fn admit(&self, request: &ProduceRequest) -> Admissions {
-        let mut admissions = Admissions::default();
-        let Some(id) = request.transactional_id.as_deref() else { return admissions };
-        let mut questions: HashMap<Producer, Vec<Question>> = HashMap::new();
+impl Job {
+    /// Admits the transactional batches whose transaction is open in their partition. Returns the others, if there are
+    /// any, for [`admit_confirmed`](Self::admit_confirmed).
+    pub(super) fn admit_open(&mut self, request: &ProduceRequest) -> Option<Questions> {
+        let id = request.transactional_id.as_deref()?;
+        let mut by_producer: BTreeMap<Producer, Vec<Question>> = BTreeMap::new();
         let image = self.plane.image();
         for topic_data in &request.topic_data {
             let Ok(topic) = DataPlane::topic(&image, &self.key_of(topic_data)) else { continue };
@@ -65,33 +60,37 @@ impl Job {
                 let key = (topic.id, data.index);
                 let epoch = header.producer_epoch();
                 match partition.begin_transaction(header.producer_id(), epoch) {
-                    Ok(None) => _ = admissions.0.insert(key, Ok(AppendOrigin::Transaction(None))),
+                    Ok(None) => _ = self.admissions.0.insert(key, Ok(AppendOrigin::Transaction(None))),
                     Ok(Some(guard)) => {
                         let at = TopicPartition::new(topic.name.clone(), PartitionId(data.index));
                         let ProducerEpoch(epoch) = epoch;
                         let producer = Producer { id: header.producer_id(), epoch };
-                        questions.entry(producer).or_default().push(Question { key, at, guard });
+                        by_producer.entry(producer).or_default().push(Question { key, at, guard });
                     }
-                    Err(failure) => _ = admissions.0.insert(key, Err(append_code(&failure))),
+                    Err(failure) => _ = self.admissions.0.insert(key, Err(append_code(&failure))),
                 }
             }
         }
-        for (producer, questions) in questions {
+        (!by_producer.is_empty()).then(|| Questions { id: id.into(), by_producer })
+    }
+
+    /// Admits the batches whose partitions the coordinator confirms. Sends it one request per producer id and epoch.
+    pub(super) async fn admit_confirmed(&mut self, Questions { id, by_producer }: Questions) {
+        for (producer, questions) in by_producer {
             let partitions: BTreeSet<_> = questions.iter().map(|question| question.at.clone()).collect();
             let adds = self.context.version >= ADDS_SINCE;
             let kind = if adds { EnrolmentKind::Add } else { EnrolmentKind::Verify };
             let codes =
-                self.transactions.enrol(Enrolment { id: id.into(), producer, partitions, kind }).await;
+                self.transactions.enrol(Enrolment { id: id.clone(), producer, partitions, kind }).await;
             for Question { key, at, guard } in questions {
                 let code = codes.get(&at).copied().unwrap_or(ErrorCode::UnknownServerError);
                 let admission = match self.produce_code(code) {
                     ErrorCode::None => Ok(AppendOrigin::Transaction(Some(guard))),
                     code => Err(code),
                 };
-                admissions.0.insert(key, admission);
+                self.admissions.0.insert(key, admission);
             }
         }
-        admissions
     }
 
     /// The Produce error code for an error of the coordinator.
