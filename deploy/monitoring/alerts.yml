@@ -84,7 +84,7 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} reads more slowly than others write, and is {{ $value }} records behind"
       - alert: KlammTransactionsOverdue
-        expr: sum by (instance) (klamm_transactions_overdue) > 0
+        expr: sum by (instance) (klamm_transactions_overdue) > 0 or sum by (instance) (klamm_partitions_with_late_transactions) > 0
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -70,8 +70,12 @@ impl Observed {
     pub(crate) fn new() -> Self {
         let parts = Arc::new(Mutex::new(Parts::default()));
         let mut registry = Registry::with_prefix("klamm");
-        registry
-            .register_collector(Box::new(PartsCollector { parts: parts.clone(), start: StartTime::now() }));
+        let held = transactions::HeldPartitions::default();
+        registry.register_collector(Box::new(PartsCollector {
+            parts: parts.clone(),
+            start: StartTime::now(),
+            held,
+        }));
         Self { parts, registry: Arc::new(registry) }
     }
 
@@ -179,6 +183,7 @@ impl NodeView for Observed {
 struct PartsCollector {
     parts: Arc<Mutex<Parts>>,
     start: StartTime,
+    held: transactions::HeldPartitions,
 }
 
 impl fmt::Debug for PartsCollector {
@@ -207,7 +212,7 @@ impl Collector for PartsCollector {
             host::write_flushes(&broker, &mut samples)?;
             partitions::write_partitions(&broker, &mut samples)?;
             groups::write_groups(&broker, &mut samples)?;
-            transactions::write_transactions(&broker, &mut samples)?;
+            transactions::write_transactions(&broker, &self.held, &mut samples)?;
             write_socket_server(&socket_server, &mut samples)?;
         }
         Ok(())

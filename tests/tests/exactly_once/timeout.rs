@@ -55,14 +55,19 @@ async fn transactions_are_aborted_soon_after_their_time_out() {
 
 /// Waits until nodes 1 and 2 count this many overdue transactions together.
 async fn until_overdue(cluster: &Cluster, expected: u64) {
-    let counted = wait_for("the count of overdue transactions", PATIENCE, async || {
+    until_count(cluster, &[1, 2], "klamm_transactions_overdue", expected).await;
+}
+
+/// Waits until the sum of a metric over these nodes is as expected.
+pub(super) async fn until_count(cluster: &Cluster, nodes: &[u16], metric: &str, expected: u64) {
+    let counted = wait_for(metric, PATIENCE, async || {
         // A page of metrics is too much work to ask for it without a pause.
         tokio::time::sleep(Duration::from_millis(100)).await;
         let mut count = 0;
-        for node in [1, 2] {
+        for &node in nodes {
             let page = admin_page(&cluster.admin_endpoint(node), "/metrics").await;
             let page = page.map_err(|error| error.to_string())?;
-            let value = page.lines().find_map(|line| line.strip_prefix("klamm_transactions_overdue "));
+            let value = page.lines().find_map(|line| line.strip_prefix(metric)?.strip_prefix(' '));
             count += value.ok_or("no such metric")?.parse::<u64>().unwrap();
         }
         if count == expected { Ok(()) } else { Err(format!("{count}, not {expected}")) }

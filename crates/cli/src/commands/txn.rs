@@ -20,7 +20,7 @@ pub enum TxnCommand {
     List(list::ListArgs),
     /// Show the open transaction of an id: since when, until when, and in which partitions.
     Describe(describe::DescribeArgs),
-    /// Abort the open transaction of an id, and fence its producer.
+    /// Abort the open transaction of an id, and fence its producer; or abort a hanging transaction.
     Abort(abort::AbortArgs),
     /// Show which producer keeps committed records of a partition from being read, and what to do.
     Why(why::WhyArgs),

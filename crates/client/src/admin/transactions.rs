@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use klamm_protocol::messages::describe_producers_request::TopicRequest;
+use klamm_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use klamm_protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
+    WriteTxnMarkersRequest,
 };
 use klamm_types::{BrokerId, Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 
@@ -46,6 +48,8 @@ pub struct PartitionProducer {
     /// The first offset of its open transaction.
     pub open_since: Option<Offset>,
     pub last_write: Timestamp,
+    /// The epoch of the coordinator that wrote its last marker; -1 if there was none.
+    pub coordinator_epoch: i32,
 }
 
 impl Admin {
@@ -74,6 +78,15 @@ impl Admin {
         }
         all.sort();
         Ok(all)
+    }
+
+    /// Whether a partition of `__transaction_state` has no leader, so that its transactional ids are in no list.
+    ///
+    /// # Errors
+    /// [`ClientError`] if no broker responds.
+    pub async fn lacks_transaction_coordinator(&self) -> Result<bool, ClientError> {
+        let answer = self.cluster.metadata(Some(&["__transaction_state".to_owned()])).await?;
+        Ok(answer.topics.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.leader_id < 0))
     }
 
     /// Describes one transactional id.
@@ -132,6 +145,36 @@ impl Admin {
         self.ask_coordinator_of((KeyType::Transaction, id), 5, |_| request.clone(), judge).await
     }
 
+    /// Aborts the open transaction of a producer in one partition, without its coordinator. This is only for a hanging
+    /// transaction: any other would lose a part of its records.
+    ///
+    /// # Errors
+    /// [`ClientError`] if the leader does not respond or returns an error.
+    pub async fn abort_in_partition(
+        &self,
+        at: &TopicPartition,
+        open: &PartitionProducer,
+    ) -> Result<(), ClientError> {
+        let topic =
+            WritableTxnMarkerTopic { name: at.topic.to_string(), partition_indexes: vec![at.partition.0] };
+        let marker = WritableTxnMarker {
+            producer_id: open.producer.0,
+            // The leader refuses a negative epoch.
+            producer_epoch: i16::try_from(open.producer.1).unwrap_or(-1),
+            transaction_result: false,
+            topics: vec![topic],
+            coordinator_epoch: open.coordinator_epoch.max(0),
+            ..WritableTxnMarker::default()
+        };
+        let leader = self.cluster.leader(at).await?;
+        let answer = leader.connection.call(&WriteTxnMarkersRequest { markers: vec![marker] }).await?;
+        let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
+        for partition in topics.flat_map(|topic| &topic.partitions) {
+            ApiError::check(partition.error_code, None)?;
+        }
+        Ok(())
+    }
+
     /// Returns the active producers of a partition, as known by its leader.
     ///
     /// # Errors
@@ -150,6 +193,7 @@ impl Admin {
                 producer: (one.producer_id, one.producer_epoch),
                 open_since: Some(Offset(one.current_txn_start_offset)).filter(|offset| offset.0 >= 0),
                 last_write: Timestamp(one.last_timestamp),
+                coordinator_epoch: one.coordinator_epoch,
             }));
         }
         Ok(producers)

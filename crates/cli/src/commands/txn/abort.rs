@@ -2,10 +2,11 @@
 
 use std::io::Write;
 
-use klamm_client::ClientError;
+use klamm_client::{Admin, ClientError};
+use klamm_types::TopicPartition;
 use serde::Serialize;
 
-use super::complain;
+use super::{complain, why};
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs};
@@ -14,9 +15,12 @@ use crate::session::{ConnectArgs, FormatArgs};
 #[derive(Debug, clap::Args)]
 pub struct AbortArgs {
     /// The transactional ids. Their producers are fenced: they must begin anew.
-    #[arg(required = true, value_name = "ID")]
+    #[arg(required_unless_present = "hanging", value_name = "ID")]
     ids: Vec<String>,
-    /// Only check that the ids exist.
+    /// Abort the oldest transaction of this partition, given as TOPIC-N, if no coordinator knows it.
+    #[arg(long, value_name = "PARTITION", value_parser = why::partition, conflicts_with = "ids")]
+    hanging: Option<TopicPartition>,
+    /// Only show what would be aborted.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -32,8 +36,21 @@ struct AbortedRow<'a> {
     aborted: bool,
 }
 
+/// A partition in which a hanging transaction was looked for, in JSON.
+#[derive(Serialize)]
+struct HangingRow<'a> {
+    topic: &'a str,
+    partition: i32,
+    /// Null if the oldest transaction does not hang.
+    producer_id: Option<i64>,
+    aborted: bool,
+}
+
 pub(super) async fn run(args: &AbortArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
+    if let Some(at) = &args.hanging {
+        return abort_hanging(&admin, at, args, stdout).await;
+    }
     let mut exit = Exit::Done;
     for id in &args.ids {
         let outcome = if args.dry_run {
@@ -59,4 +76,32 @@ pub(super) async fn run(args: &AbortArgs, stdout: &mut impl Write) -> Result<Exi
         }
     }
     Ok(exit)
+}
+
+async fn abort_hanging(
+    admin: &Admin,
+    at: &TopicPartition,
+    args: &AbortArgs,
+    stdout: &mut impl Write,
+) -> Result<Exit, Failure> {
+    let hanging = why::hanging_producer(admin, at).await?;
+    let aborted = hanging.as_ref().filter(|_| !args.dry_run);
+    if let Some(open) = aborted {
+        admin.abort_in_partition(at, open).await?;
+    }
+    let (producer_id, aborted) = (hanging.as_ref().map(|open| open.producer.0), aborted.is_some());
+    match (args.format.format(), producer_id) {
+        (Format::Json, _) => {
+            let (topic, partition) = (at.topic.as_str(), at.partition.0);
+            json::line(stdout, &HangingRow { topic, partition, producer_id, aborted })?;
+        }
+        (Format::Table, Some(id)) => {
+            let verb = if aborted { "is" } else { "would be" };
+            writeln!(stdout, "{at}: the hanging transaction of producer {id} {verb} aborted")?;
+        }
+        (Format::Table, None) => {
+            writeln!(stdout, "{at}: no hanging transaction holds it back; see `klamm txn why {at}`")?;
+        }
+    }
+    Ok(if producer_id.is_some() { Exit::Done } else { Exit::Failed })
 }

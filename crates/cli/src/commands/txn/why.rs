@@ -30,7 +30,7 @@ pub struct WhyArgs {
     format: FormatArgs,
 }
 
-fn partition(text: &str) -> Result<TopicPartition, String> {
+pub(super) fn partition(text: &str) -> Result<TopicPartition, String> {
     let parts = text.rsplit_once('-').and_then(|(topic, number)| Some((topic, number.parse().ok()?)));
     let (topic, number) = parts.ok_or("write TOPIC-N, as orders-0")?;
     let topic = TopicName::new(topic).map_err(|error| error.to_string())?;
@@ -47,6 +47,8 @@ enum Status {
     Completing,
     /// No coordinator will send a marker to this partition.
     Hanging,
+    /// Its coordinator may be one that is offline.
+    Unknown,
 }
 
 /// The oldest open transaction of a partition, in JSON.
@@ -60,6 +62,8 @@ struct OpenRow {
     /// Unknown for a hanging transaction.
     start_timestamp_ms: Option<i64>,
     last_timestamp_ms: i64,
+    #[serde(skip)]
+    producer: PartitionProducer,
 }
 
 /// A partition, in JSON.
@@ -94,6 +98,7 @@ impl OpenRow {
             transactional_id: known.map(|known| known.id),
             start_timestamp_ms: started.map(|started| started.0),
             last_timestamp_ms: open.last_write.0,
+            producer: open.clone(),
         }
     }
 
@@ -105,10 +110,12 @@ impl OpenRow {
             (Status::Completing, _) => {
                 "its marker is being written; if this lasts, see `klamm cluster health`".to_owned()
             }
+            (Status::Unknown, _) => {
+                "a transaction coordinator is offline; see `klamm cluster health`".to_owned()
+            }
             _ => format!(
-                "the transaction hangs, unless you may not describe its transactional id; abort it with Kafka's \
-                 `kafka-transactions.sh abort --topic {} --partition {} --start-offset {}`",
-                at.topic, at.partition, self.first_offset
+                "the transaction hangs, unless you may not describe its transactional id; \
+                 `klamm txn abort --hanging {at}` ends it"
             ),
         }
     }
@@ -131,6 +138,15 @@ pub(super) async fn run(args: &WhyArgs, stdout: &mut impl Write) -> Result<Exit,
     Ok(if row.transaction.is_some() { Exit::Failed } else { Exit::Done })
 }
 
+/// The producer of the partition's oldest open transaction, if no coordinator will end it.
+pub(super) async fn hanging_producer(
+    admin: &Admin,
+    at: &TopicPartition,
+) -> Result<Option<PartitionProducer>, ClientError> {
+    let oldest = oldest_transaction(admin, at).await?;
+    Ok(oldest.filter(|open| open.status == Status::Hanging).map(|open| open.producer))
+}
+
 async fn oldest_transaction(admin: &Admin, at: &TopicPartition) -> Result<Option<OpenRow>, ClientError> {
     let mut suspect = None;
     for _ in 0..ATTEMPTS {
@@ -145,7 +161,10 @@ async fn oldest_transaction(admin: &Admin, at: &TopicPartition) -> Result<Option
             Some(one) => Some(admin.describe_transaction(&one.id).await?),
             None => None,
         };
-        let row = OpenRow::new(at, first, oldest, known);
+        let mut row = OpenRow::new(at, first, oldest, known);
+        if row.transactional_id.is_none() && admin.lacks_transaction_coordinator().await? {
+            row.status = Status::Unknown;
+        }
         if row.status != Status::Hanging {
             return Ok(Some(row));
         }
@@ -184,8 +203,12 @@ mod tests {
     #[test]
     fn abort_is_advised_only_if_its_marker_reaches_the_partition() {
         let at = partition("orders-0").unwrap();
-        let open =
-            PartitionProducer { producer: (7, 0), open_since: Some(Offset(5)), last_write: Timestamp(20) };
+        let open = PartitionProducer {
+            producer: (7, 0),
+            open_since: Some(Offset(5)),
+            last_write: Timestamp(20),
+            coordinator_epoch: 0,
+        };
         let known = |state: &str, place| TransactionDescription {
             id: "billing".to_owned(),
             state: state.to_owned(),
@@ -194,13 +217,13 @@ mod tests {
             started: Some(Timestamp(10)),
             partitions: [partition(place).unwrap()].into(),
         };
-        let by_offset = "abort --topic orders --partition 0 --start-offset 5";
+        let hanging = "klamm txn abort --hanging orders-0";
         for (known, started, advice) in [
             (Some(known("Ongoing", "orders-0")), Some(10), "klamm txn abort billing"),
             (Some(known("PrepareCommit", "orders-0")), Some(10), "marker is being written"),
-            (Some(known("Ongoing", "orders-1")), None, by_offset),
-            (Some(known("CompleteCommit", "orders-0")), None, by_offset),
-            (None, None, by_offset),
+            (Some(known("Ongoing", "orders-1")), None, hanging),
+            (Some(known("CompleteCommit", "orders-0")), None, hanging),
+            (None, None, hanging),
         ] {
             let row = OpenRow::new(&at, Offset(5), &open, known);
             assert_eq!(row.start_timestamp_ms, started);
