@@ -16,12 +16,18 @@ struct Rate {
     per_second: f64,
     /// The same records without transactions, acknowledged as often.
     plain_per_second: f64,
+    /// The CPU time of all brokers for the records of one transaction, with and without it.
+    cpu_ms: f64,
+    plain_cpu_ms: f64,
     /// A transaction of one record, from its beginning until it is committed.
     small_p50_ms: f64,
     small_p99_ms: f64,
     /// From the call of the commit until a consumer has the last record.
     visible_p50_ms: f64,
+    visible_p99_ms: f64,
 }
+
+type Figure = fn(&Rate) -> f64;
 
 pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
     let source = tools::workspace().join("tests/clients/java/TransactionRate.java");
@@ -33,6 +39,7 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         side.create(&topic, 1, entry.replicas, entry.topic).await?;
         let mut command = program.command();
         command.args([&side.bootstrap, &topic, &transactions, &RECORDS.to_string()]);
+        command.args(side.pids.iter().map(u32::to_string));
         let output = command.output().context("run TransactionRate")?;
         let errors = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "TransactionRate: {}: {errors}", output.status);
@@ -41,19 +48,29 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         Ok(rate)
     });
     let found = found.await?;
-    let values = |value: fn(&Rate) -> f64| -> Vec<(&str, Vec<f64>)> {
+    let values = |value: Figure| -> Vec<(&str, Vec<f64>)> {
         let lines = ENTRIES.iter().zip(&found);
         lines.map(|(entry, rates)| (entry.name, rates.iter().map(value).collect())).collect()
     };
     let report = &mut *run.report;
     report.rate(row, "transactions of 100 records of 1 KiB per second", &values(|rate| rate.per_second))?;
-    let cost = |rate: &Rate| (rate.plain_per_second / rate.per_second - 1.0) * 100.0;
-    report.figure(row, "percent more time than without transactions", &values(cost))?;
-    report.figure(row, "a transaction of one record, p50 in ms", &values(|rate| rate.small_p50_ms))?;
-    report.figure(row, "a transaction of one record, p99 in ms", &values(|rate| rate.small_p99_ms))?;
-    report.figure(
-        row,
-        "from the commit until a consumer of committed records has them, p50 in ms",
-        &values(|rate| rate.visible_p50_ms),
-    )
+    report.rate(row, "the same without transactions, per second", &values(|rate| rate.plain_per_second))?;
+    let figures: [(&str, Figure); 7] = [
+        ("percent more time than without transactions", |rate| {
+            (rate.plain_per_second / rate.per_second - 1.0) * 100.0
+        }),
+        ("CPU of all brokers for a transaction, in ms", |rate| rate.cpu_ms),
+        ("percent more CPU of the brokers than without transactions", |rate| {
+            (rate.cpu_ms / rate.plain_cpu_ms - 1.0) * 100.0
+        }),
+        ("a transaction of one record, p50 in ms", |rate| rate.small_p50_ms),
+        ("a transaction of one record, p99 in ms", |rate| rate.small_p99_ms),
+        ("from the commit until a consumer of committed records has them, p50 in ms", |rate| {
+            rate.visible_p50_ms
+        }),
+        ("from the commit until a consumer of committed records has them, p99 in ms", |rate| {
+            rate.visible_p99_ms
+        }),
+    ];
+    figures.into_iter().try_for_each(|(what, figure)| report.figure(row, what, &values(figure)))
 }
