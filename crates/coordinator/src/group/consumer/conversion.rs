@@ -13,8 +13,12 @@ use crate::group::classic::ClassicGroup;
 use crate::group::shard::{GroupShard, Step};
 use crate::group::{
     ClassicGroupValue, ClassicMemberValue, ClassicProtocol, ConsumerGroupValue, ConsumerMemberValue,
-    CurrentAssignmentValue, GroupId, GroupRecord, MemberId, PartitionsByTopic, TargetEpochValue,
+    CurrentAssignmentValue, GroupId, GroupRecord, MemberId, PartitionsByTopic, TargetEpochValue, codec,
 };
+
+/// The largest record that a downgrade writes: half of the default `max.message.bytes`. A classic group is one record. If
+/// a session timeout wrote one that the log rejects, it would be retried forever, and block all other timers of the shard.
+const DOWNGRADED_BYTES_MAX: usize = 512 << 10;
 
 /// A member of a classic group, converted to a member of a consumer group.
 struct Converted {
@@ -152,15 +156,21 @@ impl GroupShard {
             && remaining.into_iter().all(|(_, member)| member.classic.is_some())
     }
 
-    /// Converts the remaining members to a classic group, which then rebalances.
-    pub(super) fn downgrade_consumer_group(
+    /// Converts the remaining members to a classic group, which then rebalances. Returns whether it did: a group that is
+    /// too large for one record stays a consumer group.
+    pub(super) fn try_downgrade_consumer_group(
         &mut self,
         step: &mut Step<'_>,
         id: &GroupId,
         leaving: &BTreeSet<MemberId>,
-    ) {
-        let Some(group) = self.consumer_group(id).cloned() else { return };
+    ) -> bool {
+        let Some(group) = self.consumer_group(id).cloned() else { return false };
         let value = group.to_classic(step.context, leaving);
+        let record =
+            GroupRecord::ClassicGroup { group: Arc::clone(id), value: Some(Arc::new(value.clone())) };
+        if codec::encode(&record).1.is_some_and(|bytes| bytes.len() > DOWNGRADED_BYTES_MAX) {
+            return false;
+        }
         let mut protocols = Vec::new();
         for (member, subscription) in group.members.iter() {
             self.cancel_consumer_timers(id, member);
@@ -175,6 +185,7 @@ impl GroupShard {
             self.write(step, record);
         }
         self.begin_classic_group(step, id, value, protocols);
+        true
     }
 }
 

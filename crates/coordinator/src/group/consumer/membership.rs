@@ -222,8 +222,7 @@ impl GroupShard {
         for member in members {
             self.cancel_consumer_timers(id, member);
         }
-        if self.can_downgrade_without(id, members) {
-            self.downgrade_consumer_group(step, id, members);
+        if self.can_downgrade_without(id, members) && self.try_downgrade_consumer_group(step, id, members) {
             return;
         }
         for member in members {

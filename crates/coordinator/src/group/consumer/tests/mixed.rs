@@ -203,6 +203,30 @@ fn a_classic_group_takes_a_new_client_in_and_goes_back_when_it_leaves() {
 }
 
 #[test]
+fn a_group_that_is_too_large_for_one_record_stays_a_consumer_group() {
+    let mut coordinator = Coordinator::with_topics(&[("t", 4)]);
+    coordinator.heartbeat(join("new", &["t"]));
+    // The records of these members fit into a batch one by one, but not together.
+    let topics: Vec<_> = (0..2_500).map(|number| format!("{number:0>160}")).collect();
+    let old = [(); 3].map(|()| {
+        let member = coordinator.classic_join("", &[]).member_id;
+        let joining = classic_join_of(&coordinator.image, &member, &topics, &Owned::new());
+        assert_eq!(coordinator.join(joining).error_code, 0);
+        member
+    });
+    coordinator.heartbeat(request("new", -1));
+    assert_eq!(coordinator.group().members.len(), old.len());
+    assert!(!types(&coordinator.log).contains(&2), "G-9: no batch has room for the classic group");
+
+    // It is downgraded once it is small enough.
+    let members = old[1..].iter().map(|id| MemberIdentity { member_id: id.clone(), ..Default::default() });
+    let leave =
+        LeaveGroupRequest { group_id: GROUP.to_owned(), members: members.collect(), ..Default::default() };
+    coordinator.send(GroupRequest::Leave(caller(), leave));
+    assert!(coordinator.shard.classic_group(GROUP).is_some());
+}
+
+#[test]
 fn a_group_in_its_first_rebalance_is_converted() {
     let mut coordinator = Coordinator::with_topics(&[("t", 2)]);
     let old = coordinator.classic_join("", &[]).member_id;
