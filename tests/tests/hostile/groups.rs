@@ -86,6 +86,9 @@ async fn large_subscriptions(bed: &mut Bed) {
         let answer = join(bed, case, &format!("large-{number}"), large).await;
         bed.expect(case, &[answer.error_code], ErrorCode::UnknownServerError);
     }
+    let long = |number: usize| protocol(&format!("{number:0>STRING_BYTES_MAX$}"), Bytes::new());
+    let answer = join(bed, "protocol names of 10 MB", "long-names", (0..300).map(long).collect()).await;
+    bed.expect("protocol names of 10 MB", &[answer.error_code], ErrorCode::UnknownServerError);
     let many: Vec<_> = (0..10_000).map(|number| protocol(&format!("p{number}"), Bytes::new())).collect();
     let answer = join(bed, "10,000 protocols", "many", many).await;
     bed.expect("10,000 protocols", &[answer.error_code], ErrorCode::None);

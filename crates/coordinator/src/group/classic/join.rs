@@ -28,8 +28,9 @@ const VERSION_WITH_HANDSHAKE: i16 = 4;
 /// From this version on, the response can make a static leader skip the assignment (KIP-814).
 const VERSION_WITH_SKIP_ASSIGNMENT: i16 = 9;
 
-/// The maximum size of all subscriptions in a JoinGroup. They stay in memory until the member's session ends, which may
-/// take half an hour. The group's record has one of them for each member, and is limited to 1 MB by default.
+/// The maximum size of all subscriptions in a JoinGroup, with the names of their protocols. They stay in memory until the
+/// member's session ends, which may take half an hour. The group's record has one of them for each member, and is limited
+/// to 1 MB by default.
 const SUBSCRIPTIONS_BYTES_MAX: usize = 8 << 20;
 
 /// The maximum length of the client or instance id in a member id. Member ids must fit into a protocol string.
@@ -127,9 +128,8 @@ impl GroupShard {
         if !session_timeouts.contains(&joiner.session_timeout_ms) {
             return Err(ErrorCode::InvalidSessionTimeout);
         }
-        if joiner.protocols.iter().map(|(_, subscription)| subscription.len()).sum::<usize>()
-            > SUBSCRIPTIONS_BYTES_MAX
-        {
+        let sizes = joiner.protocols.iter().map(|(name, subscription)| name.len() + subscription.len());
+        if sizes.sum::<usize>() > SUBSCRIPTIONS_BYTES_MAX {
             return Err(ErrorCode::UnknownServerError);
         }
         if self.classic_group(id).is_none() {
