@@ -49,6 +49,11 @@ impl BatchRoom {
         has_room
     }
 
+    /// More tombstones than fit.
+    fn tombstones_max(&self) -> usize {
+        self.0 / Self::RECORD_OVERHEAD + 1
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.0 == 0
     }
@@ -195,8 +200,8 @@ impl GroupShard {
     /// Deletes as many offsets of the group `id` as fit into one batch. Returns whether none is left.
     pub(in crate::group) fn delete_all_offsets(&mut self, step: &mut Step<'_>, id: &GroupId) -> bool {
         let mut room = BatchRoom::default();
-        // Every tombstone takes more than one byte, so this many are enough.
-        let partitions = self.group(id).map(|group| group.offsets.partitions().take(room.0).collect());
+        let count = room.tombstones_max();
+        let partitions = self.group(id).map(|group| group.offsets.partitions().take(count).collect());
         self.delete_partitions(step, id, partitions.unwrap_or_default(), &mut room);
         self.group(id).is_none_or(|group| group.offsets.is_empty())
     }
@@ -218,12 +223,7 @@ impl GroupShard {
         let mut room = BatchRoom::default();
         let topics: Vec<(TopicName, TopicId)> = self.sweeps.deleted_topics.keys().cloned().collect();
         for (topic, id) in topics {
-            let offsets = |(group, state): (&GroupId, &Arc<Group>)| {
-                let partitions = state.offsets.partitions_of(&topic, id);
-                (!partitions.is_empty()).then(|| (Arc::clone(group), partitions))
-            };
-            let found: Vec<(GroupId, Vec<Partition>)> = self.groups.iter().filter_map(offsets).collect();
-            for (group, partitions) in found {
+            for (group, partitions) in self.offsets_of_topic((&topic, id), room.tombstones_max()) {
                 self.delete_partitions(step, &group, partitions, &mut room);
             }
             if room.is_full() {
@@ -232,5 +232,26 @@ impl GroupShard {
             }
             self.sweeps.deleted_topics.remove(&(topic, id));
         }
+    }
+
+    /// The partitions of a topic that have offsets, by group. Stops once it has `enough` of them, so that a step does not
+    /// collect the offsets that later steps delete.
+    fn offsets_of_topic(
+        &self,
+        (topic, id): (&TopicName, TopicId),
+        enough: usize,
+    ) -> Vec<(GroupId, Vec<Partition>)> {
+        let (mut found, mut count) = (Vec::new(), 0);
+        for (group, state) in self.groups.iter() {
+            let partitions = state.offsets.partitions_of(topic, id);
+            count += partitions.len();
+            if !partitions.is_empty() {
+                found.push((Arc::clone(group), partitions));
+            }
+            if count >= enough {
+                break;
+            }
+        }
+        found
     }
 }
