@@ -222,14 +222,15 @@ impl<'a, S: Shard> ShardTask<'a, S> {
     fn activate(&mut self, epoch: LeaderEpoch) {
         let resting = std::mem::replace(&mut self.phase, Phase::Reading(Box::pin(std::future::pending())));
         let Phase::Resting { replay, .. } = resting else { return };
-        let elapsed = self.loading_since.take().map_or(Duration::ZERO, |since| since.elapsed());
         let (partition, records) = (self.host.partition.partition(), replay.records);
-        tracing::debug!(%partition, %epoch, records, load_ms = elapsed.as_millis(), "coordinator loaded");
-        self.host.metrics.on_loaded(elapsed);
         // Earlier changes are included in the image with which the shard starts.
         self.host.take_topic_changes();
         let active = ActiveShard::start(Arc::clone(&self.host), epoch, replay.into_shard());
         self.phase = Phase::Active(Box::new(active));
+        // Includes the start, which sets a timer for every member.
+        let elapsed = self.loading_since.take().map_or(Duration::ZERO, |since| since.elapsed());
+        tracing::debug!(%partition, %epoch, records, load_ms = elapsed.as_millis(), "coordinator loaded");
+        self.host.metrics.on_loaded(elapsed);
     }
 
     fn resign(&mut self) {
