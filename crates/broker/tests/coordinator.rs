@@ -18,7 +18,8 @@ use klamm_broker::partition::{Acks, AppendOrigin};
 use klamm_coordinator::{
     Context, Effects, MalformedRecord, RecordPosition, RequestId, Shard, Timers, TopicChanges,
 };
-use klamm_log::fs::MemoryFs;
+use klamm_log::Cleaner;
+use klamm_log::fs::{MemoryFs, Operation};
 use klamm_types::{CoordinatorEpoch, Offset, ProducerId, Timestamp};
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -407,6 +408,31 @@ async fn unknown_records_are_skipped_and_malformed_ones_keep_the_shard_from_serv
     all.cluster.elect(2, &[1, 2]).await;
     until("the failed load", || (all.runtimes[&2].metrics().counts().failures > 0).then_some(())).await;
     assert_eq!(all.get(2, "a").await, Err(CoordinatorError::Loading));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_compacted_log_with_gaps_and_empty_batches_is_loaded() {
+    const YEAR_MS: i64 = 365 * 24 * 3_600_000;
+    let all = Coordinators::of(&[1], &[("cleanup.policy", "compact")]).await;
+    for (key, value) in [("a", "1"), ("a", "2"), ("b", "3"), ("a", "4")] {
+        all.put(1, key, value).await;
+    }
+    // The first batch stays without its record, since it starts a leader epoch. The second one is removed.
+    let (partition, later) =
+        (all.cluster.partition(1), all.cluster.nodes[&1].clock.wall().plus_millis(YEAR_MS));
+    partition.log().seal_expired_segment(later).unwrap();
+    let cleaned = Cleaner::new(1 << 20, 0.9).clean(partition.log(), later, &mut ()).unwrap().unwrap();
+    assert!(cleaned.bytes_after < cleaned.bytes_before, "{cleaned:?}");
+
+    let reads = || all.cluster.disks[&1].calls(Operation::Read);
+    let (before, started) = (reads(), tokio::time::Instant::now());
+    all.cluster.elect(1, &[1]).await;
+    while let Err(error) = all.get(1, "a").await {
+        assert!(reads() - before < 200, "G-9: the load reads the same batches again and again");
+        assert!(started.elapsed() < PATIENCE, "{error}");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    assert_eq!((all.value(1, "a").await, all.value(1, "b").await), (some("4"), some("3")));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,11 +6,11 @@
 //! | id | bug | why not |
 //! | --- | --- | --- |
 //! | G21 | KAFKA-10614: load and unload out of order | there are no such events: a shard reads its replica's role |
-//! | G22, T35 | KAFKA-9065: a load loops on a compacted gap | it hangs the tests, which proves nothing |
 //! | T11, T21 | KAFKA-9666, KAFKA-7519: a failed write leaves changed state | one rollback serves all shards: G23 |
 //! | T15, T33, T34 | offsets in transactions | the same bugs as G14, G13 and G16 |
 //! | T20 | KAFKA-7866: appends go on after a failed write of an index | any failed write stops the directory: B24 |
 //! | T22, T24 | KAFKA-18019, KAFKA-18227: a wrong producer id or epoch is kept | bugs of the client |
+//! | T35 | KAFKA-9065: a load loops on a compacted gap | one loader serves all shards: G22 |
 //! | T38 | KAFKA-14904: a pending add fails a verification | nothing is pending: requests see uncommitted state |
 //! | T40 | KAFKA-20322: a marker's version is too new for a broker | the call between brokers has one version |
 
@@ -106,7 +106,7 @@ const fn markers(id: &'static str, bug: &'static str, names: &'static [&'static 
 }
 
 /// All mutants, by id.
-pub(crate) const MUTANTS: [Mutant; 108] = [
+pub(crate) const MUTANTS: [Mutant; 109] = [
     control("B09", "KIP-841: the controller admits a fenced member to the in-sync set"),
     control("B10-controller", "KIP-903: a member that restarted since is admitted under its old epoch"),
     control("B11", "KAFKA-14154: a controller that knows less calls newer epochs fenced"),
@@ -270,6 +270,7 @@ pub(crate) const MUTANTS: [Mutant; 108] = [
         "KoP #799: the partition of a group depends on a setting, not on the topic",
         &["keys_are_spread"],
     ),
+    runtime("G22", "KAFKA-9065: a load loops on a compacted gap", &["a_compacted_log_with_gaps"]),
     runtime("G23", "KAFKA-20845: a rejected append is not undone in memory", &["nothing_remains_of"]),
     coordinator(
         "G24",
