@@ -41,6 +41,8 @@ pub struct View {
     pub moves: usize,
     acknowledged: BTreeMap<i32, i64>,
     pub commits: usize,
+    /// How often members have compared the coordinator's offsets with the acknowledged ones.
+    pub checks: usize,
     pub faults: Vec<String>,
 }
 
@@ -147,6 +149,7 @@ impl LightGroup {
             epoch: JOIN_EPOCH,
             owned: BTreeSet::new(),
             is_full: true,
+            is_checked: false,
         };
         let (stop, stopped) = oneshot::channel();
         Running { stop, task: tokio::spawn(member.run(stopped)) }
@@ -178,6 +181,8 @@ struct Member {
     owned: BTreeSet<i32>,
     /// Whether the next heartbeat reports everything, because the last response may be lost.
     is_full: bool,
+    /// Whether this coordinator has shown the offsets of all owned partitions. A commit before that would hide a loss.
+    is_checked: bool,
 }
 
 /// Why a step must be repeated.
@@ -234,7 +239,7 @@ impl Member {
     async fn recover(&mut self, interruption: Interruption) {
         self.is_full = true;
         let Interruption::Membership(code) = interruption else {
-            self.connection = None;
+            (self.connection, self.is_checked) = (None, false);
             return tokio::time::sleep(BACKOFF).await;
         };
         match code {
@@ -274,13 +279,13 @@ impl Member {
             partitions.difference(&self.owned).for_each(|partition| view.acquire(*partition, self.number));
         });
         self.owned.clone_from(partitions);
+        self.is_checked = false;
     }
 
     async fn classic_step(&mut self) -> Result<(), Interruption> {
         if self.epoch == JOIN_EPOCH {
             let assigned = self.join_and_sync().await?;
             self.own(&assigned);
-            self.check_offsets().await?;
         }
         self.commit().await?;
         tokio::time::sleep(self.group.heartbeat).await;
@@ -353,7 +358,7 @@ impl Member {
                 self.own(&assigned);
                 // What was revoked is reported at once, so that others get it.
                 self.is_full = true;
-                return self.check_offsets().await;
+                return Ok(());
             }
         }
         self.commit().await?;
@@ -404,6 +409,9 @@ impl Member {
         if !self.group.commits || self.owned.is_empty() {
             return Ok(());
         }
+        if !self.is_checked {
+            self.check_offsets().await?;
+        }
         let next: Vec<_> = {
             let view = self.group.view.borrow();
             let next = |partition: &i32| view.acknowledged.get(partition).copied().unwrap_or(0) + 1;
@@ -439,11 +447,8 @@ impl Member {
         Ok(())
     }
 
-    /// What was acknowledged to an earlier owner of a partition must be there.
+    /// What was acknowledged before, by any coordinator and to any owner of a partition, must be there.
     async fn check_offsets(&mut self) -> Result<(), Interruption> {
-        if !self.group.commits || self.owned.is_empty() {
-            return Ok(());
-        }
         let topic = offset_fetch_request::OffsetFetchRequestTopics {
             name: self.group.topic.clone(),
             partition_indexes: self.owned.iter().copied().collect(),
@@ -466,6 +471,8 @@ impl Member {
                 self.group.view.send_modify(|view| view.faults.push(fault));
             }
         }
+        self.group.view.send_modify(|view| view.checks += 1);
+        self.is_checked = true;
         Ok(())
     }
 }

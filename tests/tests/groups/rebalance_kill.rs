@@ -90,7 +90,13 @@ async fn run(kills: usize, session_ms: i32) -> String {
         leave_all(members).await;
         assert_right(group);
     }
-    format!("time from the kill of a coordinator until all groups share their partitions again: {regained}")
+    let sum =
+        |count: fn(&View) -> usize| groups.iter().map(|group| count(&group.view.borrow())).sum::<usize>();
+    let (commits, checks) = (sum(|view| view.commits), sum(|view| view.checks));
+    format!(
+        "{commits} commits, {checks} checks of offsets; time from the kill of a coordinator until all groups share their \
+         partitions again: {regained}"
+    )
 }
 
 /// No partition had two owners, and no acknowledged offset has decreased.
