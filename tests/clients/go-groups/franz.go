@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 type franzMember struct {
@@ -85,6 +87,23 @@ func (m *franzMember) read(report reporter) {
 	}
 }
 
+// commitAsync commits in the background, while polls go on, and returns what the callback gets.
+func (m *franzMember) commitAsync() error {
+	outcome := make(chan error, 1)
+	onDone := func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, response *kmsg.OffsetCommitResponse, err error) {
+		if err == nil {
+			for _, topic := range response.Topics {
+				for _, partition := range topic.Partitions {
+					err = errors.Join(err, kerr.ErrorForCode(partition.ErrorCode))
+				}
+			}
+		}
+		outcome <- err
+	}
+	m.client.CommitOffsets(context.Background(), m.client.UncommittedOffsets(), onDone)
+	return <-outcome
+}
+
 func (m *franzMember) apply(next command) error {
 	partition := map[string][]int32{next.Topic: {next.Partition}}
 	switch next.Do {
@@ -99,6 +118,9 @@ func (m *franzMember) apply(next command) error {
 			next.Topic: {next.Partition: {Epoch: -1, Offset: next.Offset}},
 		})
 	case "commit":
+		if next.Way == "async" {
+			return m.commitAsync()
+		}
 		return m.client.CommitUncommittedOffsets(context.Background())
 	case "leave":
 		m.client.Close()

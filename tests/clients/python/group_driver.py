@@ -50,6 +50,9 @@ class Member(Protocol):
 
     def seek(self, place: Place, offset: int) -> None: ...
 
+    def await_record(self, place: Place) -> None:
+        """Has polls wait without a time-out until one returns a record of this partition. Only kafka-python needs it."""
+
     def commit(self, is_async: bool) -> None:
         """Commits the positions, and reports when it is done."""
 
@@ -67,6 +70,8 @@ def apply(member: Member, command: dict[str, Any]) -> None:
             member.resume(place)
         case "seek":
             member.seek(place, command["offset"])
+        case "await":
+            member.await_record(place)
         case "commit":
             member.commit(command["way"] == "async")
         case other:

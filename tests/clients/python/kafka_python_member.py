@@ -12,6 +12,11 @@ from kafka.coordinator.assignors.range import RangePartitionAssignor
 if typing.TYPE_CHECKING:
     from group_driver import Place, Reporter
 
+# Short polls interrupt a rebalance, and version 3.0.12 may then forget its result.
+POLL_MS = 3_000
+# Longer than any test.
+ENDLESS_POLL_MS = 3_600_000
+
 
 class Listener(ConsumerRebalanceListener):
     def __init__(self, reporter: Reporter) -> None:
@@ -30,6 +35,7 @@ class Listener(ConsumerRebalanceListener):
 class Member:
     def __init__(self, bootstrap: str, work: dict[str, typing.Any], reporter: Reporter) -> None:
         self.reporter = reporter
+        self.awaited: Place | None = None
         self.consumer = KafkaConsumer(
             bootstrap_servers=bootstrap.split(","), group_id=work["group"], auto_offset_reset=work["reset"],
             enable_auto_commit=False, metadata_max_age_ms=1000, max_poll_interval_ms=work["poll_ms_max"],
@@ -46,10 +52,14 @@ class Member:
             self.consumer.subscribe(topics=work["topics"], listener=listener)
 
     def poll(self) -> Iterable[tuple[str, int, int]]:
-        # Short polls interrupt a rebalance, and version 3.0.12 may then forget its result.
-        for place, records in self.consumer.poll(timeout_ms=3000).items():
+        for place, records in self.consumer.poll(timeout_ms=ENDLESS_POLL_MS if self.awaited else POLL_MS).items():
+            if (place.topic, place.partition) == self.awaited:
+                self.awaited = None
             for record in records:
                 yield place.topic, place.partition, record.offset
+
+    def await_record(self, place: Place) -> None:
+        self.awaited = place
 
     def pause(self, place: Place) -> None:
         self.consumer.pause(TopicPartition(*place))

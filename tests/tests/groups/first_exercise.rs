@@ -4,7 +4,10 @@
 use std::collections::BTreeSet;
 
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
-use klamm_tests::skip;
+use klamm_tests::node_process::binary;
+use klamm_tests::{skip, tools};
+use serde_json::{Value, json};
+use tokio::process::Command;
 
 use super::program::{Event, PATIENCE, Program, python};
 use super::{bootstrap, create, three};
@@ -30,6 +33,24 @@ async fn a_consumer_goes_on_where_it_stopped() {
     let both: BTreeSet<_> = first.iter().chain(&second).collect();
     assert_eq!(both.len(), first.len() + second.len(), "nothing is read twice: {first:?} {second:?}");
     assert!(both.len() > 90 && both.contains(&0), "{both:?}");
+    kcat_reads_with_a_group(&cluster).await;
+}
+
+/// `kcat -G` reads from the beginning, and commits when it ends.
+async fn kcat_reads_with_a_group(cluster: &Cluster) {
+    const COUNT: usize = 20;
+    let found = tokio::task::spawn_blocking(tools::kcat).await.unwrap();
+    let Some(kcat) = skip::unless("a_consumer_goes_on_where_it_stopped (kcat)", found) else { return };
+    let mut command = Command::new(kcat);
+    command.args(["-b", &bootstrap(cluster), "-X", "auto.offset.reset=earliest", "-f", "%p %o\n"]);
+    command.args(["-c", &COUNT.to_string(), "-G", "kcat", TOPIC]).kill_on_drop(true);
+    let output = tokio::time::timeout(PATIENCE, command.output()).await.unwrap().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && printed.lines().count() == COUNT, "{output:?}");
+    assert!(printed.lines().next().is_some_and(|first| first.ends_with(" 0")), "{printed}");
+    let committed = cluster.admin().committed_offsets("kcat").await.unwrap();
+    let read: i64 = committed.values().map(|found| found.offset.0).sum();
+    assert!(usize::try_from(read).unwrap() >= COUNT, "{committed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,6 +109,7 @@ async fn the_usual_first_exercise() {
         shares.push(share.await.unwrap());
     }
     wait_for_shares(&mut members, &[0, 1, 1]).await;
+    wait_for_description(&bootstrap).await;
 
     // One member leaves, and its partition goes to the idle one.
     let gone =
@@ -108,6 +130,39 @@ async fn wait_for_shares(members: &mut [&mut Program], expected: &[usize]) {
         is_shared.then_some(()).ok_or_else(|| format!("{shares:?}"))
     });
     shared.await.unwrap();
+}
+
+/// Waits until `klamm group describe` shows three members, two of which own a partition, and the lag in both partitions.
+async fn wait_for_description(bootstrap: &str) {
+    let describe = async |options: &[&str]| -> Vec<Value> {
+        let mut command = Command::new(binary().unwrap());
+        command.args([
+            "group",
+            "describe",
+            "demo_group",
+            "--output",
+            "json",
+            "--bootstrap-server",
+            bootstrap,
+        ]);
+        let output = command.args(options).output().await.unwrap();
+        String::from_utf8_lossy(&output.stdout)
+            .lines()
+            .map(|line| serde_json::from_str(line).unwrap())
+            .collect()
+    };
+    let described = wait_for("the description of the group", PATIENCE, async || {
+        let (partitions, members) = (describe(&[]).await, describe(&["--members"]).await);
+        let is_right = |row: &Value| {
+            let owned = json!([format!("{TOPIC}-{}", row["partition"])]);
+            let is_owner =
+                |member: &Value| member["member"] == row["member"] && member["partitions"] == owned;
+            members.iter().any(is_owner) && row["lag"].is_u64() && row["lag_ms"].is_u64()
+        };
+        let is_shown = (partitions.len(), members.len()) == (2, 3) && partitions.iter().all(is_right);
+        is_shown.then_some(()).ok_or_else(|| format!("{partitions:?} {members:?}"))
+    });
+    described.await.unwrap();
 }
 
 /// The records of one partition may come before those of the other.

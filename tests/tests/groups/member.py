@@ -8,23 +8,24 @@ It reads until its standard input ends, then leaves the group.
 import json
 import sys
 import threading
+from collections.abc import Iterable
 
-from kafka import ConsumerRebalanceListener, KafkaConsumer
+from kafka import ConsumerRebalanceListener, KafkaConsumer, TopicPartition
 
 
-def report(**event):
+def report(**event: object) -> None:
     print(json.dumps(event), flush=True)
 
 
 class Listener(ConsumerRebalanceListener):
-    def on_partitions_revoked(self, revoked):
+    def on_partitions_revoked(self, revoked: Iterable[TopicPartition]) -> None:
         report(event="revoked", partitions=sorted(at.partition for at in revoked))
 
-    def on_partitions_assigned(self, assigned):
+    def on_partitions_assigned(self, assigned: Iterable[TopicPartition]) -> None:
         report(event="assigned", partitions=sorted(at.partition for at in assigned))
 
 
-def main():
+def main() -> None:
     bootstrap, group, topic, *settings = sys.argv[1:]
     settings = {name: json.loads(value) for name, value in (setting.split("=", 1) for setting in settings)}
     stopped = threading.Event()

@@ -10,7 +10,7 @@ use super::group::{
     change_ms, places, records,
 };
 use super::history::Place;
-use super::variant::{Ability, Client, Program};
+use super::variant::{Ability, Client, Program, Variant};
 
 /// How many partitions a topic has at first.
 const PARTITIONS: i32 = 4;
@@ -74,9 +74,13 @@ pub(crate) async fn life(bench: Arc<Bench>, client: Client) {
     let mut expected = all.clone();
     if variant.can(Ability::Growth) {
         expected = places(&group.id, PARTITIONS + 2);
+        let new = expected.difference(&all).cloned().collect();
+        await_records(&group, variant, &first, &new).await;
         group.expect("partitions are added", &expected, METADATA_AGE_MS + change_ms(variant));
         bench.grow(&group.id, PARTITIONS + 2).await;
         group.shared("new partitions get an owner", &[&first], &expected).await;
+        bench.write(&new).await;
+        group.read("the records of the new partitions", since, &new, 0).await;
     }
     if variant.can(Ability::Resubscribe) {
         let other = format!("{}-2", group.id);
@@ -90,6 +94,16 @@ pub(crate) async fn life(bench: Arc<Bench>, client: Client) {
     let reread = records(&group.history.events()[since..]).find(uncommitted);
     assert_eq!(reread, None, "{}: a committed record is read again", group.id);
     group.close(vec![first]).await;
+}
+
+/// Has a client that needs it poll without a time-out until it has read one of these partitions, as an application does
+/// that iterates over its consumer.
+async fn await_records(group: &Group, variant: Variant, member: &Member, places: &BTreeSet<Place>) {
+    if !variant.can(Ability::ShortPolls) {
+        let since = group.history.len();
+        member.send_for("await", places.first().unwrap());
+        member.until_done("await", since).await;
+    }
 }
 
 /// A paused partition waits while the others go on.
@@ -215,10 +229,14 @@ pub(crate) async fn regex(bench: Arc<Bench>, client: Client) {
     group.shared("the topic of the pattern is owned", &[&member], &all).await;
     if client.variant.can(Ability::Growth) {
         let later = format!("{}-later", group.id);
+        let new = places(&later, 2);
+        await_records(&group, client.variant, &member, &new).await;
         bench.create(&later, 2).await;
-        all.extend(places(&later, 2));
+        all.extend(new.iter().cloned());
         group.expect("a new topic", &all, found_ms + change_ms(client.variant));
         group.shared("a later topic is owned", &[&member], &all).await;
+        bench.write(&new).await;
+        group.read("the records of the later topic", 0, &new, 0).await;
     }
     group.close(vec![member]).await;
 }

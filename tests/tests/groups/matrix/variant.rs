@@ -28,6 +28,8 @@ pub(crate) enum Ability {
     Regex,
     /// Partitions and topics of a pattern that are added are found.
     Growth,
+    /// New partitions are also found by polls that time out during the rebalance.
+    ShortPolls,
     /// Other topics for a running consumer.
     Resubscribe,
     Seek,
@@ -66,25 +68,21 @@ impl Variant {
 /// All clients with all their protocols.
 pub(crate) const VARIANTS: [Variant; 11] = {
     use Ability::{
-        AsyncCommit, Cooperative, Growth, Lead, Pause, PollInterval, Regex, Resubscribe, Seek, Static,
+        AsyncCommit, Cooperative, Growth, Lead, Pause, PollInterval, Regex, Resubscribe, Seek, ShortPolls,
+        Static,
     };
     [
         Variant::new("java-classic", "java", "classic", &[]),
         Variant::new("java-consumer", "java", "consumer", &[]),
         Variant::new("librdkafka-classic", "librdkafka", "classic", &[]),
         Variant::new("librdkafka-consumer", "librdkafka", "consumer", &[]),
-        // It forgets an assignment that arrives after the time-out of a poll, and then never joins again.
-        Variant::new("kafka-python", "kafka-python", "classic", &[Growth]),
+        // If new metadata started the rebalance, it ignores an assignment that arrives after the time-out of a poll.
+        Variant::new("kafka-python", "kafka-python", "classic", &[ShortPolls]),
         Variant::new("aiokafka", "aiokafka", "classic", &[Cooperative]),
-        Variant::new("franz-go-classic", "franz-go", "classic", &[PollInterval, AsyncCommit]),
+        Variant::new("franz-go-classic", "franz-go", "classic", &[PollInterval]),
         // Its static members leave without their instance id, which Kafka rejects as well.
-        Variant::new("franz-go-consumer", "franz-go", "consumer", &[Static, PollInterval, AsyncCommit]),
-        Variant::new(
-            "kafkajs",
-            "kafkajs",
-            "classic",
-            &[Cooperative, Static, PollInterval, Regex, Growth, AsyncCommit],
-        ),
+        Variant::new("franz-go-consumer", "franz-go", "consumer", &[Static, PollInterval]),
+        Variant::new("kafkajs", "kafkajs", "classic", &[Cooperative, Static, PollInterval, Growth]),
         Variant::new("sarama", "sarama", "classic", &[PollInterval, Regex, Seek, AsyncCommit]),
         Variant::new(
             "kafka-go",
