@@ -47,7 +47,8 @@ impl Normal {
             "FeatureCommand" => mask_after(&line, " Epoch: ", "N", |c| c.is_ascii_digit()),
             "LogDirsCommand" => mask_after(&line, "\"size\":", "N", |c| c.is_ascii_digit()),
             "MetadataQuorumCommand" => mask_numbers(&line),
-            "ConsumerGroupCommand" => mask_coordinator(&line),
+            // The id of the static member is its instance id and a random part.
+            "ConsumerGroupCommand" => mask_after(&mask_coordinator(&line), " static-", "ID", |c| c != ' '),
             "VerifiableProducer" => mask_after(&line, "\"avg_throughput\":", "N", |c| c != ','),
             "ProducerPerformance" | "ConsumerPerformance" => mask_speeds(&line),
             "BrokerApiVersionsCommand" => line.trim_end_matches(',').to_owned(),

@@ -75,7 +75,8 @@ impl OwnTools {
     /// Whether the step can be done, and means the same, with these tools alone.
     pub(crate) fn has(step: &Step) -> bool {
         let is_ours = NAMES.iter().any(|(tool, _)| step.tool == *tool) || step.tool == "VerifiableProducer";
-        is_ours && !AFTER_OTHERS.contains(&step.name.as_str())
+        // The groups of these steps are those of `VerifiableConsumer`.
+        is_ours && !AFTER_OTHERS.contains(&step.name.as_str()) && !step.name.starts_with("verified-")
     }
 
     /// The findings that nothing explains.
