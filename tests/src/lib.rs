@@ -26,6 +26,7 @@ pub mod cluster;
 pub mod containers;
 pub mod disk;
 pub mod distribution;
+pub mod group_load;
 pub mod kafka;
 pub mod light_group;
 pub mod node_process;

@@ -6,12 +6,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use klamm_client::{Admin, OwnedRecord, Producer, ProducerOptions};
-use klamm_protocol::messages::ConsumerGroupHeartbeatRequest;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
-use klamm_tests::light_group;
+use klamm_tests::group_load::{GroupLoad, SAMPLED_GROUPS};
 use klamm_tests::requests::admin_page;
 use klamm_types::{BrokerId, Offset, PartitionId, Timestamp, TopicName, TopicPartition};
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::coordinator_kill::find;
@@ -113,74 +111,47 @@ async fn offsets_survive_compaction_a_wiped_follower_and_a_killed_coordinator() 
 #[ignore = "a measurement"]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_coordinator_of_a_million_offsets_is_killed() {
-    const GROUPS: i64 = 10_000;
-    const PARTITIONS: i32 = 100;
-    const MEMBERS: i64 = 20_000;
+    const GROUPS: usize = 10_000;
+    const PARTITIONS: usize = 100;
+    const MEMBERS: usize = 20_000;
     // The members send no heartbeats, and must not free their memory.
     let spec = one_coordinator()
         .with("group.consumer.max.session.timeout.ms", "600000")
         .with("group.consumer.session.timeout.ms", "600000");
     let mut cluster = Cluster::start(&spec).await.unwrap();
-    create(&cluster, TOPIC, PARTITIONS, 1).await;
+    create(&cluster, TOPIC, i32::try_from(PARTITIONS).unwrap(), 1).await;
     let admin = cluster.admin();
-    commit_for_groups(&cluster, 100, 1).await;
+    let load = GroupLoad::new(cluster.client(), TOPIC);
+    load.commit(SAMPLED_GROUPS, 1).await.unwrap();
     let node = coordinator(&admin).await;
     let pid = cluster.node(node).pid().unwrap();
     let mut resident = resident_bytes(pid);
-    let mut print_growth = |what: &str, count: i64| {
+    let mut print_growth = |what: &str, count: usize| {
         let before = std::mem::replace(&mut resident, resident_bytes(pid));
-        println!("resident memory per {what}: {} bytes", (resident - before) / count);
+        println!("resident memory per {what}: {} bytes", resident.saturating_sub(before) / count);
     };
-    commit_for_groups(&cluster, GROUPS, 1).await;
-    print_growth("group with one offset", GROUPS - 100);
-    let joining = (0..20).map(|part| join_members(cluster.admin(), part * MEMBERS / 20, MEMBERS / 20));
-    joining.collect::<JoinSet<_>>().join_all().await;
+    load.commit(GROUPS, 1).await.unwrap();
+    print_growth("group with one offset", GROUPS - SAMPLED_GROUPS);
+    load.join(MEMBERS).await.unwrap();
     print_growth("member, in groups of 10", MEMBERS);
-    commit_for_groups(&cluster, GROUPS, PARTITIONS).await;
-    print_growth("further offset", GROUPS * i64::from(PARTITIONS - 1));
+    load.commit(GROUPS, PARTITIONS).await.unwrap();
+    print_growth("further offset", GROUPS * (PARTITIONS - 1));
 
     until_in_sync(&admin).await;
     let begun = Instant::now();
     cluster.node(node).kill().unwrap();
-    assert_eq!(committed(&admin, &format!("group-{}", GROUPS - 1)).await, offsets(PARTITIONS, 7));
+    load.until_served(PARTITIONS).await.unwrap();
     println!("from the kill to the first OffsetFetch: {:.0?}", begun.elapsed());
     let load_ms =
         metric(&cluster, coordinator(&admin).await, "group_coordinator_load_milliseconds_max").await;
     println!("from the election to service: {} ms", load_ms.unwrap());
+    load.leave(MEMBERS).await.unwrap();
 }
 
-async fn commit_for_groups(cluster: &Cluster, groups: i64, partitions: i32) {
-    let mut committers = JoinSet::new();
-    for first in 0..16 {
-        let (admin, offsets) = (cluster.admin(), offsets(partitions, 7));
-        committers.spawn(async move {
-            for group in (first..groups).step_by(16) {
-                commit(&admin, &format!("group-{group}"), &offsets).await;
-            }
-        });
-    }
-    committers.join_all().await;
-}
-
-async fn join_members(admin: Admin, first: i64, members: i64) {
-    let connection = light_group::coordinator(admin.cluster(), "any").await.unwrap();
-    for number in first..first + members {
-        let join = ConsumerGroupHeartbeatRequest {
-            group_id: format!("members-{}", number / 10),
-            member_id: format!("member-{number:015}"),
-            rebalance_timeout_ms: 300_000,
-            subscribed_topic_names: Some(vec![TOPIC.to_owned()]),
-            topic_partitions: Some(Vec::new()),
-            ..ConsumerGroupHeartbeatRequest::default()
-        };
-        assert_eq!(connection.call(&join).await.unwrap().error_code, 0);
-    }
-}
-
-fn resident_bytes(pid: u32) -> i64 {
+fn resident_bytes(pid: u32) -> usize {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    line.trim_end_matches("kB").trim().parse::<i64>().unwrap() * 1024
+    line.trim_end_matches("kB").trim().parse::<usize>().unwrap() * 1024
 }
 
 /// Three nodes, one of which coordinates all groups.

@@ -1,8 +1,9 @@
 //! K1: the compaction of a topic in which each key has ten values.
 
 use std::cell::Cell;
-use std::fs;
-use std::path::PathBuf;
+use std::fs::{self, File};
+use std::io::Read as _;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -12,6 +13,7 @@ use klamm_record::{Codec, Compression};
 use klamm_tests::cluster::wait_for;
 use klamm_tests::distribution::Distribution;
 use klamm_types::{BrokerId, PartitionId, Timestamp, TopicName, TopicPartition};
+use rustix::fs::{Advice, fadvise};
 use tokio::time::{Instant, interval, sleep};
 
 use super::Run;
@@ -29,6 +31,8 @@ const SEGMENTS: u64 = 64;
 const SEGMENT_BYTES_MIN: u64 = 1 << 20;
 /// How often both look for logs to compact, so that the pause between two looks hardly counts.
 const BACKOFF_MS: &str = "100";
+/// The records have the timestamp 0, so retention would delete them before they are compacted.
+const NO_RETENTION: (&str, &str) = ("retention.ms", "-1");
 const PRODUCE_INTERVAL: Duration = Duration::from_millis(5);
 /// How long the producer runs without compaction, for comparison.
 const USUAL_TIME: Duration = Duration::from_secs(4);
@@ -48,16 +52,18 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
             for (found, system) in found.iter_mut().zip(SYSTEMS) {
                 run.ballast.fill()?;
                 let (topic, other, side) = (run.topic_name(), run.topic_name(), run.bed.side(system));
-                side.create(&topic, 1, 1, &[("segment.bytes", &segment_bytes)]).await?;
-                side.create(&other, 1, 1, &[]).await?;
+                side.create(&topic, 1, 1, &[("segment.bytes", &segment_bytes), NO_RETENTION]).await?;
+                side.create(&other, 1, 1, &[NO_RETENTION]).await?;
                 write(&side, &topic, records, codec).await?;
                 // Kafka has not flushed them, and its cleaner is not to pay for that.
                 rustix::fs::sync();
+                let directory = run.bed.data(system, 1);
+                let disk_time = read_from_disk(&directory.join(format!("{topic}-0")))?;
                 let (_, usual) = produce_during(&side, &other, sleep(USUAL_TIME)).await?;
-                let compaction = Box::pin(compact(&side, &topic, run.bed.data_directories(system)));
+                let compaction = Box::pin(compact(&side, &topic, &directory));
                 let (compacted, meanwhile) = produce_during(&side, &other, compaction).await?;
                 let (time, cpu_seconds) = compacted?;
-                found.push(Pass { time, cpu_seconds, usual, meanwhile });
+                found.push(Pass { time, disk_time, cpu_seconds, usual, meanwhile });
                 run.bed.delete(system, &topic).await?;
                 run.bed.delete(system, &other).await?;
             }
@@ -73,10 +79,12 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         };
         let p99 = |times: &Distribution| times.quantile(0.99).as_secs_f64() * 1000.0;
         let report = &mut *run.report;
+        let [klamm, kafka] = values(&|pass| mib / pass.time.as_secs_f64());
+        let [(_, disk), _] = values(&|pass| mib / pass.disk_time.as_secs_f64());
         report.rate(
             row,
             &what("MiB/s of records compacted"),
-            &values(&|pass| mib / pass.time.as_secs_f64()),
+            &[klamm, ("one read from the disk", disk), kafka],
         )?;
         report.figure(row, &what("s of CPU per GiB"), &values(&|pass| pass.cpu_seconds / mib * 1024.0))?;
         report.figure(row, &what("ms p99 of a producer before"), &values(&|pass| p99(&pass.usual)))?;
@@ -88,6 +96,8 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
 /// One compaction, and the latencies of a producer of another topic.
 struct Pass {
     time: Duration,
+    /// How long the disk takes to deliver the topic once.
+    disk_time: Duration,
     cpu_seconds: f64,
     usual: Distribution,
     meanwhile: Distribution,
@@ -148,15 +158,33 @@ async fn write(side: &Side, topic: &str, records: u64, codec: Codec) -> anyhow::
     Ok(())
 }
 
+/// Drops a partition's files from the page cache and reads them, which leaves them cached. Returns the time of the reads.
+fn read_from_disk(partition: &Path) -> anyhow::Result<Duration> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(partition)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "log") {
+            let file = File::open(&path).with_context(|| path.display().to_string())?;
+            fadvise(&file, 0, None, Advice::DontNeed)?;
+            files.push(file);
+        }
+    }
+    let (start, mut buffer) = (Instant::now(), vec![0; 1 << 20]);
+    for mut file in files {
+        while file.read(&mut buffer)? > 0 {}
+    }
+    Ok(start.elapsed())
+}
+
 /// Has the topic compacted. Returns the time until the pass has ended, and the broker's CPU time.
-async fn compact(side: &Side, topic: &str, directories: Vec<PathBuf>) -> anyhow::Result<(Duration, f64)> {
+async fn compact(side: &Side, topic: &str, directory: &Path) -> anyhow::Result<(Duration, f64)> {
     let before = size(side, topic).await?;
     let set = |name: &str, value: &str| (name.to_owned(), ConfigOperation::Set(value.to_owned()));
     let changes = [set("cleanup.policy", "compact"), set("min.cleanable.dirty.ratio", "0.01")];
     let (begun, cpu) = (Instant::now(), machine::cpu_of(&side.pids)?);
     side.admin.alter_configs(&ConfigResource::Topic(topic.to_owned()), &changes).await?;
     // Both write the first dirty offset to this file at the end of a pass.
-    let checkpoint = directories.first().context("a log directory")?.join("cleaner-offset-checkpoint");
+    let checkpoint = directory.join("cleaner-offset-checkpoint");
     let prefix = format!("{topic} 0 ");
     let is_cleaned = |line: &str| line.strip_prefix(&prefix).is_some_and(|offset| offset != "0");
     wait_for("the topic is compacted", CLEANED_WITHIN, async || {
