@@ -111,12 +111,19 @@ impl Filter {
         let Ok(value) = serde_json::from_slice::<serde_json::Value>(text) else { return false };
         value.pointer(pointer).is_some_and(|found| match found {
             serde_json::Value::String(text) => self.condition.holds(text.as_bytes()),
+            // Parsing has changed the spelling of numbers such as 2.50.
+            serde_json::Value::Number(number) if self.condition.is_number(number) => true,
             other => self.condition.holds(other.to_string().as_bytes()),
         })
     }
 }
 
 impl Condition {
+    fn is_number(&self, number: &serde_json::Number) -> bool {
+        let Self::Is(text) = self else { return false };
+        serde_json::from_slice::<serde_json::Number>(text).is_ok_and(|wanted| wanted == *number)
+    }
+
     fn holds(&self, bytes: &[u8]) -> bool {
         match self {
             Self::Any => true,
@@ -203,5 +210,8 @@ mod tests {
         let filter = Filter::read("path", "items[0].id", "is", "9007199254740993").unwrap();
         assert!(filter.takes_json(br#"{"items":[{"id":9007199254740993}]}"#, "/items/0/id"));
         assert!(!filter.takes_json(br#"{"items":[]}"#, "/items/0/id") && !filter.takes_json(b"{", "/items"));
+        let filter = Filter::read("path", "price", "is", "2.50").unwrap();
+        assert!(filter.takes_json(br#"{"price":2.50}"#, "/price"));
+        assert!(!filter.takes_json(br#"{"price":2.51}"#, "/price"));
     }
 }

@@ -8,7 +8,7 @@ use askama::Template;
 use axum::extract::{Path, Query};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse as _, Response};
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use klamm_client::{Consumer, ConsumerOptions, Position, Reset};
 use klamm_types::TopicPartition;
 use tokio::time::{Instant, sleep_until};
@@ -64,7 +64,10 @@ pub(crate) async fn stream(
     };
     let mut consumer = Consumer::new(app.cluster(), options);
     // Before the response starts: once the page says "live", no new message may be missed.
-    for (at, (_, end)) in Bounds::of(app.cluster(), &partitions).await.found {
+    let bounds = Bounds::of(app.cluster(), &partitions).await;
+    let missing = Event::default().event("missing").data(bounds.notes().join("; "));
+    let missing = (!bounds.failed.is_empty()).then_some(Ok::<_, Infallible>(missing));
+    for (at, (_, end)) in bounds.found {
         consumer.assign(at, Position::Offset(end));
     }
     let schemas = Arc::clone(app.schemas());
@@ -76,7 +79,7 @@ pub(crate) async fn stream(
             Err(message) => (Ok(Event::default().event("problem").data(message)), None),
         })
     });
-    Ok(Sse::new(events).keep_alive(KeepAlive::default()).into_response())
+    Ok(Sse::new(stream::iter(missing).chain(events)).keep_alive(KeepAlive::default()).into_response())
 }
 
 impl Tail {

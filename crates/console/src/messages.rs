@@ -13,7 +13,7 @@ use crate::bounds::Bounds;
 use crate::failure::Failure;
 use crate::filter::Filter;
 use crate::page::{self, Frame, Section};
-use crate::scan::{Direction, PartitionRange, Row, Scan};
+use crate::scan::{Direction, Outcome, PartitionRange, Row, Scan};
 use crate::server::App;
 use crate::text::{self, count};
 use crate::topic::Head;
@@ -184,12 +184,15 @@ pub(crate) async fn show(
     let (partitions, block) = (form.partitions(&topic, &filter)?, form.block(&topic, &filter));
     let mut bounds = Bounds::of(app.cluster(), &partitions).await;
     let total = bounds.records();
-    if let (Start::Time(time), None) = (start, &resumed) {
+    // A partition that failed on an earlier page resumes at 0, and still needs the offset for the time.
+    if let Start::Time(time) = start
+        && resumed.as_ref().is_none_or(|places| places.values().any(|place| place.0 == 0))
+    {
         bounds.start_at(app.cluster(), time).await;
     }
     let direction = if start == Start::Newest { Direction::Backward } else { Direction::Forward };
-    let (first, others) = match resumed {
-        Some(places) => (resume(&bounds, direction, &places), Vec::new()),
+    let (first, others) = match &resumed {
+        Some(places) => (resume(&bounds, direction, places), Vec::new()),
         None => home_first(&filter, &topic, begin(&bounds, start)),
     };
     let is_search = filter.is_search();
@@ -197,19 +200,16 @@ pub(crate) async fn show(
     if outcome.rest.is_empty() && outcome.rows.len() < ROWS && !others.is_empty() {
         let rows = ROWS - outcome.rows.len();
         outcome.add(Scan::new(&app, direction, filter, others).run(rows).await?);
-    } else {
+    } else if !others.is_empty() {
+        outcome.reached = None;
         outcome.rest.extend(others.iter().filter_map(|one| Some((one.at.partition, one.rest(direction)?))));
+    }
+    if !outcome.rest.is_empty() {
+        outcome.rest.extend(unread(&bounds, start, resumed.as_ref()));
     }
     let next: Vec<String> =
         outcome.rest.iter().map(|(partition, offset)| format!("{partition}:{offset}")).collect();
-    let mut progress = format!("read {} of {} records", count(outcome.read), count(total));
-    if is_search {
-        progress.push_str(&format!(", {} found", outcome.rows.len()));
-    }
-    if let Some(reached) = outcome.reached.filter(|_| !next.is_empty()) {
-        let word = if direction == Direction::Backward { "back to" } else { "up to" };
-        progress.push_str(&format!(", {word} {}", text::time(reached)));
-    }
+    let progress = progress(&outcome, total, is_search, direction);
     Ok(page::show(&MessagesPage {
         frame: app.frame(Section::Topics),
         head: Head::new(&topic, "messages"),
@@ -222,6 +222,19 @@ pub(crate) async fn show(
         is_empty_topic: total == 0 && bounds.failed.is_empty() && partitions.len() == topic.partitions.len(),
         form,
     }))
+}
+
+/// How far the page has read.
+fn progress(outcome: &Outcome, total: u64, is_search: bool, direction: Direction) -> String {
+    let mut progress = format!("read {} of {} records", count(outcome.read), count(total));
+    if is_search {
+        progress.push_str(&format!(", {} found", outcome.rows.len()));
+    }
+    if let Some(reached) = outcome.reached {
+        let word = if direction == Direction::Backward { "back to" } else { "up to" };
+        progress.push_str(&format!(", {word} {}", text::time(reached)));
+    }
+    progress
 }
 
 /// Splits off the partitions to look through first: that in which producers put a whole key that is wanted, or all.
@@ -247,6 +260,21 @@ fn begin(bounds: &Bounds, start: Start) -> Vec<PartitionRange> {
         PartitionRange::new(at.clone(), from, *end)
     };
     bounds.found.iter().map(range).collect()
+}
+
+/// Where the partitions that have failed go on, so that a later page shows their records.
+fn unread(
+    bounds: &Bounds,
+    start: Start,
+    resumed: Option<&BTreeMap<PartitionId, Offset>>,
+) -> Vec<(PartitionId, Offset)> {
+    let place = |at: &TopicPartition| match (resumed, start) {
+        (Some(places), _) => places.get(&at.partition).copied(),
+        (None, Start::Newest) => Some(Offset(i64::MAX)),
+        (None, Start::Oldest | Start::Time(_)) => Some(Offset::ZERO),
+        (None, Start::Offset(offset)) => Some(offset),
+    };
+    bounds.failed.keys().filter_map(|at| Some((at.partition, place(at)?))).collect()
 }
 
 /// What an earlier page left.

@@ -30,6 +30,8 @@ const STEP_FIRST: i64 = 2;
 /// How many bytes the pieces of all partitions should have together. A piece that is not finished within the budget is
 /// read again by "go on", so pieces must be much smaller than the budget.
 const ROUND_BYTES: u64 = 16 << 20;
+/// The factor by which pieces grow where compaction has left few records, and shrink again where it has left many.
+const STRETCH_FACTOR: i64 = 4;
 
 /// From new to old, or from old to new.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +59,22 @@ pub(crate) struct PartitionRange {
     end: i64,
     /// Found, and not taken yet: the next one first.
     found: VecDeque<Row>,
+    /// Offsets per wanted record: 1, or more in the gaps of a compacted log.
+    stretch: i64,
+    /// The time of the last record that was read.
+    reached: Option<Timestamp>,
+}
+
+/// Offsets of one partition that are being read.
+#[derive(Debug)]
+struct Piece {
+    start: i64,
+    end: i64,
+    /// How many records were read so far.
+    records: i64,
+    reached: Option<Timestamp>,
+    /// Those that the filter takes, by ascending offset.
+    rows: Vec<Row>,
 }
 
 /// How a search ended.
@@ -65,7 +83,7 @@ pub(crate) struct Outcome {
     pub(crate) rows: Vec<Row>,
     /// How many records were looked at.
     pub(crate) read: u64,
-    /// The oldest (or newest) record that was looked at.
+    /// The time up to which all partitions were read.
     pub(crate) reached: Option<Timestamp>,
     /// Where each partition goes on; none if all is read.
     pub(crate) rest: Vec<(PartitionId, Offset)>,
@@ -76,7 +94,7 @@ impl Outcome {
     pub(crate) fn add(&mut self, other: Self) {
         self.rows.extend(other.rows);
         self.read += other.read;
-        self.reached = other.reached.or(self.reached);
+        self.reached = other.reached;
         self.rest.extend(other.rest);
     }
 }
@@ -101,7 +119,7 @@ impl Row {
 impl PartitionRange {
     /// The offsets from `start` to before `end`.
     pub(crate) fn new(at: TopicPartition, start: Offset, end: Offset) -> Self {
-        Self { at, start: start.0, end: end.0, found: VecDeque::new() }
+        Self { at, start: start.0, end: end.0, found: VecDeque::new(), stretch: 1, reached: None }
     }
 
     fn needs_fetch(&self) -> bool {
@@ -109,22 +127,37 @@ impl PartitionRange {
     }
 
     /// The next piece to read.
-    fn piece(&self, direction: Direction, step: i64) -> (i64, i64) {
-        match direction {
-            Direction::Backward => (self.start.max(self.end - step), self.end),
-            Direction::Forward => (self.start, self.end.min(self.start + step)),
-        }
+    fn piece(&self, direction: Direction, step: i64) -> Piece {
+        let length = step.saturating_mul(self.stretch).min(self.end - self.start);
+        let (start, end) = match direction {
+            Direction::Backward => (self.end - length, self.end),
+            Direction::Forward => (self.start, self.start + length),
+        };
+        Piece { start, end, records: 0, reached: None, rows: Vec::new() }
     }
 
-    fn on_read(&mut self, direction: Direction, (start, end): (i64, i64), mut rows: Vec<Row>) {
+    /// Returns whether a stretched piece has too many records. It is then dropped, and the next one is shorter.
+    fn maybe_shrink(&mut self, step: i64, piece: &Piece) -> bool {
+        let is_too_dense = self.stretch > 1 && piece.records > 2 * step;
+        if is_too_dense {
+            self.stretch /= STRETCH_FACTOR;
+        }
+        is_too_dense
+    }
+
+    fn on_read(&mut self, direction: Direction, step: i64, mut piece: Piece) {
         match direction {
             Direction::Backward => {
-                rows.reverse();
-                self.end = start;
+                piece.rows.reverse();
+                self.end = piece.start;
             }
-            Direction::Forward => self.start = end,
+            Direction::Forward => self.start = piece.end,
         }
-        self.found.extend(rows);
+        if piece.records * STRETCH_FACTOR < step {
+            self.stretch = self.stretch.saturating_mul(STRETCH_FACTOR);
+        }
+        self.reached = piece.reached.or(self.reached);
+        self.found.extend(piece.rows);
     }
 
     /// Where the next search goes on; `None` if nothing is left.
@@ -148,9 +181,11 @@ pub(crate) struct Scan {
     ranges: Vec<PartitionRange>,
     step: i64,
     deadline: Instant,
+    /// Records of finished pieces.
     read: u64,
-    read_bytes: u64,
-    reached: Option<Timestamp>,
+    /// All records that have arrived, and their size.
+    fetched: u64,
+    fetched_bytes: u64,
 }
 
 impl Scan {
@@ -170,8 +205,8 @@ impl Scan {
             step: STEP_FIRST,
             deadline: Instant::now() + TIME_MAX,
             read: 0,
-            read_bytes: 0,
-            reached: None,
+            fetched: 0,
+            fetched_bytes: 0,
         }
     }
 
@@ -193,7 +228,7 @@ impl Scan {
         }
         let rest =
             self.ranges.iter().filter_map(|range| Some((range.at.partition, range.rest(self.direction)?)));
-        Ok(Outcome { rows, read: self.read, reached: self.reached, rest: rest.collect() })
+        Ok(Outcome { rows, read: self.read, reached: self.reached(), rest: rest.collect() })
     }
 
     /// How many records the next piece of each partition has.
@@ -201,12 +236,12 @@ impl Scan {
         // Where little is found, larger pieces cost fewer requests.
         let wanted = if self.filter.is_search() { page_step.max(self.step * 4) } else { page_step };
         let partitions = self.ranges.iter().filter(|range| range.needs_fetch()).count().max(1) as u64;
-        let record_bytes = (self.read_bytes / self.read.max(1)).max(1);
+        let record_bytes = (self.fetched_bytes / self.fetched.max(1)).max(1);
         wanted.min((ROUND_BYTES / record_bytes / partitions).cast_signed()).clamp(1, STEP_MAX)
     }
 
     fn is_over_budget(&self) -> bool {
-        Instant::now() >= self.deadline || self.read_bytes >= READ_BYTES_MAX
+        Instant::now() >= self.deadline || self.fetched_bytes >= READ_BYTES_MAX
     }
 
     /// The newest record found, or the oldest.
@@ -225,45 +260,58 @@ impl Scan {
         let mut wanted = BTreeMap::new();
         for (index, range) in self.ranges.iter().enumerate().filter(|(_, range)| range.needs_fetch()) {
             let piece = range.piece(self.direction, self.step);
-            self.consumer.assign(range.at.clone(), Position::Offset(Offset(piece.0)));
-            wanted.insert(range.at.clone(), (index, piece, Vec::new()));
+            self.consumer.assign(range.at.clone(), Position::Offset(Offset(piece.start)));
+            wanted.insert(range.at.clone(), (index, piece));
         }
         while !wanted.is_empty() && !self.is_over_budget() {
             for record in self.consumer.poll(POLL_INTERVAL).await? {
-                let Some((_, (_, end), rows)) = wanted.get_mut(&record.partition) else { continue };
-                if record.offset.0 < *end {
-                    self.read += 1;
-                    self.read_bytes += size(&record);
-                    self.reached = Some(self.further(record.timestamp));
-                    let decodings = self.schemas.of(&record).await;
-                    if self.filter.takes(&record, &decodings) {
-                        rows.push(Row::of(&record, &decodings));
-                    }
+                // Each record may need a request to the schema registry.
+                if Instant::now() >= self.deadline {
+                    return Ok(());
+                }
+                if let Some((_, piece)) = wanted.get_mut(&record.partition)
+                    && record.offset.0 < piece.end
+                {
+                    self.add(piece, &record).await;
                 }
             }
-            let is_read = |at: &TopicPartition, end: i64| {
-                self.consumer.position(at).is_some_and(|position| position.0 >= end)
-            };
-            let done: Vec<_> = wanted
-                .iter()
-                .filter(|(at, (_, (_, end), _))| is_read(at, *end))
-                .map(|(at, _)| at.clone())
-                .collect();
-            for at in done {
-                self.consumer.unassign(&at);
-                if let Some((index, piece, rows)) = wanted.remove(&at) {
-                    self.ranges[index].on_read(self.direction, piece, rows);
+            for (at, (index, piece)) in std::mem::take(&mut wanted) {
+                let range = &mut self.ranges[index];
+                if range.maybe_shrink(self.step, &piece) {
+                    self.consumer.unassign(&at);
+                } else if self.consumer.position(&at).is_some_and(|position| position.0 >= piece.end) {
+                    self.consumer.unassign(&at);
+                    self.read += piece.records.unsigned_abs();
+                    range.on_read(self.direction, self.step, piece);
+                } else {
+                    wanted.insert(at, (index, piece));
                 }
             }
         }
         Ok(())
     }
 
-    fn further(&self, timestamp: Timestamp) -> Timestamp {
-        match (self.reached, self.direction) {
-            (None, _) => timestamp,
-            (Some(reached), Direction::Backward) => reached.min(timestamp),
-            (Some(reached), Direction::Forward) => reached.max(timestamp),
+    async fn add(&mut self, piece: &mut Piece, record: &ConsumedRecord) {
+        self.fetched += 1;
+        self.fetched_bytes += size(record);
+        piece.records += 1;
+        if piece.reached.is_none() || self.direction == Direction::Forward {
+            piece.reached = Some(record.timestamp);
+        }
+        let decodings = self.schemas.of(record).await;
+        if self.filter.takes(record, &decodings) {
+            piece.rows.push(Row::of(record, &decodings));
+        }
+    }
+
+    /// The time of the partition that has made the least progress. `None` if one has not been read at all.
+    fn reached(&self) -> Option<Timestamp> {
+        let unfinished = self.ranges.iter().filter(|range| range.rest(self.direction).is_some());
+        let times = unfinished.map(|range| range.found.front().map(|row| row.timestamp).or(range.reached));
+        let times = times.collect::<Option<Vec<_>>>()?.into_iter();
+        match self.direction {
+            Direction::Backward => times.max(),
+            Direction::Forward => times.min(),
         }
     }
 }
@@ -300,8 +348,31 @@ mod tests {
         let mut scan =
             Scan::new(&app, Direction::Backward, Filter::read("", "", "", "").unwrap(), Vec::new());
         for (record_bytes, step) in [(100, 100), (5 << 20, 3), (100 << 20, 1)] {
-            (scan.read, scan.read_bytes) = (2, 2 * record_bytes);
+            (scan.fetched, scan.fetched_bytes) = (2, 2 * record_bytes);
             assert_eq!(scan.next_step(100), step);
+        }
+    }
+
+    #[test]
+    fn a_gap_of_a_compacted_log_takes_few_pieces() {
+        const STEP: i64 = 100;
+        let (gap, end) = (1_000..1_000_000_000, 1_000_001_000);
+        for direction in [Direction::Backward, Direction::Forward] {
+            let at = TopicPartition::parse_dir_name("t-0").unwrap();
+            let mut range = PartitionRange::new(at, Offset(0), Offset(end));
+            let (mut pieces, mut records) = (0, 0);
+            while range.needs_fetch() {
+                let mut piece = range.piece(direction, STEP);
+                let missing = (piece.end.min(gap.end) - piece.start.max(gap.start)).max(0);
+                piece.records = piece.end - piece.start - missing;
+                if !range.maybe_shrink(STEP, &piece) {
+                    records += piece.records;
+                    range.on_read(direction, STEP, piece);
+                }
+                pieces += 1;
+                assert!(pieces < 200, "{direction:?}");
+            }
+            assert_eq!(records, 2_000);
         }
     }
 
@@ -310,8 +381,8 @@ mod tests {
         let at = TopicPartition::parse_dir_name("t-0").unwrap();
         let mut range = PartitionRange::new(at.clone(), Offset(0), Offset(100));
         let piece = range.piece(Direction::Backward, 30);
-        assert_eq!(piece, (70, 100));
-        range.on_read(Direction::Backward, piece, vec![row(80), row(90)]);
+        assert_eq!((piece.start, piece.end), (70, 100));
+        range.on_read(Direction::Backward, 30, Piece { rows: vec![row(80), row(90)], ..piece });
         assert_eq!(range.rest(Direction::Backward), Some(Offset(91)));
         range.found.pop_front();
         assert_eq!(range.rest(Direction::Backward), Some(Offset(81)));
@@ -320,7 +391,7 @@ mod tests {
 
         let mut range = PartitionRange::new(at, Offset(0), Offset(20));
         let piece = range.piece(Direction::Forward, 30);
-        range.on_read(Direction::Forward, piece, vec![row(5)]);
+        range.on_read(Direction::Forward, 30, Piece { rows: vec![row(5)], ..piece });
         assert_eq!(range.rest(Direction::Forward), Some(Offset(5)));
         range.found.pop_front();
         assert_eq!(range.rest(Direction::Forward), None);
