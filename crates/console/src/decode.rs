@@ -13,6 +13,10 @@ use crate::schemas::{Decoding, SchemaId};
 pub(crate) const SHOWN_BYTES_MAX: usize = 20 << 10;
 /// Characters of a value in a list.
 const LINE_CHARS: usize = 240;
+/// Deeper JSON stays on one line. Otherwise the indentation of a value would grow with the square of its size.
+const INDENT_DEPTH_MAX: usize = 16;
+/// JSON with more objects and arrays is shown without folds, whose markup would exceed the size of a page.
+const FOLDS_MAX: usize = 300;
 
 /// How to show bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +41,16 @@ pub(crate) struct Shown {
     pub(crate) size: u64,
     /// Whether `text` lacks the end.
     pub(crate) is_cut: bool,
+    /// Four or eight bytes that are no text, as the big-endian integer that Kafka's serialisers write.
+    pub(crate) integer: Option<i64>,
+}
+
+/// Lines of indented JSON. Those from one that opens to one that closes can be folded.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct TreeLines {
+    pub(crate) text: String,
+    pub(crate) opens: bool,
+    pub(crate) closes: bool,
 }
 
 impl Shown {
@@ -47,8 +61,15 @@ impl Shown {
         form: Option<Form>,
         max: usize,
     ) -> Self {
-        let mut shown =
-            Self { kind: "null", schema: None, problem: None, text: String::new(), size: 0, is_cut: false };
+        let mut shown = Self {
+            kind: "null",
+            schema: None,
+            problem: None,
+            text: String::new(),
+            size: 0,
+            is_cut: false,
+            integer: None,
+        };
         let Some(bytes) = bytes else { return shown };
         shown.size = bytes.len() as u64;
         shown.kind = "empty";
@@ -78,6 +99,10 @@ impl Shown {
                 ("text", text[..end].to_owned(), end < text.len())
             }
             _ => {
+                shown.integer = match *bytes {
+                    [a, b, c, d] => Some(i32::from_be_bytes([a, b, c, d]).into()),
+                    _ => bytes.try_into().ok().map(i64::from_be_bytes),
+                };
                 // A line of hex has four characters and more for each byte.
                 let end = bytes.len().min((max / 4).next_multiple_of(16));
                 ("hex", hex_lines(&bytes[..end]), end < bytes.len())
@@ -88,6 +113,31 @@ impl Shown {
 
     pub(crate) fn size_text(&self) -> String {
         crate::text::bytes(self.size)
+    }
+
+    /// The text with its folds; empty if it is not JSON, or too large for them.
+    pub(crate) fn tree(&self) -> Vec<TreeLines> {
+        let opens = |line: &str| line.ends_with(['{', '[']);
+        let is_json = matches!(self.kind, "json" | "avro" | "protobuf");
+        if !is_json || self.text.lines().filter(|line| opens(line)).count() > FOLDS_MAX {
+            return Vec::new();
+        }
+        let (mut tree, mut depth) = (Vec::<TreeLines>::new(), 0_usize);
+        for line in self.text.lines() {
+            let (opens, closes) = (opens(line), depth > 0 && line.trim_start().starts_with(['}', ']']));
+            depth = depth + usize::from(opens) - usize::from(closes);
+            match tree.last_mut().filter(|last| !last.opens && !last.closes && !opens) {
+                Some(last) => {
+                    last.text.push('\n');
+                    last.text.push_str(line);
+                    last.closes = closes;
+                }
+                None => tree.push(TreeLines { text: line.to_owned(), opens, closes }),
+            }
+        }
+        // A value that is cut ends within its folds.
+        tree.extend((0..depth).map(|_| TreeLines { text: String::new(), opens: false, closes: true }));
+        tree
     }
 
     /// The bytes in one short line.
@@ -103,23 +153,14 @@ impl Shown {
         let json = decoding.and_then(|decoding| decoding.json.as_deref().ok());
         let data = json.map_or_else(|| without_schema_id(bytes.unwrap_or_default()).1, str::as_bytes);
         let start = String::from_utf8_lossy(&data[..data.len().min(4 * LINE_CHARS)]);
-        shown.is_cut = data.len() > 4 * LINE_CHARS;
-        let mut line = String::new();
-        let mut chars = 0;
-        for word in start.split_whitespace() {
-            let space = usize::from(!line.is_empty());
-            if space > 0 {
-                line.push(' ');
-            }
-            let room = LINE_CHARS.saturating_sub(chars + space);
-            line.extend(word.chars().take(room));
-            chars += space + word.chars().count();
-            if chars > LINE_CHARS {
-                shown.is_cut = true;
-                break;
-            }
-        }
-        shown.text = line;
+        let line = if shown.kind == "text" {
+            start.replace('\n', "↵").replace('\t', "⇥")
+        } else {
+            // JSON has no line ends within its strings.
+            start.lines().map(str::trim_ascii).collect::<Vec<_>>().join(" ")
+        };
+        shown.text = line.chars().take(LINE_CHARS).collect();
+        shown.is_cut = data.len() > 4 * LINE_CHARS || shown.text.len() < line.len();
         shown
     }
 }
@@ -138,7 +179,7 @@ fn is_binary(text: &str) -> bool {
     text.chars().filter(is_odd).count() * 10 > text.chars().count()
 }
 
-fn is_json(text: &str) -> bool {
+pub(crate) fn is_json(text: &str) -> bool {
     text.trim_start().starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
@@ -169,8 +210,11 @@ pub(crate) fn indented(json: &str, max: usize) -> (String, bool) {
                 }
             }
             '}' | ']' => {
+                let was_indented = depth <= INDENT_DEPTH_MAX;
                 depth = depth.saturating_sub(1);
-                new_line(&mut text, depth);
+                if was_indented {
+                    new_line(&mut text, depth);
+                }
                 text.push(c);
             }
             ',' => {
@@ -189,8 +233,10 @@ pub(crate) fn indented(json: &str, max: usize) -> (String, bool) {
 }
 
 fn new_line(text: &mut String, depth: usize) {
-    text.push('\n');
-    text.extend(std::iter::repeat_n("  ", depth));
+    if depth <= INDENT_DEPTH_MAX {
+        text.push('\n');
+        text.extend(std::iter::repeat_n("  ", depth));
+    }
 }
 
 /// Sixteen bytes a line: offset, hex, and what is ASCII.
@@ -279,7 +325,41 @@ mod tests {
         assert!(found.is_cut && found.text.len() <= SHOWN_BYTES_MAX && found.size == long.len() as u64);
         let line = Shown::line(Some(long.as_bytes()), None);
         assert!(line.is_cut && line.text.chars().count() <= LINE_CHARS);
-        let line = Shown::line(Some(b"a\n b"), None);
-        assert_eq!((line.text.as_str(), line.is_cut), ("a b", false));
+    }
+
+    #[test]
+    fn a_line_keeps_the_white_space_of_a_text() {
+        let line = |text: &str| Shown::line(Some(text.as_bytes()), None).text;
+        assert_eq!(line(" first  line\r\n\tsecond"), " first  line\r↵⇥second");
+        assert_eq!(line("{\r\n  \"a\": \"b  c\"\r\n}"), "{ \"a\": \"b  c\" }");
+    }
+
+    #[test]
+    fn deep_json_does_not_grow_with_the_square_of_its_size() {
+        let json = format!("{}1{}", "[".repeat(100_000), "]".repeat(100_000));
+        let found = Shown::of(Some(json.as_bytes()), None, None, usize::MAX);
+        assert!(found.kind == "json" && found.text.len() < json.len() + 1_000);
+        assert_eq!(found.text.replace([' ', '\n'], ""), json);
+    }
+
+    #[test]
+    fn folds_are_balanced_and_keep_the_text() {
+        let json = br#"{"a":[1,{"b":"["}],"c":{},"d":2}"#;
+        for max in 1..80 {
+            let found = Shown::of(Some(json), None, None, max);
+            let tree = found.tree();
+            let count = |has: fn(&&TreeLines) -> bool| tree.iter().filter(has).count();
+            assert_eq!(count(|lines| lines.opens), count(|lines| lines.closes), "{max}");
+            let texts: Vec<_> = tree.iter().map(|lines| lines.text.as_str()).collect();
+            assert_eq!(texts.join("\n").trim_end(), found.text.trim_end());
+        }
+    }
+
+    #[test]
+    fn a_small_long_is_a_number_and_names_no_schema() {
+        let found = shown(&7_i64.to_be_bytes());
+        assert_eq!((found.integer, found.schema), (Some(7), None));
+        assert_eq!(shown(&i64::MIN.to_be_bytes()).integer, Some(i64::MIN));
+        assert_eq!((shown(&(-2_i32).to_be_bytes()).integer, shown(b"text").integer), (Some(-2), None));
     }
 }

@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use klamm_client::ConsumedRecord;
 use parking_lot::Mutex;
+use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
 use self::avro::AvroDecoder;
@@ -58,6 +59,8 @@ pub(crate) struct Decodings {
 pub(crate) struct Schemas {
     registry: Option<Registry>,
     known: Mutex<BTreeMap<SchemaId, Known>>,
+    /// When and why the registry last failed to respond. Without this, each id would wait for its own timeout.
+    outage: Mutex<Option<(Instant, String)>>,
 }
 
 #[derive(Clone, Debug)]
@@ -96,6 +99,8 @@ impl SchemaId {
     /// The wire format of schema registries: 0 and a number, or 1 and a GUID. Returns what follows as well.
     pub(crate) fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
         match bytes {
+            // Ids begin at 1, and every small 64-bit number begins with these bytes.
+            [0, 0, 0, 0, 0, ..] => None,
             [0, a, b, c, d, data @ ..] => Some((Self::Number(u32::from_be_bytes([*a, *b, *c, *d])), data)),
             [1, rest @ ..] => rest.split_first_chunk::<16>().map(|(guid, data)| (Self::Guid(*guid), data)),
             _ => None,
@@ -105,7 +110,7 @@ impl SchemaId {
 
 impl Schemas {
     pub(crate) fn new(registry: Option<Registry>) -> Self {
-        Self { registry, known: Mutex::default() }
+        Self { registry, ..Self::default() }
     }
 
     pub(crate) fn registry(&self) -> Option<&Registry> {
@@ -140,8 +145,7 @@ impl Schemas {
         {
             return known.decoder;
         }
-        let registry = self.registry.as_ref().ok_or("no schema registry is set")?;
-        let decoder = Decoder::load(registry, id).await.map(Arc::new);
+        let decoder = self.load(id).await.map(Arc::new);
         let mut all = self.known.lock();
         if all.len() >= KNOWN_MAX {
             all.clear();
@@ -149,16 +153,26 @@ impl Schemas {
         all.insert(id, Known { decoder: decoder.clone(), since: Instant::now() });
         decoder
     }
+
+    async fn load(&self, id: SchemaId) -> Result<Decoder, String> {
+        let registry = self.registry.as_ref().ok_or("no schema registry is set")?;
+        let outage = self.outage.lock().clone();
+        if let Some((_, reason)) = outage.filter(|(since, _)| since.elapsed() < FAILURE_AGE_MAX) {
+            return Err(reason);
+        }
+        let text = |error: RegistryError| {
+            if matches!(error, RegistryError::Unreachable { .. }) {
+                *self.outage.lock() = Some((Instant::now(), error.to_string()));
+            }
+            error.to_string()
+        };
+        let schema = registry.schema(id).await.map_err(text)?;
+        let references = registry.references_of(&schema).await.map_err(text)?;
+        Decoder::new(&schema, &references)
+    }
 }
 
 impl Decoder {
-    async fn load(registry: &Registry, id: SchemaId) -> Result<Self, String> {
-        let text = |error: RegistryError| error.to_string();
-        let schema = registry.schema(id).await.map_err(text)?;
-        let references = registry.references_of(&schema).await.map_err(text)?;
-        Self::new(&schema, &references)
-    }
-
     fn new(schema: &Schema, references: &BTreeMap<String, Schema>) -> Result<Self, String> {
         match schema.kind() {
             "AVRO" => AvroDecoder::new(schema, references).map(Self::Avro),
@@ -174,8 +188,11 @@ impl Decoder {
             Self::Avro(decoder) => ("avro", decoder.decode(data)),
             Self::Protobuf(decoder) => ("protobuf", decoder.decode(framed.indexes, framed.data)),
             Self::Json => {
-                let text = std::str::from_utf8(data).map_err(|error| error.to_string());
-                ("json", text.map(str::to_owned))
+                let text = serde_json::from_slice::<IgnoredAny>(data).map_err(|error| error.to_string());
+                (
+                    "json",
+                    text.and_then(|_| String::from_utf8(data.to_vec()).map_err(|error| error.to_string())),
+                )
             }
         }
     }

@@ -48,6 +48,28 @@ fn protobuf_finds_nested_messages_and_imports() {
 }
 
 #[test]
+fn protobuf_has_the_imports_of_connect_and_hides_no_field() {
+    let schema = r#"syntax = "proto3"; import "confluent/meta.proto"; import "confluent/type/decimal.proto";
+        import "google/type/date.proto"; import "google/type/timeofday.proto";
+        message Row {
+            int32 count = 1 [(confluent.field_meta) = { params: [{ key: "connect.type", value: "int8" }] }];
+            google.type.Date day = 2;
+        }"#;
+    // Field 2 = { month: 5, field 9: 1 }.
+    let json = decoded("PROTOBUF", schema, &[], &[0, 0x12, 4, 0x10, 5, 0x48, 1]);
+    let expected = r#"{"count":0,"day":{"year":0,"month":5,"day":0},"[fields not in the schema]":1}"#;
+    assert_eq!(json.as_deref(), Ok(expected));
+}
+
+#[test]
+fn data_that_does_not_fit_its_schema_is_an_error() {
+    assert!(decoded("AVRO", r#""long""#, &[], &[2, 2]).unwrap_err().starts_with("1 bytes are left"));
+    assert!(decoded("JSON", "{}", &[], b"not json").is_err());
+    // Eight million nulls in five bytes.
+    assert!(decoded("AVRO", r#"{"type":"array","items":"null"}"#, &[], &[0x80, 0x80, 0x80, 8, 0]).is_err());
+}
+
+#[test]
 fn the_id_in_a_header_comes_first() {
     let guid = Bytes::from([&[1][..], &[7; 16], &[0]].concat());
     let headers = [(Bytes::from_static(b"__value_schema_id"), Some(guid))];

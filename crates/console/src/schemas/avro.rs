@@ -10,6 +10,11 @@ use num_bigint::BigInt;
 
 use super::registry::Schema;
 
+/// The memory for one decoded value. A few bytes can declare an array of millions of items.
+const DECODED_BYTES_MAX: usize = 64 << 20;
+/// Decimals with a larger scale are written with an exponent.
+const PLAIN_SCALE_MAX: usize = 100;
+
 /// Reads values of one schema.
 #[derive(Debug)]
 pub(super) struct AvroDecoder {
@@ -19,6 +24,7 @@ pub(super) struct AvroDecoder {
 
 impl AvroDecoder {
     pub(super) fn new(schema: &Schema, references: &BTreeMap<String, Schema>) -> Result<Self, String> {
+        apache_avro::util::max_allocation_bytes(DECODED_BYTES_MAX);
         let others = references.values().map(|reference| reference.schema.as_str());
         let (schema, references) =
             Avro::parse_str_with_list(&schema.schema, others).map_err(|error| error.to_string())?;
@@ -30,6 +36,9 @@ impl AvroDecoder {
         let reader = GenericDatumReader::builder(&self.schema).writer_schemata(schemata);
         let reader = reader.and_then(|reader| reader.build()).map_err(|error| error.to_string())?;
         let value = reader.read_value(&mut data).map_err(|error| error.to_string())?;
+        if !data.is_empty() {
+            return Err(format!("{} bytes are left after the value that the schema describes", data.len()));
+        }
         let mut text =
             JsonText { names: Names::of(self.references.iter().chain([&self.schema])), text: String::new() };
         text.value(&value, &self.schema);
@@ -167,6 +176,9 @@ impl JsonText<'_> {
 
 fn decimal_text(unscaled: &BigInt, scale: usize) -> String {
     let number = unscaled.to_string();
+    if scale > PLAIN_SCALE_MAX {
+        return format!("{number}e-{scale}");
+    }
     let (sign, digits) = number.strip_prefix('-').map_or(("", number.as_str()), |digits| ("-", digits));
     let digits = format!("{digits:0>width$}", width = scale + 1);
     let (whole, part) = digits.split_at(digits.len() - scale);
@@ -185,5 +197,6 @@ mod tests {
         assert_eq!(text(5, 3), "0.005");
         assert_eq!(text(0, 0), "0");
         assert_eq!(text(-70, 2), "-0.70");
+        assert_eq!(text(7, 1_000_000), "7e-1000000");
     }
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions, Value,
+};
 use protox::Compiler;
 use protox::file::{ChainFileResolver, File, FileResolver, GoogleFileResolver};
 
@@ -10,6 +12,33 @@ use super::registry::Schema;
 
 /// The name that the schema itself has among its files.
 const ROOT: &str = "klamm-console-schema.proto";
+
+/// Imports that registries know without a reference, as far as Kafka Connect's converters use them.
+const BUILT_IN: [(&str, &str); 4] = [
+    (
+        "confluent/meta.proto",
+        r#"package confluent; import "google/protobuf/descriptor.proto";
+           message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
+           extend google.protobuf.FileOptions { Meta file_meta = 1088; }
+           extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
+           extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
+           extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
+           extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }"#,
+    ),
+    (
+        "confluent/type/decimal.proto",
+        "package confluent.type; message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }",
+    ),
+    (
+        "google/type/date.proto",
+        "package google.type; message Date { int32 year = 1; int32 month = 2; int32 day = 3; }",
+    ),
+    (
+        "google/type/timeofday.proto",
+        "package google.type; \
+         message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }",
+    ),
+];
 
 /// Reads messages of one schema.
 #[derive(Debug)]
@@ -29,8 +58,9 @@ impl FileResolver for Files {
 
 impl ProtobufDecoder {
     pub(super) fn new(schema: &Schema, references: &BTreeMap<String, Schema>) -> Result<Self, String> {
-        let mut files: BTreeMap<String, String> =
-            references.iter().map(|(name, schema)| (name.clone(), schema.schema.clone())).collect();
+        let built_in = BUILT_IN.map(|(name, text)| (name.to_owned(), format!("syntax = \"proto3\"; {text}")));
+        let mut files = BTreeMap::from(built_in);
+        files.extend(references.iter().map(|(name, schema)| (name.clone(), schema.schema.clone())));
         files.insert(ROOT.to_owned(), schema.schema.clone());
         let mut resolver = ChainFileResolver::new();
         resolver.add(Files(files));
@@ -48,11 +78,21 @@ impl ProtobufDecoder {
         let descriptor = self.message(&path).ok_or_else(|| format!("the schema has no message {path:?}"))?;
         let message = DynamicMessage::decode(descriptor, data.unwrap_or(rest));
         let message = message.map_err(|error| error.to_string())?;
-        let options = SerializeOptions::new().stringify_64_bit_integers(false).use_proto_field_name(true);
+        let options = SerializeOptions::new()
+            .stringify_64_bit_integers(false)
+            .use_proto_field_name(true)
+            .skip_default_fields(false);
         let mut text = Vec::new();
         let mut serializer = serde_json::Serializer::new(&mut text);
         message.serialize_with_options(&mut serializer, &options).map_err(|error| error.to_string())?;
-        String::from_utf8(text).map_err(|error| error.to_string())
+        let mut text = String::from_utf8(text).map_err(|error| error.to_string())?;
+        // JSON has no form for fields that the schema lacks, so they are at least counted.
+        let unknown = unknown_fields(&message);
+        if unknown > 0 && text.ends_with('}') {
+            let comma = if text == "{}" { "" } else { "," };
+            text.insert_str(text.len() - 1, &format!("{comma}\"[fields not in the schema]\":{unknown}"));
+        }
+        Ok(text)
     }
 
     fn message(&self, path: &[usize]) -> Option<MessageDescriptor> {
@@ -60,6 +100,18 @@ impl ProtobufDecoder {
         let outer = self.file.messages().nth(*first)?;
         inner.iter().try_fold(outer, |message, index| message.child_messages().nth(*index))
     }
+}
+
+fn unknown_fields(message: &DynamicMessage) -> usize {
+    fn within(value: &Value) -> usize {
+        match value {
+            Value::Message(message) => unknown_fields(message),
+            Value::List(values) => values.iter().map(within).sum(),
+            Value::Map(values) => values.values().map(within).sum(),
+            _ => 0,
+        }
+    }
+    message.unknown_fields().count() + message.fields().map(|(_, value)| within(value)).sum::<usize>()
 }
 
 /// The path to a message's type: the number of indexes and the indexes, as zigzag varints. A single 0 is the first message.
