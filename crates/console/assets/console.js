@@ -92,7 +92,8 @@ function keepFresh() {
         if (response.ok) location.reload();
         return;
       }
-      say(response.ok ? "" : "The cluster does not answer. What you see is old; trying again.");
+      const problem = find("#problem", page)?.textContent ?? response.statusText;
+      say(response.ok ? "" : `What you see is old: ${problem}. Trying again.`);
       const tag = response.headers.get("etag") ?? "";
       if (!response.ok || tag === known) return;
       known = tag;
@@ -104,6 +105,59 @@ function keepFresh() {
     }
   };
   setTimeout(refresh, 3000);
+}
+
+/**
+ * @param {HTMLAnchorElement} link
+ * @returns {Promise<HTMLElement | null>} The record, or the reason why it is missing.
+ */
+async function loadRecord(link) {
+  try {
+    const { response, page } = await load(link.href);
+    // The session has ended.
+    if (response.redirected) location.reload();
+    return find(".record, .empty", page);
+  } catch {
+    say("The console does not answer. Is it still running?");
+    return null;
+  }
+}
+
+/**
+ * Shows an opened message as text or hex, without leaving the list.
+ * @param {HTMLAnchorElement} link
+ */
+async function switchView(link) {
+  const record = await loadRecord(link);
+  if (!record) return;
+  link.closest(".record")?.replaceWith(record);
+  find('[aria-current="true"]', record)?.focus();
+}
+
+/**
+ * A search may take seconds. The server ends it when the browser stops waiting.
+ * @param {boolean} isRunning
+ */
+function showSearch(isRunning) {
+  find('[data-action="stop"]')?.toggleAttribute("hidden", !isRunning);
+  say(isRunning ? "Searching…" : "");
+}
+
+/** Keeps the command below the form for a new topic equal to the form. */
+function showCreateCommand() {
+  const command = find("#create-command");
+  const form = command?.closest("form");
+  if (!command || !form) return;
+  const data = new FormData(form);
+  const value = (/** @type {string} */ name) => String(data.get(name)).trim();
+  const quoted = (/** @type {string} */ word) => (/^[\w.,=:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+  const words = [value("name") || "NAME"];
+  if (value("partitions")) words.push("--partitions", value("partitions"));
+  if (value("replicas")) words.push("--replication-factor", value("replicas"));
+  for (const line of value("settings").split("\n")) {
+    if (line.trim()) words.push("--config", line.trim().replace(/\s*=\s*/, "="));
+  }
+  command.textContent = `klamm topic create ${words.map(quoted).join(" ")}`;
 }
 
 /**
@@ -119,8 +173,7 @@ async function toggleMessage(link) {
     link.setAttribute("aria-expanded", "false");
     return;
   }
-  const { page } = await load(link.href);
-  const record = page.querySelector("#record") ?? page.querySelector("main");
+  const record = await loadRecord(link);
   if (!record || row.nextElementSibling?.classList.contains("opened")) return;
   const cell = document.createElement("td");
   cell.colSpan = row.cells.length;
@@ -159,10 +212,11 @@ function syncTail() {
   const state = live;
   const list = find("#messages tbody");
   if (!state || !list || document.hidden) return;
+  let missing = "";
   const report = () => {
     const leftOut = state.leftOut ? ` ${state.leftOut} came too fast to be shown.` : "";
     const gap = state.connects > 1 ? " Those that arrived while this tab was hidden or disconnected are not shown." : "";
-    say(`Live: new messages appear at the top.${leftOut}${gap}`);
+    say(`Live: new messages appear at the top.${leftOut}${gap}${missing}`);
   };
   const stop = (/** @type {string} */ reason) => {
     toggleLive(state.button);
@@ -171,6 +225,11 @@ function syncTail() {
   tail = new EventSource(state.url);
   tail.addEventListener("open", () => {
     state.connects += 1;
+    missing = "";
+    report();
+  });
+  tail.addEventListener("missing", (event) => {
+    missing = ` Left out until Live is started again: ${event.data}.`;
     report();
   });
   tail.addEventListener("rows", (event) => {
@@ -180,6 +239,8 @@ function syncTail() {
     list.prepend(...page.querySelectorAll("tr"));
     find("#messages")?.removeAttribute("hidden");
     find("#nothing")?.remove();
+    // It describes the rows that the page was loaded with.
+    find("#progress")?.remove();
     while (list.children.length > LIVE_ROWS) list.lastElementChild?.remove();
     report();
   });
@@ -200,7 +261,9 @@ function toggleStar(button) {
   const names = new Set(kept.split("/").filter(Boolean));
   if (!names.delete(name)) names.add(name);
   document.cookie = `klamm-stars=${[...names].join("/")}; path=/; max-age=31536000; samesite=strict`;
-  button.setAttribute("aria-pressed", String(names.has(name)));
+  // Browsers ignore a cookie of more than 4 KB.
+  if (document.cookie.includes(`klamm-stars=${[...names].join("/")}`)) button.setAttribute("aria-pressed", String(names.has(name)));
+  else say("The browser cannot keep more stars.");
 }
 
 const rows = () => /** @type {HTMLElement[]} */ ([...document.querySelectorAll("tbody.rows > tr:not(.opened)")]);
@@ -252,19 +315,21 @@ function onKey(event) {
   else if (event.key === "j") select(selectedRow() + 1);
   else if (event.key === "k") select(Math.max(selectedRow() - 1, 0));
   else if (event.key === "?") /** @type {HTMLDialogElement} */ (find("#help")).showModal();
-  else if (event.key === "/" && find("[data-search]")) {
+  else if (event.key === "/") {
     event.preventDefault();
-    find("[data-search]")?.focus();
+    (find("[data-search]") ?? find("#find"))?.focus();
   }
 }
 
 /** @param {MouseEvent} event */
 function onClick(event) {
   const target = /** @type {HTMLElement} */ (event.target);
-  const link = /** @type {HTMLAnchorElement | null} */ (target.closest("a[data-opens]"));
+  const link = /** @type {HTMLAnchorElement | null} */ (target.closest("a[data-opens], .opened a[data-view], a[data-searches]"));
   if (link && !event.ctrlKey && !event.metaKey && !event.shiftKey) {
+    if (link.dataset.searches !== undefined) return showSearch(true);
     event.preventDefault();
-    toggleMessage(link);
+    if (link.dataset.opens === undefined) switchView(link);
+    else toggleMessage(link);
   }
   const star = target.closest("button[data-star]");
   if (star instanceof HTMLElement) toggleStar(star);
@@ -274,6 +339,10 @@ function onClick(event) {
   else if (action.dataset.action === "live") toggleLive(action);
   else if (action.dataset.action === "help") /** @type {HTMLDialogElement} */ (find("#help")).showModal();
   else if (action.dataset.action === "copy") copy(action.dataset.source ?? "");
+  else if (action.dataset.action === "stop") {
+    window.stop();
+    showSearch(false);
+  }
 }
 
 document.addEventListener("DOMContentLoaded", () => {
@@ -287,5 +356,10 @@ document.addEventListener("DOMContentLoaded", () => {
     if (field.dataset.submits !== undefined) field.form?.requestSubmit();
   });
   document.addEventListener("visibilitychange", syncTail);
+  find("#search")?.addEventListener("submit", () => showSearch(true));
+  // The Back button may restore the page as it was left.
+  window.addEventListener("pageshow", (event) => event.persisted && showSearch(false));
+  document.addEventListener("input", showCreateCommand);
+  showCreateCommand();
   keepFresh();
 });

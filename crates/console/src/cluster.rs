@@ -2,24 +2,29 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use askama::Template;
 use axum::response::Response;
-use klamm_client::TopicView;
-use klamm_types::{BrokerId, PartitionId};
+use klamm_client::{Admin, BrokerDescription, ClientError, TopicView};
+use klamm_types::BrokerId;
+use tokio::time::timeout;
 
 use crate::cached::age_text;
-use crate::failure::Failure;
+use crate::failure::{Failure, is_forbidden};
+use crate::health::{self, PartitionState};
 use crate::page::{self, Frame, Section};
 use crate::picture::Picture;
 use crate::server::App;
-use crate::snapshot::Disk;
-use crate::text::bytes;
+use crate::snapshot::{Disk, Topics};
+use crate::text::{bytes, count};
 
 /// A disk with less free space than one part in so many is nearly full.
 const FREE_PART_MIN: u64 = 10;
 /// Partitions that one problem names.
-const NAMED_MAX: usize = 6;
+const NAMED_MAX: usize = 3;
+/// How long the page waits for the quorum. Without a majority, the request is retried until its timeout.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How bad it is; the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +40,10 @@ enum Severity {
 struct Problem {
     severity: Severity,
     what: String,
+    /// The page with the details.
+    link: String,
+    /// The first of the affected partitions.
+    examples: String,
     /// Its cause, or what it means.
     why: String,
     /// The command that shows or mends it.
@@ -49,6 +58,14 @@ impl Problem {
             Severity::Uneven => "note",
         }
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Controller {
+    Active(i32),
+    Missing,
+    /// The user may not ask, or the cluster has no quorum to describe.
+    Unknown,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -74,9 +91,9 @@ struct BrokerRow {
 struct ClusterPage {
     frame: Frame,
     id: String,
-    controller: Option<i32>,
-    topics: usize,
-    partitions: usize,
+    controller: Controller,
+    topics: String,
+    partitions: String,
     problems: Vec<Problem>,
     rows: Vec<BrokerRow>,
     rate: Option<Picture>,
@@ -85,7 +102,19 @@ struct ClusterPage {
 
 impl ClusterPage {
     fn is_controller(&self, row: &BrokerRow) -> bool {
-        self.controller == Some(row.id)
+        self.controller == Controller::Active(row.id)
+    }
+
+    fn controller_text(&self) -> String {
+        match self.controller {
+            Controller::Active(id) => id.to_string(),
+            Controller::Missing => "no answer".to_owned(),
+            Controller::Unknown => "unknown".to_owned(),
+        }
+    }
+
+    fn has_racks(&self) -> bool {
+        self.rows.iter().any(|row| !row.rack.is_empty())
     }
 
     fn brokers_up(&self) -> usize {
@@ -96,47 +125,83 @@ impl ClusterPage {
 /// `GET /cluster`
 pub(crate) async fn show(app: App) -> Result<Response, Failure> {
     let admin = app.admin();
-    let (cluster, topics, quorum) =
-        tokio::join!(admin.describe_cluster(), app.snapshot().topics(), admin.describe_quorum());
+    let (cluster, topics, controller) = tokio::join!(
+        admin.describe_cluster(),
+        app.snapshot().topics(),
+        controller(app.snapshot().quorum_admin())
+    );
     let (cluster, snapshot) = (cluster?, topics?);
     let topics = &snapshot.value.all;
     let disks = app.snapshot().disks().await;
-    let mut problems = of_partitions(topics, &snapshot.value.minimums);
     let counts = replica_counts(topics);
-    let rows = cluster.brokers.iter().map(|broker| {
-        let disks = disks.as_ref().and_then(|disks| disks.value.by_broker.get(&broker.id));
-        if broker.is_fenced {
-            problems.push(Problem {
-                severity: Severity::Endangered,
-                what: format!("broker {} is offline", broker.id),
-                why: "It is down, cut off, or was just started. Others lead its partitions.".to_owned(),
-                command: "klamm cluster brokers",
-            });
-        }
-        problems.extend(disks.into_iter().flatten().filter_map(|disk| of_disk(broker.id, disk)));
+    // Apache Kafka before 4.0 does not list fenced brokers, but their replicas name them.
+    let mut brokers: BTreeMap<_, Option<&BrokerDescription>> = counts.keys().map(|id| (*id, None)).collect();
+    brokers.extend(cluster.brokers.iter().map(|broker| (broker.id, Some(broker))));
+    let mut problems = Vec::from_iter((controller == Controller::Missing).then(of_missing_controller));
+    let rows = brokers.into_iter().map(|(id, broker)| {
+        let is_up = broker.is_some_and(|broker| !broker.is_fenced);
+        let disks = disks.as_ref().and_then(|disks| disks.value.by_broker.get(&id)).filter(|_| is_up);
+        problems.extend((!is_up).then(|| of_offline_broker(id)));
+        problems.extend(disks.into_iter().flatten().filter_map(|disk| of_disk(id, disk)));
         BrokerRow {
-            id: broker.id.0,
-            state: if broker.is_fenced { "offline" } else { "up" },
-            address: format!("{}:{}", broker.host, broker.port),
-            rack: broker.rack.clone().unwrap_or_default(),
-            counts: counts.get(&broker.id).copied().unwrap_or_default(),
+            id: id.0,
+            state: if is_up { "up" } else { "offline" },
+            address: broker.map(|broker| format!("{}:{}", broker.host, broker.port)).unwrap_or_default(),
+            rack: broker.and_then(|broker| broker.rack.clone()).unwrap_or_default(),
+            counts: counts.get(&id).copied().unwrap_or_default(),
             used: disks.map(|disks| bytes(disks.iter().map(|disk| disk.log_bytes).sum())).unwrap_or_default(),
-            full: disks.and_then(|disks| disks.iter().filter_map(used_part).max()),
+            full: disks.and_then(|disks| disks.iter().filter_map(Disk::used_part).max()),
         }
     });
     let rows: Vec<_> = rows.collect();
+    // Of problems that are equally bad, the causes come before their effects.
+    problems.extend(of_partitions(&snapshot.value));
     problems.sort_by_key(|problem| problem.severity);
     Ok(page::show(&ClusterPage {
         frame: app.frame(Section::Cluster),
-        id: cluster.cluster_id,
-        controller: quorum.ok().and_then(|quorum| quorum.leader).map(|id| id.0),
-        topics: topics.len(),
-        partitions: topics.iter().map(|topic| topic.partitions.len()).sum(),
+        id: cluster.cluster_id.clone(),
+        controller,
+        topics: count(topics.len() as u64),
+        partitions: count(topics.iter().map(|topic| topic.partitions.len() as u64).sum::<u64>()),
         problems,
         rows,
         rate: app.sampler().cluster_rate(topics),
         age: age_text(disks.map_or(snapshot.age, |disks| disks.age.max(snapshot.age))),
     }))
+}
+
+async fn controller(admin: &Admin) -> Controller {
+    match timeout(QUORUM_TIMEOUT, admin.describe_quorum()).await {
+        Ok(Ok(quorum)) => quorum.leader.map_or(Controller::Missing, |id| Controller::Active(id.0)),
+        Ok(Err(ClientError::Api(error))) if !is_forbidden(error.code) => Controller::Missing,
+        Ok(Err(_)) => Controller::Unknown,
+        Err(_) => Controller::Missing,
+    }
+}
+
+fn of_missing_controller() -> Problem {
+    Problem {
+        severity: Severity::Failing,
+        what: "no active controller answers".to_owned(),
+        link: String::new(),
+        examples: String::new(),
+        why: "A majority of the controllers must run. Until then no leader is elected and no topic is created, and this \
+              page shows the last known state."
+            .to_owned(),
+        command: "klamm cluster quorum",
+    }
+}
+
+fn of_offline_broker(id: BrokerId) -> Problem {
+    Problem {
+        severity: Severity::Endangered,
+        what: format!("broker {id} is offline"),
+        link: format!("/partitions?broker={id}"),
+        examples: String::new(),
+        why: "It is down, cut off, or was just started. Other in-sync replicas lead its partitions."
+            .to_owned(),
+        command: "klamm cluster brokers",
+    }
 }
 
 fn replica_counts(topics: &[Arc<TopicView>]) -> BTreeMap<BrokerId, ReplicaCounts> {
@@ -152,71 +217,56 @@ fn replica_counts(topics: &[Arc<TopicView>]) -> BTreeMap<BrokerId, ReplicaCounts
     all
 }
 
-fn of_partitions(topics: &[Arc<TopicView>], minimum: &BTreeMap<String, usize>) -> Vec<Problem> {
-    let (mut offline, mut refusing, mut behind, mut moved) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    for topic in topics {
-        for one in &topic.partitions {
-            let in_sync = one.in_sync_replicas.len();
-            let list = if one.leader.is_none() {
-                &mut offline
-            } else if in_sync < one.replicas.len() {
-                let is_refusing = minimum.get(&topic.name).is_some_and(|minimum| in_sync < *minimum);
-                if is_refusing { &mut refusing } else { &mut behind }
-            } else if one.leader.as_ref() != one.replicas.first() {
-                &mut moved
-            } else {
-                continue;
-            };
-            list.push((topic.name.as_str(), one.partition));
+fn of_partitions(topics: &Topics) -> Vec<Problem> {
+    let mut found: BTreeMap<PartitionState, (u64, Vec<String>)> = BTreeMap::new();
+    for one in health::partitions(topics).filter(|one| one.state != PartitionState::InSync) {
+        let (total, examples) = found.entry(one.state).or_default();
+        *total += 1;
+        if examples.len() < NAMED_MAX {
+            examples.push(format!("{}-{}", one.topic.name, one.view.partition));
         }
     }
-    let problem = |severity, names: Vec<(&str, PartitionId)>, what: &str, why: &str, command| {
-        (!names.is_empty()).then(|| {
-            let (count, noun) = (names.len(), if names.len() == 1 { "partition" } else { "partitions" });
-            let named = names.iter().take(NAMED_MAX).map(|(topic, number)| format!("{topic}-{number}"));
-            let mut named = named.collect::<Vec<_>>().join(", ");
-            if count > NAMED_MAX {
-                named.push_str(", …");
-            }
-            Problem {
-                severity,
-                what: format!("{count} {noun} {what}: {named}"),
-                why: why.to_owned(),
-                command,
-            }
+    let problem = |(state, (total, examples)): (PartitionState, (u64, Vec<String>))| {
+        let (severity, why, command) = explanation(state)?;
+        let noun = if total == 1 { "partition" } else { "partitions" };
+        let more = if total > examples.len() as u64 { ", …" } else { "" };
+        Some(Problem {
+            severity,
+            what: format!("{} {noun} {}", count(total), state.label()),
+            link: format!("/partitions?state={}", state.key()),
+            examples: format!("{}{more}", examples.join(", ")),
+            why: why.to_owned(),
+            command,
         })
     };
-    let found = [
-        problem(
+    found.into_iter().filter_map(problem).collect()
+}
+
+/// How bad a state is, why it occurs, and the command for it.
+fn explanation(state: PartitionState) -> Option<(Severity, &'static str, &'static str)> {
+    Some(match state {
+        PartitionState::Offline => (
             Severity::Failing,
-            offline,
-            "offline",
             "No in-sync replica is on a broker that runs. Start the brokers that have them.",
             "klamm partition list --unavailable",
         ),
-        problem(
+        PartitionState::BelowMinimum => (
             Severity::Failing,
-            refusing,
-            "below min.insync.replicas",
             "Producers with acks=all are refused until enough replicas have caught up.",
-            "klamm partition list --under-replicated",
+            "klamm topic describe --under-min-isr",
         ),
-        problem(
+        PartitionState::UnderReplicated => (
             Severity::Endangered,
-            behind,
-            "under-replicated",
             "A replica is on a broker that is down, or has not caught up yet.",
             "klamm partition list --under-replicated",
         ),
-        problem(
+        PartitionState::NotPreferred => (
             Severity::Uneven,
-            moved,
-            "not led by the preferred replica",
             "After a restart leaderships go back by themselves; until then the load is uneven.",
             "klamm partition elect --all",
         ),
-    ];
-    found.into_iter().flatten().collect()
+        PartitionState::InSync => return None,
+    })
 }
 
 fn of_disk(broker: BrokerId, dir: &Disk) -> Option<Problem> {
@@ -225,6 +275,8 @@ fn of_disk(broker: BrokerId, dir: &Disk) -> Option<Problem> {
         return Some(Problem {
             severity: Severity::Failing,
             what: format!("directory {path} of broker {broker} is out of service"),
+            link: format!("/broker?id={broker}"),
+            examples: String::new(),
             why: error.text().to_owned(),
             command: "klamm cluster health",
         });
@@ -233,21 +285,18 @@ fn of_disk(broker: BrokerId, dir: &Disk) -> Option<Problem> {
     (free < total / FREE_PART_MIN).then(|| Problem {
         severity: Severity::Endangered,
         what: format!("the disk of {path} of broker {broker} is nearly full"),
+        link: format!("/broker?id={broker}"),
+        examples: String::new(),
         why: format!("{} of {} are free. A full disk takes no records.", bytes(free), bytes(total)),
         command: "klamm topic alter TOPIC --config retention.ms=...",
     })
-}
-
-fn used_part(dir: &Disk) -> Option<u64> {
-    let (total, free) = (dir.total_bytes?, dir.usable_bytes?);
-    total.saturating_sub(free).saturating_mul(100).checked_div(total)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use klamm_client::PartitionView;
-    use klamm_types::LeaderEpoch;
+    use klamm_types::{LeaderEpoch, PartitionId};
 
     fn partition(number: i32, leader: Option<i32>, replicas: &[i32], in_sync: &[i32]) -> PartitionView {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
@@ -276,8 +325,10 @@ mod tests {
             is_internal: false,
             partitions,
         };
-        let found = of_partitions(&[Arc::new(topic)], &BTreeMap::from([("t".to_owned(), 2)]));
-        let texts: Vec<&str> = found.iter().map(|problem| problem.what.as_str()).collect();
+        let found =
+            of_partitions(&Topics { all: vec![Arc::new(topic)], minimums: [("t".to_owned(), 2)].into() });
+        let texts: Vec<_> =
+            found.iter().map(|problem| format!("{}: {}", problem.what, problem.examples)).collect();
         assert_eq!(
             texts,
             [

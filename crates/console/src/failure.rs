@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use klamm_client::{ApiError, ClientError, ProduceError};
 use klamm_protocol::ErrorCode;
 
-use crate::page::{self, Section};
+use crate::page::Problem;
 use crate::schemas::registry::RegistryError;
 
 /// The error as the page shows it.
@@ -59,7 +59,7 @@ impl Failure {
         FormError { field, problem: problem.into() }.into()
     }
 
-    fn status(&self) -> StatusCode {
+    pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::NotFound { .. } | Self::Registry(RegistryError::Refused { status: 404, .. }) => {
                 StatusCode::NOT_FOUND
@@ -72,7 +72,7 @@ impl Failure {
         }
     }
 
-    fn advice(&self) -> &'static str {
+    pub(crate) fn advice(&self) -> &'static str {
         match self {
             Self::NotFound { .. } => "It may have been deleted. The lists show what there is.",
             Self::Interrupted => "Load the page again.",
@@ -93,7 +93,7 @@ impl Failure {
     }
 }
 
-fn is_forbidden(code: ErrorCode) -> bool {
+pub(crate) fn is_forbidden(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::TopicAuthorizationFailed
@@ -104,8 +104,7 @@ fn is_forbidden(code: ErrorCode) -> bool {
 
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        let is_unreachable = matches!(&self, Self::Client(error) if error.is_unreachable());
-        let section = if is_unreachable { Section::Cluster } else { Section::None };
-        page::problem(self.status(), section, &self.to_string(), self.advice())
+        let is_retried = matches!(&self, Self::Client(error) if error.is_unreachable());
+        Problem { is_retried, ..Problem::new(self.status(), self.to_string(), self.advice()) }.into_response()
     }
 }

@@ -9,6 +9,7 @@ use serde::Deserialize;
 
 use crate::cached::age_text;
 use crate::failure::Failure;
+use crate::group_kinds::SHARE;
 use crate::lag::LagSum;
 use crate::page::{self, Cut, Frame, Section};
 use crate::picture::Picture;
@@ -32,6 +33,7 @@ struct Row {
     topic: String,
     partition: i32,
     committed: Option<String>,
+    log_start: Option<String>,
     log_end: Option<String>,
     lag: Option<String>,
     lag_time: Option<String>,
@@ -53,10 +55,11 @@ struct GroupPage<'a> {
     frame: Frame,
     id: String,
     kind: &'static str,
+    is_share: bool,
     state: String,
     assignor: String,
-    /// In records and in time; only partitions with a commit count.
-    lag: String,
+    /// In records and in time; only partitions with a commit count. `None` if no partition has a known lag.
+    lag: Option<String>,
     lag_time: String,
     /// Partitions without a commit, and those whose leader does not answer.
     uncommitted: usize,
@@ -89,6 +92,7 @@ pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Re
             topic: lag.partition.topic.to_string(),
             partition: lag.partition.partition.0,
             committed: lag.committed.as_ref().map(|committed| count(committed.offset.0)),
+            log_start: lag.log_start.map(|start| count(start.0)),
             log_end: lag.log_end.map(|end| count(end.0)),
             lag: lag.records().map(count),
             lag_time: lag.millis(now).filter(|millis| *millis > 0).map(span),
@@ -100,11 +104,14 @@ pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Re
     let members = group.members.iter().zip(&all.members).take(MEMBERS_MAX);
     let members =
         members.map(|(member, lag)| MemberRow { member, partitions: lag.partitions, lag: lag.text() });
+    let is_share = group.kind == SHARE;
+    let partitions = all.partitions.iter().map(|(lag, _)| lag.partition.clone());
     Ok(page::show(&GroupPage {
         frame: app.frame(Section::Groups),
         kind: group.kind,
+        is_share,
         assignor: group.assignor.clone(),
-        lag: count(all.total.records),
+        lag: (all.total.unknown < all.total.partitions).then(|| count(all.total.records)),
         lag_time: lags
             .iter()
             .filter_map(|lag| lag.millis(now))
@@ -114,7 +121,7 @@ pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Re
             .unwrap_or_default(),
         uncommitted: all.uncommitted,
         unavailable: all.unavailable,
-        picture: app.sampler().group_lag(&id, all.partitions.iter().map(|(lag, _)| lag.partition.clone())),
+        picture: if is_share { None } else { app.sampler().group_lag(&id, partitions) },
         rows: lags.iter().zip(owners).map(row).collect(),
         topic_count: all.topics.len(),
         topics: all.topics.iter().take(TOPICS_MAX).cloned().collect(),

@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use crate::cached::age_text;
 use crate::failure::Failure;
+use crate::lag::LagSum;
 use crate::page::{self, Cut, Frame, Section};
 use crate::server::App;
 
@@ -19,13 +20,19 @@ pub(crate) struct ListQuery {
     page: usize,
 }
 
+struct Row {
+    group: GroupSummary,
+    /// The number of its topics and its lag, once they are loaded.
+    reads: Option<(usize, LagSum)>,
+}
+
 #[derive(Template)]
 #[template(path = "groups.html")]
 struct GroupsPage {
     frame: Frame,
     query: ListQuery,
     cut: Cut,
-    rows: Vec<GroupSummary>,
+    rows: Vec<Row>,
     bootstrap: String,
     total: usize,
     age: Option<String>,
@@ -39,7 +46,13 @@ pub(crate) async fn list(app: App, Query(query): Query<ListQuery>) -> Result<Res
     let wanted = query.name.trim().to_lowercase();
     rows.retain(|group| group.group.to_lowercase().contains(&wanted));
     let cut = Cut::of(&mut rows, query.page);
-    let (rows, age) = (rows.into_iter().cloned().collect(), age_text(groups.age));
+    let readers = app.snapshot().readers_if_ready().await;
+    let row = |group: &GroupSummary| Row {
+        group: group.clone(),
+        reads: readers.as_ref().and_then(|readers| readers.value.of_group(&group.group)),
+    };
+    let rows = rows.into_iter().map(row).collect();
+    let age = age_text(readers.map_or(groups.age, |readers| readers.age.max(groups.age)));
     let bootstrap = app
         .snapshot()
         .admin()

@@ -6,6 +6,7 @@
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash as _, Hasher as _};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
@@ -14,7 +15,8 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header}
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Redirect, Response};
 
-use crate::page::{self, Section};
+use crate::page::{Frame, Problem, Section};
+use crate::server::App;
 use crate::sessions::Site;
 use crate::text::urlencoded;
 
@@ -69,15 +71,22 @@ const PUBLIC: [&str; 4] = ["/login", "/console.css", "/console.js", "/icon.svg"]
 pub(crate) async fn check(State(site): State<Site>, request: Request, next: Next) -> Response {
     let known = request.headers().get(header::IF_NONE_MATCH).cloned();
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+    let mut frame = Frame::anonymous();
     let mut response = match admit(&site, request).await {
-        Ok(request) => next.run(request).await,
+        Ok(request) => {
+            frame = request.extensions().get::<App>().map_or(frame, |app| app.frame(Section::None));
+            explained(next.run(request).await).await
+        }
         Err(Rejection::NoLogin { to }) => {
             Redirect::to(&format!("/login?to={}", urlencoded(&to))).into_response()
         }
         Err(Rejection::Foreign(problem)) => {
-            page::problem(StatusCode::FORBIDDEN, Section::None, problem, "Nothing was changed.")
+            Problem::new(StatusCode::FORBIDDEN, problem, "Nothing was changed.").into_response()
         }
     };
+    if let Some(problem) = response.extensions_mut().remove::<Problem>() {
+        response = problem.render(frame, is_read);
+    }
     if is_read && response.status() == StatusCode::OK && is_html(&response) {
         response = tagged(response, known.as_ref()).await;
     }
@@ -89,6 +98,19 @@ pub(crate) async fn check(State(site): State<Site>, request: Request, next: Next
         response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }
     response
+}
+
+/// Turns axum's plain-text rejection of an address or a form into a page.
+async fn explained(response: Response) -> Response {
+    let is_plain =
+        text(response.headers(), &header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/plain"));
+    if !is_plain || !response.status().is_client_error() {
+        return response;
+    }
+    let status = response.status();
+    let reason = to_bytes(response.into_body(), FORM_BYTES_MAX).await.unwrap_or_default();
+    Problem::new(status, String::from_utf8_lossy(&reason), "Correct the address or the form, and try again.")
+        .into_response()
 }
 
 /// Why a request reaches no page.
@@ -155,7 +177,8 @@ pub(crate) fn cookie<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
-    headers.get(name)?.to_str().ok()
+    // Not `to_str`, which accepts only ASCII: other programs on the same host set cookies too.
+    std::str::from_utf8(headers.get(name)?.as_bytes()).ok()
 }
 
 /// Whether `host`, as browsers send it, can only mean this machine.
@@ -164,7 +187,9 @@ fn is_this_machine(host: &str) -> bool {
         Some((name, port)) if port.bytes().all(|digit| digit.is_ascii_digit()) => name,
         _ => host,
     };
-    name.eq_ignore_ascii_case("localhost") || matches!(name, "127.0.0.1" | "[::1]")
+    name.eq_ignore_ascii_case("localhost")
+        || name == "[::1]"
+        || name.parse().is_ok_and(|address: Ipv4Addr| address.is_loopback())
 }
 
 fn is_html(response: &Response) -> bool {
@@ -196,7 +221,7 @@ mod tests {
 
     #[test]
     fn only_names_of_this_machine_pass() {
-        for host in ["localhost", "LocalHost:8080", "127.0.0.1:1", "[::1]:8080", "[::1]"] {
+        for host in ["localhost", "LocalHost:8080", "127.0.0.1:1", "127.0.0.2", "[::1]:8080", "[::1]"] {
             assert!(is_this_machine(host), "{host}");
         }
         for host in

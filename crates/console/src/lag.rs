@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{Admin, GroupDescription, PartitionLag};
+use klamm_client::{Admin, GroupDescription, GroupMember, PartitionLag};
 use klamm_types::{TopicName, TopicPartition};
 
 use crate::bounds::Bounds;
 use crate::cached::Loaded;
+use crate::group_kinds;
 use crate::text::count;
 
 /// The lag of several partitions.
@@ -51,8 +52,8 @@ impl LagSum {
 
 impl GroupLag {
     pub(crate) async fn load(admin: Admin, id: String) -> Loaded<Self> {
-        let group = admin.describe_group(&id).await?;
-        let mut committed = admin.committed_offsets(&id).await?;
+        let group = group_kinds::describe(&admin, &id).await?;
+        let mut committed = group_kinds::offsets(&admin, &id, group.kind).await?;
         let mut owners: BTreeMap<_, _> = committed.keys().map(|at| (at.clone(), None)).collect();
         for (index, member) in group.members.iter().enumerate() {
             owners.extend(member.partitions.iter().map(|at| (at.clone(), Some(index))));
@@ -60,7 +61,15 @@ impl GroupLag {
         let all: Vec<TopicPartition> = owners.keys().cloned().collect();
         let bounds = Bounds::of(admin.cluster(), &all).await;
         let (uncommitted, unavailable) = (all.len() - committed.len(), bounds.failed.len());
-        let mut members = vec![LagSum::default(); group.members.len()];
+        // The members of a share group read the same partitions, so each is summed up by itself.
+        let of_member = |member: &GroupMember| {
+            let mut sum = LagSum::default();
+            for at in &member.partitions {
+                sum.add(committed.get(at).and_then(|committed| bounds.lag(at, committed.offset)));
+            }
+            sum
+        };
+        let members = group.members.iter().map(of_member).collect();
         let mut topics: BTreeMap<TopicName, LagSum> = BTreeMap::new();
         let (mut partitions, mut total) = (Vec::new(), LagSum::default());
         for (partition, owner) in owners {
@@ -69,9 +78,6 @@ impl GroupLag {
             let lag = PartitionLag { partition, committed, log_start, log_end, next_unread: None };
             total.add(lag.records());
             topics.entry(lag.partition.topic.clone()).or_default().add(lag.records());
-            if let Some(owner) = owner {
-                members[owner].add(lag.records());
-            }
             partitions.push((lag, owner));
             // Pages are served by the same thread.
             tokio::task::coop::consume_budget().await;

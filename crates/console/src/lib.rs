@@ -10,15 +10,19 @@
 //! HTML is made here and escaped by its templates; the browser gets one small script that needs no build. Every request
 //! passes [`guard`] first.
 
+mod access;
 mod bounds;
+mod broker;
 mod cached;
 mod cluster;
 mod decode;
 mod failure;
 mod filter;
 mod group;
+mod group_kinds;
 mod groups;
 mod guard;
+mod health;
 mod lag;
 mod live;
 mod login;
@@ -32,8 +36,10 @@ mod reset;
 mod sampler;
 mod scan;
 mod schemas;
+mod search;
 mod server;
 mod sessions;
+mod settings;
 mod snapshot;
 mod subjects;
 mod text;

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use serde::Deserialize;
 
 use crate::guard::{COOKIE, Token, session_of};
-use crate::page::{self, Frame, Section};
+use crate::page::{self, Frame};
 use crate::sessions::Site;
 
 /// The page that was wanted.
@@ -46,16 +46,24 @@ fn show(site: &Site, to: String, user: String, problem: Option<String>) -> Respo
     if site.is_open() {
         return Redirect::to("/topics").into_response();
     }
-    let frame = Frame::anonymous(Section::None);
+    let frame = Frame::anonymous();
     page::show(&LoginPage { frame, token: site.token.clone(), to, user, problem })
 }
 
 /// `POST /login`
-pub(crate) async fn enter(State(site): State<Site>, Form(form): Form<LoginForm>) -> Response {
+pub(crate) async fn enter(
+    State(site): State<Site>,
+    headers: HeaderMap,
+    Form(form): Form<LoginForm>,
+) -> Response {
     let user = form.user.trim();
     match site.log_in(user, &form.password).await {
         Ok(session) => {
-            let cookie = format!("{COOKIE}={session}; Path=/; HttpOnly; SameSite=Strict");
+            // Behind a proxy with TLS, the browser must not send the session without it.
+            let has_tls =
+                headers.get(header::ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
+            let secure = if has_tls { "; Secure" } else { "" };
+            let cookie = format!("{COOKIE}={session}; Path=/; HttpOnly; SameSite=Strict{secure}");
             let mut response = Redirect::to(local(&form.to)).into_response();
             if let Ok(cookie) = HeaderValue::from_str(&cookie) {
                 response.headers_mut().insert(header::SET_COOKIE, cookie);

@@ -1,6 +1,7 @@
 //! What all pages have in common.
 
 use askama::Template;
+use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 
@@ -13,6 +14,7 @@ pub(crate) enum Section {
     Topics,
     Groups,
     Schemas,
+    Access,
     None,
 }
 
@@ -20,6 +22,8 @@ pub(crate) enum Section {
 #[derive(Clone, Debug)]
 pub(crate) struct Frame {
     pub(crate) section: Section,
+    /// Whether there is a menu: not before the login.
+    pub(crate) has_menu: bool,
     /// Whether the menu has schemas.
     pub(crate) has_schemas: bool,
     /// Who is logged in, and the token of the form that ends that.
@@ -28,8 +32,8 @@ pub(crate) struct Frame {
 
 impl Frame {
     /// For a page that shows nothing of the cluster.
-    pub(crate) fn anonymous(section: Section) -> Self {
-        Self { section, has_schemas: false, user: None }
+    pub(crate) fn anonymous() -> Self {
+        Self { section: Section::None, has_menu: false, has_schemas: false, user: None }
     }
 
     /// For `aria-current` of the menu's entry.
@@ -39,6 +43,7 @@ impl Frame {
             Section::Topics => "topics",
             Section::Groups => "groups",
             Section::Schemas => "schemas",
+            Section::Access => "access",
             Section::None => "",
         };
         if own == name { "page" } else { "false" }
@@ -82,7 +87,8 @@ pub(crate) fn show(template: &impl Template) -> Response {
     respond(StatusCode::OK, template)
 }
 
-fn respond(status: StatusCode, template: &impl Template) -> Response {
+/// Renders a page with another status than 200.
+pub(crate) fn respond(status: StatusCode, template: &impl Template) -> Response {
     match template.render() {
         Ok(html) => (status, Html(html)).into_response(),
         // Templates only write to a string.
@@ -90,22 +96,57 @@ fn respond(status: StatusCode, template: &impl Template) -> Response {
     }
 }
 
-#[derive(Template)]
-#[template(path = "problem.html")]
-struct Problem<'a> {
-    frame: Frame,
-    message: &'a str,
-    advice: &'a str,
+/// An error for a page. As a response it is only an extension: [`crate::guard`] renders it, with the visitor's menu.
+#[derive(Clone, Debug)]
+pub(crate) struct Problem {
+    pub(crate) status: StatusCode,
+    pub(crate) message: String,
+    pub(crate) advice: &'static str,
+    /// Whether the page reloads itself until the error is gone.
+    pub(crate) is_retried: bool,
 }
 
-/// The page for an error.
-pub(crate) fn problem(status: StatusCode, section: Section, message: &str, advice: &str) -> Response {
-    respond(status, &Problem { frame: Frame::anonymous(section), message, advice })
+#[derive(Template)]
+#[template(path = "problem.html")]
+struct ProblemPage {
+    frame: Frame,
+    problem: Problem,
+}
+
+impl Problem {
+    pub(crate) fn new(status: StatusCode, message: impl Into<String>, advice: &'static str) -> Self {
+        Self { status, message: message.into(), advice, is_retried: false }
+    }
+
+    pub(crate) fn render(mut self, frame: Frame, is_read: bool) -> Response {
+        // A reload would send the form again.
+        if self.is_retried && !is_read {
+            self.is_retried = false;
+            self.advice = "Whether the change was made is unknown: check before you try again.";
+        }
+        respond(self.status, &ProblemPage { frame, problem: self })
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        (self.status, Extension(self)).into_response()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_failed_change_is_not_retried() {
+        for is_read in [true, false] {
+            let problem = Problem { is_retried: true, ..Problem::new(StatusCode::BAD_GATEWAY, "down", "") };
+            let body = problem.render(Frame::anonymous(), is_read).into_body();
+            let html = axum::body::to_bytes(body, usize::MAX).await.unwrap();
+            assert_eq!(String::from_utf8_lossy(&html).contains("data-retry"), is_read);
+        }
+    }
 
     #[test]
     fn a_list_is_cut_where_it_ends() {

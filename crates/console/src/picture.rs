@@ -1,40 +1,86 @@
 //! Small line charts, drawn here so that the browser needs no library.
 
-use std::fmt::Write as _;
+use crate::sampler::INTERVAL;
+use crate::text::count;
 
 /// The size of a chart in its own units.
-const WIDTH: f64 = 240.0;
-const HEIGHT: f64 = 40.0;
+const WIDTH: usize = 900;
+const HEIGHT: u64 = 100;
+/// A chart has room for this many values, or a multiple: a young series should not be a stub in the corner.
+const ROOM_STEP: usize = 30;
 
-/// A line over time, the newest at the right.
+/// A line over time, the newest value at the right.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Picture {
-    /// What it shows, for people who cannot see it too.
-    pub(crate) label: String,
-    /// The newest value.
-    pub(crate) now: String,
-    /// The top of the chart.
-    pub(crate) top: String,
-    /// The points, as SVG has them.
-    pub(crate) points: String,
+    /// What it shows.
+    pub(crate) label: &'static str,
+    /// The oldest first.
+    values: Vec<u64>,
 }
 
 impl Picture {
-    /// Draws `values`, which fill the right part of a chart for `room` values. Two at least make a line.
-    pub(crate) fn of(label: &str, values: &[u64], room: usize) -> Option<Self> {
-        let now = values.last().filter(|_| values.len() > 1)?;
-        let top = values.iter().max().copied().unwrap_or(0);
-        let step = WIDTH / (room.max(values.len()) - 1) as f64;
-        let mut points = String::new();
-        for (back, value) in values.iter().rev().enumerate() {
-            let x = WIDTH - step * back as f64;
-            let y = HEIGHT - 1.0 - (HEIGHT - 2.0) * *value as f64 / top.max(1) as f64;
-            // Writing to a string does not fail.
-            let _ = write!(points, "{x:.1},{y:.1} ");
-        }
-        let count = crate::text::count;
-        Some(Self { label: label.to_owned(), now: count(*now), top: count(top), points })
+    pub(crate) fn new(label: &'static str, values: Vec<u64>) -> Self {
+        Self { label, values }
     }
+
+    /// Only the last few minutes, for a row of a table.
+    pub(crate) fn recent(mut self) -> Self {
+        self.values.drain(..self.values.len().saturating_sub(ROOM_STEP));
+        self
+    }
+
+    pub(crate) fn has_line(&self) -> bool {
+        self.values.len() > 1
+    }
+
+    pub(crate) fn is_flat(&self) -> bool {
+        self.values.iter().all(|value| *value == 0)
+    }
+
+    pub(crate) fn now(&self) -> String {
+        text(self.values.last())
+    }
+
+    pub(crate) fn lowest(&self) -> String {
+        text(self.values.iter().min())
+    }
+
+    pub(crate) fn highest(&self) -> String {
+        text(self.values.iter().max())
+    }
+
+    /// The time that the width of the chart stands for.
+    pub(crate) fn minutes(&self) -> u64 {
+        self.room() as u64 * INTERVAL.as_secs() / 60
+    }
+
+    /// The points of the line, from the right, as SVG has them.
+    pub(crate) fn points(&self) -> String {
+        let top = self.values.iter().copied().max().unwrap_or(0).max(1);
+        let point = |(back, value): (usize, &u64)| {
+            let height = (HEIGHT as f64 * *value as f64 / top as f64).round() as u64;
+            format!("{},{}", self.x(back), HEIGHT - height)
+        };
+        self.values.iter().rev().enumerate().map(point).collect::<Vec<_>>().join(" ")
+    }
+
+    /// The corners of the area below the line.
+    pub(crate) fn area(&self) -> String {
+        let left = self.x(self.values.len().saturating_sub(1));
+        format!("{} {left},{HEIGHT} {WIDTH},{HEIGHT}", self.points())
+    }
+
+    fn room(&self) -> usize {
+        self.values.len().max(1).next_multiple_of(ROOM_STEP)
+    }
+
+    fn x(&self, back: usize) -> usize {
+        WIDTH - WIDTH * back / (self.room() - 1)
+    }
+}
+
+fn text(value: Option<&u64>) -> String {
+    value.map_or_else(|| "–".to_owned(), |value| count(*value))
 }
 
 #[cfg(test)]
@@ -43,9 +89,15 @@ mod tests {
 
     #[test]
     fn a_line_needs_two_points_and_ends_at_the_right() {
-        assert_eq!(Picture::of("lag", &[1], 90), None);
-        let picture = Picture::of("lag", &[0, 10], 3).unwrap();
-        assert_eq!(picture.points, "240.0,1.0 120.0,39.0 ");
-        assert_eq!(Picture::of("lag", &[0, 0], 2).unwrap().points, "240.0,39.0 0.0,39.0 ");
+        assert!(!Picture::new("lag", vec![1]).has_line());
+        assert_eq!(Picture::new("lag", vec![0, u64::MAX]).points(), "900,0 869,100");
+        assert_eq!(Picture::new("lag", vec![0, 0]).area(), "900,100 869,100 869,100 900,100");
+    }
+
+    #[test]
+    fn a_full_chart_spans_a_quarter_of_an_hour() {
+        let picture = Picture::new("lag", (0..90).collect());
+        assert!(picture.minutes() == 15 && picture.points().ends_with(" 0,100"));
+        assert_eq!(picture.recent().lowest(), "60");
     }
 }

@@ -49,6 +49,7 @@ struct ProducePage {
     head: Head,
     token: Token,
     form: ProduceForm,
+    problem: Option<String>,
 }
 
 /// `GET /topics/{name}/produce`
@@ -70,6 +71,7 @@ pub(crate) async fn ask(
         head: Head::new(&topic, "produce"),
         token: app.token(),
         form,
+        problem: None,
     }))
 }
 
@@ -144,22 +146,39 @@ pub(crate) async fn send(
     Form(form): Form<ProduceForm>,
 ) -> Result<Response, Failure> {
     let topic = app.changeable(&name).await?;
+    let failure = match deliver(&app, &topic, &form).await {
+        Ok(page) => return Ok(Redirect::to(&page).into_response()),
+        Err(failure) => failure,
+    };
+    let problem = match failure {
+        Failure::Produce(_) => format!("{failure}. {}", failure.advice()),
+        _ => failure.to_string(),
+    };
+    let (frame, head) = (app.frame(Section::Topics), Head::new(&topic, "produce"));
+    Ok(page::respond(
+        failure.status(),
+        &ProducePage { frame, head, token: app.token(), form, problem: Some(problem) },
+    ))
+}
+
+/// Writes the record, and returns the address of its page.
+async fn deliver(app: &App, topic: &TopicView, form: &ProduceForm) -> Result<String, Failure> {
+    let name = &topic.name;
     let record = match form.source.split_once(':') {
         Some((partition, offset)) => {
             let (Ok(partition), Ok(offset)) = (partition.parse(), offset.parse()) else {
                 return Err(Failure::form("Source", "this form is damaged: open it again"));
             };
-            let source = crate::record::read(&app, &name, partition, offset).await?;
+            let source = crate::record::read(app, name, partition, offset).await?;
             OwnedRecord { timestamp: now(), key: source.key, value: source.value, headers: source.headers }
         }
         None => form.record()?,
     };
-    let topic_name = TopicName::new(&name).map_err(|_| Failure::no_topic(&name))?;
-    let at = TopicPartition::new(topic_name, form.partition(&topic, &record)?);
+    let topic_name = TopicName::new(name).map_err(|_| Failure::no_topic(name))?;
+    let at = TopicPartition::new(topic_name, form.partition(topic, &record)?);
     let delivered = app.producer().send(&at, record).await?.wait().await?;
-    let page = match delivered.offset {
+    Ok(match delivered.offset {
         Some(offset) => format!("/topics/{name}/record?p={}&o={offset}&sent=true", at.partition),
         None => format!("/topics/{name}"),
-    };
-    Ok(Redirect::to(&page).into_response())
+    })
 }

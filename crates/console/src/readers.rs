@@ -9,6 +9,7 @@ use klamm_types::TopicPartition;
 
 use crate::bounds::Bounds;
 use crate::cached::Loaded;
+use crate::group_kinds;
 use crate::lag::LagSum;
 use crate::page::Cut;
 use crate::text::count;
@@ -36,6 +37,8 @@ pub(crate) struct Readers {
 #[derive(Debug, Default)]
 pub(crate) struct AllReaders {
     by_topic: HashMap<String, Vec<Reader>>,
+    /// The number of topics with a commit, and the lag in all of them.
+    by_group: HashMap<String, (usize, LagSum)>,
     unknown: usize,
 }
 
@@ -44,7 +47,8 @@ impl AllReaders {
         let groups = admin.list_groups().await?;
         let (mut all, mut cost) = (Self::default(), groups.len() * GROUP_COST);
         for chunk in groups.chunks(GROUPS_AT_ONCE) {
-            let requests: Vec<_> = chunk.iter().map(|group| admin.committed_offsets(&group.group)).collect();
+            let requests: Vec<_> =
+                chunk.iter().map(|group| group_kinds::offsets(&admin, &group.group, &group.kind)).collect();
             let results = join_all(requests).await;
             let partitions: BTreeSet<_> = results.iter().flatten().flat_map(BTreeMap::keys).collect();
             let partitions: Vec<TopicPartition> = partitions.into_iter().cloned().collect();
@@ -56,11 +60,15 @@ impl AllReaders {
                 };
                 cost += commits.len();
                 let mut lags: BTreeMap<&str, LagSum> = BTreeMap::new();
+                let mut total = LagSum::default();
                 for (at, committed) in &commits {
-                    lags.entry(at.topic.as_str()).or_default().add(bounds.lag(at, committed.offset));
+                    let lag = bounds.lag(at, committed.offset);
+                    lags.entry(at.topic.as_str()).or_default().add(lag);
+                    total.add(lag);
                     // Pages are served by the same thread.
                     tokio::task::coop::consume_budget().await;
                 }
+                all.by_group.insert(group.group.clone(), (lags.len(), total));
                 let group = Arc::new(group.clone());
                 for (topic, lag) in lags {
                     all.by_topic
@@ -76,6 +84,11 @@ impl AllReaders {
     pub(crate) fn of_topic(&self, topic: &str, page: usize) -> Readers {
         let mut rows = self.by_topic.get(topic).cloned().unwrap_or_default();
         Readers { cut: Cut::of(&mut rows, page), rows, unknown: self.unknown }
+    }
+
+    /// The number of topics that a group has commits for, and its lag.
+    pub(crate) fn of_group(&self, group: &str) -> Option<(usize, LagSum)> {
+        self.by_group.get(group).copied()
     }
 
     /// The number of groups and the largest lag, for the list of topics.

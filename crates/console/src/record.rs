@@ -92,8 +92,9 @@ impl RecordQuery {
         }
     }
 
-    fn is_as(&self, form: &str) -> bool {
-        self.r#as == form
+    /// For `aria-current` of a link to a form.
+    fn current(&self, form: &str) -> bool {
+        self.as_name() == form
     }
 }
 

@@ -12,6 +12,7 @@ use serde::Deserialize;
 
 use crate::bounds::{Bounds, partitions_of};
 use crate::failure::Failure;
+use crate::group_kinds;
 use crate::guard::Token;
 use crate::page::{self, Frame, Section};
 use crate::server::App;
@@ -91,7 +92,10 @@ impl ResetForm {
 
 /// `GET /group/reset?id=`: without `to` only the form.
 pub(crate) async fn preview(app: App, Query(form): Query<ResetForm>) -> Result<Response, Failure> {
-    let group = app.admin().describe_group(&form.id).await?;
+    let group = group_kinds::describe(app.admin(), &form.id).await?;
+    if group.kind == group_kinds::SHARE {
+        return Err(Failure::form("Group", "reset the offsets of a share group with kafka-share-groups.sh"));
+    }
     let known = app.snapshot().group(&form.id).await?.value;
     let (mut changes, mut notes) = (Vec::new(), Vec::new());
     if !form.to.is_empty() {

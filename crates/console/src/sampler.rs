@@ -24,7 +24,7 @@ const SERIES_MAX: usize = 100;
 const PARTITIONS_MAX: usize = 10_000;
 /// Larger topics, groups and clusters have no chart.
 const SERIES_PARTITIONS_MAX: usize = 2_000;
-const RATE_LABEL: &str = "records per second, last 15 minutes";
+const RATE_LABEL: &str = "Records per second";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
@@ -49,7 +49,7 @@ pub(crate) struct Sampler {
 }
 
 impl Sampler {
-    /// Records that arrived in a topic per second; nothing before the third sample.
+    /// Records that arrived in a topic per second. `None` if it has too many partitions.
     pub(crate) fn topic_rate(&self, topic: &TopicView) -> Option<Picture> {
         self.chart(Subject::Topic(topic.name.clone()), RATE_LABEL, partitions_of(topic).into_iter())
     }
@@ -67,22 +67,22 @@ impl Sampler {
         group: &str,
         partitions: impl Iterator<Item = TopicPartition>,
     ) -> Option<Picture> {
-        self.chart(Subject::Group(group.to_owned()), "lag in records, last 15 minutes", partitions)
+        self.chart(Subject::Group(group.to_owned()), "Lag in records", partitions)
     }
 
     fn chart(
         &self,
         subject: Subject,
-        label: &str,
+        label: &'static str,
         partitions: impl Iterator<Item = TopicPartition>,
     ) -> Option<Picture> {
         let partitions: Vec<_> = partitions.take(SERIES_PARTITIONS_MAX + 1).collect();
         let mut all = self.series.lock();
-        let mut values = all.remove(&subject).map(|series| series.values).unwrap_or_default();
+        let values = all.remove(&subject).map(|series| series.values).unwrap_or_default();
         if partitions.len() > SERIES_PARTITIONS_MAX {
             return None;
         }
-        let picture = Picture::of(label, values.make_contiguous(), SAMPLES);
+        let picture = Picture::new(label, values.iter().copied().collect());
         all.insert(subject, Series { shown_at: Instant::now(), partitions, values });
         while all.len() > SERIES_MAX
             || all.values().map(|series| series.partitions.len()).sum::<usize>() > PARTITIONS_MAX
@@ -90,7 +90,7 @@ impl Sampler {
             let oldest = all.iter().min_by_key(|(_, series)| series.shown_at)?.0.clone();
             all.remove(&oldest);
         }
-        picture
+        Some(picture)
     }
 
     /// Adds a value to each series. An unknown value is left out: it is not zero.
@@ -101,6 +101,7 @@ impl Sampler {
         for subject in subjects {
             if let Subject::Group(group) = subject
                 && let Ok(committed) = admin.committed_offsets(&group).await
+                && !committed.is_empty()
             {
                 commits.insert(group, committed);
             }

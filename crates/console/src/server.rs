@@ -18,14 +18,17 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::failure::Failure;
 use crate::guard::{self, Token};
-use crate::page::{self, Frame, Section};
+use crate::page::{Frame, Problem, Section};
 use crate::sampler::{INTERVAL as SAMPLE_INTERVAL, Sampler};
 use crate::schemas::Schemas;
 use crate::schemas::registry::{Registry, RegistryAddress};
 use crate::sessions::Site;
 use crate::snapshot::Snapshot;
 use crate::topic::Topic;
-use crate::{cluster, group, groups, live, login, messages, produce, record, reset, subjects, topic, topics};
+use crate::{
+    access, broker, cluster, group, groups, health, live, login, messages, produce, record, reset, search,
+    settings, subjects, topic, topics,
+};
 
 /// How long the console tries before a page says that the cluster does not answer.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -256,7 +259,7 @@ impl App {
 
     pub(crate) fn frame(&self, section: Section) -> Frame {
         let user = self.shared.user.clone().map(|user| (user, self.token()));
-        Frame { section, has_schemas: self.schemas().registry().is_some(), user }
+        Frame { section, has_menu: true, has_schemas: self.schemas().registry().is_some(), user }
     }
 
     /// The current metadata of a topic.
@@ -290,12 +293,16 @@ fn router(site: Site) -> Router {
         .route("/topics/{name}/produce", get(produce::ask).post(produce::send))
         .route("/topics/{name}/partitions", get(topic::partitions).post(topic::grow))
         .route("/topics/{name}/groups", get(topic::groups))
-        .route("/topics/{name}/settings", get(topic::settings).post(topic::change_setting))
+        .route("/topics/{name}/settings", get(settings::show).post(settings::change))
         .route("/topics/{name}/delete", get(topic::ask_delete).post(topic::delete))
         .route("/groups", get(groups::list))
         .route("/group", get(group::show))
         .route("/group/reset", get(reset::preview).post(reset::apply))
         .route("/cluster", get(cluster::show))
+        .route("/partitions", get(health::list))
+        .route("/broker", get(broker::show))
+        .route("/access", get(access::show))
+        .route("/search", get(search::show))
         .route("/schemas", get(subjects::list))
         .route("/schema", get(subjects::show))
         .route("/new-schema", get(subjects::ask).post(subjects::add))
@@ -311,12 +318,7 @@ fn router(site: Site) -> Router {
         )
         .route("/icon.svg", get(|| async { asset("image/svg+xml", include_str!("../assets/icon.svg")) }))
         .fallback(|| async {
-            page::problem(
-                StatusCode::NOT_FOUND,
-                Section::None,
-                "there is no such page",
-                "The menu shows what there is.",
-            )
+            Problem::new(StatusCode::NOT_FOUND, "there is no such page", "The menu shows what there is.")
         })
         .with_state(site.clone())
         .layer(DefaultBodyLimit::max(guard::FORM_BYTES_MAX))

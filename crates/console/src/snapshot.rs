@@ -49,6 +49,8 @@ pub(crate) struct Disk {
 pub(crate) struct Snapshot {
     /// Has its own connections, so that the requests of a page do not queue behind large responses.
     admin: Admin,
+    /// Likewise: without a majority of controllers, DescribeQuorum blocks its connection for seconds.
+    quorum_admin: Admin,
     topics: Cached<Topics>,
     disks: Cached<Disks>,
     group_list: Cached<Vec<GroupSummary>>,
@@ -70,10 +72,19 @@ impl From<LogDirDescription> for Disk {
     }
 }
 
+impl Disk {
+    /// How full its file system is, in hundredths.
+    pub(crate) fn used_part(&self) -> Option<u64> {
+        let (total, free) = (self.total_bytes?, self.usable_bytes?);
+        total.saturating_sub(free).saturating_mul(100).checked_div(total)
+    }
+}
+
 impl Snapshot {
     pub(crate) fn new(cluster: &Cluster) -> Self {
         Self {
             admin: Admin::new(cluster.apart()),
+            quorum_admin: Admin::new(cluster.apart()),
             topics: Cached::default(),
             disks: Cached::default(),
             group_list: Cached::default(),
@@ -86,6 +97,10 @@ impl Snapshot {
     /// The client for work in the background.
     pub(crate) fn admin(&self) -> &Admin {
         &self.admin
+    }
+
+    pub(crate) fn quorum_admin(&self) -> &Admin {
+        &self.quorum_admin
     }
 
     pub(crate) async fn topics(&self) -> Result<Aged<Topics>, Failure> {

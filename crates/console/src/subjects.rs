@@ -11,13 +11,16 @@ use crate::decode::indented;
 use crate::failure::Failure;
 use crate::guard::Token;
 use crate::page::{self, Cut, Frame, Section};
-use crate::schemas::registry::{Compatibility, NewSchema, Registry, Schema};
+use crate::schemas::registry::{Compatibility, NewSchema, Registry, Schema, Usage};
 use crate::server::App;
 use crate::text::urlencoded;
 use crate::topic::Topic;
 
 /// Comparing longer schemas would take too long for a page.
 const COMPARED_BYTES_MAX: usize = 256 << 10;
+/// How many versions have a tab, and how many other subjects are named.
+const VERSIONS_SHOWN_MAX: usize = 20;
+const USAGES_SHOWN_MAX: usize = 10;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -62,6 +65,8 @@ pub(crate) struct SubjectQuery {
     subject: String,
     /// The newest, if empty.
     version: String,
+    /// The version to compare with: the one before if empty, or `none`.
+    compare: String,
 }
 
 /// A line of a schema, and whether it is new, gone or as before.
@@ -71,6 +76,12 @@ struct Line {
     text: String,
 }
 
+struct Version {
+    number: u32,
+    /// Empty, `latest` or `deleted`.
+    note: &'static str,
+}
+
 #[derive(Template)]
 #[template(path = "schema.html")]
 struct SubjectPage {
@@ -78,47 +89,96 @@ struct SubjectPage {
     subject: String,
     /// The topic that the subject is named after, if it exists.
     topic: Option<String>,
-    versions: Vec<u32>,
+    /// Those around the shown one, the newest first.
+    versions: Vec<Version>,
+    version_count: usize,
     version: u32,
-    /// The version before, with which it is compared.
-    before: Option<u32>,
+    /// The version with which it is compared.
+    compared: Option<u32>,
+    is_too_large: bool,
     schema: Schema,
     lines: Vec<Line>,
     compatibility: String,
+    /// The first of the other subjects with the same schema, and their number.
+    usages: Vec<Usage>,
+    usage_count: usize,
+    url: String,
+}
+
+impl SubjectPage {
+    fn is_compared(&self, other: &Version) -> bool {
+        self.compared == Some(other.number)
+    }
 }
 
 /// `GET /schema?subject=`
 pub(crate) async fn show(app: App, Query(query): Query<SubjectQuery>) -> Result<Response, Failure> {
     let registry = registry(&app)?;
     let subject = query.subject;
-    let versions = registry.versions(&subject).await?;
-    let wanted = query.version.parse().ok().or_else(|| versions.last().copied());
-    let version = wanted.filter(|version| versions.contains(version));
+    let (all, live) = tokio::join!(registry.versions(&subject, true), registry.versions(&subject, false));
+    let (mut all, live) = (all?, live?);
+    all.sort_unstable_by(|one, other| other.cmp(one));
+    let latest = live.iter().copied().max();
+    let version = query.version.parse().ok().or(latest).filter(|version| all.contains(version));
     let version = version.ok_or_else(|| Failure::NotFound { what: format!("such version of {subject}") })?;
-    let before = versions.iter().copied().filter(|other| *other < version).max();
+    let compared = match query.compare.as_str() {
+        "" => live.iter().copied().filter(|other| *other < version).max(),
+        chosen => chosen.parse().ok().filter(|other| all.contains(other)),
+    };
     let schema = registry.version(&subject, &version.to_string()).await?;
     let text = readable(&schema);
-    let old = match before {
-        Some(before) => readable(&registry.version(&subject, &before.to_string()).await?),
+    let old = match compared {
+        Some(other) => readable(&registry.version(&subject, &other.to_string()).await?),
         None => text.clone(),
     };
-    let compatibility = registry.compatibility(&subject).await.unwrap_or_else(|error| error.to_string());
-    let name = subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key"));
-    let topic = match name {
+    let is_too_large = compared.is_some() && old.len() + text.len() > COMPARED_BYTES_MAX;
+    let compatibility = match registry.compatibility(&subject).await {
+        Ok((level, is_own)) => {
+            format!("{} ({})", level.to_lowercase(), if is_own { "own" } else { "global" })
+        }
+        Err(error) => error.to_string(),
+    };
+    let mut usages = match schema.id {
+        Some(id) => registry.usages(id).await.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    usages.retain(|usage| usage.subject != subject);
+    let topic = match subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key")) {
         Some(name) => Topic::describe(app.cluster(), name).await?.map(|topic| topic.view.name),
         None => None,
     };
     Ok(page::show(&SubjectPage {
         frame: app.frame(Section::Schemas),
+        url: registry.url_of(&subject, version),
         subject,
         topic,
-        versions,
+        versions: versions_around(version, &all, &live),
+        version_count: all.len(),
         version,
-        before,
-        lines: compare(&old, &text),
+        compared,
+        is_too_large,
+        lines: compare(if is_too_large { &text } else { &old }, &text),
         schema,
         compatibility,
+        usage_count: usages.len(),
+        usages: usages.into_iter().take(USAGES_SHOWN_MAX).collect(),
     }))
+}
+
+/// The tabs beside the shown version. `all` has the newest first.
+fn versions_around(shown: u32, all: &[u32], live: &[u32]) -> Vec<Version> {
+    let skipped = all.partition_point(|number| *number > shown).saturating_sub(VERSIONS_SHOWN_MAX / 2);
+    let version = |number: &u32| {
+        let note = if live.iter().max() == Some(number) {
+            "latest"
+        } else if live.contains(number) {
+            ""
+        } else {
+            "deleted"
+        };
+        Version { number: *number, note }
+    };
+    all.iter().skip(skipped).take(VERSIONS_SHOWN_MAX).map(version).collect()
 }
 
 /// Avro and JSON Schema are often stored in one long line.
@@ -131,9 +191,6 @@ fn readable(schema: &Schema) -> String {
 
 fn compare(old: &str, new: &str) -> Vec<Line> {
     let line = |mark, class, text: &str| Line { mark, class, text: text.trim_end_matches('\n').to_owned() };
-    if old.len() + new.len() > COMPARED_BYTES_MAX {
-        return new.lines().map(|text| line(' ', "", text)).collect();
-    }
     let diff = TextDiff::from_lines(old, new);
     let changes = diff.iter_all_changes().map(|change| match change.tag() {
         ChangeTag::Equal => line(' ', "", change.value()),
@@ -150,6 +207,8 @@ pub(crate) struct SchemaForm {
     subject: String,
     kind: String,
     schema: String,
+    /// As the registry's API has them: a JSON array, or nothing.
+    references: String,
     /// `save`; otherwise it is only checked.
     operation: String,
 }
@@ -173,6 +232,9 @@ pub(crate) async fn ask(app: App, Query(query): Query<SubjectQuery>) -> Result<R
     {
         form.kind = newest.kind().to_owned();
         form.schema = readable(&newest);
+        if !newest.references.is_empty() {
+            form.references = serde_json::to_string(&newest.references).unwrap_or_default();
+        }
     }
     Ok(form_page(&app, form, None, None))
 }
@@ -194,7 +256,13 @@ pub(crate) async fn add(app: App, Form(mut form): Form<SchemaForm>) -> Result<Re
     if form.subject.is_empty() {
         return Ok(form_page(&app, form, None, Some("Subject: write its name, as orders-value".to_owned())));
     }
-    let schema = NewSchema { schema: form.schema.replace("\r\n", "\n"), schema_type: form.kind.clone() };
+    let references = if form.references.trim().is_empty() { "[]" } else { &form.references };
+    let references = match serde_json::from_str(references) {
+        Ok(references) => references,
+        Err(error) => return Ok(form_page(&app, form, None, Some(format!("References: {error}")))),
+    };
+    let schema =
+        NewSchema { schema: form.schema.replace("\r\n", "\n"), schema_type: form.kind.clone(), references };
     if form.operation != "save" {
         return Ok(match registry.check(&form.subject, &schema).await {
             Ok(result) => form_page(&app, form, Some(result), None),

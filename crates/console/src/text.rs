@@ -123,10 +123,10 @@ pub(crate) fn read_time(text: &str, now: Timestamp) -> Option<Timestamp> {
     Some(Timestamp(found.and_utc().timestamp_millis()))
 }
 
-/// Every byte that is no letter or digit as `%XX`.
+/// Every byte as `%XX`, except letters, digits, hyphens and underscores.
 pub(crate) fn urlencoded(text: &str) -> String {
     let byte = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' => char::from(byte).to_string(),
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' => char::from(byte).to_string(),
         _ => format!("%{byte:02X}"),
     };
     text.bytes().map(byte).collect()

@@ -1,4 +1,4 @@
-//! One topic: its partitions, the groups that read it, its settings, and its end.
+//! One topic: its partitions, the groups that read it, and its deletion.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -7,9 +7,7 @@ use askama::Template;
 use axum::Form;
 use axum::extract::{Path, Query};
 use axum::response::{IntoResponse as _, Redirect, Response};
-use klamm_client::{
-    ApiError, Cluster, ConfigEntry, ConfigOperation, ConfigResource, ConfigSource, Operation, TopicView,
-};
+use klamm_client::{ApiError, Cluster, Operation, TopicView};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::MetadataRequest;
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -21,11 +19,12 @@ use crate::bounds::{Bounds, partitions_of};
 use crate::cached::age_text;
 use crate::failure::Failure;
 use crate::guard::Token;
+use crate::health::{PartitionState, broker_list};
 use crate::page::{self, Cut, Frame, Section};
 use crate::picture::Picture;
 use crate::readers::Readers;
 use crate::server::App;
-use crate::text::{count, span};
+use crate::text::count;
 
 /// The metadata of a topic, with the user's rights.
 #[derive(Debug)]
@@ -83,7 +82,7 @@ pub(crate) struct Head {
     pub(crate) may_write: bool,
     pub(crate) may_delete: bool,
     may_grow: bool,
-    may_configure: bool,
+    pub(crate) may_configure: bool,
     tab: &'static str,
 }
 
@@ -132,7 +131,7 @@ struct PartitionRow {
     leader: Option<i32>,
     replicas: String,
     in_sync: String,
-    state: &'static str,
+    state: PartitionState,
     range: Option<(String, String, String)>,
 }
 
@@ -161,19 +160,12 @@ pub(crate) async fn partitions(
     let asked: Vec<_> =
         views.iter().filter(|one| one.leader.is_some()).map(|one| at(one.partition)).collect();
     let found = Bounds::of(app.cluster(), &asked).await.found;
-    let ids =
-        |ids: &[klamm_types::BrokerId]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let rows = views.iter().map(|one| PartitionRow {
         number: one.partition.0,
         leader: one.leader.map(|id| id.0),
-        replicas: ids(&one.replicas),
-        in_sync: ids(&one.in_sync_replicas),
-        state: match one.leader {
-            None => "offline",
-            Some(_) if one.in_sync_replicas.len() < one.replicas.len() => "under-replicated",
-            Some(leader) if one.replicas.first() != Some(&leader) => "not led by the preferred replica",
-            Some(_) => "in sync",
-        },
+        replicas: broker_list(&one.replicas),
+        in_sync: broker_list(&one.in_sync_replicas),
+        state: PartitionState::of(one, None),
         range: found
             .get(&at(one.partition))
             .map(|(start, end)| (count(start.0), count(end.0), count(start.distance_to(*end)))),
@@ -211,86 +203,6 @@ pub(crate) async fn groups(
         readers: readers.value.of_topic(&name, query.page),
         age: age_text(readers.age),
     }))
-}
-
-struct SettingRow {
-    name: String,
-    value: String,
-    /// In words, where the number is hard to read.
-    meaning: String,
-    source: &'static str,
-    is_own: bool,
-}
-
-#[derive(Template)]
-#[template(path = "settings.html")]
-struct SettingsPage {
-    frame: Frame,
-    head: Head,
-    token: Token,
-    rows: Vec<SettingRow>,
-}
-
-/// `GET /topics/{name}/settings`
-pub(crate) async fn settings(app: App, Path(name): Path<String>) -> Result<Response, Failure> {
-    let topic = app.topic(&name).await?;
-    let entries = app.admin().describe_configs(&ConfigResource::Topic(name)).await?;
-    let mut rows: Vec<_> = entries.into_iter().map(setting).collect();
-    rows.sort_by_key(|row| !row.is_own);
-    Ok(page::show(&SettingsPage {
-        frame: app.frame(Section::Topics),
-        head: Head::new(&topic, "settings"),
-        token: app.token(),
-        rows,
-    }))
-}
-
-fn setting(entry: ConfigEntry) -> SettingRow {
-    let value = entry.value.unwrap_or_else(|| if entry.is_sensitive { "(secret)" } else { "" }.to_owned());
-    let number = value.parse::<u64>().ok().filter(|number| *number < i64::MAX as u64);
-    let meaning = match number {
-        Some(number) if entry.name.ends_with(".ms") && number >= 1000 => span(number),
-        Some(number) if entry.name.ends_with("bytes") && number >= 1024 => crate::text::bytes(number),
-        None if value == "-1" && entry.name.starts_with("retention.") => "no limit".to_owned(),
-        _ => String::new(),
-    };
-    let source = match entry.source {
-        ConfigSource::Topic => "this topic",
-        ConfigSource::DynamicBroker | ConfigSource::StaticBroker => "broker",
-        ConfigSource::DynamicDefaultBroker => "all brokers",
-        ConfigSource::Default => "default",
-        _ => "elsewhere",
-    };
-    SettingRow { is_own: entry.source == ConfigSource::Topic, name: entry.name, value, meaning, source }
-}
-
-/// One setting to be changed.
-#[derive(Debug, Deserialize)]
-pub(crate) struct SettingForm {
-    name: String,
-    value: String,
-    /// `set`, or `unset` to go back to the default.
-    operation: String,
-}
-
-/// `POST /topics/{name}/settings`
-pub(crate) async fn change_setting(
-    app: App,
-    Path(name): Path<String>,
-    Form(form): Form<SettingForm>,
-) -> Result<Response, Failure> {
-    app.changeable(&name).await?;
-    let setting = form.name.trim();
-    if setting.is_empty() {
-        return Err(Failure::form("Setting", "write its name, as retention.ms"));
-    }
-    let operation = match form.operation.as_str() {
-        "unset" => ConfigOperation::Delete,
-        _ => ConfigOperation::Set(form.value.trim().to_owned()),
-    };
-    let resource = ConfigResource::Topic(name.clone());
-    app.admin().alter_configs(&resource, &[(setting.to_owned(), operation)]).await?;
-    Ok(Redirect::to(&format!("/topics/{name}/settings")).into_response())
 }
 
 /// How many partitions there shall be.

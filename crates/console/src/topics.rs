@@ -17,6 +17,7 @@ use crate::cached::age_text;
 use crate::failure::Failure;
 use crate::guard::{Token, cookie};
 use crate::page::{self, Cut, Frame, Section};
+use crate::picture::Picture;
 use crate::server::App;
 use crate::text::{bytes, count, span};
 
@@ -35,7 +36,7 @@ pub(crate) struct ListQuery {
     internal: String,
     /// `on` to show only topics with a star.
     starred: String,
-    /// `partitions`, or by name.
+    /// `partitions`, `size`, or by name.
     sort: String,
     page: usize,
 }
@@ -50,7 +51,7 @@ struct Row {
     behind: usize,
     records: Option<String>,
     /// Records per second.
-    rate: Option<String>,
+    rate: Option<Picture>,
     /// Of one replica of each partition.
     size: Option<String>,
     /// How long records are kept.
@@ -92,6 +93,11 @@ pub(crate) async fn list(
     let mut shown: Vec<&TopicView> = topics.iter().map(Arc::as_ref).filter(is_shown).collect();
     if query.sort == "partitions" {
         shown.sort_by_key(|topic| std::cmp::Reverse(topic.partitions.len()));
+    } else if query.sort == "size"
+        && let Some(disks) = app.snapshot().disks().await
+    {
+        shown
+            .sort_by_cached_key(|topic| std::cmp::Reverse(disks.value.topic_bytes.get(&topic.name).copied()));
     }
     let cut = Cut::of(&mut shown, query.page);
     let (records, kept) = tokio::join!(records(&app, &shown), kept(&app, &shown));
@@ -114,7 +120,7 @@ pub(crate) async fn list(
         rate: (topic.partitions.len() <= SAMPLED_MAX)
             .then(|| app.sampler().topic_rate(topic))
             .flatten()
-            .map(|picture| picture.now),
+            .map(Picture::recent),
         size: disks.as_ref().and_then(|disks| disks.value.topic_bytes.get(&topic.name)).copied().map(bytes),
         kept: kept.get(&topic.name).cloned().unwrap_or_default(),
         readers: readers.as_ref().map(|readers| readers.value.summary(&topic.name)),

@@ -13,6 +13,9 @@ const readline = require("node:readline");
 const axe = require("axe-core");
 const puppeteer = require("puppeteer-core");
 
+/** @typedef {import("puppeteer-core").Page} Page */
+/** @typedef {import("puppeteer-core").KeyInput} Key */
+
 const [, , CONSOLE, CHROMIUM, PICTURES] = process.argv;
 const TIMEOUT = 120_000;
 const POLLING = { polling: 100 };
@@ -24,7 +27,10 @@ const DRAWN = "<script>alert(1)</script>⟨U+202E⟩\"'&⟨U+0007⟩";
 
 const lines = readline.createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
-/** Has the test do something to the cluster, and returns its answer. */
+/**
+ * Has the test do something to the cluster, and returns its answer.
+ * @param {string} request
+ */
 async function ask(request) {
   console.log(request);
   const { value, done } = await lines.next();
@@ -32,13 +38,21 @@ async function ask(request) {
   return value;
 }
 
-/** Waits until the page has this text. */
+/**
+ * Waits until the page has this text.
+ * @param {Page} page
+ * @param {string} text
+ */
 const see = (page, text) =>
   page
     .waitForFunction((wanted) => document.body.innerText.includes(wanted), POLLING, text)
     .catch(async () => assert.fail(`no "${text}" in\n${await page.evaluate(() => document.body.innerText)}`));
 
-/** Presses Tab until the element has the focus. */
+/**
+ * Presses Tab until the element has the focus.
+ * @param {Page} page
+ * @param {string} selector
+ */
 async function tabTo(page, selector) {
   await page.waitForSelector(selector);
   // The browser applies `autofocus` when it draws the page.
@@ -50,39 +64,69 @@ async function tabTo(page, selector) {
   assert.fail(`Tab does not reach ${selector}`);
 }
 
+/**
+ * @param {Page} page
+ * @param {string} name
+ * @param {string} text
+ */
 async function fill(page, name, text) {
   await tabTo(page, `[name="${name}"]`);
   await page.keyboard.type(text);
 }
 
+/**
+ * @param {Page} page
+ * @param {string} selector
+ */
 async function activate(page, selector) {
   await tabTo(page, selector);
   await press(page, "Enter");
 }
 
-/** Presses a key and waits for the page that follows. */
+/**
+ * Presses a key and waits for the page that follows.
+ * @param {Page} page
+ * @param {Key} key
+ */
 const navigate = (page, key) => Promise.all([page.waitForNavigation(), press(page, key)]);
 
+/**
+ * @param {Page} page
+ * @param {string} selector
+ * @param {Key} key
+ */
 async function follow(page, selector, key = "Enter") {
   await tabTo(page, selector);
   await navigate(page, key);
 }
 
-/** Makes the page believe that its tab is hidden, or visible again. */
+/**
+ * Makes the page believe that its tab is hidden, or visible again.
+ * @param {Page} page
+ * @param {boolean} value
+ */
 const setHidden = (page, value) =>
   page.evaluate((value) => {
     Object.defineProperty(document, "hidden", { value, configurable: true });
     document.dispatchEvent(new Event("visibilitychange"));
   }, value);
 
+/**
+ * @param {Page} page
+ * @param {Key[]} keys
+ */
 async function press(page, ...keys) {
   for (const key of keys) await page.keyboard.press(key);
 }
 
-/** What is wrong with pages. All are looked at before the test fails. */
+/** @type {string[]} What is wrong with pages. All are looked at before the test fails. */
 const findings = [];
 
-/** Nothing serious for axe-core, in both themes; nothing wider than a phone. */
+/**
+ * Nothing serious for axe-core, in both themes; nothing wider than a phone.
+ * @param {Page} page
+ * @param {string} name
+ */
 async function inspect(page, name) {
   // A refresh must not replace elements while axe-core reads them.
   await setHidden(page, true);
@@ -97,17 +141,30 @@ async function inspect(page, name) {
   }
   await page.setViewport(PHONE);
   const width = await page.evaluate(() => document.documentElement.scrollWidth);
-  await keep(page, `${name}-phone`);
+  for (const theme of PICTURES ? ["light", "dark"] : []) {
+    await page.evaluate((theme) => (document.documentElement.dataset.theme = theme), theme);
+    await keep(page, `${name}-phone-${theme}`);
+  }
   await page.setViewport(DESK);
   await setHidden(page, false);
+  if (!(await page.title()).endsWith(" · Klamm")) findings.push(`${name} has run a script from its data`);
   if (width > PHONE.width) findings.push(`${name} is ${width} pixels wide on a phone`);
 }
 
+/**
+ * @param {Page} page
+ * @param {string} name
+ */
 async function keep(page, name) {
   if (PICTURES) await page.screenshot({ path: path.join(PICTURES, `${name}.png`) });
 }
 
-/** Loads a page until it has this text. On a busy machine, a partition may be without a leader for a moment. */
+/**
+ * Loads a page until it has this text. On a busy machine, a partition may be without a leader for a moment.
+ * @param {Page} page
+ * @param {string} address
+ * @param {string} text
+ */
 async function open(page, address, text) {
   for (const deadline = Date.now() + TIMEOUT; ; ) {
     await page.goto(new URL(address, CONSOLE).href);
@@ -118,7 +175,10 @@ async function open(page, address, text) {
   }
 }
 
-/** The first topic and its first message. */
+/**
+ * The first topic and its first message.
+ * @param {Page} page
+ */
 async function create(page) {
   await open(page, "/", "There is no topic yet");
   await inspect(page, "empty");
@@ -126,6 +186,7 @@ async function create(page) {
   await inspect(page, "new-topic");
   await fill(page, "name", "demo_1");
   await fill(page, "partitions", "2");
+  await see(page, "klamm topic create demo_1 --partitions 2 --replication-factor 3");
   await navigate(page, "Enter");
   await open(page, "/topics/demo_1", "This topic is empty");
   await follow(page, 'a[href="/topics/demo_1/produce"]');
@@ -141,6 +202,7 @@ async function create(page) {
   assert.match(await page.evaluate(() => navigator.clipboard.readText()), /"id": 9007199254740993/);
 }
 
+/** @param {Page} page */
 async function read(page) {
   await open(page, "/topics/demo_1", MARKUP);
   await activate(page, '[data-action="live"]');
@@ -163,6 +225,8 @@ async function read(page) {
   await press(page, "j", "Enter");
   await see(page, DRAWN);
   await inspect(page, "opened");
+  await activate(page, '.opened a[href$="as=hex"]');
+  await see(page, "00000000  7b 22");
   await open(page, "/topics/demo_1?field=path&path=number&how=is&text=12", "1 found");
   await press(page, "?");
   await page.waitForSelector("dialog[open]");
@@ -175,7 +239,10 @@ async function read(page) {
   await inspect(page, "topics");
 }
 
-/** Two consumers share the partitions; then the group begins anew. */
+/**
+ * Two consumers share the partitions; then the group begins anew.
+ * @param {Page} page
+ */
 async function share(page) {
   await ask("consume");
   await open(page, "/groups", "billing");
@@ -201,6 +268,7 @@ async function share(page) {
   await see(page, "21 records");
 }
 
+/** @param {Page} page */
 async function change(page) {
   for (const [tab, text] of Object.entries({ partitions: "Grow to", groups: "billing", settings: "Set by" })) {
     await open(page, `/topics/demo_1/${tab}`, text);
@@ -223,7 +291,10 @@ async function change(page) {
   await see(page, "There is no topic yet");
 }
 
-/** The remaining pages, and the switch of the theme. */
+/**
+ * The remaining pages, and the switch of the theme.
+ * @param {Page} page
+ */
 async function others(page) {
   const background = () => page.evaluate(() => getComputedStyle(document.body).backgroundColor);
   await open(page, "/nowhere", "no such page");
@@ -240,11 +311,39 @@ async function others(page) {
   await inspect(page, "new-schema");
   await open(page, await ask("login"), "Password");
   await inspect(page, "login");
+  await open(page, "/broker?id=1", "Log directories");
+  await inspect(page, "broker");
+  await open(page, "/access", "SCRAM users");
+  await inspect(page, "access");
+  await open(page, "/cluster", "Brokers up");
+  await press(page, "/");
+  await page.keyboard.type("bill");
+  await navigate(page, "Enter");
+  await open(page, page.url(), "Names with “bill”");
+  await inspect(page, "search");
+}
+
+/**
+ * Values that a careless page would run, round, garble or drop.
+ * @param {Page} page
+ */
+async function odd(page) {
+  await open(page, "/new-topic", "Create topic");
+  await fill(page, "name", "odd");
+  await fill(page, "settings", "max.message.bytes=8388608\nretention.ms=-1");
+  await follow(page, "form.tall button.main");
+  await ask("produce odd values");
+  await open(page, "/topics/odd", "read 4 of 4");
+  for (const text of [DRAWN, "ff fe 00", "-9223372036854775808", "5.0 MiB"]) await see(page, text);
+  await press(page, "j", "Enter");
+  await see(page, "Show all 5.0 MiB");
+  await inspect(page, "odd");
 }
 
 /**
  * The page of the cluster stays open while a node dies and comes back. It may list other problems at any time: the
  * machine's disk may be nearly full, and leaders may have moved.
+ * @param {Page} page
  */
 async function lose(page) {
   await open(page, "/cluster", "3 of 3");
@@ -252,6 +351,9 @@ async function lose(page) {
   await see(page, `broker ${lost} is offline`);
   await see(page, "under-replicated");
   await inspect(page, "cluster");
+  await open(page, "/partitions?state=under-replicated", "Out of sync");
+  await inspect(page, "partitions");
+  await open(page, "/cluster", "2 of 3");
   await ask("restart");
   await see(page, "3 of 3");
 }
@@ -276,7 +378,7 @@ async function main() {
     page.on("pageerror", (error) => problems.push(String(error)));
     page.on("dialog", (dialog) => problems.push(`a dialog: ${dialog.message()}`));
     await page.setViewport(DESK);
-    for (const part of [create, read, share, change, others, lose]) await part(page);
+    for (const part of [create, read, share, change, others, odd, lose]) await part(page);
     assert.deepEqual([...problems, ...findings], []);
     console.log("done");
   } finally {

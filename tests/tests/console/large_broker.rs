@@ -1,7 +1,7 @@
 //! A mock of a large cluster that needs no disk, and counts the requests that it gets.
 //!
 //! Every partition has the offsets 10 to 29, and every commit is at 5. The last partition of `wide` has no leader, and
-//! requests by timestamp fail.
+//! requests by timestamp fail. The topic `compacted` has its 20 records after a gap of a billion offsets.
 
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ const SERVED: [(ApiKey, i16); 10] = [
     (ApiKey::DescribeConfigs, 4),
 ];
 const LOG_START: i64 = 10;
-const LOG_END: i64 = 30;
+const RECORDS: i64 = 20;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RequestCounts {
@@ -160,8 +160,8 @@ impl LargeBroker {
         let responses = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|wanted| PartitionData {
                 partition_index: wanted.partition,
-                high_watermark: LOG_END,
-                records: Some(batch(wanted.fetch_offset.max(LOG_START)).into()),
+                high_watermark: log_end(&topic.topic),
+                records: Some(batch(wanted.fetch_offset, log_end(&topic.topic)).into()),
                 ..Default::default()
             });
             FetchableTopicResponse {
@@ -179,7 +179,7 @@ impl LargeBroker {
             let partitions = topic.partitions.iter().map(|wanted| ListOffsetsPartitionResponse {
                 partition_index: wanted.partition_index,
                 error_code: if wanted.timestamp >= 0 { ErrorCode::UnknownServerError.code() } else { 0 },
-                offset: if wanted.timestamp == -1 { LOG_END } else { LOG_START },
+                offset: if wanted.timestamp == -1 { log_end(&topic.name) } else { LOG_START },
                 ..Default::default()
             });
             ListOffsetsTopicResponse { name: topic.name.clone(), partitions: partitions.collect() }
@@ -212,13 +212,18 @@ impl LargeBroker {
     }
 }
 
-/// The records from `first` to the end of the log.
-fn batch(first: i64) -> Bytes {
-    if first >= LOG_END {
+fn log_end(topic: &str) -> i64 {
+    if topic == "compacted" { 1_000_000_000 } else { LOG_START + RECORDS }
+}
+
+/// The records from an offset to the end of the log.
+fn batch(from: i64, end: i64) -> Bytes {
+    let first = from.max(end - RECORDS);
+    if first >= end {
         return Bytes::new();
     }
     let (mut builder, value) = (BatchBuilder::new(Compression::NONE).base_offset(Offset(first)), value());
-    for offset in first..LOG_END {
+    for offset in first..end {
         builder.append(&NewRecord::new(Timestamp(offset), Some(&value), Some(&value))).unwrap();
     }
     builder.build().unwrap().into()

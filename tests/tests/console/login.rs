@@ -65,7 +65,11 @@ async fn people_log_in_as_users_of_the_cluster() {
     assert!(!console.get_as(&ben, "/topics").await.body.contains("orders"));
     let form = console.get_as(&ben, "/topics/orders").await;
     assert_eq!(form.status, 404, "{}", form.body);
+    assert!(form.body.contains("ben</span>"), "an error page has the menu: {}", form.body);
     forbidden_actions_are_disabled(&cluster, &console, &ben).await;
+    assert!(console.get_as(&anna, "/access").await.body.contains("User:ben"));
+    let access = console.get_as(&ben, "/access").await.body;
+    assert!(access.contains("needs the ACL operation Describe") && !access.contains("User:ben"), "{access}");
     assert!(!console.get_as(&anna, "/topics/orders/settings").await.body.contains(" disabled"));
 
     let second = cookie(&log_in(&console, "anna", PASSWORD).await);

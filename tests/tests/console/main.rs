@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod apache;
 mod browser;
 mod large_broker;
 mod login;
@@ -53,9 +54,11 @@ async fn produce(admin: &Admin, at: &TopicPartition, timestamp: i64, key: &str, 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_seen_and_changed_in_the_browser() {
     let cluster = one_node().await;
-    let admin = cluster.admin();
-    let browser = Browser::open(cluster.bootstrap()).await;
+    see_and_change(&Browser::open(cluster.bootstrap()).await, &cluster.admin()).await;
+}
 
+/// From a cluster of one node without topics to the same.
+async fn see_and_change(browser: &Browser, admin: &Admin) {
     let empty = browser.get("/topics").await;
     assert!(empty.body.contains("There is no topic yet"), "{}", empty.body);
     let settings = "max.message.bytes=8388608";
@@ -63,11 +66,13 @@ async fn a_cluster_is_seen_and_changed_in_the_browser() {
     let created = browser.post("/new-topic", &topic).await;
     assert_eq!(created.status, 303, "{}", created.body);
 
-    messages_show_what_they_are(&browser, &admin).await;
-    groups_are_reset_as_previewed(&browser, &admin).await;
-    large_records_are_cut_visibly(&browser, &admin).await;
-    live_shows_or_counts_every_record(&browser, &admin).await;
-    others_change_nothing(&browser).await;
+    messages_show_what_they_are(browser, admin).await;
+    groups_are_reset_as_previewed(browser, admin).await;
+    large_records_are_cut_visibly(browser, admin).await;
+    live_shows_or_counts_every_record(browser, admin).await;
+    others_change_nothing(browser).await;
+    brokers_and_partitions_are_listed(browser).await;
+    bad_input_is_explained(browser).await;
 
     let kept = browser.post("/topics/orders/delete", &[("confirm", "order")]).await;
     assert_eq!(kept.status, 400);
@@ -107,9 +112,18 @@ async fn values_are_decoded_by_their_schemas() {
     assert!(browser.get("/schemas").await.body.contains("orders-value"));
     let schema = browser.get("/schema?subject=orders-value").await.body;
     assert!(
-        schema.contains("backward") && schema.contains("+       &quot;name&quot;: &quot;note&quot;"),
+        schema.contains("backward (global)") && schema.contains("+       &quot;name&quot;: &quot;note&quot;"),
         "{schema}"
     );
+    for part in
+        ["v2 <span class=\"badge\">deleted", "customer v1", "returns-value v4", registry::GUID, "curl http"]
+    {
+        assert!(schema.contains(part), "{part}: {schema}");
+    }
+    let reversed = browser.get("/schema?subject=orders-value&version=1&compare=3").await.body;
+    assert!(reversed.contains("-       &quot;name&quot;: &quot;note&quot;"), "{reversed}");
+    let next = browser.get("/new-schema?subject=orders-value").await.body;
+    assert!(next.contains("&#34;subject&#34;:&#34;customer&#34;"), "references are kept: {next}");
     let form = [("subject", "orders-value"), ("kind", "AVRO"), ("schema", "{}")];
     let checked = browser.post("/new-schema", &form).await.body;
     assert!(checked.contains("READER_FIELD_MISSING_DEFAULT_VALUE"), "{checked}");
@@ -136,6 +150,7 @@ async fn a_real_browser_runs_only_our_script() {
     let mut command = tokio::process::Command::new(chromium);
     command
         .args(["--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--dump-dom"])
+        .arg("--disable-background-networking")
         .kill_on_drop(true);
     command.arg(format!("--user-data-dir={}", profile.path().display()));
     command.arg(format!("http://{}/topics/orders", browser.address));
@@ -249,7 +264,9 @@ async fn groups_are_reset_as_previewed(browser: &Browser, admin: &Admin) {
     assert!(list.contains(DRAWN) && !list.contains("<script>alert"), "{list}");
     let id = encoded(&group);
     let page = browser.get(&format!("/group?id={id}")).await.body;
-    assert!(page.contains(DRAWN) && page.contains("1 records"), "{page}");
+    assert!(page.contains(DRAWN) && page.contains(">1 record<"), "{page}");
+    browser.see("/groups", "<td class=\"number\">1</td>").await;
+    browser.see("/search?q=SCRIPT", DRAWN).await;
     let preview = browser.get(&format!("/group/reset?id={id}&topic=orders&to=earliest")).await.body;
     assert!(preview.contains("1 read again") && preview.contains("no commit"), "{preview}");
     assert_eq!(
@@ -264,6 +281,28 @@ async fn groups_are_reset_as_previewed(browser: &Browser, admin: &Admin) {
         offsets.len() == 2 && offsets.values().all(|committed| committed.offset == Offset(0)),
         "{offsets:?}"
     );
+}
+
+async fn brokers_and_partitions_are_listed(browser: &Browser) {
+    browser.see("/cluster", "Active controller</span><strong>1<").await;
+    browser.see("/broker?id=1", "Disk in use").await;
+    let settings = browser.get("/broker?id=1&name=log.retention.ms").await.body;
+    assert!(settings.contains("1–1 of 1") && settings.contains(">-1<"), "{settings}");
+    browser.see("/partitions?broker=1&state=in-sync", "orders-1").await;
+    browser.see("/partitions?broker=2", "No partition matches").await;
+    browser.see("/access", "has no authorizer").await;
+    assert_eq!(browser.post("/topics/orders/partitions", &[("partitions", "3")]).await.status, 303);
+    browser.see("/topics/orders/partitions", "1–3 of 3").await;
+}
+
+async fn bad_input_is_explained(browser: &Browser) {
+    for (path, status) in [("/topics?page=x", 400), ("/broker?id=7", 404), ("/group?id=missing", 404)] {
+        let page = browser.get(path).await;
+        assert!(page.status == status && page.body.contains("<h1 id=\"problem\">"), "{path}: {page:?}");
+    }
+    let form =
+        browser.post("/topics/orders/produce", &[("value", "typed by hand"), ("headers", "no colon")]).await;
+    assert!(form.status == 400 && form.body.contains("typed by hand</textarea>"), "{form:?}");
 }
 
 /// Requests that other pages in the same browser could send.

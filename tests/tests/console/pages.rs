@@ -74,6 +74,7 @@ async fn people_find_their_way_with_keys_only() {
                 cluster.wait_ready().await.unwrap();
                 String::new()
             }
+            "produce odd values" => send_odd_values(&cluster).await,
             "login" => with_login.origin.clone(),
             "done" => break,
             other => panic!("{other}"),
@@ -92,6 +93,16 @@ async fn send_messages(cluster: &Cluster) -> String {
         let at = TopicPartition::parse_dir_name(&format!("demo_1-{}", number % 2)).unwrap();
         let value = format!("{{\"number\":{number},\"text\":\"message {number}\"}}");
         produce(&admin, &at, now + number, "key", value.as_bytes()).await;
+    }
+    String::new()
+}
+
+async fn send_odd_values(cluster: &Cluster) -> String {
+    let (admin, at) = (cluster.admin(), TopicPartition::parse_dir_name("odd-0").unwrap());
+    let large = "x".repeat(5 << 20);
+    let values = [HOSTILE.as_bytes(), &[0xff, 0xfe, 0], &i64::MIN.to_be_bytes(), large.as_bytes()];
+    for (timestamp, value) in (1..).zip(values) {
+        produce(&admin, &at, timestamp, HOSTILE, value).await;
     }
     String::new()
 }

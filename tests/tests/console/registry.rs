@@ -1,4 +1,4 @@
-//! A schema registry of the test's own, with two versions of one schema.
+//! A schema registry of the test's own, with three versions of one schema, of which the second is deleted.
 
 use std::net::SocketAddr;
 
@@ -8,6 +8,9 @@ use tokio::net::{TcpListener, TcpStream};
 const FIRST: &str =
     r#"{\"type\":\"record\",\"name\":\"Order\",\"fields\":[{\"name\":\"id\",\"type\":\"long\"}]}"#;
 const SECOND: &str = r#"{\"type\":\"record\",\"name\":\"Order\",\"fields\":[{\"name\":\"id\",\"type\":\"long\"},{\"name\":\"note\",\"type\":\"string\",\"default\":\"\"}]}"#;
+
+pub(crate) const GUID: &str = "3f2c5d1e-8a47-4b90-9c36-7e1d0a5b2f84";
+const REFERENCES: &str = r#"[{"name":"Customer","subject":"customer","version":1}]"#;
 
 /// Serves requests as long as the test runs.
 pub(crate) async fn start() -> SocketAddr {
@@ -42,16 +45,19 @@ async fn serve(stream: TcpStream) {
         "/schemas/ids/7" => ("200 OK", format!(r#"{{"schema":"{FIRST}"}}"#)),
         "/schemas/ids/11" => ("200 OK", r#"{"schemaType":"JSON","schema":"{}"}"#.to_owned()),
         "/subjects" => ("200 OK", r#"["orders-value"]"#.to_owned()),
-        "/subjects/orders%2Dvalue/versions" if request.starts_with("GET") => ("200 OK", "[1,2]".to_owned()),
-        "/subjects/orders%2Dvalue/versions" => {
+        "/schemas/ids/8/versions" => ("200 OK", r#"[{"subject":"returns-value","version":4}]"#.to_owned()),
+        "/subjects/orders-value/versions" if request.starts_with("GET") => {
+            ("200 OK", if path.ends_with("deleted=true") { "[1,2,3]" } else { "[1,3]" }.to_owned())
+        }
+        "/subjects/orders-value/versions" => {
             ("422 Unprocessable Entity", r#"{"error_code":42201,"message":"Invalid schema"}"#.to_owned())
         }
-        "/subjects/orders%2Dvalue/versions/1" => ("200 OK", format!(r#"{{"id":7,"schema":"{FIRST}"}}"#)),
-        "/subjects/orders%2Dvalue/versions/2" | "/subjects/orders%2Dvalue/versions/latest" => {
-            ("200 OK", format!(r#"{{"id":8,"schema":"{SECOND}"}}"#))
+        "/subjects/orders-value/versions/1" => ("200 OK", format!(r#"{{"id":7,"schema":"{FIRST}"}}"#)),
+        "/subjects/orders-value/versions/3" | "/subjects/orders-value/versions/latest" => {
+            ("200 OK", format!(r#"{{"id":8,"guid":"{GUID}","references":{REFERENCES},"schema":"{SECOND}"}}"#))
         }
-        "/config/orders%2Dvalue" => ("200 OK", r#"{"compatibilityLevel":"BACKWARD"}"#.to_owned()),
-        "/compatibility/subjects/orders%2Dvalue/versions/latest" => (
+        "/config" => ("200 OK", r#"{"compatibilityLevel":"BACKWARD"}"#.to_owned()),
+        "/compatibility/subjects/orders-value/versions/latest" => (
             "200 OK",
             r#"{"is_compatible":false,"messages":["READER_FIELD_MISSING_DEFAULT_VALUE"]}"#.to_owned(),
         ),

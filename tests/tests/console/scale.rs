@@ -11,13 +11,18 @@ use super::large_broker::LargeBroker;
 pub(crate) const WIDE_PARTITIONS: i32 = 5_000;
 
 /// Each page, with a text that it has when it is complete.
-pub(crate) const PAGES: [(&str, &str); 21] = [
+pub(crate) const PAGES: [(&str, &str); 26] = [
     ("/topics", "of 10001"),
     ("/topics?page=100", "topic-04999"),
     ("/topics?sort=partitions", "wide"),
     ("/topics?name=999", "topic-09999"),
     ("/new-topic", "Create topic"),
     ("/cluster", "Brokers up"),
+    ("/partitions", "1–50 of 105"),
+    ("/broker?id=1", "Log directories"),
+    ("/search?q=999", "topic-00999"),
+    ("/access", "SCRAM users"),
+    ("/topics?sort=size", "of 10001"),
     ("/topics/missing", "there is no topic missing"),
     ("/topics/topic-00000", "Go on"),
     ("/topics/topic-00000/record?p=0&o=10", "send again"),
@@ -86,7 +91,9 @@ async fn pages_of_a_large_cluster_are_small_and_share_their_requests() {
 async fn failed_partitions_are_named(browser: &Browser) {
     let delete = browser.see("/topics/wide/delete", "At least 99,980 records").await;
     assert!(delete.contains("partition wide-4999 has no leader"), "{delete}");
-    browser.see("/topics/wide?block=9", "partition wide-4999 has no leader").await;
+    let page = browser.see("/topics/wide?block=9", "partition wide-4999 has no leader").await;
+    assert!(page.contains(&format!("4999:{}", i64::MAX)), "it is read by a later page: {page}");
+    browser.see("/partitions?state=offline", "wide-4999").await;
     let failed = "partition topic-00000-0 does not answer";
     browser.see("/topics/topic-00000?from=time&at=1h", failed).await;
     let reset = browser.see("/group/reset?id=group-0&to=time&at=1h", failed).await;
@@ -97,10 +104,17 @@ async fn go_on_shows_each_record_once(browser: &Browser) {
     let go_on = |page: &str| Some(page.split_once("\">Go on")?.0.rsplit('"').next()?.replace("&amp;", "&"));
     let query = go_on(&browser.see("/topics/wide?block=3", "Go on").await).unwrap();
     browser.see(&format!("/topics/wide{query}"), "partitions 1500–1999").await;
-    for from in ["newest", "oldest"] {
+    for (topic, from) in [
+        ("topic-00000", "newest"),
+        ("topic-00000", "oldest"),
+        ("compacted", "newest"),
+        ("compacted", "oldest"),
+    ] {
         let (mut next, mut seen) = (Some(format!("?from={from}")), BTreeSet::new());
-        while let Some(query) = next {
-            let page = browser.see(&format!("/topics/topic-00000{query}"), "of 200 records").await;
+        for pages in 0.. {
+            let Some(query) = next else { break };
+            assert!(pages < 30, "{topic} from the {from} has no end");
+            let page = browser.see(&format!("/topics/{topic}{query}"), "Partition:offset").await;
             for link in page.split("/record?").skip(1) {
                 assert!(seen.insert(link.split('"').next().unwrap().to_owned()), "{link}");
             }

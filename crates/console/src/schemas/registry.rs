@@ -80,16 +80,16 @@ pub(crate) struct Schema {
     pub(crate) schema: String,
     /// Absent for Avro.
     schema_type: Option<String>,
-    references: Vec<Reference>,
+    pub(crate) references: Vec<Reference>,
     pub(crate) id: Option<u32>,
+    pub(crate) guid: Option<String>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-struct Reference {
-    name: String,
-    subject: String,
-    version: i32,
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(crate) struct Reference {
+    pub(crate) name: String,
+    pub(crate) subject: String,
+    pub(crate) version: i32,
 }
 
 impl Schema {
@@ -109,6 +109,14 @@ impl Schema {
 pub(crate) struct NewSchema {
     pub(crate) schema: String,
     pub(crate) schema_type: String,
+    pub(crate) references: Vec<Reference>,
+}
+
+/// A version of a subject that has a given schema.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Usage {
+    pub(crate) subject: String,
+    pub(crate) version: u32,
 }
 
 #[derive(Deserialize)]
@@ -184,20 +192,34 @@ impl Registry {
         self.get("/subjects".to_owned()).await
     }
 
-    pub(crate) async fn versions(&self, subject: &str) -> Result<Vec<u32>, RegistryError> {
-        self.get(format!("/subjects/{}/versions", urlencoded(subject))).await
+    pub(crate) async fn versions(&self, subject: &str, deleted: bool) -> Result<Vec<u32>, RegistryError> {
+        self.get(format!("/subjects/{}/versions?deleted={deleted}", urlencoded(subject))).await
     }
 
-    /// `version` is a number, or `latest`.
+    /// The subjects that have the schema with this id.
+    pub(crate) async fn usages(&self, id: u32) -> Result<Vec<Usage>, RegistryError> {
+        self.get(format!("/schemas/ids/{id}/versions")).await
+    }
+
+    /// The address of a version, without the login.
+    pub(crate) fn url_of(&self, subject: &str, version: u32) -> String {
+        format!("{}/subjects/{}/versions/{version}", self.address.url, urlencoded(subject))
+    }
+
+    /// `version` is a number, which may be that of a deleted version, or `latest`.
     pub(crate) async fn version(&self, subject: &str, version: &str) -> Result<Schema, RegistryError> {
-        self.get(format!("/subjects/{}/versions/{}", urlencoded(subject), urlencoded(version))).await
+        let query = if version.parse::<u32>().is_ok() { "?deleted=true" } else { "" };
+        self.get(format!("/subjects/{}/versions/{version}{query}", urlencoded(subject))).await
     }
 
-    /// What new versions of the subject must keep to.
-    pub(crate) async fn compatibility(&self, subject: &str) -> Result<String, RegistryError> {
-        let config: Config =
-            self.get(format!("/config/{}?defaultToGlobal=true", urlencoded(subject))).await?;
-        Ok(config.compatibility_level)
+    /// The compatibility level of a subject, and whether it is set for the subject itself.
+    pub(crate) async fn compatibility(&self, subject: &str) -> Result<(String, bool), RegistryError> {
+        match self.get::<Config>(format!("/config/{}", urlencoded(subject))).await {
+            Err(RegistryError::Refused { status: 404, .. }) => {
+                Ok((self.get::<Config>("/config".to_owned()).await?.compatibility_level, false))
+            }
+            own => Ok((own?.compatibility_level, true)),
+        }
     }
 
     /// Whether the schema could become the next version.
@@ -206,8 +228,14 @@ impl Registry {
         subject: &str,
         schema: &NewSchema,
     ) -> Result<Compatibility, RegistryError> {
-        let path = format!("/compatibility/subjects/{}/versions/latest?verbose=true", urlencoded(subject));
-        self.post(path, schema).await
+        let path = format!("/compatibility/subjects/{}/versions", urlencoded(subject));
+        match self.post(format!("{path}?verbose=true"), schema).await {
+            // Older registries check against one version only, which is not enough for the transitive levels.
+            Err(RegistryError::Refused { status: 404 | 405, .. }) => {
+                self.post(format!("{path}/latest?verbose=true"), schema).await
+            }
+            outcome => outcome,
+        }
     }
 
     /// Adds a version, and returns its id. The same schema again keeps its id.
