@@ -126,7 +126,7 @@ pub struct Cluster {
     dir: Option<TempDir>,
     /// Only one cluster runs at a time, because two would slow each other down. The lock is released when the file is
     /// closed.
-    _turn: File,
+    turn: File,
 }
 
 impl Cluster {
@@ -139,6 +139,19 @@ impl Cluster {
         let turn = tokio::task::spawn_blocking(take_turn).await;
         let turn = turn.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()));
         let turn = turn.map_err(HarnessError::io("wait for the turn of this test"))?;
+        Self::start_in_turn(spec, program, turn).await
+    }
+
+    /// Starts another cluster of `program`, which runs at the same time as this one.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub async fn start_beside(&self, spec: &ClusterSpec, program: PathBuf) -> Result<Self, HarnessError> {
+        let turn = self.turn.try_clone().map_err(HarnessError::io("share the turn of a cluster"))?;
+        Self::start_in_turn(spec, program, turn).await
+    }
+
+    async fn start_in_turn(spec: &ClusterSpec, program: PathBuf, turn: File) -> Result<Self, HarnessError> {
         let dir = TempDir::with_prefix("klamm-cluster-").map_err(HarnessError::io("make a directory"))?;
         let ids = 1..=spec.nodes;
         let mut free = ports::free(usize::from(spec.nodes) * 3)?.into_iter();
@@ -149,7 +162,7 @@ impl Cluster {
             }
         }
         let mut cluster =
-            Self { nodes: BTreeMap::new(), ports, disks: BTreeMap::new(), dir: Some(dir), _turn: turn };
+            Self { nodes: BTreeMap::new(), ports, disks: BTreeMap::new(), dir: Some(dir), turn };
         for id in ids {
             let home = cluster.home(id);
             fs::create_dir_all(&home).map_err(HarnessError::io("make a node's directory"))?;

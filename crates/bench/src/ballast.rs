@@ -6,7 +6,6 @@
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
 
 use anyhow::Context;
 
@@ -21,26 +20,31 @@ const STRIDE: usize = 32;
 
 /// A sparse file that is kept open while its cached pages fill the free memory.
 pub(crate) struct Ballast {
-    file: File,
+    /// `None` if the memory is not to be filled.
+    file: Option<File>,
     /// The end of the last read.
     end: u64,
 }
 
 impl Ballast {
-    pub(crate) fn new(directory: &Path) -> anyhow::Result<Self> {
-        let file = tempfile::tempfile_in(directory).context("make the file that fills the memory")?;
+    pub(crate) fn new(is_wanted: bool) -> anyhow::Result<Self> {
+        if !is_wanted {
+            return Ok(Self { file: None, end: 0 });
+        }
+        let file = tempfile::tempfile().context("make the file that fills the memory")?;
         let len = machine::meminfo_kib("MemTotal")? << 10;
         file.set_len(len).context("make the file that fills the memory")?;
-        Ok(Self { file, end: 0 })
+        Ok(Self { file: Some(file), end: 0 })
     }
 
     /// Reads until hardly any memory is free, or no less than before, because other data would then be evicted.
     pub(crate) fn fill(&mut self) -> anyhow::Result<()> {
+        let Some(file) = &self.file else { return Ok(()) };
         let mut block = vec![0; READ_LEN];
         let mut free = machine::meminfo_kib("MemFree")?;
         while free > FREE_KIB {
             for _ in 0..STRIDE {
-                let read = self.file.read_at(&mut block, self.end).context("fill the memory")?;
+                let read = file.read_at(&mut block, self.end).context("fill the memory")?;
                 self.end = if read == 0 { 0 } else { self.end + read as u64 };
             }
             let before = std::mem::replace(&mut free, machine::meminfo_kib("MemFree")?);

@@ -1,4 +1,4 @@
-//! The contenders of a run, side by side on this machine, both up all the time.
+//! The contenders of a run, side by side on this machine, all up all the time.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,6 +16,8 @@ use klamm_tests::tools::Jars;
 use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
 use tokio::time::{Instant, sleep};
 
+use crate::chosen::IfChosen;
+
 pub(crate) mod nodes;
 
 /// Kafka uses the broker's value, whatever the topic's setting is.
@@ -24,6 +26,8 @@ const DELETE_DELAY: (&str, &str) = ("log.segment.delete.delay.ms", "100");
 const REBALANCE_DELAY: (&str, &str) = ("group.initial.rebalance.delay.ms", "0");
 /// The same for the new protocol.
 const ASSIGNMENT_INTERVAL: (&str, &str) = ("group.consumer.assignment.interval.ms", "0");
+/// Kafka deletes no files before this delay, which is 30 s by default.
+const FIRST_TASK_DELAY: (&str, &str) = ("log.initial.task.delay.ms", "100");
 /// How long a deleted topic's files may stay.
 const DELETION_TIME_MAX: Duration = Duration::from_secs(120);
 
@@ -31,15 +35,26 @@ const DELETION_TIME_MAX: Duration = Duration::from_secs(120);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum System {
     Klamm,
+    /// Another build of Klamm.
+    Baseline,
     Kafka,
     /// The same work without a broker.
     Bare,
 }
 
-/// Both clusters, of as many nodes.
+/// The clusters to start.
+pub(crate) struct BedSpec<'a> {
+    pub(crate) nodes: u16,
+    pub(crate) kafka: Option<&'a Jars>,
+    /// The program of another build of Klamm.
+    pub(crate) baseline: Option<&'a Path>,
+}
+
+/// A cluster of each system, all with the same number of nodes.
 pub(crate) struct Bed {
     pub(crate) klamm: Cluster,
-    pub(crate) kafka: Kafka,
+    baseline: IfChosen<Cluster>,
+    pub(crate) kafka: IfChosen<Kafka>,
     pub(crate) nodes: u16,
 }
 
@@ -51,34 +66,64 @@ pub(crate) struct Side {
 }
 
 impl Bed {
-    /// Starts both with their defaults, but that files go soon after they are deleted, and that groups
-    /// rebalance without a delay.
-    pub(crate) async fn start(jars: &Jars, nodes: u16) -> anyhow::Result<Self> {
+    /// Starts the clusters with their defaults, except that files are removed soon after they are deleted, and groups
+    /// rebalance without a delay. Every build of Klamm knows these settings.
+    pub(crate) async fn start(spec: &BedSpec<'_>) -> anyhow::Result<Self> {
+        let nodes = spec.nodes;
         // As recommended for Kafka: internal topics on all brokers, up to three.
         let replicas = nodes.min(3).to_string();
-        let spec = KafkaSpec::as_shipped(nodes)
+        let mut theirs = KafkaSpec::as_shipped(nodes)
             .with("offsets.topic.replication.factor", &replicas)
             .with("default.replication.factor", &replicas)
-            .with(REBALANCE_DELAY.0, REBALANCE_DELAY.1)
-            .with(ASSIGNMENT_INTERVAL.0, ASSIGNMENT_INTERVAL.1)
-            .with(DELETE_DELAY.0, DELETE_DELAY.1);
-        let kafka = Kafka::start(jars, &spec).await.context("start Kafka")?;
-        let spec = ClusterSpec { nodes, ..ClusterSpec::default() }
-            .with(REBALANCE_DELAY.0, REBALANCE_DELAY.1)
-            .with(ASSIGNMENT_INTERVAL.0, ASSIGNMENT_INTERVAL.1)
-            .with(DELETE_DELAY.0, DELETE_DELAY.1);
-        let klamm = Cluster::start(&spec).await;
-        Ok(Self { klamm: klamm.context("start Klamm")?, kafka, nodes })
+            .with(FIRST_TASK_DELAY.0, FIRST_TASK_DELAY.1);
+        let mut ours = ClusterSpec { nodes, ..ClusterSpec::default() };
+        for (name, value) in [REBALANCE_DELAY, ASSIGNMENT_INTERVAL, DELETE_DELAY] {
+            (ours, theirs) = (ours.with(name, value), theirs.with(name, value));
+        }
+        // First, because it waits until no test runs a cluster.
+        let klamm = Cluster::start(&ours).await.context("start Klamm")?;
+        let (mut baseline, mut kafka) = (None, None);
+        if let Some(program) = spec.baseline {
+            baseline =
+                Some(klamm.start_beside(&ours, program.to_owned()).await.context("start the baseline")?);
+        }
+        if let Some(jars) = spec.kafka {
+            kafka = Some(Kafka::start(jars, &theirs).await.context("start Kafka")?);
+        }
+        Ok(Self { klamm, baseline: IfChosen(baseline), kafka: IfChosen(kafka), nodes })
+    }
+
+    pub(crate) fn has(&self, system: System) -> bool {
+        match system {
+            System::Klamm | System::Bare => true,
+            System::Baseline => self.baseline.is_chosen(),
+            System::Kafka => self.kafka.is_chosen(),
+        }
+    }
+
+    /// The systems that have a cluster.
+    pub(crate) fn systems(&self) -> Vec<System> {
+        [System::Klamm, System::Baseline, System::Kafka]
+            .into_iter()
+            .filter(|system| self.has(*system))
+            .collect()
+    }
+
+    /// The cluster of a system other than Kafka.
+    fn build(&self, system: System) -> &Cluster {
+        if system == System::Baseline { &self.baseline } else { &self.klamm }
+    }
+
+    fn build_mut(&mut self, system: System) -> &mut Cluster {
+        if system == System::Baseline { &mut self.baseline } else { &mut self.klamm }
     }
 
     pub(crate) fn side(&mut self, system: System) -> Side {
-        let (bootstrap, pids) = match system {
-            System::Kafka => (self.kafka.bootstrap(), self.kafka.pids()),
-            System::Klamm | System::Bare => {
-                let ids: Vec<u16> = self.klamm.ids().collect();
-                let pids = ids.iter().filter_map(|id| self.klamm.node(*id).pid()).collect();
-                (self.klamm.bootstrap(), pids)
-            }
+        let (bootstrap, pids) = if system == System::Kafka {
+            (self.kafka.bootstrap(), self.kafka.pids())
+        } else {
+            let cluster = self.build_mut(system);
+            (cluster.bootstrap(), cluster.ids().filter_map(|id| cluster.node(id).pid()).collect())
         };
         let list: Vec<String> = bootstrap.iter().map(Endpoint::to_string).collect();
         Side { bootstrap: list.join(","), pids, admin: Admin::new(client(bootstrap)) }
@@ -103,16 +148,12 @@ impl Bed {
     }
 
     pub(crate) fn data_directories(&self, system: System) -> Vec<PathBuf> {
-        match system {
-            System::Kafka => self.kafka.ids().map(|id| self.kafka.data(id)).collect(),
-            System::Klamm => self.klamm.ids().map(|id| self.klamm.home(id).join("data")).collect(),
-            System::Bare => Vec::new(),
-        }
+        self.ids().map(|id| self.data(system, id)).collect()
     }
 
     /// A directory on the file system on which the contenders keep their data.
     pub(crate) fn scratch(&self) -> &Path {
-        self.kafka.path()
+        self.klamm.path()
     }
 }
 

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::bed::Side;
+use crate::chosen::IfChosen;
 use crate::machine;
 
 pub(crate) mod latency;
@@ -19,6 +20,7 @@ pub(crate) mod steady;
 
 /// Takes records and prints nothing.
 const NO_OUTPUT: &str = "org.apache.kafka.tools.consumer.NoOpMessageFormatter";
+const PRODUCE_SECONDS_MAX: u64 = 600;
 const MIB: f64 = (1 << 20) as f64;
 
 /// The program that generates the load.
@@ -54,17 +56,18 @@ impl Tool {
 /// The paths of the tools.
 pub(crate) struct Tools {
     pub(crate) klamm: PathBuf,
-    pub(crate) librdkafka: PathBuf,
-    pub(crate) jars: Jars,
+    pub(crate) librdkafka: IfChosen<PathBuf>,
+    pub(crate) jars: IfChosen<Jars>,
 }
 
 impl Tools {
-    pub(crate) fn find() -> anyhow::Result<Self> {
+    /// Installs those that are needed and missing.
+    pub(crate) fn find(needs_librdkafka: bool, needs_jars: bool) -> anyhow::Result<Self> {
         let pom = tools::workspace().join("tests/interop/java/pom.xml");
         Ok(Self {
             klamm: node_process::binary()?,
-            librdkafka: tools::rdkafka_performance()?,
-            jars: Jars::of_pom("interop", &pom)?,
+            librdkafka: IfChosen(needs_librdkafka.then(tools::rdkafka_performance).transpose()?),
+            jars: IfChosen(needs_jars.then(|| Jars::of_pom("interop", &pom)).transpose()?),
         })
     }
 }
@@ -178,7 +181,7 @@ fn output(command: &mut Command) -> anyhow::Result<String> {
 impl Produce {
     pub(crate) fn run(&self, tool: Tool, tools: &Tools, side: &Side, topic: &str) -> anyhow::Result<Sample> {
         let mut command = match tool {
-            Tool::Perf => self.perf(tools, side, topic),
+            Tool::Perf => self.perf(tools, side, topic, PRODUCE_SECONDS_MAX),
             Tool::Librdkafka => self.librdkafka(tools, side, topic),
             Tool::Java => self.java(tools, side, topic),
         };
@@ -191,10 +194,22 @@ impl Produce {
         .with_context(|| format!("after {:.1} s", start.elapsed().as_secs_f64()))
     }
 
-    fn perf(&self, tools: &Tools, side: &Side, topic: &str) -> Command {
+    /// Sends the records with `klamm perf`, but for at most `seconds`, and measures nothing.
+    pub(crate) fn warm_up(
+        &self,
+        tools: &Tools,
+        side: &Side,
+        topic: &str,
+        seconds: u64,
+    ) -> anyhow::Result<()> {
+        output(&mut self.perf(tools, side, topic, seconds)).map(drop)
+    }
+
+    fn perf(&self, tools: &Tools, side: &Side, topic: &str, seconds: u64) -> Command {
         let mut command = perf(tools, "produce", side, topic);
-        command.args(["--compression", self.codec, "--acks", self.acks, "--duration", "600"]);
+        command.args(["--compression", self.codec, "--acks", self.acks]);
         for (name, value) in [
+            ("--duration", seconds),
             ("--record-size", self.record_size as u64),
             ("--batch-size", self.batch_size as u64),
             ("--records", self.records),
@@ -214,7 +229,7 @@ impl Produce {
     fn librdkafka(&self, tools: &Tools, side: &Side, topic: &str) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", "n=$1; shift; for i in $(seq \"$n\"); do \"$@\" & done; wait", "sh"]);
-        command.arg(self.connections.to_string()).arg(&tools.librdkafka);
+        command.arg(self.connections.to_string()).arg(&*tools.librdkafka);
         let records = self.records / u64::from(self.connections);
         command.args(["-P", "-t", topic, "-b", &side.bootstrap, "-q", "-z", self.codec]);
         command.args(["-a", self.acks_number(), "-s", &self.record_size.to_string()]);
@@ -279,7 +294,7 @@ impl Consume {
                 command
             }
             Tool::Librdkafka => {
-                let mut command = Command::new(&tools.librdkafka);
+                let mut command = Command::new(&*tools.librdkafka);
                 command.args(["-C", "-t", topic, "-p", "0", "-b", &side.bootstrap, "-q", "-o", "beginning"]);
                 command.args(["-c", &self.records.to_string(), "-X", "enable.partition.eof=true"]);
                 command.args(["-X", &format!("fetch.message.max.bytes={}", self.fetch_size)]);

@@ -12,6 +12,7 @@
 mod ballast;
 mod bare;
 mod bed;
+mod chosen;
 mod load;
 mod machine;
 mod ratio;
@@ -57,18 +58,39 @@ pub(crate) struct Options {
         default_value = "perf,librdkafka,java"
     )]
     tools: Vec<load::Tool>,
-    /// The number of measured passes, after one for warming up
+    /// Leave out the cases whose titles contain one of these texts
+    #[arg(long, value_name = "TEXT", value_delimiter = ',')]
+    skip: Vec<String>,
+    /// Another build of Klamm to compare with: the path of its program
+    #[arg(long, value_name = "PROGRAM", value_parser = existing_file)]
+    baseline: Option<PathBuf>,
+    /// Leave out these contenders
+    #[arg(long, value_enum, value_name = "CONTENDER", value_delimiter = ',')]
+    without: Vec<rows::Contender>,
+    /// The number of measured passes
     #[arg(long, value_name = "N", default_value_t = 7)]
     passes: usize,
-    /// The share of the usual amount of work, to see that all works
+    /// Which contenders run a first pass that is not counted
+    #[arg(long, value_enum, value_name = "CONTENDERS", default_value = "all")]
+    first_pass: rows::FirstPass,
+    /// The share of the usual amount of work, and of the time for which idle nodes are watched
     #[arg(long, value_name = "FACTOR", default_value_t = 1.0)]
     scale: f64,
-    /// For how many seconds both brokers are warmed with load before the first row
+    /// For how many seconds each cluster of Kafka is warmed with load before its first row
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     warm_up: u64,
+    /// Do not fill the free memory before each pass
+    #[arg(long)]
+    no_fill: bool,
     /// The file for all samples, as lines of JSON
     #[arg(long, value_name = "FILE", default_value = "target/bench.jsonl")]
     samples: PathBuf,
+}
+
+/// The absolute path, since a node runs in its own directory.
+fn existing_file(path: &str) -> Result<PathBuf, String> {
+    let path = std::fs::canonicalize(path).map_err(|error| error.to_string())?;
+    if path.is_file() { Ok(path) } else { Err("it is not a file".to_owned()) }
 }
 
 fn main() -> ExitCode {

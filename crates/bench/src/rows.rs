@@ -10,6 +10,7 @@ mod produce;
 mod replicated;
 mod scale;
 mod transactions;
+mod turns;
 
 use std::time::Duration;
 
@@ -17,28 +18,16 @@ use anyhow::{Context, ensure};
 use klamm_tests::tools;
 use tokio::time::Instant;
 
+use self::turns::{BARE, Entry, KAFKA, KAFKA_SYNCED, KLAMM, KLAMM_CACHED};
+pub(crate) use self::turns::{Contender, FirstPass};
 use crate::Options;
 use crate::ballast::Ballast;
-use crate::bed::{Bed, System};
-use crate::load::{Produce, Sample, Tool, Tools};
+use crate::bed::{Bed, BedSpec, Side};
+use crate::load::{Tool, Tools};
 use crate::report::{Figures, Line, Report, Table};
 
-/// An entry of a row: the system, its name, and the settings of the topic.
-#[derive(Clone, Copy, Debug)]
-struct Entry {
-    name: &'static str,
-    system: System,
-    topic: &'static [(&'static str, &'static str)],
-    replicas: i16,
-}
-
-const KLAMM: Entry = Entry { name: "Klamm", system: System::Klamm, topic: &[], replicas: 1 };
-const KLAMM_CACHED: Entry =
-    Entry { name: "Klamm, write.caching=true", topic: &[("write.caching", "true")], ..KLAMM };
-const KAFKA: Entry = Entry { name: "Kafka", system: System::Kafka, ..KLAMM };
-const KAFKA_SYNCED: Entry =
-    Entry { name: "Kafka, flush.messages=1", topic: &[("flush.messages", "1")], ..KAFKA };
-const BARE: Entry = Entry { name: "bare", system: System::Bare, ..KLAMM };
+/// CPU time is counted in ticks of 10 ms, so shorter times say little.
+const WATCH_TIME_MIN: Duration = Duration::from_secs(2);
 
 /// The context of a row.
 struct Run<'a> {
@@ -46,7 +35,7 @@ struct Run<'a> {
     tools: &'a Tools,
     bed: &'a mut Bed,
     report: &'a mut Report,
-    ballast: Ballast,
+    ballast: &'a mut Ballast,
     /// Topics so far: each pass has its own.
     topics: u32,
 }
@@ -91,7 +80,34 @@ enum Work {
     Fault(faults::Fault),
 }
 
-const ROWS: [Row; 29] = [
+impl Work {
+    /// Whether it compares any contenders. The others compare this build with Kafka.
+    fn takes_any_contenders(&self) -> bool {
+        matches!(
+            self,
+            Self::Produce(_)
+                | Self::Consume
+                | Self::Latency
+                | Self::Replicated(_)
+                | Self::Keyed
+                | Self::Slow
+                | Self::Shares
+                | Self::Fault(faults::Fault::Leader | faults::Fault::Join)
+        )
+    }
+
+    /// Whether it runs the other generators of `--tools` too.
+    fn uses(&self, tool: Tool) -> bool {
+        match self {
+            Self::Produce(_) | Self::Consume | Self::Latency => true,
+            Self::Replicated(cases) => cases.iter().any(|case| case.tools.contains(&tool)),
+            _ => false,
+        }
+    }
+}
+
+/// Neighbours with the same number of nodes share their clusters.
+const ROWS: &[Row] = &[
     Row { id: "P1", what: "batches of 1 MiB", nodes: 1, work: Work::Produce(&produce::LARGE) },
     Row { id: "P2", what: "batches of 16 KiB", nodes: 1, work: Work::Produce(&produce::SMALL) },
     Row { id: "P3", what: "compressed batches", nodes: 1, work: Work::Produce(&produce::COMPRESSED) },
@@ -143,46 +159,57 @@ const fn replicated(id: &'static str, what: &'static str, work: Work) -> Row {
 }
 
 pub(crate) fn list() {
-    for row in &ROWS {
+    for row in ROWS {
         println!("{:<4} {}", row.id, row.what);
     }
 }
 
 /// Runs the requested rows.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    for name in &options.rows {
-        ensure!(ROWS.iter().any(|row| row.id == name), "no row {name}; see `klamm-bench list`");
-    }
+    let rows = chosen(options)?;
     ensure!(options.passes > 0 && options.scale > 0.0, "nothing would be measured");
     raise_open_files()?;
-    let tools = Tools::find()?;
+    let has_kafka = !options.without.contains(&Contender::Kafka);
+    let needs = |tool| options.tools.contains(&tool) && rows.iter().any(|row| row.work.uses(tool));
+    let tools = Tools::find(needs(Tool::Librdkafka), has_kafka || needs(Tool::Java))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let mut report = Report::open(&tools::workspace().join(&options.samples))?;
-    for nodes in [1, 3] {
-        let is_chosen = |row: &&Row| options.rows.is_empty() || options.rows.iter().any(|id| id == row.id);
-        let chosen: Vec<&Row> = ROWS.iter().filter(|row| row.nodes == nodes).filter(is_chosen).collect();
-        if chosen.is_empty() {
-            continue;
-        }
+    let mut ballast = Ballast::new(!options.no_fill)?;
+    let start = Instant::now();
+    ballast.fill()?;
+    print_time("filling the memory", start);
+    for rows in rows.chunk_by(|one, next| one.nodes == next.nodes) {
+        let Some(first) = rows.first() else { continue };
+        let spec = BedSpec {
+            nodes: first.nodes,
+            kafka: has_kafka.then(|| &*tools.jars),
+            baseline: options.baseline.as_deref(),
+        };
         runtime.block_on(async {
-            let mut bed = Bed::start(&tools.jars, nodes).await?;
-            let ballast = Ballast::new(bed.scratch())?;
-            let report = &mut report;
-            let mut run = Run { options, tools: &tools, bed: &mut bed, report, ballast, topics: 0 };
-            let mut is_warm = false;
-            for row in chosen {
-                if !is_warm && !matches!(row.work, Work::Footprint) {
-                    run.warm_up().await?;
-                    is_warm = true;
-                }
-                let start = Instant::now();
-                run.row(row).await.with_context(|| format!("row {}", row.id))?;
-                eprintln!("{} took {:.0} s", row.id, start.elapsed().as_secs_f64());
-            }
-            anyhow::Ok(())
+            let start = Instant::now();
+            let mut bed = Bed::start(&spec).await?;
+            print_time("starting the clusters", start);
+            let (report, ballast) = (&mut report, &mut ballast);
+            Run { options, tools: &tools, bed: &mut bed, report, ballast, topics: 0 }.rows(rows).await
         })?;
     }
     Ok(())
+}
+
+/// The rows of `--rows`, or all that the contenders allow, in the order of [`ROWS`].
+fn chosen(options: &Options) -> anyhow::Result<Vec<&'static Row>> {
+    let can_run = |row: &Row| row.work.takes_any_contenders() || !options.without.contains(&Contender::Kafka);
+    for name in &options.rows {
+        let row = ROWS.iter().find(|row| row.id == name);
+        let row = row.with_context(|| format!("no row {name}; see `klamm-bench list`"))?;
+        ensure!(can_run(row), "row {name} compares with Kafka only, and cannot run without it");
+    }
+    let is_named = |row: &Row| options.rows.is_empty() || options.rows.iter().any(|id| id == row.id);
+    Ok(ROWS.iter().filter(|row| is_named(row) && can_run(row)).collect())
+}
+
+fn print_time(what: &str, start: Instant) {
+    eprintln!("{what} took {:.0} s", start.elapsed().as_secs_f64());
 }
 
 /// Ten thousand connections are ten thousand files on this side, too.
@@ -194,6 +221,22 @@ fn raise_open_files() -> anyhow::Result<()> {
 }
 
 impl Run<'_> {
+    async fn rows(&mut self, rows: &[&Row]) -> anyhow::Result<()> {
+        let mut is_warm = false;
+        for row in rows {
+            if !is_warm && !matches!(row.work, Work::Footprint) {
+                let start = Instant::now();
+                self.warm_up().await.context("warm up")?;
+                print_time("warming up", start);
+                is_warm = true;
+            }
+            let start = Instant::now();
+            self.row(row).await.with_context(|| format!("row {}", row.id))?;
+            print_time(row.id, start);
+        }
+        Ok(())
+    }
+
     async fn row(&mut self, row: &Row) -> anyhow::Result<()> {
         match row.work {
             Work::Produce(cases) => produce::run(self, row.id, cases).await,
@@ -226,64 +269,30 @@ impl Run<'_> {
         ((count as f64 * self.options.scale) as u64).max(1)
     }
 
-    /// A Java machine is slow until it has compiled what it runs.
-    async fn warm_up(&mut self) -> anyhow::Result<()> {
-        let start = Instant::now();
-        // On several nodes, all of them lead and all of them follow.
-        let nodes = self.bed.nodes;
-        let (partitions, replicas) = (i32::from(nodes), i16::try_from(nodes.min(3))?);
-        while start.elapsed() < Duration::from_secs(self.options.warm_up) {
-            for (batch_size, codec, acks) in
-                [(1 << 20, "none", "1"), (16 << 10, "lz4", "all"), (1 << 10, "none", "1")]
-            {
-                let records = self.scaled(if batch_size > 1024 { 300_000 } else { 30_000 });
-                let (record_size, in_flight, connections) = (1024, 5, 4);
-                let load = Produce { records, record_size, batch_size, codec, acks, in_flight, connections };
-                for system in [System::Klamm, System::Kafka] {
-                    let (topic, side) = (self.topic_name(), self.bed.side(system));
-                    side.create(&topic, partitions, replicas, &[]).await?;
-                    load.run(Tool::Perf, self.tools, &side, &topic)?;
-                    self.bed.delete(system, &topic).await?;
-                }
-            }
-        }
-        Ok(())
+    /// A time for which nodes are watched, reduced by `--scale`.
+    fn scaled_time(&self, time: Duration) -> Duration {
+        time.mul_f64(self.options.scale.min(1.0)).max(WATCH_TIME_MIN)
     }
 
-    /// Lets the entries take turns: forwards, backwards, and so on. The first pass does not count.
-    async fn turns(
-        &mut self,
-        entries: &[Entry],
-        passes: usize,
-        measure: impl AsyncFnMut(&mut Self, &Entry) -> anyhow::Result<Sample>,
-    ) -> anyhow::Result<Vec<Line>> {
-        let found = self.take_turns(entries, passes, measure).await?;
-        let line = |(entry, samples): (&Entry, _)| Line { contender: entry.name.to_owned(), samples };
-        Ok(entries.iter().zip(found).map(line).collect())
+    /// Whether `--skip` leaves out the case with this title.
+    fn skips(&self, what: &str) -> bool {
+        self.options.skip.iter().any(|text| what.contains(text))
     }
 
-    /// Like [`turns`](Self::turns), for any kind of result. Returns the results of all measured passes by entry.
-    async fn take_turns<T>(
+    /// Runs a load on a new topic of an entry, and deletes the topic. On several nodes, its replicas are in sync first.
+    async fn on_new_topic<T>(
         &mut self,
-        entries: &[Entry],
-        passes: usize,
-        mut measure: impl AsyncFnMut(&mut Self, &Entry) -> anyhow::Result<T>,
-    ) -> anyhow::Result<Vec<Vec<T>>> {
-        let mut found: Vec<Vec<T>> = entries.iter().map(|_| Vec::new()).collect();
-        for pass in 0..=passes {
-            let mut order: Vec<usize> = (0..entries.len()).collect();
-            if pass % 2 == 1 {
-                order.reverse();
-            }
-            for index in order {
-                let (Some(entry), Some(found)) = (entries.get(index), found.get_mut(index)) else { continue };
-                self.ballast.fill()?;
-                let sample = measure(self, entry).await.with_context(|| entry.name)?;
-                if pass > 0 {
-                    found.push(sample);
-                }
-            }
+        entry: &Entry,
+        partitions: i32,
+        load: impl FnOnce(&Self, &Side, &str) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let (topic, side) = (self.topic_name(), self.bed.side(entry.system));
+        side.create(&topic, partitions, entry.replicas, entry.topic).await?;
+        if self.bed.nodes > 1 {
+            side.settled(&topic, usize::try_from(entry.replicas)?).await?;
         }
+        let found = load(self, &side, &topic)?;
+        self.bed.delete(entry.system, &topic).await?;
         Ok(found)
     }
 

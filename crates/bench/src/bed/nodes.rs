@@ -27,7 +27,7 @@ impl Bed {
     pub(crate) fn endpoint(&self, system: System, id: u16) -> Endpoint {
         match system {
             System::Kafka => Endpoint { host: "127.0.0.1".to_owned(), port: self.kafka.ports(id).client },
-            System::Klamm | System::Bare => self.klamm.endpoint(id),
+            build => self.build(build).endpoint(id),
         }
     }
 
@@ -38,10 +38,10 @@ impl Bed {
                 let ports = self.kafka.ports(id);
                 vec![ports.client, ports.controller]
             }
-            System::Klamm | System::Bare => vec![
-                self.klamm.endpoint(id).port,
-                self.klamm.controller_endpoint(id).port,
-                self.klamm.admin_endpoint(id).port,
+            build => vec![
+                self.build(build).endpoint(id).port,
+                self.build(build).controller_endpoint(id).port,
+                self.build(build).admin_endpoint(id).port,
             ],
         };
         self.ids().flat_map(ports).collect()
@@ -51,7 +51,7 @@ impl Bed {
     pub(crate) fn data(&self, system: System, id: u16) -> PathBuf {
         match system {
             System::Kafka => self.kafka.data(id),
-            System::Klamm | System::Bare => self.klamm.home(id).join("data"),
+            build => self.build(build).home(id).join("data"),
         }
     }
 
@@ -59,7 +59,7 @@ impl Bed {
     pub(crate) fn signal(&mut self, system: System, id: u16, signal: Signal) -> anyhow::Result<()> {
         let pid = match system {
             System::Kafka => self.kafka.pid(id),
-            System::Klamm | System::Bare => self.klamm.node(id).pid(),
+            build => self.build_mut(build).node(id).pid(),
         };
         let pid = pid.and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
         kill_process(pid.with_context(|| format!("node {id} does not run"))?, signal)?;
@@ -70,7 +70,7 @@ impl Bed {
     pub(crate) fn bury(&mut self, system: System, id: u16) -> anyhow::Result<()> {
         match system {
             System::Kafka => self.kafka.kill(id)?,
-            System::Klamm | System::Bare => self.klamm.node(id).kill()?,
+            build => self.build_mut(build).node(id).kill()?,
         }
         Ok(())
     }
@@ -79,7 +79,7 @@ impl Bed {
     pub(crate) fn start_again(&mut self, system: System, id: u16) -> anyhow::Result<()> {
         match system {
             System::Kafka => self.kafka.restart(id)?,
-            System::Klamm | System::Bare => self.klamm.node(id).restart()?,
+            build => self.build_mut(build).node(id).restart()?,
         }
         Ok(())
     }
@@ -88,7 +88,7 @@ impl Bed {
     pub(crate) async fn wait_ready(&mut self, system: System) -> anyhow::Result<()> {
         match system {
             System::Kafka => self.kafka.wait_ready().await?,
-            System::Klamm | System::Bare => self.klamm.wait_ready().await?,
+            build => self.build_mut(build).wait_ready().await?,
         }
         Ok(())
     }

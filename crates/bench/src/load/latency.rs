@@ -65,11 +65,11 @@ impl Latency {
     /// Its consumer writes down the latency of each record, from the time that its producer put into it.
     fn librdkafka(&self, tools: &Tools, side: &Side, topic: &str, scratch: &Path) -> anyhow::Result<Sample> {
         let (file, records) = (scratch.join("latency"), self.records().to_string());
-        let mut consumer = Command::new(&tools.librdkafka);
+        let mut consumer = Command::new(&*tools.librdkafka);
         consumer.args(["-C", "-t", topic, "-p", "0", "-b", &side.bootstrap, "-q", "-o", "beginning"]);
         consumer.args(["-l", "-c", &records, "-A"]).arg(&file);
         let mut consumer = consumer.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        let mut producer = Command::new(&tools.librdkafka);
+        let mut producer = Command::new(&*tools.librdkafka);
         producer.args(["-P", "-t", topic, "-b", &side.bootstrap, "-q", "-l", "-a", "-1", "-c", &records]);
         producer.args(["-r", &self.rate.to_string(), "-s", &self.record_size.to_string()]);
         producer.args(["-X", "linger.ms=0"]);

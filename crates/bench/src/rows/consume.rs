@@ -9,7 +9,7 @@ use anyhow::{Context, bail};
 use klamm_tests::ports;
 use tokio::time::Instant;
 
-use super::{BARE, Entry, KAFKA, KLAMM, Run};
+use super::{BARE, Contender, Entry, KAFKA, KLAMM, Run};
 use crate::bed::System;
 use crate::load::{Consume, Produce, Sample, Tool, bare_line, measured, this_program};
 use crate::report::Figures;
@@ -17,7 +17,7 @@ use crate::report::Figures;
 const LISTEN_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
-    // Both topics and the bare file stay in the page cache.
+    // All topics and the bare file stay in the page cache.
     let load = Produce {
         records: run.scaled(2_000_000),
         record_size: 1024,
@@ -28,13 +28,14 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         connections: 1,
     };
     let topic = run.topic_name();
-    for system in [System::Klamm, System::Kafka] {
+    for system in run.bed.systems() {
         let side = run.bed.side(system);
         side.create(&topic, 1, 1, &[]).await?;
         load.run(Tool::Perf, run.tools, &side, &topic)?;
     }
     let file = run.bed.scratch().join("bare");
-    write_file(&file, load.records * load.record_size as u64)?;
+    let has_bare = !run.options.without.contains(&Contender::Bare);
+    write_file(&file, if has_bare { load.records * load.record_size as u64 } else { 0 })?;
     // Nothing is written to the disk while they are read.
     rustix::fs::sync();
     let read = Consume { records: load.records, record_size: load.record_size, fetch_size: 1 << 20 };
@@ -59,7 +60,7 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         run.add_table(row, what, tool, Figures::Throughput, lines)?;
     }
     fs::remove_file(&file)?;
-    for system in [System::Klamm, System::Kafka] {
+    for system in run.bed.systems() {
         run.bed.delete(system, &topic).await?;
     }
     Ok(())

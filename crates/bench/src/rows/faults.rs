@@ -68,8 +68,8 @@ async fn restore(run: &mut Run<'_>, system: System, victim: u16, topic: &str) ->
 }
 
 /// Values of contenders, by their names, as a report takes them.
-fn named(values: &[Vec<f64>]) -> Vec<(&'static str, Vec<f64>)> {
-    ENTRIES.iter().map(|entry| entry.name).zip(values.iter().cloned()).collect()
+fn named(entries: &[Entry], values: &[Vec<f64>]) -> Vec<(&'static str, Vec<f64>)> {
+    entries.iter().map(|entry| entry.name).zip(values.iter().cloned()).collect()
 }
 
 /// Values of systems, ours first.

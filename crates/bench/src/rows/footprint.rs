@@ -23,16 +23,16 @@ pub(super) async fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
     let nodes = run.bed.nodes;
     let mut fresh = [Vec::new(), Vec::new()];
     let mut cores = [Vec::new(), Vec::new()];
-    sleep(IDLE).await;
+    sleep(run.scaled_time(IDLE)).await;
     let mut before = Vec::new();
     for system in SYSTEMS {
         before.push(machine::cpu_of(&run.bed.side(system).pids)?);
     }
-    sleep(IDLE).await;
+    sleep(run.scaled_time(IDLE)).await;
     for (index, system) in SYSTEMS.iter().enumerate() {
         let pids = run.bed.side(*system).pids;
         fresh[index].push(machine::memory_kib(&pids, "VmRSS")? / 1024.0);
-        cores[index].push((machine::cpu_of(&pids)? - before[index]) / IDLE.as_secs_f64());
+        cores[index].push((machine::cpu_of(&pids)? - before[index]) / run.scaled_time(IDLE).as_secs_f64());
     }
     add_figure(run, "Z1", &format!("MiB resident, {nodes} nodes that have just started"), fresh)?;
     add_figure(run, "Z1", &format!("share of a core, {nodes} idle nodes"), cores)?;

@@ -18,17 +18,19 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
 
 async fn at_rate(run: &mut Run<'_>, row: &'static str, tool: Tool, rate: u64) -> anyhow::Result<()> {
     let load = Latency { rate, record_size: 1024, seconds: run.scaled(10).max(2) };
-    let passes = run.options.passes.min(3);
-    let lines = run.turns(&ENTRIES, passes, async |run, entry| {
-        let (topic, side) = (run.topic_name(), run.bed.side(entry.system));
-        side.create(&topic, 1, 1, entry.topic).await?;
-        let sample = load.run(tool, run.tools, &side, &topic, run.bed.scratch())?;
-        run.bed.delete(entry.system, &topic).await?;
-        Ok(sample)
-    });
-    let lines = lines.await?;
     let (seconds, span) = (load.seconds, Latency::span(tool));
     let what =
         format!("acks=all, {rate} records of 1 KiB per second by the clock, {seconds} s per pass; {span}");
+    if run.skips(&what) {
+        return Ok(());
+    }
+    let passes = run.options.passes.min(3);
+    let lines = run.turns(&ENTRIES, passes, async |run, entry| {
+        run.on_new_topic(entry, 1, |run, side, topic| {
+            load.run(tool, run.tools, side, topic, run.bed.scratch())
+        })
+        .await
+    });
+    let lines = lines.await?;
     run.add_table(row, what, tool, Figures::Latency, lines)
 }

@@ -160,6 +160,9 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str, cases: &[Case]) ->
 }
 
 async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) -> anyhow::Result<()> {
+    if run.skips(case.what) {
+        return Ok(());
+    }
     // Other tools run only once, and cannot use the bare sink.
     let (is_ours, passes) = (tool == Tool::Perf, run.options.passes);
     let entries = case.entries.iter().copied().filter(|entry| is_ours || entry.system != System::Bare);
@@ -169,24 +172,21 @@ async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) ->
     let load = Produce { records: run.scaled(records), ..case.load };
     let lines = run.turns(&entries, passes, async |run, entry| match entry.system {
         System::Bare => bare(run, &load),
-        _ => sample(run, entry, case, &load, tool).await,
+        _ => sample(run, entry, case.partitions, &load, tool).await,
     });
     let lines = lines.await.with_context(|| format!("{}: {}", tool.name(), case.what))?;
     run.add_table(row, case.what.to_owned(), tool, Figures::Throughput, lines)
 }
 
-async fn sample(
+/// One run of a load on a new topic.
+pub(super) async fn sample(
     run: &mut Run<'_>,
     entry: &Entry,
-    case: &Case,
+    partitions: i32,
     load: &Produce,
     tool: Tool,
 ) -> anyhow::Result<Sample> {
-    let (topic, side) = (run.topic_name(), run.bed.side(entry.system));
-    side.create(&topic, case.partitions, 1, entry.topic).await?;
-    let sample = load.run(tool, run.tools, &side, &topic)?;
-    run.bed.delete(entry.system, &topic).await?;
-    Ok(sample)
+    run.on_new_topic(entry, partitions, |run, side, topic| load.run(tool, run.tools, side, topic)).await
 }
 
 /// The same batches through a socket into a file.

@@ -8,7 +8,8 @@ use std::process::Child;
 use anyhow::{Context, ensure};
 use klamm_tests::ports;
 
-use super::{BARE, Entry, Run};
+use super::produce::sample;
+use super::{BARE, Contender, Entry, Run};
 use crate::bed::System;
 use crate::load::{Produce, Sample, Tool, bare_line, measured, this_program};
 use crate::report::Figures;
@@ -27,7 +28,8 @@ const KAFKA_SYNCED: Entry = Entry {
     ..super::KAFKA_SYNCED
 };
 /// The same load on the same nodes for one replica: what the other two cost.
-const KLAMM_ALONE: Entry = Entry { name: "Klamm, one replica", ..super::KLAMM };
+const KLAMM_ALONE: Entry =
+    Entry { name: "Klamm, one replica", contender: Some(Contender::OneReplica), ..super::KLAMM };
 
 /// One table of a row.
 pub(super) struct Case {
@@ -38,7 +40,7 @@ pub(super) struct Case {
     partitions: i32,
     entries: &'static [Entry],
     /// The load generators besides our own.
-    tools: &'static [Tool],
+    pub(super) tools: &'static [Tool],
 }
 
 /// The three copies of a pass stay below 1.2 GiB, as they do with one replica, and for the same reason.
@@ -138,6 +140,9 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str, cases: &[Case]) ->
 }
 
 async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) -> anyhow::Result<()> {
+    if run.skips(case.what) {
+        return Ok(());
+    }
     let is_ours = tool == Tool::Perf;
     let entries = case.entries.iter().copied();
     // Other tools run only once.
@@ -150,27 +155,11 @@ async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) ->
         let load = Produce { records, ..case.load };
         match entry.system {
             System::Bare => bare(run, case, &load),
-            System::Klamm | System::Kafka => sample(run, entry, case.partitions, &load, tool).await,
+            _ => sample(run, entry, case.partitions, &load, tool).await,
         }
     });
     let lines = lines.await.with_context(|| format!("{}: {}", tool.name(), case.what))?;
     run.add_table(row, case.what.to_owned(), tool, Figures::Throughput, lines)
-}
-
-/// One run of a load, on a new topic whose replicas are all in sync.
-pub(super) async fn sample(
-    run: &mut Run<'_>,
-    entry: &Entry,
-    partitions: i32,
-    load: &Produce,
-    tool: Tool,
-) -> anyhow::Result<Sample> {
-    let (topic, side) = (run.topic_name(), run.bed.side(entry.system));
-    side.create(&topic, partitions, entry.replicas, entry.topic).await?;
-    side.settled(&topic, usize::try_from(entry.replicas)?).await?;
-    let sample = load.run(tool, run.tools, &side, &topic)?;
-    run.bed.delete(entry.system, &topic).await?;
-    Ok(sample)
 }
 
 /// The same batches through a leader to two followers: received once, written three times, sent twice.

@@ -171,15 +171,15 @@ async fn metadata_ms(side: &Side, topics: u64) -> anyhow::Result<f64> {
 
 /// Measures the memory and CPU time of both systems without requests.
 async fn idle(run: &mut Run<'_>, shown: &mut [Shown; 2]) -> anyhow::Result<()> {
-    sleep(IDLE).await;
+    sleep(run.scaled_time(IDLE)).await;
     let mut before = Vec::new();
     for system in SYSTEMS {
         before.push(machine::cpu_of(&run.bed.side(system).pids)?);
     }
-    sleep(IDLE).await;
+    sleep(run.scaled_time(IDLE)).await;
     for ((system, shown), before) in SYSTEMS.iter().zip(shown).zip(before) {
         let side = run.bed.side(*system);
-        shown.idle_cores = (machine::cpu_of(&side.pids)? - before) / IDLE.as_secs_f64();
+        shown.idle_cores = (machine::cpu_of(&side.pids)? - before) / run.scaled_time(IDLE).as_secs_f64();
         shown.full_kib = machine::memory_kib(&side.pids, "VmRSS")?;
         shown.open_files = machine::open_files(&side.pids)? as f64;
     }
@@ -220,10 +220,10 @@ pub(super) async fn connections(run: &mut Run<'_>) -> anyhow::Result<()> {
             open.push(introduced(&endpoint)?);
         }
         shown.start_ms = start.elapsed().as_secs_f64() * 1000.0 / count as f64;
-        sleep(IDLE).await;
+        sleep(run.scaled_time(IDLE)).await;
         let before = machine::cpu_of(&side.pids)?;
-        sleep(IDLE).await;
-        shown.idle_cores = (machine::cpu_of(&side.pids)? - before) / IDLE.as_secs_f64();
+        sleep(run.scaled_time(IDLE)).await;
+        shown.idle_cores = (machine::cpu_of(&side.pids)? - before) / run.scaled_time(IDLE).as_secs_f64();
         shown.full_kib = machine::memory_kib(&side.pids, "VmRSS")?;
     }
     let what = |text: &str| format!("{text}, {count} idle connections");

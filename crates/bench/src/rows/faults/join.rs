@@ -43,19 +43,21 @@ struct Shown {
 }
 
 pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
-    for lack in [Lack::All, Lack::Missed] {
-        let mut shown = vec![Shown::default(); ENTRIES.len()];
+    let (entries, mib) = (run.entries(&ENTRIES), run.scaled(BEHIND_MIB));
+    for (lack, who) in [(Lack::All, "an emptied replica"), (Lack::Missed, "a replica that was down")] {
+        if run.skips(who) {
+            continue;
+        }
+        let mut shown = vec![Shown::default(); entries.len()];
         // One round takes minutes.
         for _ in 0..rounds(run, run.options.passes.div_ceil(4)) {
-            for (entry, shown) in ENTRIES.iter().zip(&mut shown) {
+            for (entry, shown) in entries.iter().zip(&mut shown) {
                 join_once(run, entry, lack, shown).await.with_context(|| entry.name)?;
             }
         }
-        let mib = run.scaled(BEHIND_MIB);
-        let who = if lack == Lack::All { "an emptied replica" } else { "a replica that was down" };
         let what = |text: &str| format!("{text}, {who} that lacks {mib} MiB, producer at 10 MiB/s");
         let values = |of: fn(&Shown) -> &Vec<f64>| {
-            named(&shown.iter().map(|shown| of(shown).clone()).collect::<Vec<_>>())
+            named(&entries, &shown.iter().map(|shown| of(shown).clone()).collect::<Vec<_>>())
         };
         run.report.rate(row, &what("MiB/s from its first byte until it is in sync"), &values(|s| &s.rate))?;
         let whole = what("s from its start until it is in sync");
@@ -100,7 +102,7 @@ async fn join_once(run: &mut Run<'_>, entry: &Entry, lack: Lack, shown: &mut Sho
     let producer = Steady::start(&impatient(side.endpoints()?), &at(&topic, 0)?, RATE);
     sleep(WARM).await;
     let alone = Instant::now();
-    sleep(ALONE).await;
+    sleep(run.scaled_time(ALONE)).await;
     let (before, start) = (log_bytes(&files), Instant::now());
     run.bed.start_again(system, victim)?;
     let first = first_byte(&files, before).await?;

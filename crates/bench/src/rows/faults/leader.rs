@@ -32,9 +32,10 @@ struct Gaps {
 }
 
 pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
-    let mut gaps = vec![Gaps::default(); ENTRIES.len()];
+    let entries = run.entries(&ENTRIES);
+    let mut gaps = vec![Gaps::default(); entries.len()];
     for _ in 0..rounds(run, 2) {
-        for (entry, gaps) in ENTRIES.iter().zip(&mut gaps) {
+        for (entry, gaps) in entries.iter().zip(&mut gaps) {
             kill_once(run, entry, gaps).await.with_context(|| entry.name)?;
         }
     }
@@ -47,13 +48,14 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         )
     };
     let (p50, p99, max) = (what("p50"), what("p99"), what("the last"));
-    let values =
-        |of: fn(&Gaps) -> &Vec<f64>| named(&gaps.iter().map(|gaps| of(gaps).clone()).collect::<Vec<_>>());
+    let values = |of: fn(&Gaps) -> &Vec<f64>| {
+        named(&entries, &gaps.iter().map(|gaps| of(gaps).clone()).collect::<Vec<_>>())
+    };
     run.report.figure(row, &p50, &values(|gaps| &gaps.p50))?;
     run.report.figure(row, &p99, &values(|gaps| &gaps.p99))?;
     run.report.figure(row, &max, &values(|gaps| &gaps.max))?;
     println!("| {row} | {led} partitions lost their leaders; {acknowledged} records were acknowledged |");
-    for (entry, gaps) in ENTRIES.iter().zip(&gaps) {
+    for (entry, gaps) in entries.iter().zip(&gaps) {
         match gaps.findings.as_slice() {
             [] => println!("| {row} | {}: all of them are there, once |", entry.name),
             [first, ..] => {

@@ -127,18 +127,18 @@ async fn wait_led(
 
 /// Both at the same time: who is idle does not disturb the other, and bytes are counted by connection.
 async fn idle(run: &mut Run<'_>, row: &'static str, partitions: u64) -> anyhow::Result<()> {
-    sleep(SETTLE).await;
+    sleep(run.scaled_time(SETTLE)).await;
     let mut before = Vec::new();
     for system in SYSTEMS {
         let pids = run.bed.side(system).pids;
         before.push((machine::cpu_of(&pids)?, sockets::bytes(&run.bed.ports(system))?));
     }
-    sleep(IDLE).await;
+    sleep(run.scaled_time(IDLE)).await;
     let (mut cores, mut network) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
     let mut memory = [Vec::new(), Vec::new()];
     for (index, (system, (cpu, bytes))) in SYSTEMS.into_iter().zip(before).enumerate() {
         let pids = run.bed.side(system).pids;
-        let seconds = IDLE.as_secs_f64();
+        let seconds = run.scaled_time(IDLE).as_secs_f64();
         cores[index].push((machine::cpu_of(&pids)? - cpu) / seconds);
         let bytes = sockets::bytes(&run.bed.ports(system))?.saturating_sub(bytes);
         network[index].push(bytes as f64 / 1024.0 / seconds);

@@ -55,9 +55,9 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         what("p99 of the producer from the pause until then"),
         what("of the producer's slowest record from the pause until then"),
     );
-    run.report.figure(row, &until, &named(&shown.return_ms))?;
-    run.report.figure(row, &p99, &named(&shown.p99_ms))?;
-    run.report.figure(row, &max, &named(&shown.max_ms))
+    run.report.figure(row, &until, &named(&ENTRIES, &shown.return_ms))?;
+    run.report.figure(row, &p99, &named(&ENTRIES, &shown.p99_ms))?;
+    run.report.figure(row, &max, &named(&ENTRIES, &shown.max_ms))
 }
 
 /// Both systems pause at the same time, as a pause costs no work; they go on one after the other.

@@ -33,8 +33,9 @@ pub(in crate::rows) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow
     );
     run.add_table(row, what, Tool::Perf, Figures::Latency, lines)?;
     let mut sustained = Vec::new();
-    for entry in &ENTRIES {
-        sustained.push((entry.name, vec![highest(run, entry).await?]));
+    for entry in &run.entries(&ENTRIES) {
+        let found = run.on_new_topic(entry, PARTITIONS, |run, side, topic| highest(run, entry, side, topic));
+        sustained.push((entry.name, vec![found.await?]));
     }
     let what = format!(
         "MiB/s of the highest rate that is sustained (p99 at most {P99_MAX_MS} ms), growing by {STEP} from {RATE} records/s, {} s each",
@@ -44,26 +45,15 @@ pub(in crate::rows) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow
 }
 
 async fn sample(run: &mut Run<'_>, entry: &Entry) -> anyhow::Result<Sample> {
-    let (topic, side) = create(run, entry).await?;
-    let sample = load(run, RATE).run(run.tools, &side, &topic)?;
-    run.bed.delete(entry.system, &topic).await?;
-    Ok(sample)
-}
-
-async fn create(run: &mut Run<'_>, entry: &Entry) -> anyhow::Result<(String, Side)> {
-    let (topic, side) = (run.topic_name(), run.bed.side(entry.system));
-    side.create(&topic, PARTITIONS, entry.replicas, entry.topic).await?;
-    side.settled(&topic, usize::try_from(entry.replicas)?).await?;
-    Ok((topic, side))
+    run.on_new_topic(entry, PARTITIONS, |run, side, topic| load(run, RATE).run(run.tools, side, topic)).await
 }
 
 /// The throughput in MiB/s at the highest sustained rate; zero if not even the first one was.
-async fn highest(run: &mut Run<'_>, entry: &Entry) -> anyhow::Result<f64> {
-    let (topic, side) = create(run, entry).await?;
+fn highest(run: &Run<'_>, entry: &Entry, side: &Side, topic: &str) -> anyhow::Result<f64> {
     let (mut rate, mut highest) = (RATE, 0.0);
     for _ in 0..TRIES_MAX {
         // If a system cannot keep up, requests may time out, which fails the load.
-        let sample = match load(run, rate).run(run.tools, &side, &topic) {
+        let sample = match load(run, rate).run(run.tools, side, topic) {
             Ok(sample) => sample,
             Err(error) if highest > 0.0 => {
                 eprintln!("{} at {rate} records/s: {error:#}", entry.name);
@@ -78,6 +68,5 @@ async fn highest(run: &mut Run<'_>, entry: &Entry) -> anyhow::Result<f64> {
         highest = sample.mib_per_second;
         rate *= STEP;
     }
-    run.bed.delete(entry.system, &topic).await?;
     Ok(highest)
 }
