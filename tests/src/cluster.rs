@@ -206,13 +206,9 @@ impl Cluster {
             voters.join(","),
             self.home(id).join("data").display(),
         );
-        let fill = |value: &str| {
-            let value = value.replace("{node}", &id.to_string()).replace("{client}", &client.to_string());
-            value.replace("{controller}", &controller.to_string())
-        };
         for (name, value) in &spec.settings {
             // Writing to a string does not fail.
-            let _ = writeln!(text, "{name}={}", fill(value));
+            let _ = writeln!(text, "{name}={}", fill(value, id, client, controller));
         }
         text
     }
@@ -361,6 +357,12 @@ impl Cluster {
     fn check_alive(&mut self) -> Result<(), HarnessError> {
         self.nodes.values_mut().try_for_each(NodeProcess::check_alive)
     }
+}
+
+/// Replaces the placeholders in the value of a setting by a node's id and ports.
+pub(crate) fn fill(value: &str, id: u16, client: u16, controller: u16) -> String {
+    let value = value.replace("{node}", &id.to_string()).replace("{client}", &client.to_string());
+    value.replace("{controller}", &controller.to_string())
 }
 
 /// Waits until no other test of this machine runs a cluster, in this process or another.

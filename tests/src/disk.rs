@@ -41,6 +41,7 @@ const KEEP: &str = "trap '' INT TERM HUP; read -r _; umount --lazy -- \"$1\"";
 pub struct Disk {
     image: PathBuf,
     at: PathBuf,
+    options: &'static str,
     /// Unmounts when its standard input ends.
     keeper: Child,
 }
@@ -51,21 +52,27 @@ impl Disk {
     /// # Errors
     /// [`HarnessError::Io`] without the rights of root, and if ext4 or loop devices are not to be had.
     pub fn make(image: PathBuf, at: PathBuf) -> Result<Self, HarnessError> {
-        let file = File::create(&image).and_then(|file| file.set_len(SIZE));
-        file.map_err(HarnessError::io(format!("make {}", image.display())))?;
-        run(administration("mkfs.ext4").args(["-q", "-F"]).arg(&image))?;
+        format(&image, SIZE)?;
+        Self::of_image(image, at, OPTIONS)
+    }
+
+    /// Mounts the file system in `image` with these options of `mount`, on the directory `at`, which is made for it.
+    ///
+    /// # Errors
+    /// As [`make`](Self::make).
+    pub fn of_image(image: PathBuf, at: PathBuf, options: &'static str) -> Result<Self, HarnessError> {
         fs::create_dir_all(&at).map_err(HarnessError::io("make a directory to mount on"))?;
         let mut keep = Command::new("sh");
         keep.args(["-c", KEEP, "sh"]).arg(&at).stdin(Stdio::piped());
         keep.stdout(Stdio::null()).stderr(Stdio::null());
         let keeper = keep.spawn().map_err(HarnessError::io("start a disk's keeper"))?;
-        let disk = Self { image, at, keeper };
+        let disk = Self { image, at, options, keeper };
         disk.mount()?;
         Ok(disk)
     }
 
     fn mount(&self) -> Result<(), HarnessError> {
-        run(administration("mount").args(["-t", "ext4", "-o", OPTIONS]).arg(&self.image).arg(&self.at))
+        run(administration("mount").args(["-t", "ext4", "-o", self.options]).arg(&self.image).arg(&self.at))
     }
 
     /// Unmounts the disk and mounts it again, after its power was cut and all processes that used it have ended.
@@ -89,6 +96,16 @@ impl Drop for Disk {
         // The process ends by itself. If it cannot unmount, the directory remains.
         let _ = self.keeper.wait();
     }
+}
+
+/// Makes an ext4 file system of `size` bytes in the sparse file `image`.
+///
+/// # Errors
+/// [`HarnessError::Io`] if the file cannot be written, or without `mkfs.ext4`.
+pub fn format(image: &Path, size: u64) -> Result<(), HarnessError> {
+    let file = File::create(image).and_then(|file| file.set_len(size));
+    file.map_err(HarnessError::io(format!("make {}", image.display())))?;
+    run(administration("mkfs.ext4").args(["-q", "-F"]).arg(image))
 }
 
 /// Simulates a power cut: kills the processes with these ids, and loses all unflushed data on the disks. The disks

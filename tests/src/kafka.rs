@@ -9,7 +9,7 @@ use klamm_client::{Admin, ClientOptions, Cluster as Client, Endpoint};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::cluster::{HarnessError, wait_for};
+use crate::cluster::{HarnessError, fill, wait_for};
 use crate::ports;
 use crate::tools::Jars;
 
@@ -56,7 +56,7 @@ impl KafkaSpec {
         Self { nodes, machine_options, settings: Vec::new() }
     }
 
-    /// With one more setting.
+    /// With one more setting, whose value may have the placeholders of [`ClusterSpec::with`](crate::cluster::ClusterSpec::with).
     #[must_use]
     pub fn with(mut self, name: &str, value: &str) -> Self {
         self.settings.push((name.to_owned(), value.to_owned()));
@@ -249,7 +249,7 @@ impl Kafka {
             self.data(id).display(),
         );
         for (name, value) in &self.spec.settings {
-            text += &format!("{name}={value}\n");
+            text += &format!("{name}={}\n", fill(value, id, client, controller));
         }
         text
     }

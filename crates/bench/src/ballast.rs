@@ -31,7 +31,8 @@ impl Ballast {
         if !is_wanted {
             return Ok(Self { file: None, end: 0 });
         }
-        let file = tempfile::tempfile().context("make the file that fills the memory")?;
+        let file =
+            tempfile::tempfile_in(std::env::temp_dir()).context("make the file that fills the memory")?;
         let len = machine::meminfo_kib("MemTotal")? << 10;
         file.set_len(len).context("make the file that fills the memory")?;
         Ok(Self { file: Some(file), end: 0 })

@@ -13,6 +13,7 @@ mod ballast;
 mod bare;
 mod bed;
 mod chosen;
+mod disk;
 mod load;
 mod machine;
 mod ratio;
@@ -41,6 +42,9 @@ enum Verb {
     /// A part of the bare work
     #[command(subcommand)]
     Bare(bare::Bare),
+    /// The server of a slow disk
+    #[command(hide = true)]
+    Device(disk::device::Limits),
 }
 
 /// The rows to measure, and the number of passes.
@@ -82,6 +86,8 @@ pub(crate) struct Options {
     /// Do not fill the free memory before each pass
     #[arg(long)]
     no_fill: bool,
+    #[command(flatten)]
+    disk: disk::device::Limits,
     /// The file for all samples, as lines of JSON
     #[arg(long, value_name = "FILE", default_value = "target/bench.jsonl")]
     samples: PathBuf,
@@ -101,6 +107,7 @@ fn main() -> ExitCode {
             Ok(())
         }
         Some(Verb::Bare(part)) => part.run(),
+        Some(Verb::Device(limits)) => disk::device::serve(limits),
         None => rows::run(&arguments.options),
     };
     match done {

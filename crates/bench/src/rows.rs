@@ -23,6 +23,7 @@ pub(crate) use self::turns::{Contender, FirstPass};
 use crate::Options;
 use crate::ballast::Ballast;
 use crate::bed::{Bed, BedSpec, Side};
+use crate::disk::{self, SlowDisk};
 use crate::load::{Tool, Tools};
 use crate::report::{Figures, Line, Report, Table};
 
@@ -169,6 +170,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let rows = chosen(options)?;
     ensure!(options.passes > 0 && options.scale > 0.0, "nothing would be measured");
     raise_open_files()?;
+    // Dropped last, after the clusters that have their files on it.
+    let _disk = options.disk.is_slow().then(|| SlowDisk::set_up(&options.disk)).transpose()?;
     let has_kafka = !options.without.contains(&Contender::Kafka);
     let needs = |tool| options.tools.contains(&tool) && rows.iter().any(|row| row.work.uses(tool));
     let tools = Tools::find(needs(Tool::Librdkafka), has_kafka || needs(Tool::Java))?;
@@ -178,6 +181,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let start = Instant::now();
     ballast.fill()?;
     print_time("filling the memory", start);
+    disk::measure(&options.disk, &mut report)?;
     for rows in rows.chunk_by(|one, next| one.nodes == next.nodes) {
         let Some(first) = rows.first() else { continue };
         let spec = BedSpec {

@@ -1,0 +1,134 @@
+//! The disk on which the contenders keep their data: a slow one on request, and what it does without a broker.
+//!
+//! A slow disk is ext4 on a loop device, whose file is served through FUSE by a process that delays requests
+//! ([`device`]). The limits of cgroups cannot do this: they cannot delay a sync, and those of version 1 miss the kernel's
+//! writeback, which is how Kafka's data reaches the disk.
+
+pub(crate) mod device;
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::thread::sleep;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, ensure};
+use klamm_tests::disk::{self, Disk};
+use tempfile::TempDir;
+use tokio::time::Instant;
+
+use self::device::Limits;
+use crate::load::paced::bare_sync;
+use crate::report::Report;
+
+/// Enough for every row. The file takes only as much as was written.
+const SIZE: u64 = 16 << 30;
+/// By default, ext4 flushes the device before and after a commit. With these it flushes once, so that every `fdatasync`
+/// takes the same time, whether the file has grown or not. Nothing is written in the background to a new file system.
+const EXT4_OPTIONS: &str = "loop,data=writeback,journal_async_commit,noinit_itable";
+/// The root of the FUSE mount is a regular file, and the connection is the standard input of `mount`.
+const FUSE_OPTIONS: &str = "fd=0,rootmode=100000,user_id=0,group_id=0";
+const REMOVAL_TIME_MAX: Duration = Duration::from_secs(60);
+const WRITE_TIME: Duration = Duration::from_secs(1);
+const MIB_PER_SYNC: u32 = 16;
+const SYNCS: u64 = 200;
+
+/// A slow disk that holds all temporary directories of this process. It is removed with this value, or when the process
+/// dies.
+pub(crate) struct SlowDisk {
+    mounted: Option<Disk>,
+    /// Ends when the loop device releases its file, which is when the file system is unmounted.
+    server: Option<Child>,
+    directory: TempDir,
+}
+
+impl SlowDisk {
+    pub(crate) fn set_up(limits: &Limits) -> anyhow::Result<Self> {
+        Self::try_set_up(limits).map_err(|error| {
+            let reason = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+            anyhow!("cannot set up a slow disk, which needs root, FUSE, loop devices and mkfs.ext4: {reason}")
+        })
+    }
+
+    fn try_set_up(limits: &Limits) -> anyhow::Result<Self> {
+        let fuse = File::options().read(true).write(true).open("/dev/fuse");
+        let fuse = fuse.map_err(|error| anyhow!("/dev/fuse: {error}"))?;
+        let mut slow =
+            Self { mounted: None, server: None, directory: TempDir::with_prefix("klamm-bench-disk-")? };
+        let [image, device, at] = ["image", "device", "disk"].map(|name| slow.directory.path().join(name));
+        disk::format(&image, SIZE)?;
+        let stored = File::options().read(true).write(true).open(&image)?;
+        fs::remove_file(&image)?;
+        File::create(&device)?;
+        let mut mount = Command::new("mount");
+        mount.args(["--internal-only", "--no-canonicalize", "-t", "fuse", "-o", FUSE_OPTIONS, "klamm-bench"]);
+        run(mount.arg(&device).stdin(fuse.try_clone()?))?;
+        let mounted = slow
+            .serve(limits, fuse, stored)
+            .and_then(|()| Ok(Disk::of_image(device.clone(), at, EXT4_OPTIONS)?));
+        // From here on, only the loop device keeps the FUSE mount alive.
+        run(Command::new("umount").args(["--lazy", "--no-canonicalize"]).arg(&device))?;
+        let at = slow.mounted.insert(mounted?).at();
+        tempfile::env::override_temp_dir(at).map_err(|_| anyhow!("there is a slow disk already"))?;
+        Ok(slow)
+    }
+
+    /// The server is a process of its own, and does not get the terminal's signals: a process that dies in the middle of
+    /// a write to the disk still needs the response.
+    fn serve(&mut self, limits: &Limits, fuse: File, stored: File) -> anyhow::Result<()> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.arg("device").args(limits.arguments()).process_group(0);
+        self.server = Some(command.stdin(fuse).stdout(stored).spawn()?);
+        Ok(())
+    }
+}
+
+impl Drop for SlowDisk {
+    fn drop(&mut self) {
+        self.mounted = None;
+        let start = Instant::now();
+        while self.server.as_mut().is_some_and(|server| matches!(server.try_wait(), Ok(None))) {
+            if start.elapsed() > REMOVAL_TIME_MAX {
+                eprintln!("the slow disk is still in use; it is removed when its last file is closed");
+                return;
+            }
+            sleep(Duration::from_millis(10));
+        }
+    }
+}
+
+fn run(command: &mut Command) -> anyhow::Result<()> {
+    let name = command.get_program().display().to_string();
+    let output = command.stdout(Stdio::null()).output().map_err(|error| anyhow!("{name}: {error}"))?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
+}
+
+/// Reports the write rate and the sync times of the disk that has the temporary directories.
+pub(crate) fn measure(limits: &Limits, report: &mut Report) -> anyhow::Result<()> {
+    let directory = TempDir::new()?;
+    let file = directory.path().join("bare");
+    let sync = bare_sync(&file, SYNCS, 1_000.0)?;
+    let rate = write_rate(&file).context("write to the disk")?;
+    for (what, value) in [
+        (format!("MB/s of appends, with an fdatasync every {MIB_PER_SYNC} MiB"), Some(rate)),
+        ("p50 ms of an append of 4 KiB with its fdatasync".to_owned(), sync.p50_ms),
+        ("p99 ms of an append of 4 KiB with its fdatasync".to_owned(), sync.p99_ms),
+    ] {
+        report.figure("disk", &format!("{limits}: {what}"), &[("bare", Vec::from_iter(value))])?;
+    }
+    Ok(())
+}
+
+/// In MB/s.
+fn write_rate(path: &Path) -> std::io::Result<f64> {
+    let (mut file, block) = (File::create(path)?, vec![b'.'; 1 << 20]);
+    let start = Instant::now();
+    while start.elapsed() < WRITE_TIME {
+        (0..MIB_PER_SYNC).try_for_each(|_| file.write_all(&block))?;
+        file.sync_data()?;
+    }
+    Ok(file.metadata()?.len() as f64 / 1e6 / start.elapsed().as_secs_f64())
+}

@@ -1,0 +1,186 @@
+//! A FUSE file system of one file, which responds as late as a slow disk would.
+//!
+//! It serves one request at a time. The data is kept in another file that is never synced, so the real disk adds nothing
+//! to the delays. The messages are those of `linux/fuse.h`, version 7.31.
+
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::FileExt as _;
+use std::thread::sleep;
+use std::time::Duration;
+
+use anyhow::Context;
+use rustix::io::Errno;
+use tokio::time::Instant;
+
+const FORGET: u32 = 2;
+const GETATTR: u32 = 3;
+const OPEN: u32 = 14;
+const READ: u32 = 15;
+const WRITE: u32 = 16;
+const FSYNC: u32 = 20;
+const INIT: u32 = 26;
+const INTERRUPT: u32 = 36;
+const BATCH_FORGET: u32 = 42;
+/// The lengths of `fuse_in_header`, `fuse_write_in` and `fuse_out_header`.
+const IN_HEADER: usize = 40;
+const WRITE_HEADER: usize = 40;
+const OUT_HEADER: usize = 16;
+const BIG_WRITES: u32 = 1 << 5;
+const MAX_PAGES: u32 = 1 << 22;
+/// The file has no page cache, so that every write of the loop device arrives at once.
+const DIRECT_IO: u32 = 1;
+const PAGE: u32 = 4096;
+const WRITE_LEN_MAX: u32 = 1 << 20;
+/// How much idle time later transfers may use up. It makes up for late wake-ups, which would lower the rate.
+const CREDIT_MAX: Duration = Duration::from_millis(2);
+
+/// What makes a disk slow.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
+pub(crate) struct Limits {
+    /// Keep all data on a disk that transfers this many MB per second
+    #[arg(long, value_name = "MB_PER_S", value_parser = clap::value_parser!(u32).range(1..))]
+    disk_rate: Option<u32>,
+    /// Keep all data on a disk whose sync takes this many milliseconds
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    disk_sync: Option<u32>,
+}
+
+impl Limits {
+    pub(crate) fn is_slow(&self) -> bool {
+        *self != Self::default()
+    }
+
+    pub(super) fn arguments(&self) -> impl Iterator<Item = String> {
+        let rate = self.disk_rate.map(|rate| format!("--disk-rate={rate}"));
+        rate.into_iter().chain(self.disk_sync.map(|ms| format!("--disk-sync={ms}")))
+    }
+
+    /// When a transfer of `len` bytes ends, which arrives `now` at a disk whose last one ended at `last_end`.
+    fn transfer_end(&self, last_end: Instant, now: Instant, len: u32) -> Instant {
+        let Some(rate) = self.disk_rate else { return now };
+        last_end.max(now - CREDIT_MAX) + Duration::from_nanos(u64::from(len) * 1_000 / u64::from(rate))
+    }
+}
+
+impl std::fmt::Display for Limits {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match (self.disk_rate, self.disk_sync) {
+            (None, None) => write!(f, "the disk as it is"),
+            (Some(rate), None) => write!(f, "a disk of {rate} MB/s"),
+            (None, Some(ms)) => write!(f, "a disk that syncs in {ms} ms"),
+            (Some(rate), Some(ms)) => write!(f, "a disk of {rate} MB/s that syncs in {ms} ms"),
+        }
+    }
+}
+
+/// Serves the FUSE connection on the standard input with the file on the standard output, until it is unmounted.
+pub(crate) fn serve(limits: Limits) -> anyhow::Result<()> {
+    let mut fuse = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let stored = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    // A disk waits neither for a processor nor for the writeback of others. Without the rights, it is only less exact.
+    let _ = rustix::process::setpriority_process(None, -20);
+    let _ = rustix::process::configure_io_flusher_behavior(true);
+    let mut device = Device { stored, limits, last_end: Instant::now() };
+    let (mut request, mut response) = (vec![0; (WRITE_LEN_MAX + PAGE) as usize], Vec::new());
+    loop {
+        let served = fuse.read(&mut request).and_then(|len| {
+            device.respond(request.get(..len).unwrap_or_default(), &mut response)?;
+            fuse.write_all(&response)
+        });
+        let Err(error) = served else { continue };
+        match Errno::from_io_error(&error) {
+            Some(Errno::NODEV | Errno::CONNABORTED) => return Ok(()),
+            // The request was cancelled.
+            Some(Errno::NOENT | Errno::INTR) => {}
+            _ => return Err(error).context("serve the slow disk"),
+        }
+    }
+}
+
+struct Device {
+    stored: File,
+    limits: Limits,
+    /// When the last transfer ended.
+    last_end: Instant,
+}
+
+impl Device {
+    /// Leaves `response` empty if the request has none.
+    fn respond(&mut self, request: &[u8], response: &mut Vec<u8>) -> io::Result<()> {
+        response.clear();
+        let opcode = u32::from_ne_bytes(field(request, 4)?);
+        if matches!(opcode, FORGET | BATCH_FORGET | INTERRUPT) {
+            return Ok(());
+        }
+        response.resize(OUT_HEADER, 0);
+        let mut code = 0;
+        if let Err(error) = self.execute(opcode, request.get(IN_HEADER..).unwrap_or_default(), response) {
+            response.truncate(OUT_HEADER);
+            code = -Errno::from_io_error(&error).unwrap_or(Errno::IO).raw_os_error();
+        }
+        let (len, id) = (response.len() as u32, field::<8>(request, 8)?);
+        response.splice(..OUT_HEADER, [&len.to_ne_bytes()[..], &code.to_ne_bytes(), &id].concat());
+        Ok(())
+    }
+
+    /// Appends the result to `out`.
+    fn execute(&mut self, opcode: u32, body: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
+        let put =
+            |out: &mut Vec<u8>, words: &[u32]| out.extend(words.iter().flat_map(|word| word.to_ne_bytes()));
+        match opcode {
+            // `fuse_init_out`: version, read-ahead, flags, background limits, largest write, time granularity, pages.
+            INIT => {
+                put(out, &[7, 31, 0, BIG_WRITES | MAX_PAGES, 0, WRITE_LEN_MAX, 0]);
+                out.extend(((WRITE_LEN_MAX / PAGE) as u16).to_ne_bytes());
+                out.resize(OUT_HEADER + 64, 0);
+            }
+            // `fuse_attr_out`: validity, inode, size, blocks, times; then nanoseconds, mode, links, and the rest.
+            GETATTR => {
+                let wide = [0, 0, 1, self.stored.metadata()?.len(), 0, 0, 0, 0];
+                out.extend(wide.into_iter().flat_map(u64::to_ne_bytes));
+                put(out, &[0, 0, 0, 0o100_600, 1, 0, 0, 0, PAGE, 0]);
+            }
+            OPEN => put(out, &[0, 0, DIRECT_IO, 0]),
+            READ | WRITE => {
+                let (offset, len) =
+                    (u64::from_ne_bytes(field(body, 8)?), u32::from_ne_bytes(field(body, 16)?));
+                self.last_end = self.limits.transfer_end(self.last_end, Instant::now(), len);
+                if opcode == READ {
+                    out.resize(OUT_HEADER + len as usize, 0);
+                    self.stored.read_exact_at(out.split_at_mut(OUT_HEADER).1, offset)?;
+                } else {
+                    self.stored.write_all_at(body.get(WRITE_HEADER..).unwrap_or_default(), offset)?;
+                    put(out, &[len, 0]);
+                }
+                sleep(self.last_end.saturating_duration_since(Instant::now()));
+            }
+            FSYNC => sleep(Duration::from_millis(self.limits.disk_sync.map_or(0, u64::from))),
+            _ => return Err(Errno::NOSYS.into()),
+        }
+        Ok(())
+    }
+}
+
+fn field<const N: usize>(bytes: &[u8], at: usize) -> io::Result<[u8; N]> {
+    let field = bytes.get(at..).and_then(<[u8]>::first_chunk).copied();
+    field.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transfers_take_their_time_and_idle_time_is_not_saved_up() {
+        let limits = Limits { disk_rate: Some(100), disk_sync: None };
+        let (start, ms) = (Instant::now(), Duration::from_millis);
+        let first = limits.transfer_end(start, start, 1_000_000);
+        assert_eq!(first, start + ms(10));
+        // A wake-up that is a little late does not lower the rate.
+        assert_eq!(limits.transfer_end(first, first + ms(1), 1_000_000), start + ms(20));
+        assert_eq!(limits.transfer_end(first, start + ms(1_000), 1_000_000), start + ms(1_010) - CREDIT_MAX);
+        assert_eq!(Limits::default().transfer_end(start, first, 1_000_000), first);
+    }
+}
