@@ -16,9 +16,11 @@ use klamm_tests::tools::Jars;
 use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
 use tokio::time::{Instant, sleep};
 
+use self::security::{Access, SUPER_USER, SecuredListener, Security};
 use crate::chosen::IfChosen;
 
 pub(crate) mod nodes;
+pub(crate) mod security;
 
 /// Kafka uses the broker's value, whatever the topic's setting is.
 const DELETE_DELAY: (&str, &str) = ("log.segment.delete.delay.ms", "100");
@@ -45,6 +47,7 @@ pub(crate) enum System {
 /// The clusters to start.
 pub(crate) struct BedSpec<'a> {
     pub(crate) nodes: u16,
+    pub(crate) security: Option<Security>,
     pub(crate) kafka: Option<&'a Jars>,
     /// The program of another build of Klamm.
     pub(crate) baseline: Option<&'a Path>,
@@ -55,6 +58,7 @@ pub(crate) struct Bed {
     pub(crate) klamm: Cluster,
     baseline: IfChosen<Cluster>,
     pub(crate) kafka: IfChosen<Kafka>,
+    secured: Option<SecuredListener>,
     pub(crate) nodes: u16,
 }
 
@@ -63,6 +67,8 @@ pub(crate) struct Side {
     pub(crate) bootstrap: String,
     pub(crate) pids: Vec<u32>,
     pub(crate) admin: Admin,
+    /// Where load generators connect instead of `bootstrap`, if the cluster is secured.
+    pub(crate) secured: Option<Access>,
 }
 
 impl Bed {
@@ -80,6 +86,13 @@ impl Bed {
         for (name, value) in [REBALANCE_DELAY, ASSIGNMENT_INTERVAL, DELETE_DELAY] {
             (ours, theirs) = (ours.with(name, value), theirs.with(name, value));
         }
+        let secured = spec.security.map(|security| SecuredListener::new(security, nodes)).transpose()?;
+        if let Some(secured) = &secured {
+            let settings =
+                |system| secured.settings(system).into_iter().map(|(name, value)| (name.to_owned(), value));
+            ours.settings.extend(settings(System::Klamm));
+            theirs.settings.extend(settings(System::Kafka));
+        }
         // First, because it waits until no test runs a cluster.
         let klamm = Cluster::start(&ours).await.context("start Klamm")?;
         let (mut baseline, mut kafka) = (None, None);
@@ -90,12 +103,14 @@ impl Bed {
         if let Some(jars) = spec.kafka {
             kafka = Some(Kafka::start(jars, &theirs).await.context("start Kafka")?);
         }
-        Ok(Self { klamm, baseline: IfChosen(baseline), kafka: IfChosen(kafka), nodes })
+        Ok(Self { klamm, baseline: IfChosen(baseline), kafka: IfChosen(kafka), secured, nodes })
     }
 
     pub(crate) fn has(&self, system: System) -> bool {
         match system {
-            System::Klamm | System::Bare => true,
+            System::Klamm => true,
+            // The bare programs have no TLS.
+            System::Bare => !self.is_secured(),
             System::Baseline => self.baseline.is_chosen(),
             System::Kafka => self.kafka.is_chosen(),
         }
@@ -118,7 +133,17 @@ impl Bed {
         if system == System::Baseline { &mut self.baseline } else { &mut self.klamm }
     }
 
+    pub(crate) fn is_secured(&self) -> bool {
+        self.secured.is_some()
+    }
+
     pub(crate) fn side(&mut self, system: System) -> Side {
+        self.side_as(system, SUPER_USER)
+    }
+
+    /// Like [`side`](Self::side), with load generators that log in as `user` if the cluster has logins.
+    pub(crate) fn side_as(&mut self, system: System, user: &str) -> Side {
+        let secured = self.secured.as_ref().map(|secured| secured.access(system, user));
         let (bootstrap, pids) = if system == System::Kafka {
             (self.kafka.bootstrap(), self.kafka.pids())
         } else {
@@ -126,7 +151,7 @@ impl Bed {
             (cluster.bootstrap(), cluster.ids().filter_map(|id| cluster.node(id).pid()).collect())
         };
         let list: Vec<String> = bootstrap.iter().map(Endpoint::to_string).collect();
-        Side { bootstrap: list.join(","), pids, admin: Admin::new(client(bootstrap)) }
+        Side { bootstrap: list.join(","), pids, admin: Admin::new(client(bootstrap)), secured }
     }
 
     /// Deletes a topic, and waits until its files are removed, so that this work does not affect the next
@@ -170,6 +195,16 @@ fn client(bootstrap: Vec<Endpoint>) -> Client {
 }
 
 impl Side {
+    /// The arguments with which `klamm perf` and Kafka's tools connect.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let bootstrap = self.secured.as_ref().map_or(&self.bootstrap, |access| &access.bootstrap);
+        let mut arguments = vec!["--bootstrap-server".to_owned(), bootstrap.clone()];
+        if let Some(access) = &self.secured {
+            arguments.extend(["--command-config".to_owned(), access.properties.display().to_string()]);
+        }
+        arguments
+    }
+
     /// Creates a topic, and waits until its leaders lead.
     pub(crate) async fn create(
         &self,

@@ -17,6 +17,7 @@ pub(crate) mod latency;
 pub(crate) mod paced;
 pub(crate) mod partition_writers;
 pub(crate) mod steady;
+pub(crate) mod streaming;
 
 /// Takes records and prints nothing.
 const NO_OUTPUT: &str = "org.apache.kafka.tools.consumer.NoOpMessageFormatter";
@@ -30,7 +31,7 @@ pub(crate) enum Tool {
     Perf,
     /// `rdkafka_performance`.
     Librdkafka,
-    /// Kafka's `ProducerPerformance` and `ConsumerPerformance`.
+    /// Kafka's Java clients, in its own tools where those can make the load.
     Java,
 }
 
@@ -39,8 +40,13 @@ impl Tool {
         match self {
             Self::Perf => "klamm perf",
             Self::Librdkafka => "rdkafka_performance",
-            Self::Java => "Kafka's perf tools",
+            Self::Java => "Kafka's Java clients",
         }
+    }
+
+    /// Whether it can connect: librdkafka is built without TLS.
+    pub(crate) fn works(self, is_secured: bool) -> bool {
+        !is_secured || self != Self::Librdkafka
     }
 
     /// The fraction of the usual work for this tool: other tools are slower, and run only once.
@@ -251,9 +257,9 @@ impl Produce {
     fn java(&self, tools: &Tools, side: &Side, topic: &str) -> Command {
         let mut command = java(tools, "org.apache.kafka.tools.ProducerPerformance");
         command.args(["--topic", topic, "--num-records", &self.records.to_string(), "--throughput", "-1"]);
+        command.args(side.arguments());
         command.args(["--record-size", &self.record_size.to_string(), "--command-property"]);
         command.args([
-            format!("bootstrap.servers={}", side.bootstrap),
             format!("acks={}", self.acks_number()),
             format!("batch.size={}", self.batch_size),
             format!("compression.type={}", self.codec),
@@ -269,7 +275,7 @@ impl Produce {
 
 fn perf(tools: &Tools, verb: &str, side: &Side, topic: &str) -> Command {
     let mut command = Command::new(&tools.klamm);
-    command.args(["perf", verb, "--json", "--bootstrap-server", &side.bootstrap, "--topic", topic]);
+    command.args(["perf", verb, "--json", "--topic", topic]).args(side.arguments());
     command
 }
 
@@ -304,7 +310,7 @@ impl Consume {
             Tool::Java => {
                 let mut command = java(tools, "org.apache.kafka.tools.consumer.ConsoleConsumer");
                 command.args(["--topic", topic, "--partition", "0", "--offset", "earliest"]);
-                command.args(["--bootstrap-server", &side.bootstrap]);
+                command.args(side.arguments());
                 command.args(["--max-messages", &self.records.to_string()]);
                 command.args(["--formatter", NO_OUTPUT, "--timeout-ms", "30000"]);
                 command

@@ -9,6 +9,7 @@ mod latency;
 mod produce;
 mod replicated;
 mod scale;
+mod security;
 mod transactions;
 mod turns;
 
@@ -22,11 +23,13 @@ use self::turns::{BARE, Entry, KAFKA, KAFKA_SYNCED, KLAMM, KLAMM_CACHED};
 pub(crate) use self::turns::{Contender, FirstPass};
 use crate::Options;
 use crate::ballast::Ballast;
+use crate::bed::security::Security;
 use crate::bed::{Bed, BedSpec, Side};
 use crate::disk::{self, SlowDisk};
 use crate::load::{Tool, Tools};
 use crate::report::{Figures, Line, Report, Table};
 
+const TOPIC_PREFIX: &str = "bench-";
 /// CPU time is counted in ticks of 10 ms, so shorter times say little.
 const WATCH_TIME_MIN: Duration = Duration::from_secs(2);
 
@@ -46,6 +49,7 @@ struct Row {
     id: &'static str,
     what: &'static str,
     nodes: u16,
+    security: Option<Security>,
     work: Work,
 }
 
@@ -77,6 +81,14 @@ enum Work {
     Compaction,
     /// Transactions of one producer.
     Transactions,
+    /// The loads of the OpenMessaging benchmark at their fixed rate.
+    StreamingAtRate,
+    /// The loads of the OpenMessaging benchmark at the highest rate.
+    StreamingAtMost,
+    /// New TLS connections.
+    Handshakes,
+    /// The cost of checking ACLs.
+    Authorisation,
     /// The effects of faults.
     Fault(faults::Fault),
 }
@@ -93,6 +105,10 @@ impl Work {
                 | Self::Keyed
                 | Self::Slow
                 | Self::Shares
+                | Self::StreamingAtRate
+                | Self::StreamingAtMost
+                | Self::Handshakes
+                | Self::Authorisation
                 | Self::Fault(faults::Fault::Leader | faults::Fault::Join)
         )
     }
@@ -102,34 +118,30 @@ impl Work {
         match self {
             Self::Produce(_) | Self::Consume | Self::Latency => true,
             Self::Replicated(cases) => cases.iter().any(|case| case.tools.contains(&tool)),
+            Self::StreamingAtRate | Self::StreamingAtMost => tool == Tool::Java,
             _ => false,
         }
     }
 }
 
-/// Neighbours with the same number of nodes share their clusters.
+/// Neighbours with the same number of nodes and the same security share their clusters.
 const ROWS: &[Row] = &[
-    Row { id: "P1", what: "batches of 1 MiB", nodes: 1, work: Work::Produce(&produce::LARGE) },
-    Row { id: "P2", what: "batches of 16 KiB", nodes: 1, work: Work::Produce(&produce::SMALL) },
-    Row { id: "P3", what: "compressed batches", nodes: 1, work: Work::Produce(&produce::COMPRESSED) },
-    Row { id: "P7", what: "a record per batch", nodes: 1, work: Work::Produce(&produce::SINGLE) },
-    Row {
-        id: "S1",
-        what: "on disk before it is acknowledged",
-        nodes: 1,
-        work: Work::Produce(&produce::SYNCED),
-    },
-    Row { id: "D1", what: "what durability costs", nodes: 1, work: Work::Produce(&produce::DURABLE) },
-    Row { id: "C2", what: "reading all of a topic, from the page cache", nodes: 1, work: Work::Consume },
-    Row { id: "L1", what: "from when a record is due until it is read", nodes: 1, work: Work::Latency },
-    Row { id: "N1", what: "10,000 partitions (with M1 and M2)", nodes: 1, work: Work::Partitions },
-    Row { id: "N3", what: "10,000 idle connections", nodes: 1, work: Work::Connections },
-    Row { id: "G1", what: "groups of 100 members rebalance", nodes: 1, work: Work::Rebalances },
-    Row { id: "G2", what: "10,000 commits of offsets a second", nodes: 1, work: Work::Commits },
-    Row { id: "K1", what: "compaction of 4 GiB", nodes: 1, work: Work::Compaction },
+    single("P1", "batches of 1 MiB", Work::Produce(&produce::LARGE)),
+    single("P2", "batches of 16 KiB", Work::Produce(&produce::SMALL)),
+    single("P3", "compressed batches", Work::Produce(&produce::COMPRESSED)),
+    single("P7", "a record per batch", Work::Produce(&produce::SINGLE)),
+    single("S1", "on disk before it is acknowledged", Work::Produce(&produce::SYNCED)),
+    single("D1", "what durability costs", Work::Produce(&produce::DURABLE)),
+    single("C2", "reading all of a topic, from the page cache", Work::Consume),
+    single("L1", "from when a record is due until it is read", Work::Latency),
+    single("N1", "10,000 partitions (with M1 and M2)", Work::Partitions),
+    single("N3", "10,000 idle connections", Work::Connections),
+    single("G1", "groups of 100 members rebalance", Work::Rebalances),
+    single("G2", "10,000 commits of offsets a second", Work::Commits),
+    single("K1", "compaction of 4 GiB", Work::Compaction),
     // For nodes that have not had any load yet.
-    Row { id: "Z1", what: "memory and start (with Z2)", nodes: 3, work: Work::Footprint },
-    Row { id: "M1", what: "creating topics of three replicas", nodes: 3, work: Work::Topics },
+    replicated("Z1", "memory and start (with Z2)", Work::Footprint),
+    replicated("M1", "creating topics of three replicas", Work::Topics),
     replicated("P4", "three replicas, batches of 1 MiB", Work::Replicated(&replicated::LARGE)),
     replicated("P5", "three replicas, batches of 16 KiB", Work::Replicated(&replicated::SMALL)),
     replicated("P6", "three replicas, 64 partitions", Work::Replicated(&replicated::MANY)),
@@ -139,6 +151,8 @@ const ROWS: &[Row] = &[
     replicated("S1R", "three replicas, all on disk", Work::Replicated(&replicated::SYNCED)),
     replicated("L1R", "three replicas, latency of single records", Work::Slow),
     replicated("L2", "three replicas, latency of batches at 20 % and 50 % of P4", Work::Shares),
+    replicated("O1", "OpenMessaging: 1 to 100 partitions at 50,000 records a second", Work::StreamingAtRate),
+    replicated("O2", "OpenMessaging: 1 to 100 partitions at the highest rate", Work::StreamingAtMost),
     replicated("F1", "the active controller dies", Work::Fault(faults::Fault::Controller)),
     replicated("F2", "a leader dies under load", Work::Fault(faults::Fault::Leader)),
     replicated("F3", "a follower stands still under load", Work::Fault(faults::Fault::Pause)),
@@ -147,16 +161,32 @@ const ROWS: &[Row] = &[
         "an emptied replica, and one that is behind, catch up",
         Work::Fault(faults::Fault::Join),
     ),
-    // The last one, because it leaves a broker of each dead.
+    // The last one of its clusters, because it leaves a broker of each dead.
     replicated(
         "N1R",
         "1,000 and 10,000 partitions of three replicas",
         Work::Fault(faults::Fault::Partitions),
     ),
+    single("P1T", "P1 over TLS", Work::Produce(&produce::LARGE)).with(Security::Tls),
+    single("C2T", "C2 over TLS", Work::Consume).with(Security::Tls),
+    single("H1", "TLS handshakes", Work::Handshakes).with(Security::Tls),
+    replicated("P5T", "P5 over TLS, between the nodes too", Work::Replicated(&replicated::SMALL))
+        .with(Security::Tls),
+    single("A1", "authorisation of a request among 100,000 ACLs", Work::Authorisation).with(Security::Acls),
 ];
 
 const fn replicated(id: &'static str, what: &'static str, work: Work) -> Row {
-    Row { id, what, nodes: 3, work }
+    Row { id, what, nodes: 3, security: None, work }
+}
+
+const fn single(id: &'static str, what: &'static str, work: Work) -> Row {
+    Row { id, what, nodes: 1, security: None, work }
+}
+
+impl Row {
+    const fn with(self, security: Security) -> Self {
+        Self { security: Some(security), ..self }
+    }
 }
 
 pub(crate) fn list() {
@@ -173,7 +203,10 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     // Dropped last, after the clusters that have their files on it.
     let _disk = options.disk.is_slow().then(|| SlowDisk::set_up(&options.disk)).transpose()?;
     let has_kafka = !options.without.contains(&Contender::Kafka);
-    let needs = |tool| options.tools.contains(&tool) && rows.iter().any(|row| row.work.uses(tool));
+    let needs = |tool| {
+        options.tools.contains(&tool)
+            && rows.iter().any(|row| row.work.uses(tool) && tool.works(row.security.is_some()))
+    };
     let tools = Tools::find(needs(Tool::Librdkafka), has_kafka || needs(Tool::Java))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let mut report = Report::open(&tools::workspace().join(&options.samples))?;
@@ -182,12 +215,14 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     ballast.fill()?;
     print_time("filling the memory", start);
     disk::measure(&options.disk, &mut report)?;
-    for rows in rows.chunk_by(|one, next| one.nodes == next.nodes) {
+    for rows in rows.chunk_by(|one, next| (one.nodes, one.security) == (next.nodes, next.security)) {
         let Some(first) = rows.first() else { continue };
         let spec = BedSpec {
             nodes: first.nodes,
+            security: first.security,
             kafka: has_kafka.then(|| &*tools.jars),
-            baseline: options.baseline.as_deref(),
+            // An older build may lack the settings.
+            baseline: options.baseline.as_deref().filter(|_| first.security.is_none()),
         };
         runtime.block_on(async {
             let start = Instant::now();
@@ -258,6 +293,10 @@ impl Run<'_> {
             Work::Commits => groups::commits(self, row.id).await,
             Work::Compaction => compaction::run(self, row.id).await,
             Work::Transactions => transactions::run(self, row.id).await,
+            Work::StreamingAtRate => replicated::streaming::at_fixed_rate(self, row.id).await,
+            Work::StreamingAtMost => replicated::streaming::at_highest_rate(self, row.id).await,
+            Work::Handshakes => security::handshakes(self, row.id).await,
+            Work::Authorisation => security::authorisation(self, row.id).await,
             Work::Fault(fault) => faults::run(self, row.id, fault).await,
         }
     }
@@ -265,7 +304,7 @@ impl Run<'_> {
     /// A name for a topic that there was not yet.
     fn topic_name(&mut self) -> String {
         self.topics += 1;
-        format!("bench-{}", self.topics)
+        format!("{TOPIC_PREFIX}{}", self.topics)
     }
 
     /// A number of operations, reduced by `--scale`.
@@ -276,6 +315,11 @@ impl Run<'_> {
     /// A time for which nodes are watched, reduced by `--scale`.
     fn scaled_time(&self, time: Duration) -> Duration {
         time.mul_f64(self.options.scale.min(1.0)).max(WATCH_TIME_MIN)
+    }
+
+    /// Whether `--tools` names this generator, and it can connect.
+    fn has_tool(&self, tool: Tool) -> bool {
+        self.options.tools.contains(&tool) && tool.works(self.bed.is_secured())
     }
 
     /// Whether `--skip` leaves out the case with this title.
@@ -290,7 +334,7 @@ impl Run<'_> {
         partitions: i32,
         load: impl FnOnce(&Self, &Side, &str) -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
-        let (topic, side) = (self.topic_name(), self.bed.side(entry.system));
+        let (topic, side) = (self.topic_name(), self.bed.side_as(entry.system, entry.user));
         side.create(&topic, partitions, entry.replicas, entry.topic).await?;
         if self.bed.nodes > 1 {
             side.settled(&topic, usize::try_from(entry.replicas)?).await?;

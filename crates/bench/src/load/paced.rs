@@ -1,5 +1,7 @@
 //! Loads by the clock: `klamm perf latency` with batches, `klamm perf keyed`, and the bare disk.
 
+use std::process::Command;
+
 use anyhow::Context;
 
 use super::{Found, Sample, Tools, measured, perf, perf_line, this_program};
@@ -40,13 +42,25 @@ impl Paced {
         ] {
             command.args([name, &value]);
         }
+        PacedSample::measured(&mut command, side, self.record_size, 1)
+    }
+}
+
+impl PacedSample {
+    /// Runs a generator that prints the result of its producer and then that of its consumer, each of at least `records`.
+    pub(super) fn measured(
+        command: &mut Command,
+        side: &Side,
+        record_size: usize,
+        records: u64,
+    ) -> anyhow::Result<Self> {
         let mut second = None;
-        let acknowledged = measured(&mut command, &side.pids, self.record_size, |text| {
-            second = Some(perf_line(text, 1, 1)?);
-            perf_line(text, 0, 1)
+        let acknowledged = measured(command, &side.pids, record_size, |text| {
+            second = Some(perf_line(text, 1, records)?);
+            perf_line(text, 0, records)
         })?;
         let Found { p50_ms, p99_ms, .. } = second.context("no result of the reader")?;
-        Ok(PacedSample { acknowledged, read: Sample { p50_ms, p99_ms, ..acknowledged } })
+        Ok(Self { acknowledged, read: Sample { p50_ms, p99_ms, ..acknowledged } })
     }
 }
 

@@ -9,7 +9,7 @@ use anyhow::{Context, bail};
 use klamm_tests::ports;
 use tokio::time::Instant;
 
-use super::{BARE, Contender, Entry, KAFKA, KLAMM, Run};
+use super::{BARE, Entry, KAFKA, KLAMM, Run};
 use crate::bed::System;
 use crate::load::{Consume, Produce, Sample, Tool, bare_line, measured, this_program};
 use crate::report::Figures;
@@ -34,7 +34,7 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         load.run(Tool::Perf, run.tools, &side, &topic)?;
     }
     let file = run.bed.scratch().join("bare");
-    let has_bare = !run.options.without.contains(&Contender::Bare);
+    let has_bare = run.includes(&BARE);
     write_file(&file, if has_bare { load.records * load.record_size as u64 } else { 0 })?;
     // Nothing is written to the disk while they are read.
     rustix::fs::sync();
@@ -44,7 +44,7 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         (Tool::Librdkafka, &[KLAMM, KAFKA][..]),
         (Tool::Java, &[KLAMM, KAFKA][..]),
     ] {
-        if !run.options.tools.contains(&tool) {
+        if !run.has_tool(tool) {
             continue;
         }
         let passes = if tool == Tool::Perf { run.options.passes } else { run.options.passes.min(3) };

@@ -147,12 +147,8 @@ pub(super) const DURABLE: [Case; 3] = [
 ];
 
 pub(super) async fn run(run: &mut Run<'_>, row: &'static str, cases: &[Case]) -> anyhow::Result<()> {
-    let wanted = run.options.tools.clone();
-    for case in cases.iter().filter(|_| wanted.contains(&Tool::Perf)) {
-        table(run, row, case, Tool::Perf).await?;
-    }
     for case in cases {
-        for tool in case.tools.iter().filter(|tool| wanted.contains(tool)) {
+        for tool in [Tool::Perf].iter().chain(case.tools) {
             table(run, row, case, *tool).await?;
         }
     }
@@ -160,7 +156,7 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str, cases: &[Case]) ->
 }
 
 async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) -> anyhow::Result<()> {
-    if run.skips(case.what) {
+    if !run.has_tool(tool) || run.skips(case.what) {
         return Ok(());
     }
     // Other tools run only once, and cannot use the bare sink.

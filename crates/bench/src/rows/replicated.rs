@@ -2,6 +2,7 @@
 
 pub(super) mod keyed;
 pub(super) mod latency;
+pub(super) mod streaming;
 
 use std::process::Child;
 
@@ -130,9 +131,8 @@ pub(super) const SYNCED: [Case; 3] = [
 ];
 
 pub(super) async fn run(run: &mut Run<'_>, row: &'static str, cases: &[Case]) -> anyhow::Result<()> {
-    let wanted = run.options.tools.clone();
     for case in cases {
-        for tool in [Tool::Perf].iter().chain(case.tools).filter(|tool| wanted.contains(tool)) {
+        for tool in [Tool::Perf].iter().chain(case.tools) {
             table(run, row, case, *tool).await?;
         }
     }
@@ -140,7 +140,7 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str, cases: &[Case]) ->
 }
 
 async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) -> anyhow::Result<()> {
-    if run.skips(case.what) {
+    if !run.has_tool(tool) || run.skips(case.what) {
         return Ok(());
     }
     let is_ours = tool == Tool::Perf;

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::Run;
 use crate::bed::System;
+use crate::bed::security::SUPER_USER;
 use crate::load::{Produce, Sample};
 use crate::report::Line;
 
@@ -41,12 +42,20 @@ pub(super) struct Entry {
     pub(super) system: System,
     pub(super) topic: &'static [(&'static str, &'static str)],
     pub(super) replicas: i16,
+    /// The user of the load generator, if the cluster has logins.
+    pub(super) user: &'static str,
     /// Its name in `--without`.
     pub(super) contender: Option<Contender>,
 }
 
-pub(super) const KLAMM: Entry =
-    Entry { name: "Klamm", system: System::Klamm, topic: &[], replicas: 1, contender: None };
+pub(super) const KLAMM: Entry = Entry {
+    name: "Klamm",
+    system: System::Klamm,
+    topic: &[],
+    replicas: 1,
+    user: SUPER_USER,
+    contender: None,
+};
 pub(super) const KLAMM_CACHED: Entry = Entry {
     name: "Klamm, write.caching=true",
     topic: &[("write.caching", "true")],
@@ -112,10 +121,12 @@ impl Run<'_> {
             let place = all.iter().take_while(|entry| entry.system == System::Klamm).count();
             entries.insert(place, Entry { name: "baseline", system: System::Baseline, ..*first });
         }
-        let is_left_out =
-            |entry: &Entry| entry.contender.is_some_and(|it| self.options.without.contains(&it));
-        entries.retain(|entry| self.bed.has(entry.system) && !is_left_out(entry));
+        entries.retain(|entry| self.includes(entry));
         entries
+    }
+
+    pub(super) fn includes(&self, entry: &Entry) -> bool {
+        self.bed.has(entry.system) && !entry.contender.is_some_and(|it| self.options.without.contains(&it))
     }
 
     /// Lets the [`entries`](Self::entries) of `all` take turns, and returns a line of a table for each.

@@ -46,6 +46,9 @@ pub struct LatencyArgs {
     /// Records per second, by the clock.
     #[arg(long, default_value_t = 100.0, value_name = "N")]
     rate: f64,
+    /// How many records to send; as many as are due in the time if not given.
+    #[arg(long, value_name = "N")]
+    records: Option<u64>,
     /// How many seconds to send.
     #[arg(long, default_value_t = 10, value_name = "SECONDS")]
     duration: u64,
@@ -79,7 +82,8 @@ async fn measure(args: &LatencyArgs) -> Result<(Arc<Meter>, Arc<Meter>), Failure
     let batch_records = numbered(0, size, batch_size)?.records;
     let tail = Tail::open(&cluster, &partitions, batch_records, due).await?;
     let (acknowledged, read) = (Arc::new(Meter::new()), Arc::new(Meter::new()));
-    let pace = Pace::open(None, Duration::from_secs(args.duration), args.rate / batch_records as f64);
+    let requests = args.records.map(|records| records.div_ceil(batch_records));
+    let pace = Pace::open(requests, Duration::from_secs(args.duration), args.rate / batch_records as f64);
     let mut tasks = JoinSet::new();
     for at in partitions.iter().cycle().take(usize::from(args.in_flight)) {
         let sender = Sender {
