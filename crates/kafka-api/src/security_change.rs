@@ -1,6 +1,6 @@
 //! Changes of users, ACLs, quotas and delegation tokens, which the metadata stores as settings of resources.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::submit_response::Outcome;
 use klamm_pb::controller::v1::{AlterConfigs, AlterResource, ConfigOperation};
 use klamm_pb::metadata::v1::ResourceType;
+use klamm_security::AclBinding;
 
 use crate::cluster::Cluster;
 use crate::controller_request::{ApiError, item_result, submit};
@@ -18,6 +19,27 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// New values by resource and key; `None` removes one.
 pub(crate) type Changes = BTreeMap<String, Vec<(String, Option<String>)>>;
+
+/// Adds ACLs, or removes them if there is no `value`. Returns the result for the pattern of each.
+pub(crate) async fn change_acls(
+    cluster: &Arc<Cluster>,
+    acls: Vec<&AclBinding>,
+    value: Option<&str>,
+) -> impl Fn(&AclBinding) -> Result<(), ApiError> + use<> {
+    let distinct: BTreeSet<_> =
+        acls.iter().map(|acl| (acl.pattern.stored_name(), acl.entry.stored_key())).collect();
+    let mut changes = Changes::new();
+    for (resource, key) in distinct {
+        changes.entry(resource).or_default().push((key, value.map(str::to_owned)));
+    }
+    let resources: Vec<String> = changes.keys().cloned().collect();
+    let outcomes = change(cluster, ResourceType::Acls, changes).await;
+    let outcomes: BTreeMap<_, _> = resources.into_iter().zip(outcomes).collect();
+    move |acl: &AclBinding| {
+        let outcome = outcomes.get(&acl.pattern.stored_name()).cloned();
+        outcome.unwrap_or_else(|| Err(ApiError::unexpected_outcome()))
+    }
+}
 
 /// Changes settings of resources of one type. Returns the result of each resource, in their order.
 pub(crate) async fn change(

@@ -1,7 +1,7 @@
 //! Decides whether a principal may do something, by Kafka's rules (`StandardAuthorizer`).
 //!
-//! The ACLs in the metadata image are their own index: a decision looks up the literal name, `*`, and each prefix of the
-//! name, and of each of these only the entries of the principal. So its cost does not grow with the number of ACLs.
+//! The ACLs in the metadata image are their own index: a decision looks up the literal name, `*`, and the prefixes of the
+//! name that have ACLs, and of each of these only the entries of the principal. So it never walks the ACLs of others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -63,21 +63,35 @@ impl Authorizer {
         is_allowed || (!has_acl && self.allow_without_acl)
     }
 
-    /// Whether the principal may do `operation` to at least one resource of the kind (KIP-679). Walks all ACLs of the kind,
-    /// so it is for rare requests only.
+    /// Whether the principal may do `operation` to at least one resource of the kind (KIP-679).
     #[must_use]
     pub fn allows_any(&self, image: &MetadataImage, request: &AccessRequest<'_>) -> bool {
-        if self.allows(image, &AccessRequest { name: ResourcePattern::EVERY, ..*request }) {
-            return true;
-        }
-        let patterns = image.configs.resources().filter_map(|(resource, _)| match resource {
-            ConfigResource::Acls(stored) => ResourcePattern::from_stored_name(stored),
-            _ => None,
-        });
-        let names = patterns.filter(|pattern| pattern.resource == request.resource);
-        names
-            .into_iter()
-            .any(|pattern| self.allows(image, &AccessRequest { name: &pattern.name, ..*request }))
+        // No ACL names a resource with this character, so only wildcards and prefixes apply to a name that ends with it.
+        let allows_below = |prefix: &str| {
+            self.allows(
+                image,
+                &AccessRequest { name: &format!("{prefix}{}", AclEntry::SEPARATOR), ..*request },
+            )
+        };
+        let is_grant = |key: &str| {
+            AclEntry::from_stored_key(key).is_some_and(|entry| {
+                entry.permission == Permission::Allow && entry.operation.implies(request.operation)
+            })
+        };
+        let has_usable_grant = |who: &str| {
+            let first = format!("{who}{}", AclEntry::SEPARATOR);
+            let own = image.configs.acls_from(&first).take_while(|(key, _)| key.starts_with(&first));
+            own.filter(|(key, _)| is_grant(key))
+                .filter_map(|(_, stored)| ResourcePattern::from_stored_name(stored))
+                .filter(|granted| granted.resource == request.resource)
+                .any(|granted| match granted.pattern {
+                    PatternType::Literal => {
+                        self.allows(image, &AccessRequest { name: &granted.name, ..*request })
+                    }
+                    PatternType::Prefixed => allows_below(&granted.name),
+                })
+        };
+        allows_below("") || has_usable_grant(&request.principal.to_string()) || has_usable_grant(EVERYONE)
     }
 }
 
@@ -91,12 +105,40 @@ fn matching<'a>(
 ) -> impl Iterator<Item = &'a Entries> {
     let literal = [name, ResourcePattern::EVERY];
     let literal = literal.into_iter().take(if name == ResourcePattern::EVERY { 1 } else { 2 });
-    let literal = literal.map(|name| (PatternType::Literal, name));
-    let ends = name.char_indices().map(|(at, character)| at + character.len_utf8());
-    let prefixes = ends.filter_map(|end| Some((PatternType::Prefixed, name.get(..end)?)));
-    literal.chain(prefixes).filter_map(move |(pattern, name)| {
-        let stored = ConfigResource::Acls(stored_name(resource, pattern, name));
-        image.configs.resource(&stored).map(std::convert::AsRef::as_ref)
+    let literal = literal.filter_map(move |name| {
+        let stored = ConfigResource::Acls(stored_name(resource, PatternType::Literal, name));
+        image.configs.resource(&stored).map(AsRef::as_ref)
+    });
+    literal.chain(prefixes(image, resource, name))
+}
+
+/// The entries of the prefixed patterns that match the name.
+///
+/// Each step seeks the first pattern from a prefix of the name on, and skips what that pattern shares with the name. A
+/// look-up for every prefix would cost the square of a length that the client chooses.
+fn prefixes<'a>(
+    image: &'a MetadataImage,
+    resource: ResourceType,
+    name: &str,
+) -> impl Iterator<Item = &'a Entries> + use<'a> {
+    let wanted = stored_name(resource, PatternType::Prefixed, name);
+    let mut searched = wanted.len() - name.len();
+    std::iter::from_fn(move || {
+        loop {
+            let end = searched + wanted.get(searched..)?.chars().next()?.len_utf8();
+            let first = ConfigResource::Acls(wanted.get(..end)?.to_owned());
+            let (ConfigResource::Acls(found), entries) = image.configs.resources_from(&first).next()? else {
+                return None;
+            };
+            if *found > wanted {
+                return None;
+            }
+            let shared = found.chars().zip(wanted.chars()).take_while(|(one, other)| one == other);
+            searched = shared.map(|(character, _)| character.len_utf8()).sum();
+            if searched == found.len() {
+                return Some(entries.as_ref());
+            }
+        }
     })
 }
 

@@ -139,3 +139,50 @@ proptest! {
         );
     }
 }
+
+#[test]
+fn a_removed_grant_no_longer_allows_writing_to_any_topic() {
+    let alice = Principal::user("alice");
+    let acls = [
+        acl(PatternType::Prefixed, "a", "User:alice", Operation::Write, Permission::Allow),
+        acl(PatternType::Literal, "a", "User:*", Operation::Write, Permission::Deny),
+    ];
+    let request = asks(&alice, Operation::Write, "");
+    assert!(Authorizer::default().allows_any(&image(&acls, &[]), &request));
+    assert_eq!(image(&acls, &acls[..1]).configs.acls_from("").count(), 1);
+    assert!(!Authorizer::default().allows_any(&image(&acls, &acls[..1]), &request));
+}
+
+#[ignore = "a measurement"]
+#[expect(clippy::disallowed_methods, reason = "a measurement reads the clock")]
+#[test]
+fn a_look_up_costs_about_the_same_with_100_000_acls() {
+    const LOOK_UPS: u32 = 100_000;
+    let costs = [100, 100_000].map(|count| {
+        // Each user has a literal and a prefixed pattern of its own, and entries on two that all share.
+        let of_user = |user: u32| {
+            let who = format!("User:u{user}");
+            [
+                (PatternType::Literal, format!("team-{user}-orders"), Operation::Write),
+                (PatternType::Prefixed, format!("team-{user}-"), Operation::Read),
+                (PatternType::Prefixed, "team-".to_owned(), Operation::Describe),
+                (PatternType::Literal, "*".to_owned(), Operation::DescribeConfigs),
+            ]
+            .map(|(pattern, name, operation)| acl(pattern, &name, &who, operation, Permission::Allow))
+        };
+        let image = image(&(0..count / 4).flat_map(of_user).collect::<Vec<_>>(), &[]);
+        let clients = (0..25).map(|at| at * (count / 100));
+        let clients: Vec<_> = clients
+            .map(|user| (Principal::user(&format!("u{user}")), format!("team-{user}-orders")))
+            .collect();
+        [Authorizer::allows, Authorizer::allows_any].map(|decide| {
+            let started = std::time::Instant::now();
+            for (who, topic) in clients.iter().cycle().take(LOOK_UPS as usize) {
+                assert!(decide(&Authorizer::default(), &image, &asks(who, Operation::Write, topic)));
+            }
+            started.elapsed() / LOOK_UPS
+        })
+    });
+    println!("one topic and any topic: {:?} with 100 ACLs, {:?} with 100,000", costs[0], costs[1]);
+    assert!(costs[1][0] < 5 * costs[0][0] && costs[1][1] < 5 * costs[0][1]);
+}

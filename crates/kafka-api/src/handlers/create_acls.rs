@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use klamm_pb::metadata::v1::ResourceType as StoredType;
 use klamm_protocol::messages::create_acls_request::AclCreation;
 use klamm_protocol::messages::create_acls_response::AclCreationResult;
 use klamm_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
@@ -14,7 +13,7 @@ use klamm_security::{
 use crate::cluster::Cluster;
 use crate::context::RequestContext;
 use crate::controller_request::{ApiError, code_and_message};
-use crate::security_change::{Changes, change};
+use crate::security_change::change_acls;
 use crate::table::{Handler, PendingResponse, Response};
 
 pub(crate) struct CreateAclsHandler {
@@ -58,25 +57,9 @@ fn binding(creation: AclCreation) -> Result<AclBinding, ApiError> {
 }
 
 async fn create(cluster: &Arc<Cluster>, creations: Vec<AclCreation>) -> Vec<Result<(), ApiError>> {
-    let mut results: Vec<Result<String, ApiError>> = Vec::with_capacity(creations.len());
-    let mut changes = Changes::new();
-    for creation in creations {
-        results.push(binding(creation).map(|AclBinding { pattern, entry }| {
-            let resource = pattern.stored_name();
-            let (key, entries) = (entry.stored_key(), changes.entry(resource.clone()).or_default());
-            if !entries.iter().any(|(known, _)| *known == key) {
-                entries.push((key, Some(String::new())));
-            }
-            resource
-        }));
-    }
-    let resources: Vec<String> = changes.keys().cloned().collect();
-    let outcomes = change(cluster, StoredType::Acls, changes).await;
-    let outcome_of = |resource: &String| {
-        let at = resources.iter().position(|known| known == resource);
-        at.and_then(|at| outcomes.get(at).cloned()).unwrap_or_else(|| Err(ApiError::unexpected_outcome()))
-    };
-    results.into_iter().map(|result| result.and_then(|resource| outcome_of(&resource))).collect()
+    let acls: Vec<_> = creations.into_iter().map(binding).collect();
+    let outcome_of = change_acls(cluster, acls.iter().flatten().collect(), Some("")).await;
+    acls.into_iter().map(|acl| outcome_of(&acl?)).collect()
 }
 
 impl Handler for CreateAclsHandler {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use klamm_pb::metadata::v1::ResourceType as StoredType;
 use klamm_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use klamm_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use klamm_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
@@ -13,7 +12,7 @@ use crate::acl_filter::{AclFilter, PatternFilter, any_or};
 use crate::cluster::Cluster;
 use crate::context::RequestContext;
 use crate::controller_request::{ApiError, code_and_message};
-use crate::security_change::{Changes, change};
+use crate::security_change::change_acls;
 use crate::table::{Handler, PendingResponse, Response};
 
 pub(crate) struct DeleteAclsHandler {
@@ -42,21 +41,7 @@ async fn delete(cluster: &Arc<Cluster>, filters: Vec<DeleteAclsFilter>) -> Vec<D
     let image = cluster.metadata.image();
     let selected: Vec<Option<Vec<AclBinding>>> =
         filters.into_iter().map(|item| filter(item).map(|filter| filter.select(&image))).collect();
-    let mut changes = Changes::new();
-    for AclBinding { pattern, entry } in selected.iter().flatten().flatten() {
-        let entries = changes.entry(pattern.stored_name()).or_default();
-        let key = entry.stored_key();
-        if !entries.iter().any(|(known, _)| *known == key) {
-            entries.push((key, None));
-        }
-    }
-    let resources: Vec<String> = changes.keys().cloned().collect();
-    let outcomes = change(cluster, StoredType::Acls, changes).await;
-    let outcome_of = |acl: &AclBinding| {
-        let stored = acl.pattern.stored_name();
-        let at = resources.iter().position(|known| *known == stored);
-        at.and_then(|at| outcomes.get(at).cloned()).unwrap_or_else(|| Err(ApiError::unexpected_outcome()))
-    };
+    let outcome_of = change_acls(cluster, selected.iter().flatten().flatten().collect(), None).await;
     let result = |selected: Option<Vec<AclBinding>>| match selected {
         Some(acls) => DeleteAclsFilterResult {
             matching_acls: acls.into_iter().map(|acl| deleted(outcome_of(&acl), acl)).collect(),

@@ -13,6 +13,8 @@ pub struct ConfigurationsImage {
     resources: PersistentMap<ConfigResource, Arc<BTreeMap<String, String>>>,
     /// How many of the resources are quota entities.
     quota_entities: usize,
+    /// The key and the resource name of every ACL, for look-ups by principal.
+    acl_keys: PersistentMap<(String, String), ()>,
 }
 
 impl ConfigurationsImage {
@@ -41,6 +43,12 @@ impl ConfigurationsImage {
         self.resources.iter_from(first)
     }
 
+    /// The keys of all ACLs from `first` on, in order, each with the name of its resource.
+    pub fn acls_from<'a>(&'a self, first: &str) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
+        let acls = self.acl_keys.iter_from(&(first.to_owned(), String::new()));
+        acls.map(|((key, name), ())| (key.as_str(), name.as_str()))
+    }
+
     /// Whether any client quota is set. Takes constant time, since every request asks.
     #[must_use]
     pub const fn has_quotas(&self) -> bool {
@@ -49,6 +57,9 @@ impl ConfigurationsImage {
 
     pub(crate) fn set(&mut self, resource: &ConfigResource, key: &str, value: Option<&str>) {
         let Some(value) = value else { return self.remove(resource, key) };
+        if let ConfigResource::Acls(name) = resource {
+            self.acl_keys.insert((key.to_owned(), name.clone()), ());
+        }
         let set = |settings: &mut Arc<BTreeMap<String, String>>| {
             Arc::make_mut(settings).insert(key.to_owned(), value.to_owned());
         };
@@ -64,6 +75,9 @@ impl ConfigurationsImage {
     }
 
     fn remove(&mut self, resource: &ConfigResource, key: &str) {
+        if let ConfigResource::Acls(name) = resource {
+            self.acl_keys.remove(&(key.to_owned(), name.clone()));
+        }
         let Some(settings) = self.resources.get_mut(resource) else { return };
         let settings = Arc::make_mut(settings);
         settings.remove(key);
