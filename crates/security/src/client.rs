@@ -81,7 +81,7 @@ impl ClientSecurity {
         let given = |name: &str| find(properties, name);
         let (has_tls, has_login) = protocol_of(&given)?;
         Ok(Self {
-            tls: has_tls.then(|| tls_of(given)).transpose()?,
+            tls: has_tls.then(|| tls_of(properties)).transpose()?,
             login: has_login.then(|| login_of(given)).transpose()?,
         })
     }
@@ -93,7 +93,7 @@ impl ClientSecurity {
     pub fn for_logins(properties: &[(String, String)]) -> Result<Self, String> {
         let given = |name: &str| find(properties, name);
         let has_tls = protocol_of(&given)?.0;
-        Ok(Self { tls: has_tls.then(|| tls_of(given)).transpose()?, login: None })
+        Ok(Self { tls: has_tls.then(|| tls_of(properties)).transpose()?, login: None })
     }
 }
 
@@ -117,7 +117,8 @@ fn protocol_of<'a>(given: &impl Fn(&str) -> Option<&'a str>) -> Result<(bool, bo
     }
 }
 
-fn tls_of<'a>(given: impl Fn(&str) -> Option<&'a str>) -> Result<Arc<ClientConfig>, String> {
+fn tls_of(properties: &[(String, String)]) -> Result<Arc<ClientConfig>, String> {
+    let given = |name: &str| find(properties, name);
     let secret = |name: &str| given(name).map(Secret::new);
     let store = |location: &str, password: &str| {
         let path = PathBuf::from(given(location)?);
@@ -132,7 +133,9 @@ fn tls_of<'a>(given: impl Fn(&str) -> Option<&'a str>) -> Result<Arc<ClientConfi
         .ok_or("set ssl.truststore.location to the certificates of the authority that the servers have theirs from")?;
     let own = store("ssl.keystore.location", "ssl.keystore.password")
         .or_else(|| inline("ssl.keystore.certificate.chain", Some("ssl.keystore.key")));
-    client_config(&trusted, own.as_ref(), secret("ssl.key.password").as_ref())
+    let identification = properties.iter().rfind(|(name, _)| name == "ssl.endpoint.identification.algorithm");
+    let verifies_host = identification.is_none_or(|(_, algorithm)| !algorithm.trim().is_empty());
+    client_config(&trusted, own.as_ref(), secret("ssl.key.password").as_ref(), verifies_host)
         .map_err(|error| error.to_string())
 }
 

@@ -82,6 +82,9 @@ impl PlainUsers {
 pub trait ScramUsers: Send + Sync + 'static {
     fn credential(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramCredential>;
 
+    /// The [decoy](ScramCredential::decoy) for a user or token that does not exist.
+    fn decoy(&self, mechanism: ScramMechanism, user: &str) -> ScramCredential;
+
     /// The token with this id, expired or not.
     fn delegation_token(&self, id: &str) -> Option<DelegationToken>;
 }
@@ -180,11 +183,18 @@ impl SaslExchange {
             Self::Plain => plain(message, &config.plain),
             Self::Scram { mechanism, exchange, by_token } => {
                 if !*by_token.get_or_insert_with(|| is_token_login(message)) {
-                    return exchange.step(message, |user| config.scram.credential(*mechanism, user));
+                    return exchange.step(message, |user| {
+                        // Made for every user, so that the time of the response does not show which exist.
+                        let decoy = config.scram.decoy(*mechanism, user);
+                        config.scram.credential(*mechanism, user).unwrap_or(decoy)
+                    });
                 }
                 let step = exchange.step(message, |id| {
-                    config.valid_token(id, now)?;
-                    Some(config.tokens.as_ref()?.credential(*mechanism, id))
+                    let issuer = config.valid_token(id, now).and(config.tokens.as_ref());
+                    issuer.map_or_else(
+                        || config.scram.decoy(*mechanism, id),
+                        |issuer| issuer.credential(*mechanism, id),
+                    )
                 })?;
                 let SaslStep::Done { response, user: id, .. } = step else { return Ok(step) };
                 let token = config.valid_token(&id, now).ok_or(SaslError::InvalidCredentials)?;

@@ -132,6 +132,29 @@ impl ScramCredential {
         Ok(Self::of_password(mechanism, password, &random::<24>()?, iterations))
     }
 
+    /// A credential for a user that does not exist, which no password matches. Its salt depends only on `seed` and the
+    /// name, and its iterations and the form of its salt are those of one of the `real` credentials. So a challenge does not show
+    /// whether its user exists.
+    #[must_use]
+    pub fn decoy(seed: &[u8], mechanism: ScramMechanism, user: &str, real: &[Self]) -> Self {
+        /// Kafka's tools make salts of these characters.
+        const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
+        let noise = ScramMechanism::Sha512.sign(seed, format!("{}:{user}", mechanism.name()).as_bytes());
+        let choice = noise.last().and_then(|byte| usize::from(*byte).checked_rem(real.len()));
+        let real = choice.and_then(|choice| real.get(choice));
+        let is_text = real.is_some_and(|real| real.salt.iter().all(|byte| DIGITS.contains(byte)));
+        let digit = |byte: u8| DIGITS.get(usize::from(byte) % DIGITS.len()).copied().filter(|_| is_text);
+        let salt = noise.into_iter().take(real.map_or(24, |real| real.salt.len()));
+        // No input has this hash, as far as anyone knows.
+        let key = Secret::new(vec![0; mechanism.digest().output_len()]);
+        Self {
+            salt: salt.map(|byte| digit(byte).unwrap_or(byte)).collect(),
+            stored_key: key.clone(),
+            server_key: key,
+            iterations: real.map_or(*ITERATIONS.start(), |real| real.iterations),
+        }
+    }
+
     /// The text that Kafka stores: `salt=...,stored_key=...,server_key=...,iterations=...`.
     #[must_use]
     pub fn to_stored(&self) -> String {
@@ -205,8 +228,6 @@ struct Challenged {
     /// The first two messages, which the proof covers.
     messages: String,
     nonce: String,
-    /// The user does not exist. The exchange continues with a random credential, so that the client cannot detect this.
-    is_unknown: bool,
 }
 
 /// The first message of a client.
@@ -270,25 +291,20 @@ impl ScramExchange {
         Self { mechanism, state: State::Start }
     }
 
-    /// Takes the client's next message. `find` looks up the credential of a user.
+    /// Takes the client's next message. `find` returns the credential of a user, or a [decoy](ScramCredential::decoy).
     ///
     /// # Errors
     /// [`SaslError`]; the login has then failed.
     pub fn step(
         &mut self,
         token: &[u8],
-        find: impl FnOnce(&str) -> Option<ScramCredential>,
+        find: impl FnOnce(&str) -> ScramCredential,
     ) -> Result<SaslStep, SaslError> {
         let message = std::str::from_utf8(token).map_err(|_| SaslError::Malformed)?;
         match std::mem::replace(&mut self.state, State::Over) {
             State::Start => {
                 let first = ClientFirst::read(message).ok_or(SaslError::Malformed)?;
-                let found = find(&first.user);
-                let is_unknown = found.is_none();
-                let credential = match found {
-                    Some(credential) => credential,
-                    None => self.made_up(&first.user)?,
-                };
+                let credential = find(&first.user);
                 let nonce = format!("{}{}", first.nonce, BASE64.encode(random::<18>()?));
                 let challenge =
                     format!("r={nonce},s={},i={}", BASE64.encode(&credential.salt), credential.iterations);
@@ -297,7 +313,6 @@ impl ScramExchange {
                     header: first.header.to_owned(),
                     messages: format!("{},{challenge}", first.bare),
                     nonce,
-                    is_unknown,
                     user: first.user,
                 }));
                 Ok(SaslStep::Continue(challenge.into_bytes()))
@@ -307,28 +322,8 @@ impl ScramExchange {
         }
     }
 
-    /// The same salt for the same name, as a real user has, and a key that no password has.
-    fn made_up(&self, user: &str) -> Result<ScramCredential, SaslError> {
-        static SEED: std::sync::OnceLock<[u8; 32]> = std::sync::OnceLock::new();
-        let seed = match SEED.get() {
-            Some(seed) => *seed,
-            None => {
-                let drawn = random()?;
-                *SEED.get_or_init(|| drawn)
-            }
-        };
-        let salt: Vec<u8> = self.mechanism.sign(&seed, user.as_bytes()).into_iter().take(24).collect();
-        let key = Secret::new(self.mechanism.hash(&random::<32>()?));
-        Ok(ScramCredential {
-            salt,
-            stored_key: key.clone(),
-            server_key: key,
-            iterations: *ITERATIONS.start(),
-        })
-    }
-
     fn finish(&self, message: &str, challenged: Challenged) -> Result<SaslStep, SaslError> {
-        let Challenged { user, credential, header, messages, nonce, is_unknown } = challenged;
+        let Challenged { user, credential, header, messages, nonce } = challenged;
         let (without_proof, proof) = message.rsplit_once(",p=").ok_or(SaslError::Malformed)?;
         let mut fields = without_proof.split(',');
         let binding = fields.next().and_then(|field| field.strip_prefix("c=")).ok_or(SaslError::Malformed)?;
@@ -343,7 +338,7 @@ impl ScramExchange {
         let client_key: Vec<u8> =
             proof.iter().zip(&signature).map(|(proof, signature)| proof ^ signature).collect();
         let is_proven = credential.stored_key.is(&self.mechanism.hash(&client_key));
-        if !is_proven || is_unknown || proof.len() != signature.len() {
+        if !is_proven || proof.len() != signature.len() {
             return Err(SaslError::InvalidCredentials);
         }
         let signature = self.mechanism.sign(credential.server_key.expose(), messages.as_bytes());
@@ -376,7 +371,7 @@ mod tests {
         let first = format!("n,,{bare}");
         let step = exchange.step(first.as_bytes(), |user| {
             assert_eq!(user, "al,ice");
-            stored.cloned()
+            stored.cloned().unwrap_or_else(|| ScramCredential::decoy(b"seed", MECHANISM, user, &[]))
         })?;
         let SaslStep::Continue(challenge) = step else { panic!("a challenge comes first") };
         let challenge = String::from_utf8(challenge).unwrap();
@@ -394,11 +389,11 @@ mod tests {
         let proof: Vec<u8> =
             client_key.iter().zip(&signature).map(|(key, signature)| key ^ signature).collect();
         let last = format!("{last},p={}", BASE64.encode(proof));
-        match exchange.step(last.as_bytes(), |_| None)? {
+        match exchange.step(last.as_bytes(), |_| unreachable!())? {
             SaslStep::Done { user, .. } => assert_eq!(user, "al,ice"),
             SaslStep::Continue(_) => panic!("the login is over"),
         }
-        assert_eq!(exchange.step(last.as_bytes(), |_| None).unwrap_err(), SaslError::Malformed);
+        assert_eq!(exchange.step(last.as_bytes(), |_| unreachable!()).unwrap_err(), SaslError::Malformed);
         Ok(())
     }
 
@@ -408,6 +403,15 @@ mod tests {
         assert_eq!(log_in(Some(&stored), "päss,=wort", |last| last), Ok(()));
         assert_eq!(log_in(Some(&stored), "pass", |last| last), Err(SaslError::InvalidCredentials));
         assert_eq!(log_in(None, "pass", |last| last), Err(SaslError::InvalidCredentials));
+    }
+
+    #[test]
+    fn a_decoy_looks_like_a_real_credential() {
+        let real = ScramCredential::of_salted_password(MECHANISM, b"x", b"1c9k2h0zq7w5e3r8t6y4u2i0op", 8_192);
+        let decoy = |user| ScramCredential::decoy(b"seed", MECHANISM, user, std::slice::from_ref(&real));
+        assert_eq!((decoy("a").iterations, decoy("a").salt.len()), (8_192, real.salt.len()));
+        assert!(decoy("a").salt.iter().all(u8::is_ascii_alphanumeric));
+        assert!(decoy("a").salt == decoy("a").salt && decoy("a").salt != decoy("b").salt);
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! TLS of listeners, from the key stores that work with Apache Kafka.
 
-mod client_certificates;
 mod jks;
 mod name_rules;
 mod node;
 mod reload;
 mod store;
+mod trust;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use std::sync::Arc;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::Secret;
-use client_certificates::ClientCertificates;
+use trust::{ClientCertificates, ServerCertificates};
 
 pub use name_rules::{NameRuleError, NameRules};
-pub use node::{NodeSecretError, NodeTls};
-pub use reload::ServerTls;
+pub use node::{LinkPassword, NodeSecretError, NodeTls};
+pub use reload::{ServerTls, StoreWatch};
 pub use store::{KeyMaterial, StoreError};
 
 /// `ssl.client.auth`.
@@ -107,7 +107,7 @@ pub fn server_config(settings: &TlsSettings) -> Result<Arc<ServerConfig>, TlsErr
 /// # Errors
 /// [`TlsError::TrustStore`].
 pub fn trusted_certificates(store: &Store) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    store::read_certificates(store).map_err(TlsError::TrustStore)
+    store::read_trusted(store).map(|content| content.certificates).map_err(TlsError::TrustStore)
 }
 
 fn read_key(settings: &TlsSettings) -> Result<KeyMaterial, TlsError> {
@@ -123,9 +123,7 @@ fn server_config_with(material: KeyMaterial, settings: &TlsSettings) -> Result<A
         (ClientAuth::None, _) => builder.with_no_client_auth(),
         (_, None) => return Err(TlsError::NoTrustStore),
         (client_auth, Some(store)) => {
-            let roots = trusted_certificates(store)?;
-            let verifier = ClientCertificates::new(roots, client_auth, &provider)?;
-            builder.with_client_cert_verifier(Arc::new(verifier))
+            builder.with_client_cert_verifier(Arc::new(ClientCertificates::new(store, client_auth)?))
         }
     };
     Ok(Arc::new(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)))))
@@ -139,12 +137,13 @@ pub fn client_config(
     trusted: &Store,
     own: Option<&Store>,
     key_password: Option<&Secret>,
+    verifies_host: bool,
 ) -> Result<Arc<ClientConfig>, TlsError> {
     let provider = provider();
-    let roots = root_store(&trusted_certificates(trusted)?)?;
+    let verifier = Arc::new(ServerCertificates::new(trusted, verifies_host)?);
     let builder = ClientConfig::builder_with_provider(provider.clone());
     let builder = builder.with_safe_default_protocol_versions().map_err(TlsError::Config)?;
-    let builder = builder.with_root_certificates(roots);
+    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
     Ok(Arc::new(match own {
         None => builder.with_no_client_auth(),
         Some(own) => {
@@ -155,13 +154,16 @@ pub fn client_config(
     }))
 }
 
+/// Versions before 1.2 are skipped beside a newer one, as Java does: many examples list them.
 fn versions(names: &[String]) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
+    let has_newer = names.iter().any(|name| name == "TLSv1.2" || name == "TLSv1.3");
     let version = |name: &String| match name.as_str() {
-        "TLSv1.2" => Ok(&rustls::version::TLS12),
-        "TLSv1.3" => Ok(&rustls::version::TLS13),
-        other => Err(TlsError::Version(other.to_owned())),
+        "TLSv1.2" => Some(Ok(&rustls::version::TLS12)),
+        "TLSv1.3" => Some(Ok(&rustls::version::TLS13)),
+        "TLSv1" | "TLSv1.1" if has_newer => None,
+        other => Some(Err(TlsError::Version(other.to_owned()))),
     };
-    names.iter().map(version).collect()
+    names.iter().filter_map(version).collect()
 }
 
 /// Does not use `with_single_cert`, which refuses certificates of X.509 version 1, as many scripts make them.
@@ -176,12 +178,13 @@ fn certified_key(material: KeyMaterial, provider: &CryptoProvider) -> Result<Cer
     if is_of_key { Ok(CertifiedKey::new(chain, key)) } else { Err(TlsError::WrongKey) }
 }
 
-fn root_store(roots: &[CertificateDer<'static>]) -> Result<RootCertStore, TlsError> {
-    let mut store = RootCertStore::empty();
-    for root in roots {
-        store.add(root.clone()).map_err(TlsError::Root)?;
-    }
-    Ok(store)
+/// The subject of the certificate in the key store.
+///
+/// # Errors
+/// [`TlsError::KeyStore`].
+pub fn own_subject(settings: &TlsSettings) -> Result<String, TlsError> {
+    let subject = read_key(settings)?.chain.first().and_then(subject_of);
+    subject.ok_or(TlsError::KeyStore(StoreError::Malformed("certificate")))
 }
 
 /// The subject of a certificate as Java prints it; `None` if the certificate is malformed.

@@ -1,7 +1,7 @@
 use std::process::Command;
 
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, ServerConnection};
+use rustls::{ClientConnection, ServerConnection};
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn shell(dir: &std::path::Path, commands: &str) -> bool {
 /// A certificate authority and a server's certificate of version 1, as scripts make them.
 const CERTIFICATES: &str = "
 openssl req -x509 -newkey rsa:2048 -nodes -days 30 -subj '/CN=ca' -keyout ca.key -out ca.pem
-openssl req -newkey rsa:2048 -nodes -subj '/C=DE/O=a, b/OU=Ops/CN=localhost' -keyout own.key -out own.csr
+openssl req -newkey rsa:2048 -nodes -subj '/C=DE/O=a, b/OU=Ops/CN=localhost/emailAddress=a@b.c' -keyout own.key -out own.csr
 openssl x509 -req -in own.csr -CA ca.pem -CAkey ca.key -CAcreateserial -days 30 -out own.pem
 cat own.key own.pem ca.pem > own.all.pem
 openssl pkcs8 -topk8 -in own.key -passout pass:key1 -out own.enc.key
@@ -24,6 +24,7 @@ openssl pkcs12 -export -inkey own.key -in own.pem -certfile ca.pem -passout pass
 const JKS: &str = "
 keytool -importkeystore -srckeystore own.p12 -srcstorepass store1 -deststoretype JKS -destkeystore own.jks -deststorepass store1
 keytool -importcert -noprompt -alias ca -file ca.pem -storetype JKS -keystore trust.jks -storepass store1
+keytool -importcert -noprompt -alias caroot -file ca.pem -keystore own.jks -storepass store1
 ";
 
 fn settings(key_store: Store, trust_store: Option<Store>) -> TlsSettings {
@@ -67,11 +68,13 @@ fn every_store_gives_the_same_identity() {
         Store::Inline { key: Some(Secret::new(one_line("own.key"))), certificates: one_line("own.pem") };
     stores.push(settings(inline, Some(Store::Inline { key: None, certificates: one_line("ca.pem") })));
     for settings in &stores {
-        let config = server_config(settings).unwrap_or_else(|error| panic!("{settings:?}: {error}"));
-        for version in [&rustls::version::TLS12, &rustls::version::TLS13] {
-            let subject = shake_hands(&config, dir, version, settings.client_auth).unwrap();
+        for version in ["TLSv1.2", "TLSv1.3"] {
+            let settings = TlsSettings { versions: vec![version.to_owned()], ..settings.clone() };
+            let config = server_config(&settings).unwrap_or_else(|error| panic!("{settings:?}: {error}"));
+            assert!(shake_hands(&config, dir, "another.example", settings.client_auth).is_err());
+            let subject = shake_hands(&config, dir, "localhost", settings.client_auth).unwrap();
             let expected = (settings.client_auth == ClientAuth::Required)
-                .then(|| "CN=localhost,OU=Ops,O=a\\, b,C=DE".to_owned());
+                .then(|| "1.2.840.113549.1.9.1=#16056140622e63,CN=localhost,OU=Ops,O=a\\, b,C=DE".to_owned());
             assert_eq!(subject, expected);
         }
     }
@@ -141,18 +144,12 @@ fn a_changed_store_is_used_unless_it_is_broken_or_has_other_names() {
 fn shake_hands(
     server: &Arc<ServerConfig>,
     dir: &std::path::Path,
-    version: &'static SupportedProtocolVersion,
+    host: &'static str,
     client_auth: ClientAuth,
 ) -> Result<Option<String>, rustls::Error> {
-    let own = store::read_key(&file(dir, "own.all.pem", ""), None).unwrap();
-    let certified = certified_key(own, &provider()).unwrap();
-    let builder = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[version])?;
-    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer));
-    let config = match client_auth {
-        ClientAuth::None => builder.with_no_client_auth(),
-        _ => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified))),
-    };
-    let mut client = ClientConnection::new(Arc::new(config), ServerName::try_from("localhost").unwrap())?;
+    let own = Some(file(dir, "own.all.pem", "")).filter(|_| client_auth != ClientAuth::None);
+    let config = client_config(&file(dir, "ca.pem", ""), own.as_ref(), None, true).unwrap();
+    let mut client = ClientConnection::new(config, ServerName::try_from(host).unwrap())?;
     let mut server = ServerConnection::new(server.clone())?;
     while client.is_handshaking() || server.is_handshaking() || client.wants_write() {
         let mut bytes = Vec::new();
@@ -169,43 +166,4 @@ fn shake_hands(
         client.process_new_packets()?;
     }
     Ok(server.peer_certificates().and_then(|chain| subject_of(chain.first()?)))
-}
-
-/// The client of these tests looks at no certificate.
-#[derive(Debug)]
-struct AnyServer;
-
-impl rustls::client::danger::ServerCertVerifier for AnyServer {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: rustls::pki_types::UnixTime,
-    ) -> Result<rustls::client::danger::ServerCertVerified, rustls::Error> {
-        Ok(rustls::client::danger::ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &rustls::DigitallySignedStruct,
-    ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
-        Ok(rustls::client::danger::HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &rustls::DigitallySignedStruct,
-    ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
-        Ok(rustls::client::danger::HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
-    }
 }

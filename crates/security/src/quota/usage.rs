@@ -111,6 +111,19 @@ mod tests {
     }
 
     #[test]
+    fn small_requests_stay_near_the_quota_in_every_window() {
+        let (mut rate, mut now, mut sent) = (SampledRate::default(), Duration::ZERO, VecDeque::new());
+        while now < 300 * SECOND {
+            sent.push_back(now);
+            while now - sent[0] >= 11 * SECOND {
+                sent.pop_front();
+            }
+            assert!(sent.len() as f64 * 1e4 < 11.5e6, "{} requests in the window before {now:?}", sent.len());
+            now += rate.record(now, WINDOW, 1e6, 1e4) + Duration::from_millis(1);
+        }
+    }
+
+    #[test]
     fn an_overdrawn_bucket_refills_at_its_rate() {
         let mut bucket = TokenBucket::default();
         assert_eq!(bucket.take(SECOND, WINDOW, 2.0, 22.0), Duration::ZERO);

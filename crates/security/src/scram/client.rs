@@ -104,7 +104,7 @@ mod tests {
         let mut server = ScramExchange::new(mechanism);
         let (mut client, mut message) = ScramClient::begin(mechanism, "al,ice", &Secret::new(password))?;
         loop {
-            match server.step(&message, |_| Some(credential.clone()))? {
+            match server.step(&message, |_| credential.clone())? {
                 SaslStep::Continue(challenge) => {
                     message = client.step(&change(challenge))?.expect("the login goes on");
                 }

@@ -91,8 +91,10 @@ pub(super) fn read(
                 {
                     content.keys.push(PrivatePkcs8KeyDer::from(decrypt(encrypted, password)?).into());
                 }
+                let chain =
+                    if content.chain.is_empty() { &mut content.chain } else { &mut content.certificates };
                 for _ in 0..fields.number()? {
-                    content.certificates.push(fields.certificate(version)?);
+                    chain.push(fields.certificate(version)?);
                 }
             }
             TRUSTED_CERTIFICATE => content.certificates.push(fields.certificate(version)?),

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use regex::Regex;
+use x509_parser::asn1_rs::ToDer as _;
 use x509_parser::prelude::X509Name;
 
 /// The attributes that Java prints by name; others appear as object identifiers (RFC 2253).
@@ -27,7 +28,7 @@ pub(super) fn distinguished_name(name: &X509Name<'_>) -> String {
                 let oid = attribute.attr_type().to_id_string();
                 match (NAMES.iter().find(|(known, _)| *known == oid), attribute.as_str()) {
                     (Some((_, name)), Ok(value)) => format!("{name}={}", escaped(value)),
-                    _ => format!("{oid}=#{}", hex(attribute.attr_value().data)),
+                    _ => format!("{oid}=#{}", hex(&attribute.attr_value().to_der_vec().unwrap_or_default())),
                 }
             });
             attributes.collect::<Vec<_>>().join("+")
@@ -46,12 +47,12 @@ fn hex(bytes: &[u8]) -> String {
     text
 }
 
+/// Java also escapes `=` and `#` anywhere, which RFC 2253 does not demand.
 fn escaped(value: &str) -> String {
-    let last = value.chars().count().saturating_sub(1);
+    let inner = value.len() - value.trim_start_matches(' ').len()..value.trim_end_matches(' ').len();
     let mut text = String::new();
-    for (at, character) in value.chars().enumerate() {
-        let is_at_edge = (at == 0 && matches!(character, ' ' | '#')) || (at == last && character == ' ');
-        if is_at_edge || matches!(character, ',' | '+' | '"' | '\\' | '<' | '>' | ';') {
+    for (at, character) in value.char_indices() {
+        if !inner.contains(&at) || matches!(character, ',' | '=' | '+' | '"' | '\\' | '<' | '>' | '#' | ';') {
             text.push('\\');
         }
         text.push(character);
@@ -167,11 +168,18 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     None
 }
 
-/// `$1` becomes `${1}`: in Java a group ends with its digits.
+/// `$1` becomes `${1}`: in Java a group ends with its digits. A backslash makes the next character literal.
 fn groups_in_braces(replacement: &str) -> String {
     let mut text = String::new();
     let mut rest = replacement.chars().peekable();
     while let Some(character) = rest.next() {
+        if character == '\\' {
+            match rest.next() {
+                Some('$') => text.push_str("$$"),
+                literal => text.extend(literal),
+            }
+            continue;
+        }
         text.push(character);
         if character == '$' && rest.peek().is_some_and(char::is_ascii_digit) {
             text.push('{');
@@ -220,6 +228,15 @@ mod tests {
     #[test]
     fn special_characters_are_escaped() {
         assert_eq!(escaped(" a,b+c "), "\\ a\\,b\\+c\\ ");
-        assert_eq!(escaped("#a#"), "\\#a#");
+        assert_eq!(escaped("#a=b#"), "\\#a\\=b\\#");
+        let rules = NameRules::parse(r"RULE:CN=(.*)/team\/$1\$/").unwrap();
+        assert_eq!(rules.apply("CN=a").as_deref(), Some("team/a$"));
+    }
+
+    /// An engine that backtracks would not finish.
+    #[test]
+    fn a_long_subject_is_matched_in_linear_time() {
+        let rules = NameRules::parse("RULE:^CN=(a+)+(a*)*b$/$1/").unwrap();
+        assert_eq!(rules.apply(&format!("CN={}", "a".repeat(64 << 10))), None);
     }
 }

@@ -1,20 +1,21 @@
-//! Mutual TLS between the nodes of a cluster, from a secret that they share.
+//! Mutual TLS between the nodes of a cluster: from a secret that they share, or from the credentials of a listener.
 //!
 //! Every node derives the same certificate authority from the secret, and issues itself a certificate with its node id.
 //! The key of that certificate exists only in the memory of the process. Certificates do not expire: a process that
 //! could leak its key also has the secret, and a wrong clock must not split a cluster.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use klamm_types::BrokerId;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PKCS_ED25519};
-use ring::hkdf;
+use ring::{hkdf, hmac, pbkdf2};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::{provider, subject_of};
+use super::{ClientAuth, TlsError, TlsSettings, client_config, provider, server_config, subject_of};
 use crate::Secret;
 
 /// A certificate lets a stranger test guesses of the secret offline, so it must not be a password.
@@ -86,10 +87,59 @@ impl NodeTls {
         Ok(Self { client: Arc::new(client), server: Arc::new(server) })
     }
 
+    /// From the key store and trust store of an `SSL` listener. Both ends show the listener's certificate.
+    ///
+    /// # Errors
+    /// [`TlsError`].
+    pub fn of_stores(settings: &TlsSettings, verifies_host: bool) -> Result<Self, TlsError> {
+        let TlsSettings { key_store, key_password, trust_store, .. } = settings;
+        let trusted = trust_store.as_ref().ok_or(TlsError::NoTrustStore)?;
+        Ok(Self {
+            client: client_config(trusted, Some(key_store), key_password.as_ref(), verifies_host)?,
+            server: server_config(&TlsSettings { client_auth: ClientAuth::Required, ..settings.clone() })?,
+        })
+    }
+
+    /// Encrypts, but authenticates neither end: anyone can issue these certificates. For use with a [`LinkPassword`].
+    ///
+    /// # Errors
+    /// [`NodeSecretError`].
+    pub fn unauthenticated(node: BrokerId) -> Result<Self, NodeSecretError> {
+        Self::new(&Secret::new("the public authority of links with a password"), node)
+    }
+
     /// The node id in a verified certificate.
     #[must_use]
     pub fn node_of(certificate: &CertificateDer<'_>) -> Option<BrokerId> {
         subject_of(certificate)?.strip_prefix("CN=node-")?.parse().ok().map(BrokerId)
+    }
+}
+
+/// The password with which nodes log in to each other on a SASL listener.
+///
+/// No certificate is derived from it, since anyone who connects could then test guesses offline. Instead, both ends of a
+/// TLS session sign a value that only that session has.
+#[derive(Debug)]
+pub struct LinkPassword(hmac::Key);
+
+impl LinkPassword {
+    #[must_use]
+    pub fn new(password: &Secret) -> Self {
+        const ITERATIONS: NonZeroU32 = NonZeroU32::new(16_384).unwrap();
+        let mut key = [0; 32];
+        pbkdf2::derive(
+            pbkdf2::PBKDF2_HMAC_SHA256,
+            ITERATIONS,
+            b"klamm node links",
+            password.expose(),
+            &mut key,
+        );
+        Self(hmac::Key::new(hmac::HMAC_SHA256, &key))
+    }
+
+    #[must_use]
+    pub fn sign(&self, challenge: &[u8]) -> Vec<u8> {
+        hmac::sign(&self.0, challenge).as_ref().to_vec()
     }
 }
 

@@ -16,8 +16,27 @@ use super::{Store, StoreError, TlsError, TlsSettings, read_key, server_config_wi
 pub struct ServerTls {
     settings: TlsSettings,
     current: RwLock<Loaded>,
-    /// Of the files at the last attempt to load them. Contents are compared, since Kubernetes swaps symbolic links.
+    watch: StoreWatch,
+}
+
+/// Detects changes of a key store or trust store. Contents are compared, since Kubernetes swaps symbolic links.
+#[derive(Debug)]
+pub struct StoreWatch {
     fingerprint: Mutex<Vec<u8>>,
+}
+
+impl StoreWatch {
+    /// To be created before the stores are loaded, so that a write in between is detected.
+    #[must_use]
+    pub fn new(settings: &TlsSettings) -> Self {
+        Self { fingerprint: Mutex::new(fingerprint(settings)) }
+    }
+
+    /// Whether the files have changed since the last call. Blocks.
+    pub fn has_changed(&self, settings: &TlsSettings) -> bool {
+        let fingerprint = fingerprint(settings);
+        std::mem::replace(&mut *self.fingerprint.lock(), fingerprint.clone()) != fingerprint
+    }
 }
 
 #[derive(Debug)]
@@ -31,8 +50,8 @@ impl ServerTls {
     /// # Errors
     /// [`TlsError`].
     pub fn load(settings: TlsSettings) -> Result<Self, TlsError> {
-        let fingerprint = Mutex::new(fingerprint(&settings));
-        Ok(Self { current: RwLock::new(Loaded::read(&settings)?), fingerprint, settings })
+        let watch = StoreWatch::new(&settings);
+        Ok(Self { current: RwLock::new(Loaded::read(&settings)?), watch, settings })
     }
 
     /// The configuration for a new connection.
@@ -57,9 +76,7 @@ impl ServerTls {
     /// # Errors
     /// The changed files cannot be used, and the previous configuration stays. Each change is reported once.
     pub fn reload(&self) -> Result<bool, TlsError> {
-        // Taken before loading, so that a write in between is seen by the next call.
-        let fingerprint = fingerprint(&self.settings);
-        if std::mem::replace(&mut *self.fingerprint.lock(), fingerprint.clone()) == fingerprint {
+        if !self.watch.has_changed(&self.settings) {
             return Ok(false);
         }
         let new = Loaded::read(&self.settings)?;

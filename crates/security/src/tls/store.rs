@@ -9,7 +9,7 @@ use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::{
     CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
 };
-use x509_parser::prelude::{FromDer as _, X509Certificate};
+use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
 
 use super::{Store, jks};
 use crate::Secret;
@@ -53,38 +53,55 @@ pub enum StoreError {
 #[derive(Default)]
 pub(super) struct Content {
     pub(super) keys: Vec<PrivateKeyDer<'static>>,
+    /// The certificate of the first key and its issuers, if the format says which they are.
+    pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) certificates: Vec<CertificateDer<'static>>,
+    /// Certificate revocation lists, which only PEM can hold.
+    pub(super) revocations: Vec<Vec<u8>>,
 }
 
-pub(super) fn read_key(store: &Store, key_password: Option<&Secret>) -> Result<KeyMaterial, StoreError> {
-    let Content { keys, certificates } = read(store, key_password)?;
+/// What a store is read for. One file may be both a key store and a trust store.
+#[derive(Clone, Copy)]
+enum Purpose<'a> {
+    Key { password: Option<&'a Secret> },
+    Trust,
+}
+
+pub(super) fn read_key(store: &Store, password: Option<&Secret>) -> Result<KeyMaterial, StoreError> {
+    let Content { keys, chain, certificates, .. } = read(store, Purpose::Key { password })?;
     let key = keys.into_iter().next().ok_or(StoreError::NoKey)?;
-    if certificates.is_empty() {
-        return Err(StoreError::NoCertificate);
-    }
-    Ok(KeyMaterial { key, chain: certificates })
+    let chain = if chain.is_empty() { certificates } else { chain };
+    if chain.is_empty() { Err(StoreError::NoCertificate) } else { Ok(KeyMaterial { key, chain }) }
 }
 
-pub(super) fn read_certificates(store: &Store) -> Result<Vec<CertificateDer<'static>>, StoreError> {
-    let content = read(store, None)?;
-    if content.certificates.is_empty() { Err(StoreError::NoCertificate) } else { Ok(content.certificates) }
+/// All certificates of the store are in `certificates`, and there is at least one.
+pub(super) fn read_trusted(store: &Store) -> Result<Content, StoreError> {
+    let mut content = read(store, Purpose::Trust)?;
+    content.certificates.append(&mut content.chain);
+    if content.certificates.is_empty() { Err(StoreError::NoCertificate) } else { Ok(content) }
 }
 
-fn read(store: &Store, key_password: Option<&Secret>) -> Result<Content, StoreError> {
+fn read(store: &Store, purpose: Purpose<'_>) -> Result<Content, StoreError> {
     match store {
         Store::Inline { key, certificates } => {
             let key = key.as_ref().map(|key| String::from_utf8_lossy(key.expose()).into_owned());
-            pem(&format!("{}{certificates}", key.unwrap_or_default()), key_password)
+            pem(&format!("{}{certificates}", key.unwrap_or_default()), purpose)
         }
         Store::File { path, password } => {
             let bytes = read_file(path)?;
             let password = password.as_ref();
             match bytes.as_slice() {
-                [0xfe, 0xed, 0xfe, 0xed, ..] => jks::read(&bytes, password, key_password.or(password)),
+                [0xfe, 0xed, 0xfe, 0xed, ..] => {
+                    let key_password = match purpose {
+                        Purpose::Key { password: of_key } => of_key.or(password),
+                        Purpose::Trust => None,
+                    };
+                    jks::read(&bytes, password, key_password)
+                }
                 [0x30, ..] => pkcs12(&bytes, password),
                 _ if bytes.windows(10).any(|part| part == b"-----BEGIN") => match password {
                     Some(password) if !password.expose().is_empty() => Err(StoreError::PemPassword),
-                    _ => pem(&String::from_utf8_lossy(&bytes), key_password),
+                    _ => pem(&String::from_utf8_lossy(&bytes), purpose),
                 },
                 _ => Err(StoreError::Format),
             }
@@ -101,7 +118,7 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, StoreError> {
 }
 
 /// Takes PEM on one line as well, as Kafka does: line ends get lost in properties files.
-fn pem(text: &str, key_password: Option<&Secret>) -> Result<Content, StoreError> {
+fn pem(text: &str, purpose: Purpose<'_>) -> Result<Content, StoreError> {
     let mut content = Content::default();
     let mut rest = text;
     while let Some((_, after)) = rest.split_once("-----BEGIN ") {
@@ -109,6 +126,11 @@ fn pem(text: &str, key_password: Option<&Secret>) -> Result<Content, StoreError>
         let end = format!("-----END {label}-----");
         let (body, after) = after.split_once(&end).ok_or(StoreError::Malformed("PEM block"))?;
         rest = after;
+        let key_password = match purpose {
+            Purpose::Key { password } => password,
+            Purpose::Trust if label.ends_with("PRIVATE KEY") => continue,
+            Purpose::Trust => None,
+        };
         if label == "RSA PRIVATE KEY" && body.contains("Proc-Type") {
             return Err(StoreError::Malformed("key: encrypted keys must be PKCS#8 (openssl pkcs8 -topk8)"));
         }
@@ -119,6 +141,10 @@ fn pem(text: &str, key_password: Option<&Secret>) -> Result<Content, StoreError>
         }
         match label {
             "CERTIFICATE" => content.certificates.push(bytes.into()),
+            "X509 CRL" if CertificateRevocationList::from_der(&bytes).is_err() => {
+                return Err(StoreError::Malformed("revocation list"));
+            }
+            "X509 CRL" => content.revocations.push(bytes),
             "PRIVATE KEY" => content.keys.push(PrivatePkcs8KeyDer::from(bytes).into()),
             "RSA PRIVATE KEY" => content.keys.push(PrivatePkcs1KeyDer::from(bytes).into()),
             "EC PRIVATE KEY" => content.keys.push(PrivateSec1KeyDer::from(bytes).into()),
@@ -148,18 +174,15 @@ fn pkcs12(bytes: &[u8], password: Option<&Secret>) -> Result<Content, StoreError
     let is_own = |bag: &p12_keystore::CertificateBag| id.is_some() && bag.local_key_id == id;
     let (own, others): (Vec<_>, Vec<_>) = archive.certs.iter().partition(|bag| is_own(bag));
     let der = |bag: &p12_keystore::CertificateBag| CertificateDer::from(bag.cert.as_der().to_vec());
-    let others: Vec<_> = others.into_iter().map(der).collect();
-    let certificates = match own.first() {
-        Some(own) => chain_of(der(own), others),
-        None => others,
-    };
-    Ok(Content { keys: key.into_iter().collect(), certificates })
+    let certificates: Vec<_> = others.into_iter().map(der).collect();
+    let chain = own.first().map(|own| chain_of(der(own), &certificates)).unwrap_or_default();
+    Ok(Content { keys: key.into_iter().collect(), chain, certificates, revocations: Vec::new() })
 }
 
 /// The certificate followed by its issuers, as far as they are there: a store may hold others as well.
 fn chain_of(
     own: CertificateDer<'static>,
-    others: Vec<CertificateDer<'static>>,
+    others: &[CertificateDer<'static>],
 ) -> Vec<CertificateDer<'static>> {
     let issuer_of = |certificate: &CertificateDer<'static>| {
         let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
