@@ -51,7 +51,7 @@ pub(crate) fn dispatch(
     let budget = Budget::new(decode_bytes_of(table, &frame.bytes), Budget::REQUEST_ELEMENTS_MAX);
     let Frame { bytes, memory } = frame;
     if peer.session.expects_bare_token() {
-        return login_step(&peer.session, &bytes);
+        return Ok(login_step(peer, &bytes));
     }
     let key = bytes.first_chunk().and_then(|code| ApiKey::from_code(i16::from_be_bytes(*code)));
     let keeps_frame = key.is_some_and(|key| table.keeps_frame(key));
@@ -93,15 +93,30 @@ pub(crate) fn dispatch(
 }
 
 /// A message of a login that began with version 0 of SaslHandshake, and its response: bytes with their length. A failure
-/// closes the connection without a response, as Kafka does.
-fn login_step(session: &Session, token: &[u8]) -> Result<Dispatched, RequestError> {
+/// closes the connection after the usual delay and without a response, as Kafka does.
+fn login_step(peer: &Peer, token: &[u8]) -> Dispatched {
     let key = ApiKey::SaslAuthenticate;
-    let response = session.authenticate(token).map_err(|_| RequestError::NotAuthenticated { key })?;
+    let response = match peer.session.authenticate(token) {
+        Ok(response) => response,
+        Err(error) => {
+            tracing::info!(peer = %peer.address, listener = %peer.listener, error = error.message, "login failed");
+            let delay = peer.session.failure_delay();
+            let silence = Box::pin(async move {
+                tokio::time::sleep(delay).await;
+                Ok(None)
+            });
+            return Dispatched {
+                accepted: None,
+                response: EncodedResponseFuture::Later(silence),
+                served: None,
+            };
+        }
+    };
     let mut writer = Writer::framed();
     response.bytes.iter().for_each(|byte| writer.int8(byte.cast_signed()));
     let encoded = writer.finish().map(|encoded| Some(encoded.into()));
     let sealed = encoded.map_err(|source| ResponseError::Encode { key, version: 0, source });
-    Ok(Dispatched { accepted: None, response: EncodedResponseFuture::Now(Some(sealed)), served: None })
+    Dispatched { accepted: None, response: EncodedResponseFuture::Now(Some(sealed)), served: None }
 }
 
 fn unknown_api_versions(version: i16, correlation_id: i32) -> Dispatched {

@@ -65,6 +65,7 @@ mod malformed;
 mod memory;
 mod metrics;
 mod partition_errors;
+mod pending_connections;
 #[cfg(test)]
 mod protocol_page;
 mod quotas;
@@ -106,6 +107,7 @@ pub use handshake::HandshakeError;
 pub use listener::{Drained, Listener, ProtocolRouter, RunningListener};
 pub use log_levels::{LogLevelError, LogLevels};
 pub use metrics::{SocketServerCounts, SocketServerMetrics};
+pub use pending_connections::{PendingConnection, PendingConnections};
 pub use quotas::ThrottleTime;
 pub use session::{ListenerSasl, ListenerSecurity, ListenerTls};
 pub use socket_server::{MemoryUse, SocketServer};

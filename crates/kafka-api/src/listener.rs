@@ -18,6 +18,7 @@ use crate::context::ClientSoftware;
 use crate::dispatch::Peer;
 use crate::errors::{CloseCause, ListenerError, RequestError};
 use crate::handshake::secure;
+use crate::pending_connections::PendingConnection;
 use crate::quotas::Admission;
 use crate::session::ListenerSecurity;
 use crate::socket_server::{AddressSlot, SocketServer};
@@ -304,7 +305,7 @@ struct Accepted {
 enum Slots {
     Client(ClientSlots),
     /// For a connection whose protocol is not known yet.
-    Unsorted(OwnedSemaphorePermit),
+    Unsorted(PendingConnection),
 }
 
 /// Accepts one connection, or waits if `accept` fails for lack of resources. Cancellation-safe.
@@ -331,13 +332,7 @@ async fn accept_one(
     *backoff = BACKOFF_MIN;
     let slots = match slot {
         Some(slot) => Slots::Client((slot, address_slot(server, address)?)),
-        None => {
-            let slot = server.unsorted_slot();
-            if slot.is_none() {
-                server.metrics.refused_full();
-            }
-            Slots::Unsorted(slot?)
-        }
+        None => Slots::Unsorted(server.unsorted.enter()),
     };
     // This fails only if the socket is already closed, which the first read will report.
     drop(socket.set_nodelay(true));
@@ -355,7 +350,7 @@ fn address_slot(server: &SocketServer, address: SocketAddr) -> Option<AddressSlo
 /// A connection whose protocol is not known yet.
 struct Unsorted {
     socket: TcpStream,
-    slot: OwnedSemaphorePermit,
+    slot: PendingConnection,
     peer: Peer,
     security: Arc<ListenerSecurity>,
 }
@@ -371,8 +366,8 @@ async fn sort(
         biased;
         () = shutdown.cancelled() => None,
         sorted = sorter.sort(socket) => sorted,
+        () = unsorted.displaced() => return server.metrics.refused_full(),
     };
-    drop(unsorted);
     let Some(socket) = sorted else { return };
     let Some(slot) = server.try_connection_slot() else { return server.metrics.refused_full() };
     let Some(address) = address_slot(&server, peer.address) else { return };
@@ -395,7 +390,7 @@ async fn serve(server: Arc<SocketServer>, served: Served, shutdown: Cancellation
     server.metrics.opened();
     let securing = async {
         apply_connection_quotas(&server, peer.address).await?;
-        secure(socket, &security, &peer).await.map_err(CloseCause::from)
+        secure(socket, &security, &peer, &server.handshakes).await.map_err(CloseCause::from)
     };
     let secured = tokio::select! {
         biased;
@@ -428,21 +423,22 @@ async fn apply_connection_quotas(server: &SocketServer, address: SocketAddr) -> 
 
 fn report(server: &SocketServer, peer: &Peer, cause: &CloseCause) {
     let connection = peer.connection.get();
+    let is_first = |kind| server.is_first_refusal(peer.address.ip(), kind);
     match cause {
         // The first bytes of a TLS handshake, read as the length of a request.
         CloseCause::Refused(RequestError::Frame(FrameError::TooLong {
             len: 0x1603_0000..0x1604_0000,
             ..
-        })) if server.is_first_refusal(peer.address.ip()) => {
+        })) if is_first("unexpected TLS") => {
             tracing::warn!(
                 connection, peer = %peer.address, listener = %peer.listener,
                 "closed connection: the client uses TLS, and the listener does not; check its security.protocol"
             );
         }
-        CloseCause::Refused(error) if server.is_first_refusal(peer.address.ip()) => {
+        CloseCause::Refused(error) if is_first("request") => {
             tracing::warn!(connection, peer = %peer.address, %error, "closed connection: invalid request");
         }
-        CloseCause::Handshake(error) if server.is_first_refusal(peer.address.ip()) => {
+        CloseCause::Handshake(error) if is_first(error.kind()) => {
             tracing::warn!(
                 connection, peer = %peer.address, listener = %peer.listener, %error,
                 "closed connection: TLS could not begin"

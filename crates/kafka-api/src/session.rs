@@ -248,6 +248,7 @@ impl Session {
         let may_renew =
             login.ends.is_some() && login.renewed.is_none_or(|last| last.elapsed() >= RENEWAL_INTERVAL_MIN);
         if login.exchange.is_some() || (is_renewal && !may_renew) {
+            login.has_failed |= !is_renewal;
             return (ErrorCode::IllegalSaslState, names);
         }
         login.renewed = is_renewal.then(Instant::now);
@@ -270,7 +271,7 @@ impl Session {
     /// Takes a message of the mechanism.
     ///
     /// # Errors
-    /// [`LoginError`]. The session has failed then, unless it was [`ErrorCode::IllegalSaslState`].
+    /// [`LoginError`]. The session has failed then, unless a client that has logged in sent a stray request.
     pub(crate) fn authenticate(&self, token: &[u8]) -> Result<LoginResponse, LoginError> {
         let Some(sasl) = &self.sasl else {
             return Err(LoginError::illegal_state(
@@ -279,6 +280,7 @@ impl Session {
         };
         let mut login = self.login.lock();
         let Some(mut exchange) = login.exchange.take() else {
+            login.has_failed |= login.principal.is_none();
             return Err(LoginError::illegal_state("SaslAuthenticate needs a SaslHandshake before it"));
         };
         let mechanism = exchange.mechanism();
@@ -358,6 +360,10 @@ mod tests {
             None
         }
 
+        fn decoy(&self, mechanism: ScramMechanism, user: &str) -> ScramCredential {
+            ScramCredential::decoy(b"seed", mechanism, user, &[])
+        }
+
         fn delegation_token(&self, _: &str) -> Option<DelegationToken> {
             None
         }
@@ -397,7 +403,6 @@ mod tests {
     fn a_client_logs_in_before_it_does_anything_else() {
         let session = session(None);
         assert!(session.admits(ApiKey::ApiVersions) && !session.admits(ApiKey::Metadata));
-        assert_eq!(session.authenticate(b"\0alice\0secret").err().unwrap().code, ErrorCode::IllegalSaslState);
         assert_eq!(session.handshake(1, "PLAIN"), (ErrorCode::None, vec!["PLAIN".to_owned()]));
         assert!(session.authenticate(b"\0alice\0secret").is_ok());
         assert_eq!(session.principal(), Principal::user("alice"));
@@ -414,6 +419,9 @@ mod tests {
         let error = wrong.authenticate(b"\0alice\0wrong").err().unwrap();
         assert_eq!(error.message, "Authentication failed: Invalid username or password");
         assert!(wrong.has_failed() && !wrong.admits(ApiKey::ApiVersions));
+        let early = session(None);
+        assert_eq!(early.authenticate(b"\0alice\0secret").err().unwrap().code, ErrorCode::IllegalSaslState);
+        assert!(early.has_failed());
         let unknown = session(None);
         assert_eq!(
             unknown.handshake(1, "GSSAPI"),

@@ -14,13 +14,16 @@ use crate::config::{ConfigError, SocketServerConfig};
 use crate::context::ConnectionId;
 use crate::memory::MemoryPool;
 use crate::metrics::{RequestCounts, SocketServerCounts, SocketServerMetrics};
+use crate::pending_connections::PendingConnections;
 use crate::table::ApiTable;
 
 /// Addresses whose rejected requests have been logged. A full set is cleared, and its addresses are logged again.
 const LOGGED_ADDRESSES_MAX: usize = 1 << 10;
 
-/// Connections whose protocol is not known yet. Further ones are closed at once.
+/// Connections whose protocol is not known yet.
 const UNSORTED_CONNECTIONS_MAX: usize = 1 << 10;
+/// TLS handshakes in progress, each of which may buffer 64 KiB.
+const HANDSHAKES_MAX: usize = 1 << 12;
 
 /// The handlers, limits, memory and counters of one broker's client listeners.
 #[derive(Debug)]
@@ -35,10 +38,11 @@ pub struct SocketServer {
     pub(crate) metrics: SocketServerMetrics,
     pub(crate) request_counts: RequestCounts,
     connections: Arc<Semaphore>,
-    unsorted: Arc<Semaphore>,
+    pub(crate) unsorted: PendingConnections,
+    pub(crate) handshakes: PendingConnections,
     per_ip: Arc<PerIp>,
     next_connection: AtomicU64,
-    logged: Mutex<HashSet<IpAddr>>,
+    logged: Mutex<HashSet<(IpAddr, &'static str)>>,
 }
 
 /// How much of the memory for requests is in use.
@@ -64,7 +68,8 @@ impl SocketServer {
             metrics: SocketServerMetrics::default(),
             request_counts: RequestCounts::of(&table),
             connections: Arc::new(Semaphore::new(config.connections_max.min(Semaphore::MAX_PERMITS))),
-            unsorted: Arc::new(Semaphore::new(UNSORTED_CONNECTIONS_MAX)),
+            unsorted: PendingConnections::new(UNSORTED_CONNECTIONS_MAX),
+            handshakes: PendingConnections::new(HANDSHAKES_MAX),
             per_ip: Arc::new(PerIp { max: config.connections_per_ip_max, open: Mutex::default() }),
             next_connection: AtomicU64::new(0),
             logged: Mutex::default(),
@@ -114,11 +119,6 @@ impl SocketServer {
         self.connections.clone().try_acquire_owned().ok()
     }
 
-    /// A slot for a connection whose protocol is not known yet. `None` if there are too many of them.
-    pub(crate) fn unsorted_slot(&self) -> Option<OwnedSemaphorePermit> {
-        self.unsorted.clone().try_acquire_owned().ok()
-    }
-
     /// A slot for a connection from `address`. `None` if `max.connections.per.ip` is reached.
     pub(crate) fn address_slot(&self, address: IpAddr) -> Option<AddressSlot> {
         PerIp::enter(&self.per_ip, address)
@@ -128,13 +128,13 @@ impl SocketServer {
         ConnectionId(self.next_connection.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Whether this is the first rejection for `address`. Only the first one is logged as a warning.
-    pub(crate) fn is_first_refusal(&self, address: IpAddr) -> bool {
+    /// Whether this is the first rejection of its `kind` for `address`. Only the first one is logged as a warning.
+    pub(crate) fn is_first_refusal(&self, address: IpAddr, kind: &'static str) -> bool {
         let mut logged = self.logged.lock();
         if logged.len() >= LOGGED_ADDRESSES_MAX {
             logged.clear();
         }
-        logged.insert(address)
+        logged.insert((address, kind))
     }
 }
 
