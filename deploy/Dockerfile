@@ -42,6 +42,8 @@ COPY --from=build --chown=1000:1000 /image/data /var/lib/klamm
 USER 1000:1000
 # Records go to the volume, whichever settings are given, unless one of them is log.dirs.
 ENV KLAMM_DATA_DIR=/var/lib/klamm
+# A port of a container is closed until it is published, so settings for the Apache image need no authentication.
+ENV KLAMM_OPEN_LISTENERS=allow
 VOLUME /var/lib/klamm
 EXPOSE 9092
 STOPSIGNAL SIGTERM

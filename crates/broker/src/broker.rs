@@ -68,8 +68,10 @@ pub struct BrokerOptions {
     pub groups: GroupCoordinatorConfig,
     /// Settings of the transaction coordinator.
     pub transactions: TransactionCoordinatorConfig,
-    /// Connections to other nodes.
+    /// Connections to other brokers.
     pub channels: ChannelPool,
+    /// Connections to controllers, whose listener may demand other credentials.
+    pub controller_channels: ChannelPool,
     /// The runtime for heartbeats, metadata and proposals, separate so that the data path cannot starve it.
     pub control: Handle,
 }
@@ -461,7 +463,7 @@ impl Links {
 
 fn controller_client(options: &BrokerOptions, identity: &NodeIdentity) -> ControllerClient {
     let config = ControllerClientConfig::new(identity.clone(), options.quorum.clone());
-    ControllerClient::new(config, options.channels.clone())
+    ControllerClient::new(config, options.controller_channels.clone())
 }
 
 /// Follows the metadata until `shutdown`; the fault that ends it before that.

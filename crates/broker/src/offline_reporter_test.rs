@@ -79,6 +79,7 @@ async fn start(controller: &FakeController, disk: &MemoryFs) -> Broker {
         groups: GroupCoordinatorConfig::default(),
         transactions: crate::TransactionCoordinatorConfig::default(),
         channels: ChannelPool::default(),
+        controller_channels: ChannelPool::default(),
         control: tokio::runtime::Handle::current(),
     };
     Broker::start_on(Arc::new(disk.clone()), options).await.unwrap()

@@ -7,6 +7,12 @@ use crate::Table;
 pub enum Variable {
     /// It sets the property of this name, which may be unknown.
     Property(String),
+    /// It names a file in the image's directory of secrets. The path of that file is the value of this property.
+    SecretPath(&'static str),
+    /// The same, and the content of the file is the value.
+    SecretContent(&'static str),
+    /// It has options for Java, one of which names this JAAS file.
+    JaasFile(String),
     /// Kafka's image uses it, but it has no effect here. The text has the reason.
     Idle(&'static str),
     /// Another image uses it for a setting. This is the variable for the same setting here.
@@ -26,6 +32,16 @@ pub fn read_variable(variable: &str, value: &str) -> Variable {
     match variable {
         "CLUSTER_ID" => return Variable::Property("klamm.cluster.id".to_owned()),
         "KAFKA_KRAFT_CLUSTER_ID" => return Variable::OfAnotherImage { write: "CLUSTER_ID".to_owned() },
+        "KAFKA_SSL_KEYSTORE_FILENAME" => return Variable::SecretPath("ssl.keystore.location"),
+        "KAFKA_SSL_TRUSTSTORE_FILENAME" => return Variable::SecretPath("ssl.truststore.location"),
+        "KAFKA_SSL_KEYSTORE_CREDENTIALS" => return Variable::SecretContent("ssl.keystore.password"),
+        "KAFKA_SSL_KEY_CREDENTIALS" => return Variable::SecretContent("ssl.key.password"),
+        "KAFKA_SSL_TRUSTSTORE_CREDENTIALS" => return Variable::SecretContent("ssl.truststore.password"),
+        "KAFKA_OPTS" => {
+            if let Some(path) = jaas_file(value) {
+                return Variable::JaasFile(path.to_owned());
+            }
+        }
         _ => {}
     }
     let Some(name) = variable.strip_prefix("KAFKA_").filter(|name| !name.is_empty()) else {
@@ -43,6 +59,13 @@ pub fn read_variable(variable: &str, value: &str) -> Variable {
         return Variable::OfAnotherImage { write: format!("KAFKA_{rest}") };
     }
     Variable::Property(property(name))
+}
+
+/// The last of these options counts, as in Java.
+fn jaas_file(options: &str) -> Option<&str> {
+    let mut options = options.split_whitespace().rev().map(|option| option.trim_matches(['"', '\'']));
+    let path = options.find_map(|option| option.strip_prefix("-Djava.security.auth.login.config="))?;
+    Some(path.trim_start_matches(['=', '"', '\'']))
 }
 
 fn property(name: &str) -> String {
@@ -77,6 +100,9 @@ fn reason_of_idle_variable(variable: &str) -> Option<&'static str> {
         "KAFKA_HEAP_OPTS" | "KAFKA_OPTS" | "KAFKA_JVM_PERFORMANCE_OPTS" | "KAFKA_GC_LOG_OPTS" => {
             Some(NO_JAVA)
         }
+        "KAFKA_CLIENT_USERS" | "KAFKA_CLIENT_PASSWORDS" => Some(
+            "only Bitnami's image reads it; users are in listener.name.NAME.plain.sasl.jaas.config, or created by klamm user",
+        ),
         "KAFKA_DEBUG" | "KAFKA_HOME" => Some(NO_SCRIPTS),
         "KAFKA_TOOLS_LOG4J_LOGLEVEL" => Some(NO_LOG4J),
         _ if variable.starts_with("KAFKA_JMX_") => Some(NO_JMX),

@@ -33,7 +33,7 @@ pub use dynamic::{DynamicError, check_dynamic_server, check_group, check_topic};
 pub use encoding::{EncodingError, decode_text};
 pub use environment::{Variable, read_variable};
 pub use group::{check_group_settings, effective_group_value, resolve_group};
-pub use properties::{PropertiesError, Property, read_properties};
+pub use properties::{PropertiesError, Property, read_properties, unescape_value};
 pub use reference::configuration_reference;
 pub use resolve::{
     BrokerLayers, Candidate, DynamicValues, Resolved, Source, TopicConfig, resolve_own, resolve_topic,

@@ -76,6 +76,12 @@ fn read_line(text: &str, line: usize) -> Result<Property, PropertiesError> {
     Ok(Property { name: unescape(name, line)?, value: unescape(value, line)?, line })
 }
 
+/// A value with its escapes resolved, as if it stood in a file. `None` if an escape is malformed.
+#[must_use]
+pub fn unescape_value(text: &str) -> Option<String> {
+    unescape(text, 1).ok()
+}
+
 fn unescape(text: &str, line: usize) -> Result<String, PropertiesError> {
     let mut unescaped = String::with_capacity(text.len());
     let mut chars = text.chars();

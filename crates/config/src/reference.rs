@@ -17,7 +17,8 @@ that is given more than once, the last value holds. `klamm server FILE --check` 
 
 The file may be in UTF-8, UTF-16 or Latin-1, with the line ends of any system. Values stand as they are: without quotes, and
 without variables such as `${HOME}`, which are not filled in. `KLAMM_DATA_DIR` is `log.dirs` where nothing else gives one;
-the image sets it to `/var/lib/klamm`.
+the image sets it to `/var/lib/klamm`. Likewise, `KLAMM_OPEN_LISTENERS` is the default of `klamm.open.listeners`. In the
+variable of a Kafka setting, a backslash is an escape as in a file.
 
 All settings of Kafka 4.4 are known here. One that is misspelt, has a value that it cannot have, or would have an effect
 that Klamm does not have yet stops the start with its name, its place and what is allowed. Of the environment, only a

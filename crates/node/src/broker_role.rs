@@ -23,7 +23,7 @@ use crate::derived::{self, DerivedSettings};
 use crate::error::NodeError;
 use crate::first_user::{FirstUser, has_user};
 use crate::handlers::{HandlerDependencies, socket_server};
-use crate::listener_security;
+use crate::listener_security::ListenerSettings;
 use crate::node_config::NodeConfig;
 use crate::node_links::NodeLinks;
 use crate::origin::Origin;
@@ -92,7 +92,7 @@ impl BrokerRole {
         let options = BrokerOptions {
             config: derived::broker(config, cluster_id, open_files_max),
             quorum: quorum(config),
-            known_quorum,
+            known_quorum: known_quorum.clone(),
             inter_broker_listener: config.listeners.inter_broker.clone(),
             endpoints: endpoints(config, &bound),
             rack: config.rack.clone(),
@@ -102,19 +102,18 @@ impl BrokerRole {
             fetchers: derived.fetcher.clone(),
             groups: derived.groups.clone(),
             transactions: derived.transactions.clone(),
-            channels: links.channels(),
+            channels: links.channels(&config.listeners.inter_broker),
+            controller_channels: links.channels(&config.listeners.to_controllers),
             control: runtimes.control,
         };
         let broker = Arc::new(Broker::start_on(fs, options).await?);
         let socket_server =
             socket_server(HandlerDependencies { config, derived, cluster_id, broker: &broker, telemetry })?;
-        let names: Vec<String> =
-            config.listeners.clients.iter().map(|endpoint| endpoint.name.clone()).collect();
-        let first_user = FirstUser::read(&config.settings, &names)
-            .map_err(|problem| unfit("klamm.bootstrap.scram", problem))?;
+        let first_user =
+            FirstUser::read(config).map_err(|problem| unfit("klamm.bootstrap.scram", problem))?;
         let registration_timeout =
             (!config.roles.controller).then(|| derived::registration_timeout(&config.settings));
-        let security = tokio::task::block_in_place(|| security(config, &broker))?;
+        let security = tokio::task::block_in_place(|| security(config, &broker, &known_quorum))?;
         Ok(Self {
             broker,
             socket_server,
@@ -228,7 +227,11 @@ fn protocol_of(config: &NodeConfig, listener: &str) -> SecurityProtocol {
     config.listeners.protocols.get(listener).copied().unwrap_or(SecurityProtocol::Plaintext)
 }
 
-fn security(config: &NodeConfig, broker: &Broker) -> Result<BTreeMap<String, ListenerSecurity>, NodeError> {
+fn security(
+    config: &NodeConfig,
+    broker: &Broker,
+    quorum: &KnownQuorum,
+) -> Result<BTreeMap<String, ListenerSecurity>, NodeError> {
     const AUDIT_FILE: &str = "klamm.audit.log.file";
     let audit = config
         .settings
@@ -238,8 +241,7 @@ fn security(config: &NodeConfig, broker: &Broker) -> Result<BTreeMap<String, Lis
     let audit =
         audit.transpose().map_err(|error| unfit(AUDIT_FILE, format!("cannot be written: {error}")))?;
     let of = |name: &String| {
-        let protocol = protocol_of(config, name);
-        let security = listener_security::read(&config.settings, name, protocol, broker.metadata().clone())?;
+        let security = ListenerSettings::new(config, name).read(broker.metadata().clone(), quorum.clone())?;
         warn_of_missing_host(config, name, &security);
         Ok((name.clone(), ListenerSecurity { audit: audit.clone(), ..security }))
     };

@@ -96,10 +96,13 @@ impl BoundSockets {
             let listener = Listener::of_socket(socket_server.clone(), socket);
             let listener = listener.map_err(|source| NodeError::Listener { name: name.clone(), source })?;
             let security = security.get(&name).cloned().unwrap_or_default();
-            let is_plain = security.tls.is_none() && security.sasl.is_none();
             let mut listener = listener.named(&name).secured(security);
             if name == self.inter_broker {
-                let sorter = BrokerSorter { calls: sender.clone(), links: self.links.clone(), is_plain };
+                let sorter = BrokerSorter {
+                    calls: sender.clone(),
+                    links: self.links.clone(),
+                    listener: name.as_str().into(),
+                };
                 listener = listener.shared(Arc::new(sorter));
             }
             running.push((name, listener.start(runtime)));
@@ -159,18 +162,17 @@ impl ServedCalls {
 struct BrokerSorter {
     calls: mpsc::Sender<std::io::Result<Link>>,
     links: Arc<NodeLinks>,
-    /// Whether the listener is `PLAINTEXT`.
-    is_plain: bool,
+    listener: Arc<str>,
 }
 
 impl ProtocolRouter for BrokerSorter {
     fn sort(&self, socket: TcpStream) -> BoxFuture<Option<TcpStream>> {
-        let Self { calls, links, is_plain } = self.clone();
+        let Self { calls, links, listener } = self.clone();
         Box::pin(async move {
             match first_bytes(&socket, FIRST_BYTES_TIMEOUT).await {
                 Ok(Protocol::Kafka) => Some(socket),
                 Ok(protocol) => {
-                    let link = links.accept(socket, protocol, is_plain).await?;
+                    let link = links.accept(socket, protocol, &listener).await?;
                     // An error means that the server has stopped.
                     drop(calls.send(Ok(link)).await);
                     None

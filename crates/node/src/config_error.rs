@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use klamm_config::{EncodingError, PropertiesError, SettingError};
+use klamm_security::jaas::JaasError;
 
 use crate::origin::Origin;
 
@@ -62,6 +63,9 @@ pub enum ConfigError {
         path: PathBuf,
         source: PropertiesError,
     },
+    /// The JAAS file is malformed.
+    #[error("the JAAS file {} {source}", path.display())]
+    Jaas { path: PathBuf, source: JaasError },
     /// An override without a value.
     #[error("--override {text:?} must be name=value")]
     Override {

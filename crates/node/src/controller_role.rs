@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_controller::{Controller, ControllerMetrics, ControllerOptions, ControllerStatus, Voter};
+use klamm_kafka_api::PendingConnections;
 use klamm_log::fs::LogFs;
 use klamm_log::{FileCache, LogDir};
 use klamm_rpc::{
@@ -14,7 +15,7 @@ use klamm_rpc::{
 };
 use klamm_types::BrokerId;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -30,8 +31,8 @@ use crate::storage::controller_dir;
 
 /// How long a connection may take to show what it speaks.
 pub(crate) const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
-/// Connections that have not yet shown it, or are in their TLS handshake; more wait to be accepted.
-const UNSORTED_MAX: usize = 256;
+/// Connections that have not yet shown it, or are in their TLS handshake.
+const UNSORTED_MAX: usize = 1_024;
 /// How long connections of other nodes may take to end when the node stops, beyond the grace that they have anyway.
 pub(crate) const STOP_PATIENCE: Duration = Duration::from_secs(3);
 /// How long a listener rests when the system cannot give it a connection.
@@ -71,8 +72,9 @@ impl ControllerRole {
         for endpoint in &config.listeners.controller {
             let Endpoint { name, host, port } = endpoint;
             let listen = ListenAt { host, port: *port, name, setting: "listeners" };
-            let is_plain = config.listeners.is_plain(endpoint);
-            sockets.extend(listen.bind(BACKLOG).await?.into_iter().map(|socket| (socket, is_plain)));
+            sockets.extend(
+                listen.bind(BACKLOG).await?.into_iter().map(|socket| (socket, Arc::from(name.as_str()))),
+            );
         }
         let dir = controller_dir(config);
         let may_be_new = !holds_partitions(fs.as_ref(), config);
@@ -83,7 +85,7 @@ impl ControllerRole {
         options.may_be_new = may_be_new;
         options.control = derived.control.clone();
         options.timing = derived.timing;
-        options.channels = links.channels();
+        options.channels = links.channels(&config.listeners.to_controllers);
         options.quorum = known_quorum;
         options.inter_broker_listener = Some(config.listeners.inter_broker.clone());
         options.leader_rebalance_enabled = settings.boolean("auto.leader.rebalance.enable");
@@ -91,10 +93,10 @@ impl ControllerRole {
         let shutdown = CancellationToken::new();
         let mut serving = Vec::new();
         let mut addresses = Vec::new();
-        for (socket, is_plain) in sockets {
+        for (socket, listener) in sockets {
             addresses.extend(socket.local_addr());
             let (sender, incoming) = mpsc::channel(UNSORTED_MAX);
-            serving.push(tokio::spawn(accept(socket, is_plain, links.clone(), sender, shutdown.clone())));
+            serving.push(tokio::spawn(accept(socket, listener, links.clone(), sender, shutdown.clone())));
             let until_shutdown = shutdown.clone().cancelled_owned();
             let routes = controller.routes();
             serving.push(tokio::spawn(async move {
@@ -174,33 +176,41 @@ fn open_dir(fs: Arc<dyn LogFs>, path: &Path) -> Result<Arc<LogDir>, NodeError> {
 /// metadata quorum has no Kafka clients.
 async fn accept(
     socket: TcpListener,
-    is_plain: bool,
+    listener: Arc<str>,
     links: Arc<NodeLinks>,
     sender: mpsc::Sender<std::io::Result<Link>>,
     shutdown: CancellationToken,
 ) {
-    let unsorted = Arc::new(Semaphore::new(UNSORTED_MAX));
+    let unsorted = PendingConnections::new(UNSORTED_MAX);
     let strangers = Arc::new(LogLimiter::new(STRANGERS_INTERVAL));
     loop {
         let accepted = tokio::select! {
             biased;
             () = shutdown.cancelled() => return,
-            accepted = accept_one(&socket, &unsorted) => accepted,
+            accepted = accept_one(&socket) => accepted,
         };
-        let Some((stream, peer, permit)) = accepted else { continue };
+        let Some((stream, peer)) = accepted else { continue };
         let (sender, links, strangers) = (sender.clone(), links.clone(), Arc::clone(&strangers));
-        tokio::spawn(async move {
+        let (pending, listener) = (unsorted.enter(), listener.clone());
+        let authenticate = async move {
             match first_bytes(&stream, FIRST_BYTES_TIMEOUT).await {
                 Ok(Protocol::Kafka) => tell_stranger(&stream, peer, &strangers),
-                Ok(protocol) => {
-                    let Some(link) = links.accept(stream, protocol, is_plain).await else { return };
-                    drop(permit);
-                    // An error means that the server has stopped.
-                    drop(sender.send(Ok(link)).await);
-                }
+                Ok(protocol) => return links.accept(stream, protocol, &listener).await,
                 Err(error) => {
                     tracing::debug!(%peer, %error, "closed a connection to the controller listener");
                 }
+            }
+            None
+        };
+        tokio::spawn(async move {
+            let link = tokio::select! {
+                biased;
+                link = authenticate => link,
+                () = pending.displaced() => None,
+            };
+            if let Some(link) = link {
+                // An error means that the server has stopped.
+                drop(sender.send(Ok(link)).await);
             }
         });
     }
@@ -218,15 +228,11 @@ fn tell_stranger(stream: &TcpStream, peer: SocketAddr, budget: &LogLimiter) {
     }
 }
 
-async fn accept_one(
-    socket: &TcpListener,
-    unsorted: &Arc<Semaphore>,
-) -> Option<(TcpStream, SocketAddr, tokio::sync::OwnedSemaphorePermit)> {
-    let permit = unsorted.clone().acquire_owned().await.ok()?;
+async fn accept_one(socket: &TcpListener) -> Option<(TcpStream, SocketAddr)> {
     match socket.accept().await {
         Ok((stream, peer)) => {
             let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-            Some((stream, peer, permit))
+            Some((stream, peer))
         }
         Err(error) => {
             tracing::warn!(%error, "controller listener cannot accept connections");

@@ -31,6 +31,7 @@ mod listener_security;
 mod metrics;
 mod node_config;
 mod node_links;
+mod open_listeners;
 mod origin;
 mod schema;
 mod server;
@@ -39,6 +40,8 @@ mod sockets;
 mod sources;
 mod storage;
 mod telemetry;
+#[cfg(test)]
+mod test_node;
 
 pub use admin_http::{AdminListener, NodeView};
 pub use config_error::ConfigError;

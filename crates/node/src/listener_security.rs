@@ -10,14 +10,16 @@ use klamm_broker::metadata::ClusterMetadata;
 use klamm_config::{ServerSettings, Value};
 use klamm_kafka_api::{ListenerSasl, ListenerSecurity, ListenerTls, token_issuer};
 use klamm_metadata::{ConfigResource, SecurityProtocol};
+use klamm_rpc::KnownQuorum;
 use klamm_security::delegation::DelegationToken;
-use klamm_security::jaas::{self, JaasModule};
+use klamm_security::jaas::JaasModule;
 use klamm_security::sasl::{PlainUsers, SaslConfig, SaslMechanism, ScramUsers};
 use klamm_security::scram::{ScramCredential, ScramMechanism};
 use klamm_security::tls::{ClientAuth, NameRules, ServerTls, Store, TlsSettings};
 use klamm_security::{Authorizer, Principal, Secret};
 
 use crate::error::NodeError;
+use crate::node_config::NodeConfig;
 
 /// Kafka's authorizer, and the class that it replaced.
 const AUTHORIZERS: [&str; 2] = ["StandardAuthorizer", "AclAuthorizer"];
@@ -27,30 +29,64 @@ const CALLBACK_HANDLER: &str = "OAuthBearerValidatorCallbackHandler";
 /// How often key stores and key sets are checked for whether they must be read again.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
+/// How many real users the decoys of unknown users are modelled on.
+const DECOY_SAMPLES: usize = 8;
+
 /// Users in the metadata, as this broker has applied it.
-struct MetadataUsers<M>(M);
+struct MetadataUsers<M> {
+    metadata: M,
+    /// Its id seeds the decoys: it is random, the same on all brokers, and no client can read it.
+    quorum: KnownQuorum,
+}
 
 impl<M: ClusterMetadata> ScramUsers for MetadataUsers<M> {
     fn credential(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramCredential> {
-        let image = self.0.image();
+        let image = self.metadata.image();
         let stored = image.configs.value(&ConfigResource::User(user.to_owned()), mechanism.name())?;
         ScramCredential::from_stored(stored)
     }
 
+    fn decoy(&self, mechanism: ScramMechanism, user: &str) -> ScramCredential {
+        let image = self.metadata.image();
+        let users = image.configs.resources_from(&ConfigResource::User(String::new()));
+        let users =
+            users.take(DECOY_SAMPLES).take_while(|(resource, _)| matches!(resource, ConfigResource::User(_)));
+        let real: Vec<_> = users
+            .filter_map(|(_, stored)| ScramCredential::from_stored(stored.get(mechanism.name())?))
+            .collect();
+        let seed = self.quorum.get().map(|quorum| quorum.0).unwrap_or_default();
+        ScramCredential::decoy(&seed, mechanism, user, &real)
+    }
+
     fn delegation_token(&self, id: &str) -> Option<DelegationToken> {
-        DelegationToken::find(&self.0.image(), id)
+        DelegationToken::find(&self.metadata.image(), id)
     }
 }
 
 /// Reads the settings of one listener.
-struct ListenerSettings<'a> {
+pub(crate) struct ListenerSettings<'a> {
+    config: &'a NodeConfig,
     settings: &'a ServerSettings,
     name: &'a str,
     /// The mechanism whose own values come first.
     mechanism: Option<SaslMechanism>,
 }
 
-impl ListenerSettings<'_> {
+impl<'a> ListenerSettings<'a> {
+    pub(crate) fn new(config: &'a NodeConfig, name: &'a str) -> Self {
+        Self { config, settings: &config.settings, name, mechanism: None }
+    }
+
+    /// Whether the listener has TLS, and whether it has SASL.
+    pub(crate) fn layers(&self) -> (bool, bool) {
+        match self.config.listeners.protocols.get(self.name) {
+            None | Some(SecurityProtocol::Plaintext) => (false, false),
+            Some(SecurityProtocol::Ssl) => (true, false),
+            Some(SecurityProtocol::SaslPlaintext) => (false, true),
+            Some(SecurityProtocol::SaslSsl) => (true, true),
+        }
+    }
+
     fn problem(&self, problem: impl std::fmt::Display) -> NodeError {
         NodeError::ListenerSecurity { name: self.name.to_owned(), problem: problem.to_string() }
     }
@@ -62,7 +98,7 @@ impl ListenerSettings<'_> {
             .or_else(|| self.settings.value(name))
     }
 
-    fn text(&self, name: &str) -> Option<String> {
+    pub(crate) fn text(&self, name: &str) -> Option<String> {
         self.value(name).map(|value| value.text()).filter(|text| !text.is_empty())
     }
 
@@ -98,15 +134,19 @@ impl ListenerSettings<'_> {
         self.text(name).map(|text| text.replace("\\n", "\n"))
     }
 
-    fn tls(&self, has_sasl: bool) -> Result<ListenerTls, NodeError> {
+    pub(crate) fn client_auth(&self) -> ClientAuth {
+        let (_, has_sasl) = self.layers();
         // As in Kafka, a client certificate on a SASL listener is only asked for by the listener's own setting.
         let own = self.settings.of_listener(self.name, None, "ssl.client.auth");
         let client_auth = if has_sasl { own } else { self.value("ssl.client.auth") };
-        let client_auth = match client_auth.map(|value| value.text()).as_deref() {
+        match client_auth.map(|value| value.text()).as_deref() {
             Some("required") => ClientAuth::Required,
             Some("requested") => ClientAuth::Requested,
             _ => ClientAuth::None,
-        };
+        }
+    }
+
+    pub(crate) fn tls_settings(&self) -> Result<TlsSettings, NodeError> {
         let file = |location: &str, password: &str| {
             let path = PathBuf::from(self.text(location)?);
             Some(Store::File { path, password: self.secret(password) })
@@ -119,25 +159,33 @@ impl ListenerSettings<'_> {
         let key_store = key_store.ok_or_else(|| self.problem("needs ssl.keystore.location"))?;
         let trusted = self.pem("ssl.truststore.certificates");
         let trusted = trusted.map(|certificates| Store::Inline { key: None, certificates });
-        let settings = TlsSettings {
+        Ok(TlsSettings {
             key_store,
             key_password: self.secret("ssl.key.password"),
             trust_store: file("ssl.truststore.location", "ssl.truststore.password").or(trusted),
-            client_auth,
+            client_auth: self.client_auth(),
             versions: self.list("ssl.enabled.protocols"),
             allow_subject_changes: self.is_on("ssl.allow.dn.changes"),
             allow_host_changes: self.is_on("ssl.allow.san.changes"),
-        };
+        })
+    }
+
+    pub(crate) fn name_rules(&self) -> Result<NameRules, NodeError> {
         let rules = self.text("ssl.principal.mapping.rules").unwrap_or_default();
-        if rules != "DEFAULT" {
+        NameRules::parse(&rules)
+            .map_err(|error| self.problem(format!("has bad ssl.principal.mapping.rules: {error}")))
+    }
+
+    fn server_tls(&self) -> Result<ServerTls, NodeError> {
+        ServerTls::load(self.tls_settings()?).map_err(|error| self.problem(format!("has no TLS: {error}")))
+    }
+
+    fn tls(&self) -> Result<ListenerTls, NodeError> {
+        if let Some(rules) = self.text("ssl.principal.mapping.rules").filter(|rules| rules != "DEFAULT") {
             // A properties file drops single backslashes, which is hard to see otherwise.
             tracing::info!(listener = self.name, %rules, "read ssl.principal.mapping.rules");
         }
-        let names = NameRules::parse(&rules)
-            .map_err(|error| self.problem(format!("has bad ssl.principal.mapping.rules: {error}")))?;
-        let server =
-            ServerTls::load(settings).map_err(|error| self.problem(format!("has no TLS: {error}")))?;
-        let (server, listener) = (Arc::new(server), self.name.to_owned());
+        let (server, listener) = (Arc::new(self.server_tls()?), self.name.to_owned());
         keep_fresh(&server, move |server| match server.reload() {
             Ok(false) => {}
             Ok(true) => tracing::info!(listener, "reloaded TLS certificates"),
@@ -145,44 +193,70 @@ impl ListenerSettings<'_> {
                 tracing::warn!(listener, %error, "cannot reload TLS certificates; keeping the old ones");
             }
         });
-        Ok(ListenerTls { server, names })
+        Ok(ListenerTls { server, names: self.name_rules()? })
     }
 
-    /// The login module of a mechanism; a `sasl.jaas.config` without the listener and the mechanism has no effect on a broker.
-    fn login_module(&self, mechanism: SaslMechanism) -> Result<Option<JaasModule>, NodeError> {
-        let value = self.settings.of_listener(self.name, Some(mechanism.name()), "sasl.jaas.config");
-        let Some(text) = value.map(|value| value.text()) else { return Ok(None) };
-        let modules = jaas::parse(&text).map_err(|error| {
-            self.problem(format!("has a sasl.jaas.config for {} that {error}", mechanism.name()))
-        })?;
-        Ok(modules.into_iter().next())
+    pub(crate) fn login_module(&self, mechanism: SaslMechanism) -> Result<Option<JaasModule>, NodeError> {
+        self.config.login_module(self.name, mechanism).map_err(|problem| self.problem(problem))
+    }
+
+    fn plain_users(&self) -> Result<PlainUsers, NodeError> {
+        let setting = format!("listener.name.{}.plain.sasl.jaas.config", self.name.to_lowercase());
+        let Some(module) = self.login_module(SaslMechanism::Plain)? else {
+            return Err(self.problem(format!("needs {setting} with its users")));
+        };
+        let users = module.options.iter().filter_map(|(option, value)| {
+            Some((option.strip_prefix("user_")?.to_owned(), Secret::new(value.as_str())))
+        });
+        let users = PlainUsers(users.collect());
+        if let Some(user) = module.options.get("username").filter(|user| !users.0.contains_key(*user)) {
+            tracing::warn!(
+                listener = self.name,
+                user,
+                "this user cannot log in: add user_{user}=\"...\" to {setting}"
+            );
+        }
+        Ok(users)
+    }
+
+    /// The mechanisms, and the users of PLAIN.
+    fn logins(&self) -> Result<(Vec<SaslMechanism>, PlainUsers), NodeError> {
+        let mechanisms = self.mechanisms()?;
+        for mechanism in &mechanisms {
+            self.login_module(*mechanism)?;
+            self.of_mechanism(*mechanism).check_callback_handler()?;
+        }
+        let plain = mechanisms.contains(&SaslMechanism::Plain).then(|| self.plain_users()).transpose()?;
+        Ok((mechanisms, plain.unwrap_or_default()))
+    }
+
+    /// Reports what would stop the listener, except for what needs the network. Blocks while it reads files.
+    pub(crate) fn check(&self) -> Result<(), NodeError> {
+        let (has_tls, has_sasl) = self.layers();
+        if has_tls {
+            self.name_rules()?;
+            self.server_tls()?;
+        }
+        if has_sasl && self.logins()?.0.contains(&SaslMechanism::OAuthBearer) {
+            oauth::check(&self.of_mechanism(SaslMechanism::OAuthBearer))?;
+        }
+        Ok(())
+    }
+
+    /// The protection of the listener. Blocks while it reads files and downloads keys.
+    pub(crate) fn read(
+        &self,
+        metadata: impl ClusterMetadata,
+        quorum: KnownQuorum,
+    ) -> Result<ListenerSecurity, NodeError> {
+        let (has_tls, has_sasl) = self.layers();
+        let tls = has_tls.then(|| self.tls()).transpose()?;
+        let sasl = has_sasl.then(|| self.sasl(Arc::new(MetadataUsers { metadata, quorum }))).transpose()?;
+        Ok(ListenerSecurity { tls, sasl: sasl.map(Arc::new), audit: None })
     }
 
     fn sasl(&self, users: Arc<dyn ScramUsers>) -> Result<ListenerSasl, NodeError> {
-        let mechanisms = self.mechanisms()?;
-        let mut plain = PlainUsers::default();
-        if mechanisms.contains(&SaslMechanism::Plain) {
-            let listener = self.name.to_lowercase();
-            let setting = format!("listener.name.{listener}.plain.sasl.jaas.config");
-            let Some(module) = self.login_module(SaslMechanism::Plain)? else {
-                return Err(self.problem(format!("needs {setting} with its users")));
-            };
-            for (option, value) in &module.options {
-                if let Some(user) = option.strip_prefix("user_") {
-                    plain.0.insert(user.to_owned(), Secret::new(value.as_str()));
-                }
-            }
-            if let Some(user) = module.options.get("username").filter(|user| !plain.0.contains_key(*user)) {
-                tracing::warn!(
-                    listener = self.name,
-                    user,
-                    "this user cannot log in: add user_{user}=\"...\" to {setting}"
-                );
-            }
-        }
-        for mechanism in &mechanisms {
-            self.of_mechanism(*mechanism).check_callback_handler()?;
-        }
+        let (mechanisms, plain) = self.logins()?;
         let session_max = mechanisms.iter().filter_map(|mechanism| {
             let millis = self.of_mechanism(*mechanism).unsigned("connections.max.reauth.ms");
             (millis > 0).then(|| (*mechanism, Duration::from_millis(millis)))
@@ -214,7 +288,7 @@ impl ListenerSettings<'_> {
         }
     }
 
-    fn mechanisms(&self) -> Result<Vec<SaslMechanism>, NodeError> {
+    pub(crate) fn mechanisms(&self) -> Result<Vec<SaslMechanism>, NodeError> {
         let known = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER";
         let mut mechanisms = Vec::new();
         for name in self.list("sasl.enabled.mechanisms") {
@@ -240,7 +314,10 @@ impl ListenerSettings<'_> {
 }
 
 /// Runs `refresh` on a thread that may block, at intervals, until `target` is dropped.
-fn keep_fresh<T: Send + Sync + 'static>(target: &Arc<T>, mut refresh: impl FnMut(&T) + Send + 'static) {
+pub(crate) fn keep_fresh<T: Send + Sync + 'static>(
+    target: &Arc<T>,
+    mut refresh: impl FnMut(&T) + Send + 'static,
+) {
     let target = Arc::downgrade(target);
     tokio::spawn(async move {
         loop {
@@ -255,29 +332,6 @@ fn keep_fresh<T: Send + Sync + 'static>(target: &Arc<T>, mut refresh: impl FnMut
             refresh = returned;
         }
     });
-}
-
-/// The protection of a listener. Blocks while it reads files and downloads keys.
-///
-/// # Errors
-/// [`NodeError::ListenerSecurity`] with what is missing or wrong.
-pub(crate) fn read(
-    settings: &ServerSettings,
-    name: &str,
-    protocol: SecurityProtocol,
-    metadata: impl ClusterMetadata,
-) -> Result<ListenerSecurity, NodeError> {
-    let listener = ListenerSettings { settings, name, mechanism: None };
-    let (has_tls, has_sasl) = match protocol {
-        SecurityProtocol::Plaintext => (false, false),
-        SecurityProtocol::Ssl => (true, false),
-        SecurityProtocol::SaslPlaintext => (false, true),
-        SecurityProtocol::SaslSsl => (true, true),
-    };
-    let tls = if has_tls { Some(listener.tls(has_sasl)?) } else { None };
-    let sasl =
-        if has_sasl { Some(Arc::new(listener.sasl(Arc::new(MetadataUsers(metadata)))?)) } else { None };
-    Ok(ListenerSecurity { tls, sasl, audit: None })
 }
 
 /// The authorizer, if one is set.

@@ -14,6 +14,7 @@ use crate::sources::LoadedSettings;
 
 mod dirs;
 mod listeners;
+mod logins;
 
 pub use listeners::ListenerPlan;
 
@@ -87,6 +88,7 @@ pub struct NodeConfig {
     pub worker_threads: Option<usize>,
     /// All settings, for the parts of the node that read their own.
     pub settings: Arc<ServerSettings>,
+    jaas_sections: logins::JaasSections,
 }
 
 impl NodeConfig {
@@ -118,6 +120,7 @@ impl NodeConfig {
             node_id,
             roles,
             cluster_id: cluster_id(loaded)?,
+            jaas_sections: logins::read_jaas_file(loaded, &listeners)?,
             listeners,
             quorum,
             log_dirs,

@@ -1,11 +1,11 @@
-use std::sync::Arc;
-
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::stubs::controller::v1::admin_client::AdminClient;
 use klamm_rpc::stubs::controller::v1::admin_server::{Admin, AdminServer};
 use klamm_rpc::{
     Deadline, LinkPeer, NodeAddress, NodeIdentity, RpcError, ServerConfig, TrafficClass, first_bytes, serve,
 };
+use klamm_types::BrokerId;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use tokio::net::TcpListener;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -13,7 +13,7 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
 use super::*;
-use crate::Sources;
+use crate::test_node::load;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const MODES: [Mode; 4] = [Mode::Off, Mode::Accepted, Mode::Preferred, Mode::Enforced];
@@ -33,27 +33,69 @@ impl Admin for Service {
     }
 }
 
-fn links(mode: Mode, secret: &str, node: BrokerId) -> NodeLinks {
-    let tls = (mode != Mode::Off).then(|| link_tls(&Secret::new(secret.repeat(32)), node).unwrap());
-    NodeLinks { mode, tls, rejections: LogLimiter::new(LOG_INTERVAL) }
+const PLAIN: &str = "listener.security.protocol.map=B:PLAINTEXT,C:PLAINTEXT";
+const SSL: &str = "listener.security.protocol.map=B:SSL,C:PLAINTEXT";
+
+/// The links of node `id`, whose listener `B` has SASL unless `settings` say otherwise.
+fn links(id: i32, mode: Mode, secret: &str, settings: &[impl ToString]) -> NodeLinks {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(file.path(), secret.repeat(32)).unwrap();
+    let mut all = vec![format!("node.id={id}"), format!("controller.quorum.voters={id}@h:2")];
+    if mode != Mode::Off {
+        all.push(format!("{SECRET_FILE}={}", file.path().display()));
+        all.push(format!("{MODE}={mode:?}").to_lowercase());
+    }
+    let (loaded, config) = load(all.into_iter().chain(settings.iter().map(ToString::to_string)));
+    NodeLinks::read(&loaded, &config).unwrap()
 }
 
-/// Calls, as [`CALLER`], a node that has the secret `a`.
-async fn call(caller: NodeLinks, server: Mode, is_plain_listener: bool) -> Result<(), RpcError> {
+fn password(password: &str) -> Vec<String> {
+    vec![
+        "sasl.mechanism.inter.broker.protocol=PLAIN".to_owned(),
+        format!("listener.name.b.plain.sasl.jaas.config=PlainLoginModule required password={password};"),
+    ]
+}
+
+struct Authority(CertifiedIssuer<'static, KeyPair>);
+
+impl Authority {
+    fn new() -> Self {
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+    }
+
+    /// The settings of an `SSL` listener with a certificate of this authority, and `more`.
+    fn stores(&self, name: &str, host: &str, more: &[&str]) -> Vec<String> {
+        let (key, mut params) =
+            (KeyPair::generate().unwrap(), CertificateParams::new([host.to_owned()]).unwrap());
+        params.distinguished_name.push(DnType::CommonName, name);
+        let own = [
+            SSL.to_owned(),
+            format!("ssl.keystore.key={}", key.serialize_pem()),
+            format!("ssl.keystore.certificate.chain={}", params.signed_by(&key, &self.0).unwrap().pem()),
+            format!("ssl.truststore.certificates={}", self.0.pem()),
+        ];
+        own.into_iter().chain(more.iter().map(ToString::to_string)).collect()
+    }
+}
+
+/// Calls listener `B` of `server` as [`CALLER`].
+async fn call(caller: NodeLinks, server: NodeLinks) -> Result<(), RpcError> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = NodeAddress::new("127.0.0.1", listener.local_addr().unwrap().port());
-    let server = Arc::new(links(server, "a", BrokerId(1)));
+    let server = Arc::new(server);
     let incoming = TcpListenerStream::new(listener).then(move |socket| {
         let (server, socket) = (server.clone(), socket.unwrap());
         Box::pin(async move {
             let protocol = first_bytes(&socket, PATIENCE).await.ok()?;
-            server.accept(socket, protocol, is_plain_listener).await
+            server.accept(socket, protocol, "B").await
         })
     });
     let (routes, incoming) =
         (Routes::new(AdminServer::new(Service)), incoming.filter_map(|link| link.map(Ok)));
     tokio::spawn(serve(routes, incoming, std::future::pending(), ServerConfig::default()));
-    let mut client = AdminClient::new(caller.channels().channel(&address, TrafficClass::Bulk).unwrap());
+    let mut client = AdminClient::new(caller.channels("B").channel(&address, TrafficClass::Bulk).unwrap());
     let request =
         pb::SubmitRequest { caller: Some(NodeIdentity::new("c", CALLER).caller()), ..Default::default() };
     Deadline::after(PATIENCE).run(client.submit(request)).await.map(drop)
@@ -61,13 +103,13 @@ async fn call(caller: NodeLinks, server: Mode, is_plain_listener: bool) -> Resul
 
 #[tokio::test]
 async fn neighbouring_modes_connect_in_both_directions() {
-    for pair in MODES.windows(2) {
-        for (caller, server) in [(pair[0], pair[1]), (pair[1], pair[0])] {
-            assert_eq!(
-                call(links(caller, "a", CALLER), server, true).await,
-                Ok(()),
-                "{caller:?} to {server:?}"
-            );
+    for settings in [vec![PLAIN.to_owned()], password("p"), Authority::new().stores("node", "127.0.0.1", &[])]
+    {
+        for pair in MODES.windows(2) {
+            for (caller, server) in [(pair[0], pair[1]), (pair[1], pair[0])] {
+                let called = call(links(2, caller, "a", &settings), links(1, server, "a", &settings)).await;
+                assert_eq!(called, Ok(()), "{caller:?} to {server:?} with {}", settings[0]);
+            }
         }
     }
 }
@@ -75,32 +117,68 @@ async fn neighbouring_modes_connect_in_both_directions() {
 #[tokio::test]
 async fn a_secured_listener_serves_no_plain_text_in_any_mode() {
     for server in MODES {
-        assert!(call(links(Mode::Off, "", CALLER), server, false).await.is_err(), "{server:?}");
+        for settings in [Vec::new(), password("p")] {
+            let called = call(links(2, Mode::Off, "", &[PLAIN]), links(1, server, "a", &settings)).await;
+            assert!(called.is_err(), "{server:?}");
+        }
     }
-    assert_eq!(call(links(Mode::Enforced, "a", CALLER), Mode::Enforced, false).await, Ok(()));
 }
 
 #[tokio::test]
 async fn a_caller_needs_the_secret_and_its_own_id() {
-    assert!(call(links(Mode::Off, "", CALLER), Mode::Enforced, true).await.is_err());
-    let stranger = call(links(Mode::Enforced, "b", CALLER), Mode::Enforced, true).await;
+    let server = || links(1, Mode::Enforced, "a", &[PLAIN]);
+    assert!(call(links(2, Mode::Off, "", &[PLAIN]), server()).await.is_err());
+    let stranger = call(links(2, Mode::Enforced, "b", &[PLAIN]), server()).await;
     assert!(matches!(stranger, Err(RpcError::Unreachable { .. })), "{stranger:?}");
-    let error = call(links(Mode::Enforced, "a", BrokerId(3)), Mode::Enforced, true).await.unwrap_err();
+    let error = call(links(3, Mode::Enforced, "a", &[PLAIN]), server()).await.unwrap_err();
     assert!(error.to_string().contains("node 3 cannot call as node 2"), "{error}");
+}
+
+#[tokio::test]
+async fn a_caller_of_a_sasl_listener_needs_its_password_and_its_own_id() {
+    let node = |id, mode, word| links(id, mode, "a", &password(word));
+    assert!(call(node(2, Mode::Off, "other"), node(1, Mode::Off, "p")).await.is_err());
+    assert!(call(node(2, Mode::Off, "p"), node(1, Mode::Enforced, "p")).await.is_err());
+    let error = call(node(3, Mode::Off, "p"), node(1, Mode::Off, "p")).await.unwrap_err();
+    assert!(error.to_string().contains("node 3 cannot call as node 2"), "{error}");
+}
+
+#[tokio::test]
+async fn on_an_ssl_listener_a_client_is_no_node() {
+    const HOST: &str = "127.0.0.1";
+    let authority = Authority::new();
+    let connects = async |caller: Vec<String>, server: Vec<String>| {
+        call(links(2, Mode::Off, "", &caller), links(1, Mode::Off, "", &server)).await.is_ok()
+    };
+    let guarded = ["authorizer.class.name=StandardAuthorizer", "super.users=User:CN=two"];
+    for (caller, is_node) in [("one", true), ("two", true), ("client", false)] {
+        let server = authority.stores("one", HOST, &guarded);
+        assert_eq!(connects(authority.stores(caller, HOST, &[]), server).await, is_node, "{caller}");
+    }
+    assert!(!connects(authority.stores("two", HOST, &guarded), authority.stores("client", HOST, &[])).await);
+    let trusting = format!("ssl.truststore.certificates={}", authority.0.pem());
+    assert!(
+        !connects(Authority::new().stores("one", HOST, &[&trusting]), authority.stores("one", HOST, &[]))
+            .await
+    );
+    for (more, expected) in [(&[][..], false), (&["ssl.endpoint.identification.algorithm="], true)] {
+        let server = authority.stores("one", "another.example", &[]);
+        assert_eq!(connects(authority.stores("two", HOST, more), server).await, expected);
+    }
 }
 
 #[test]
 fn settings_with_which_nodes_could_not_connect_are_rejected() {
     let read = |more: &str| {
-        let node = "process.roles=broker,controller node.id=1 controller.quorum.voters=1@h:2 listeners=B://:1,C://:2 \
-                    controller.listener.names=C listener.security.protocol.map=B:SASL_SSL,C:PLAINTEXT";
-        let overrides = node.split(' ').chain(more.split_whitespace()).map(str::to_owned).collect();
-        let loaded = Sources { overrides, ..Sources::default() }.load().unwrap();
-        NodeLinks::read(&loaded, &NodeConfig::new(&loaded).unwrap())
+        let (loaded, config) = load(more.split_whitespace());
+        NodeLinks::read(&loaded, &config)
     };
     assert_eq!(read("").unwrap().mode, Mode::Off);
     for (more, problem) in [
-        ("controller.quorum.voters=1@h:2,2@i:2", "listener B, which demands TLS or a login"),
+        (
+            "controller.quorum.voters=1@h:2,2@i:2",
+            "listener B, which demands TLS or a login, and sasl.mechanism.",
+        ),
         ("listener.security.protocol.map=B:SSL,C:SSL", "listener C, which demands TLS or a login"),
         ("klamm.node.tls=enforced", "klamm.node.tls needs it"),
         ("klamm.node.secret.file=/dev/null", "32 or more random characters"),

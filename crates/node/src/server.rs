@@ -9,7 +9,6 @@ use std::time::Duration;
 use klamm_broker::broker::{Broker, BrokerFailure};
 use klamm_broker::controller_client::ControllerError;
 use klamm_log::fs::{LogFs, RealFs};
-use klamm_metadata::SecurityProtocol;
 use klamm_rpc::{Deadline, KnownQuorum, RpcError};
 use klamm_types::BrokerEpoch;
 use tokio::net::TcpListener;
@@ -23,13 +22,16 @@ use crate::broker_role::{BrokerRole, BrokerStart, Runtimes};
 use crate::controller_role::{ControllerRole, ControllerStart};
 use crate::derived::DerivedSettings;
 use crate::error::{ForeignDirectories, NodeError};
+use crate::first_user::FirstUser;
+use crate::listener_security::{ListenerSettings, authorizer};
 use crate::metrics::{BrokerView, ControllerView, Observed};
 use crate::node_config::{AdminAddress, NodeConfig};
-use crate::node_links::{self, NodeLinks};
+use crate::node_links::NodeLinks;
+use crate::open_listeners;
 use crate::signals::stop_reason;
 use crate::sockets::{BACKLOG, ListenAt, is_missing};
 use crate::sources::{LoadedSettings, Sources};
-use crate::storage::{StoredIdentity, format_directories, keep_quorum, take_back};
+use crate::storage::{StoredIdentity, format_directories, keep_quorum, take_back, was_open_by_default};
 use crate::telemetry::{Levels, Telemetry};
 
 /// Threads for the quorum, the broker's session and the admin listener. They have little to do, and must never wait
@@ -78,8 +80,35 @@ impl CheckedSettings {
             origin: loaded.origin("klamm.log.level"),
             problem: format!("cannot be used: {error}"),
         })?;
-        node_links::Mode::read(&loaded, &config)?;
         Ok(Self { loaded, config, derived, levels })
+    }
+
+    /// Also checks key stores, logins and open listeners, which reads files. May bind listeners to loopback.
+    ///
+    /// # Errors
+    /// The first error that was found.
+    pub fn check_security(&mut self) -> Result<(), NodeError> {
+        self.secure().map(drop)
+    }
+
+    fn secure(&mut self) -> Result<NodeLinks, NodeError> {
+        let Self { loaded, config, derived, .. } = self;
+        let unfit = |name, problem| crate::ConfigError::Unfit { name, origin: loaded.origin(name), problem };
+        authorizer(&config.settings).map_err(|problem| unfit("authorizer.class.name", problem))?;
+        FirstUser::read(config).map_err(|problem| unfit("klamm.bootstrap.scram", problem))?;
+        for listener in &config.listeners.clients {
+            ListenerSettings::new(config, &listener.name).check()?;
+        }
+        let links = NodeLinks::read(loaded, config)?;
+        let may_be_open = match config.settings.given(open_listeners::SETTING) {
+            Some(value) => value == "allow",
+            None => was_open_by_default(&RealFs, config),
+        };
+        if !may_be_open {
+            let notices = open_listeners::close(loaded, config, &links)?;
+            derived.notices.extend(notices.into_iter().map(|notice| (loaded.origin("listeners"), notice)));
+        }
+        Ok(links)
     }
 
     /// Settings without effect, or with another effect than written, one line each.
@@ -95,11 +124,12 @@ impl CheckedSettings {
 /// # Errors
 /// Why it did not start, or stopped by itself.
 pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
-    let CheckedSettings { loaded, config, derived, levels } = CheckedSettings::read(sources)?;
-    let links = Arc::new(NodeLinks::read(&loaded, &config)?);
+    let mut checked = CheckedSettings::read(sources)?;
+    let links = Arc::new(checked.secure()?);
+    let CheckedSettings { loaded, config, derived, levels } = checked;
     let telemetry = Arc::new(Telemetry::start(config.log_format, levels));
     log_panics();
-    warn_of_open_links(&config, &links);
+    warn_of_open_listeners(&config, &links);
     tell(&config, &loaded, &derived);
     let fs: Arc<dyn LogFs> = Arc::new(RealFs);
     let identity = format_directories(&*fs, &config)?;
@@ -151,15 +181,6 @@ fn tell(config: &NodeConfig, loaded: &LoadedSettings, derived: &DerivedSettings)
             "setting adjusted to a supported value"
         );
     }
-    let protocol_of = |name: &str| config.listeners.protocols.get(name).copied();
-    for endpoint in config.listeners.clients.iter().filter(|endpoint| !endpoint.is_loopback()) {
-        if protocol_of(&endpoint.name) == Some(SecurityProtocol::Plaintext) {
-            tracing::warn!(
-                listener = %endpoint,
-                "listener is unencrypted and unauthenticated: anyone who can connect to it can read and change all data"
-            );
-        }
-    }
     let own_voter = config.quorum.voters.iter().find(|voter| voter.id == config.node_id.0);
     let listens_at = |port: u16| config.listeners.controller.iter().any(|endpoint| endpoint.port == port);
     if let Some(voter) = own_voter.filter(|voter| !listens_at(voter.port)) {
@@ -173,11 +194,19 @@ fn tell(config: &NodeConfig, loaded: &LoadedSettings, derived: &DerivedSettings)
     tracing::info!(%node_id, broker = roles.broker, controller = roles.controller, version, "starting");
 }
 
-/// Securing the clients' listeners is of little use while the controller accepts changes from anyone.
-fn warn_of_open_links(config: &NodeConfig, links: &NodeLinks) {
+fn warn_of_open_listeners(config: &NodeConfig, links: &NodeLinks) {
+    let open = open_listeners::find(config, links);
+    if !open.is_empty() {
+        let listeners: Vec<_> = open.iter().map(|(listener, lack)| format!("{listener} {lack}")).collect();
+        tracing::warn!(
+            listeners = listeners.join("; "),
+            "open listeners: anyone who can connect may be able to read and change all data"
+        );
+    }
+    // Securing the clients' listeners is of little use while the controller accepts changes from anyone.
     let listeners = &config.listeners;
     let has_secured_clients = listeners.clients.iter().any(|endpoint| !listeners.is_plain(endpoint));
-    if has_secured_clients && links.accepts_plain_text() {
+    if has_secured_clients && links.accepts_plain_text(&listeners.to_controllers) {
         tracing::warn!(
             "links between nodes are not authenticated: anyone who can connect to a controller can change users and \
              ACLs; set klamm.node.secret.file and klamm.node.tls=enforced"
@@ -304,6 +333,7 @@ struct Started {
 impl Node {
     /// Starts, works, and stops in order; on the control runtime.
     async fn live(self, options: ServerOptions, shutdown_timeout: Duration) -> Result<(), NodeError> {
+        self.links.keep_fresh();
         let admin = self.start_admin().await?;
         let mut started = Started::default();
         let outcome = tokio::select! {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use klamm_config::{
     Notice, ServerSettings, SettingError, Table, ValueError, Variable, decode_text, read_properties,
-    read_variable,
+    read_variable, unescape_value,
 };
 
 use crate::config_error::ConfigError;
@@ -15,8 +15,14 @@ use crate::origin::Origin;
 /// The maximum size of a configuration file, in bytes. A larger file is probably not one.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The variable that names the directory for records where no setting does: for images.
-const DATA_DIR: &str = "KLAMM_DATA_DIR";
+/// Variables of the image: each gives the first of its settings a value, if no other source gives any of them one.
+const DEFAULTS: [(&str, &[&str]); 2] =
+    [("KLAMM_DATA_DIR", &["log.dirs", "log.dir"]), ("KLAMM_OPEN_LISTENERS", &["klamm.open.listeners"])];
+
+/// Where the Apache image has key stores and the files with their passwords.
+const SECRETS_DIR: &str = "/etc/kafka/secrets";
+/// The only variable whose empty value has a meaning.
+const HOST_VERIFICATION: &str = "KAFKA_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM";
 
 /// The sources of settings; each takes precedence over those before it.
 #[derive(Clone, Debug, Default)]
@@ -25,8 +31,8 @@ pub struct Sources {
     pub file: Option<PathBuf>,
     /// The file where neither `file` nor a variable gives any setting: for images.
     pub fallback: Option<PathBuf>,
-    /// Environment variables. Only `CLUSTER_ID`, `KLAMM_DATA_DIR` and those that start with `KAFKA_` are used. Empty
-    /// ones are ignored.
+    /// Environment variables. Only `CLUSTER_ID`, `KLAMM_DATA_DIR`, `KLAMM_OPEN_LISTENERS` and those that start with
+    /// `KAFKA_` are used. Empty ones are ignored.
     pub variables: Vec<(String, String)>,
     /// `name=value` from the command line.
     pub overrides: Vec<String>,
@@ -40,6 +46,8 @@ pub struct LoadedSettings {
     pub notices: Vec<(Origin, Notice)>,
     /// Names that are not settings of a node and were allowed.
     pub unknown: Vec<(Origin, Notice)>,
+    /// The JAAS file that `KAFKA_OPTS` names.
+    pub(crate) jaas_file: Option<PathBuf>,
     origins: BTreeMap<String, Origin>,
 }
 
@@ -66,7 +74,9 @@ impl Sources {
         let mut written = Vec::new();
         let mut loaded = LoadedSettings::default();
         let mut errors = Vec::new();
-        let mut variables: Vec<_> = self.variables.iter().filter(|(_, value)| !value.is_empty()).collect();
+        let variables = self.variables.iter();
+        let mut variables: Vec<_> =
+            variables.filter(|(name, value)| !value.is_empty() || name == HOST_VERIFICATION).collect();
         variables.sort_unstable();
         let file =
             self.file.as_ref().or(self.fallback.as_ref().filter(|_| !self.has_settings_in_variables()));
@@ -75,7 +85,23 @@ impl Sources {
         }
         for (variable, value) in variables {
             match read_variable(variable, value) {
-                Variable::Property(name) => written.push(Written::in_variable(variable, &name, value)),
+                Variable::Property(name) => {
+                    // The Apache image copies values into a properties file, where escapes are resolved.
+                    let unescaped = unescape_value(value).filter(|_| !name.starts_with("klamm."));
+                    written.push(Written::in_variable(variable, &name, unescaped.as_ref().unwrap_or(value)));
+                }
+                Variable::SecretPath(name) => {
+                    let path = Path::new(SECRETS_DIR).join(value);
+                    written.push(Written::in_variable(variable, name, &path.to_string_lossy()));
+                }
+                Variable::SecretContent(name) => {
+                    let path = Path::new(SECRETS_DIR).join(value);
+                    match std::fs::read_to_string(&path) {
+                        Ok(content) => written.push(Written::in_variable(variable, name, &content)),
+                        Err(source) => errors.push(ConfigError::ReadFile { path, source }),
+                    }
+                }
+                Variable::JaasFile(path) => loaded.jaas_file = Some(path.into()),
                 Variable::Idle(reason) => {
                     loaded.notices.push((Origin::Variable(variable.clone()), Notice::new(variable, reason)));
                 }
@@ -88,9 +114,12 @@ impl Sources {
         for text in &self.overrides {
             written.push(read_override(text).map_err(|error| vec![error])?);
         }
-        let names_dir = written.iter().any(|one| matches!(one.name.as_str(), "log.dirs" | "log.dir"));
-        if !names_dir && let Some((_, dir)) = self.variables.iter().find(|(name, _)| name == DATA_DIR) {
-            written.push(Written::in_variable(DATA_DIR, "log.dirs", dir));
+        for (variable, names) in DEFAULTS {
+            let is_given = written.iter().any(|one| names.contains(&one.name.as_str()));
+            let default = self.variables.iter().find(|(name, _)| name == variable).filter(|_| !is_given);
+            if let Some(((_, value), name)) = default.zip(names.first()) {
+                written.push(Written::in_variable(variable, name, value));
+            }
         }
         errors.extend(loaded.check(written));
         if errors.is_empty() { Ok(loaded) } else { Err(errors) }
@@ -100,8 +129,9 @@ impl Sources {
     fn has_settings_in_variables(&self) -> bool {
         let gives = |(variable, value): &(String, String)| match read_variable(variable, value) {
             Variable::Property(name) => variable != "CLUSTER_ID" && !value.is_empty() && is_setting(&name),
+            Variable::SecretPath(_) | Variable::SecretContent(_) => !value.is_empty(),
             Variable::OfAnotherImage { .. } => true,
-            Variable::Idle(_) | Variable::Foreign => false,
+            Variable::JaasFile(_) | Variable::Idle(_) | Variable::Foreign => false,
         };
         self.variables.iter().any(gives)
     }
@@ -383,6 +413,30 @@ mod tests {
         assert_eq!(dirs(&[]), ["/var/lib/klamm"]);
         assert_eq!(dirs(&["log.dir=/a"]), ["/a"]);
         assert_eq!(dirs(&["log.dirs=/b"]), ["/b"]);
+    }
+
+    #[test]
+    fn variables_for_stores_and_logins_count_as_in_the_apache_image() {
+        let password = file("store secret\n");
+        let variables = pairs([
+            ("KAFKA_SSL_KEYSTORE_FILENAME", "node.jks"),
+            ("KAFKA_SSL_KEYSTORE_CREDENTIALS", password.path().to_str().unwrap()),
+            ("KAFKA_SSL_PRINCIPAL_MAPPING_RULES", r"RULE:(\\w+)/$1/"),
+            (HOST_VERIFICATION, ""),
+            ("KAFKA_OPTS", "-Xss1m -Djava.security.auth.login.config=/etc/jaas.conf"),
+            ("KLAMM_OPEN_LISTENERS", "allow"),
+        ]);
+        let loaded = Sources { variables, ..Sources::default() }.load().unwrap();
+        for (name, value) in [
+            ("ssl.keystore.location", "/etc/kafka/secrets/node.jks"),
+            ("ssl.keystore.password", "store secret"),
+            ("ssl.principal.mapping.rules", r"RULE:(\w+)/$1/"),
+            ("ssl.endpoint.identification.algorithm", ""),
+            ("klamm.open.listeners", "allow"),
+        ] {
+            assert_eq!(loaded.settings.given(name), Some(value));
+        }
+        assert_eq!(loaded.jaas_file, Some("/etc/jaas.conf".into()));
     }
 
     #[test]

@@ -249,10 +249,17 @@ fn format(
         node_id: config.node_id,
         directory_id: Uuid::new_v4(),
         quorum_id: identity.quorum_id,
+        is_closed_by_default: true,
     };
     let written = properties.write(fs, dir);
     written.map_err(|source| StorageError::Unusable { path: dir.to_owned(), source })?;
     Ok(properties)
+}
+
+/// Whether a directory of the node is from a version that allowed open listeners by default.
+pub(crate) fn was_open_by_default(fs: &dyn LogFs, config: &NodeConfig) -> bool {
+    let mut known = directories(config).into_iter().filter_map(|dir| MetaProperties::read(fs, dir).ok()?);
+    known.any(|properties| !properties.is_closed_by_default)
 }
 
 /// All directories of the node, each once.

@@ -7,10 +7,10 @@ use rustix::net::RecvFlags;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
+use crate::LinkKind;
+
 /// With what every HTTP/2 connection begins (RFC 9113, 3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// What a node sends before its TLS handshake. Clients may use TLS on the same port, with other certificates.
-pub(crate) const TLS_PREFACE: &[u8; 12] = b"KLAMM TLS 1\n";
 
 /// The protocol of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,7 +18,7 @@ pub enum Protocol {
     /// Calls of another node, in plain text.
     Http2,
     /// Calls of another node, with mutual TLS.
-    NodeTls,
+    NodeTls(LinkKind),
     /// Everything else: requests of Kafka clients, or invalid bytes, which the Kafka server rejects.
     Kafka,
 }
@@ -101,10 +101,13 @@ fn peek(stream: &TcpStream) -> io::Result<Peeked> {
     let mut buffer = [0; PREFACE.len()];
     let (_, length) = rustix::net::recv(stream, &mut buffer, RecvFlags::PEEK)?;
     let seen = buffer.get(..length).unwrap_or(&buffer);
+    let kinds = [LinkKind::ClusterSecret, LinkKind::Listener];
+    if let Some(kind) = kinds.into_iter().find(|kind| seen.starts_with(kind.preface())) {
+        return Ok(Peeked::Is(Protocol::NodeTls(kind)));
+    }
     Ok(match PREFACE.strip_prefix(seen) {
         _ if seen.is_empty() => Peeked::Closed,
-        None if seen.starts_with(TLS_PREFACE) => Peeked::Is(Protocol::NodeTls),
-        None if TLS_PREFACE.starts_with(seen) => Peeked::Undecided,
+        None if kinds.iter().any(|kind| kind.preface().starts_with(seen)) => Peeked::Undecided,
         None => Peeked::Is(Protocol::Kafka),
         Some([]) => Peeked::Is(Protocol::Http2),
         Some(_) => Peeked::Undecided,

@@ -31,7 +31,7 @@ pub use deadline::Deadline;
 pub use first_bytes::{FirstBytesError, Protocol, first_bytes, likely_protocol};
 pub use identity::NodeIdentity;
 pub use known_quorum::{ForeignQuorum, KnownQuorum};
-pub use link::{Link, LinkPeer, LinkTls};
+pub use link::{Link, LinkCredentials, LinkKind, LinkPeer, LinkTls};
 pub use log_limiter::LogLimiter;
 pub use refused_calls::RefusedCalls;
 pub use server::{ServeError, ServerConfig, serve};

@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use klamm_types::BrokerId;
+use rustls::ConnectionCommon;
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -20,38 +21,117 @@ use tonic::{Request, Status};
 use tower_service::Service;
 
 use crate::NodeAddress;
-use crate::first_bytes::TLS_PREFACE;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The certificate of this node, and how it verifies those of others.
+/// Where the credentials of a link come from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LinkKind {
+    ClusterSecret,
+    /// The key store or the password of the listener that is called.
+    Listener,
+}
+
+impl LinkKind {
+    /// What a node sends before its TLS handshake. Clients may use TLS on the same port, with other certificates.
+    pub(crate) const fn preface(self) -> &'static [u8; 12] {
+        match self {
+            Self::ClusterSecret => b"KLAMM TLS 1\n",
+            Self::Listener => b"KLAMM TLS 2\n",
+        }
+    }
+}
+
+/// The credentials of this node, and how it verifies those of others.
+pub trait LinkCredentials: fmt::Debug + Send + Sync + 'static {
+    fn client(&self) -> Arc<rustls::ClientConfig>;
+
+    fn server(&self) -> Arc<rustls::ServerConfig>;
+
+    /// The name that the certificate of a called node must have; `None` for its host.
+    fn server_name(&self) -> Option<&'static str>;
+
+    /// The node id in a verified certificate, if certificates have one.
+    ///
+    /// # Errors
+    /// The certificate is not that of a node.
+    fn node_of(&self, certificate: &CertificateDer<'_>) -> io::Result<Option<BrokerId>>;
+
+    /// The signature with which each end proves, after the handshake, that it knows a shared password. `None` if the
+    /// certificates are proof enough.
+    fn sign(&self, challenge: &[u8]) -> Option<Vec<u8>>;
+}
+
+/// One way to protect links.
 #[derive(Clone, Debug)]
 pub struct LinkTls {
-    pub client: Arc<rustls::ClientConfig>,
-    pub server: Arc<rustls::ServerConfig>,
-    /// The name that the certificate of a called node must have.
-    pub server_name: &'static str,
-    /// Reads the node id from a verified certificate.
-    pub node_of: fn(&CertificateDer<'_>) -> Option<BrokerId>,
+    pub kind: LinkKind,
+    pub credentials: Arc<dyn LinkCredentials>,
+}
+
+/// What a finished handshake says about the other end, and what remains to be proven.
+struct Handshake {
+    node: Option<BrokerId>,
+    /// The signatures of the caller and of the called node.
+    proofs: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl LinkTls {
     /// Runs the handshake on a connection whose protocol is [`Protocol::NodeTls`](crate::Protocol::NodeTls).
     ///
     /// # Errors
-    /// The caller has no valid certificate with a node id, or does not finish the handshake in time.
+    /// The caller has no valid credentials of a node, or does not finish the handshake in time.
     pub async fn accept(&self, mut socket: TcpStream) -> io::Result<Link> {
         socket.set_nodelay(true)?;
         let address = socket.peer_addr().ok();
-        let handshake = async {
-            socket.read_exact(&mut [0; TLS_PREFACE.len()]).await?;
-            TlsAcceptor::from(self.server.clone()).accept(socket).await
+        let accepting = async {
+            socket.read_exact(&mut self.kind.preface().to_owned()).await?;
+            let mut stream = Box::new(TlsAcceptor::from(self.credentials.server()).accept(socket).await?);
+            let Handshake { node, proofs } = self.finish(stream.get_ref().1)?;
+            // The caller proves first, so a stranger who connects gets nothing to test guesses with.
+            if let Some((of_caller, own)) = proofs {
+                expect_proof(&mut stream, &of_caller).await?;
+                stream.write_all(&own).await?;
+                stream.flush().await?;
+            }
+            io::Result::Ok(Link { stream, peer: LinkPeer { address, node } })
         };
-        let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await??;
-        let node = stream.get_ref().1.peer_certificates().and_then(|chain| (self.node_of)(chain.first()?));
-        let node = node.ok_or_else(|| io::Error::other("the certificate has no node id"))?;
-        Ok(Link { stream: Box::new(stream), peer: LinkPeer { address, node: Some(node) } })
+        timeout(HANDSHAKE_TIMEOUT, accepting).await?
     }
+
+    async fn connect(&self, mut socket: TcpStream, host: String) -> io::Result<TlsStream<TcpStream>> {
+        let name = self.credentials.server_name().map_or(host, str::to_owned);
+        let name = ServerName::try_from(name).map_err(io::Error::other)?;
+        socket.set_nodelay(true)?;
+        socket.write_all(self.kind.preface()).await?;
+        let mut stream = TlsConnector::from(self.credentials.client()).connect(name, socket).await?;
+        let Handshake { proofs, .. } = self.finish(stream.get_ref().1)?;
+        if let Some((own, of_called)) = proofs {
+            stream.write_all(&own).await?;
+            stream.flush().await?;
+            expect_proof(&mut stream, &of_called).await?;
+        }
+        Ok(stream)
+    }
+
+    fn finish<Side>(&self, session: &ConnectionCommon<Side>) -> io::Result<Handshake> {
+        let certificate = session.peer_certificates().and_then(<[_]>::first);
+        let node =
+            self.credentials.node_of(certificate.ok_or_else(|| io::Error::other("no certificate"))?)?;
+        // The challenge belongs to this session, so a proof cannot be relayed into another (RFC 8446, section 7.5).
+        let proof = |side: &[u8]| {
+            let challenge = session.export_keying_material([0; 32], b"EXPERIMENTAL klamm link", Some(side));
+            challenge.map(|challenge| self.credentials.sign(&challenge)).map_err(io::Error::other)
+        };
+        Ok(Handshake { node, proofs: proof(b"caller")?.zip(proof(b"called")?) })
+    }
+}
+
+/// The comparison need not take constant time: each expected value is compared once.
+async fn expect_proof(stream: &mut (impl AsyncRead + Unpin), expected: &[u8]) -> io::Result<()> {
+    let mut proof = vec![0; expected.len()];
+    stream.read_exact(&mut proof).await?;
+    if proof == expected { Ok(()) } else { Err(io::Error::other("the other node has another password")) }
 }
 
 pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -83,7 +163,7 @@ impl From<TcpStream> for Link {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LinkPeer {
     pub address: Option<SocketAddr>,
-    /// The id in its certificate; `None` in plain text.
+    /// The id in its certificate; `None` in plain text, and with the certificate of a listener.
     pub(crate) node: Option<BrokerId>,
 }
 
@@ -124,13 +204,9 @@ impl Service<Uri> for LinkConnector {
     fn call(&mut self, _: Uri) -> Self::Future {
         let Self { tls, address, connect_timeout } = self.clone();
         Box::pin(async move {
-            let name = ServerName::try_from(tls.server_name).map_err(io::Error::other)?;
-            let mut socket =
-                timeout(connect_timeout, TcpStream::connect((address.host, address.port))).await??;
-            socket.set_nodelay(true)?;
-            socket.write_all(TLS_PREFACE).await?;
-            let handshake = TlsConnector::from(tls.client).connect(name, socket);
-            timeout(HANDSHAKE_TIMEOUT, handshake).await?.map(TokioIo::new)
+            let NodeAddress { host, port } = address;
+            let socket = timeout(connect_timeout, TcpStream::connect((host.as_str(), port))).await??;
+            timeout(HANDSHAKE_TIMEOUT, tls.connect(socket, host)).await?.map(TokioIo::new)
         })
     }
 }

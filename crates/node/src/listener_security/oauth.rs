@@ -63,6 +63,11 @@ pub(super) fn validator(listener: &ListenerSettings<'_>) -> Result<Arc<TokenVali
     Ok(validator)
 }
 
+/// Checks the settings without loading the keys.
+pub(super) fn check(listener: &ListenerSettings<'_>) -> Result<(), NodeError> {
+    KeySource::new(listener).and(claim_rules(listener)).map(drop)
+}
+
 fn claim_rules(listener: &ListenerSettings<'_>) -> Result<ClaimRules, NodeError> {
     let issuer = listener.text("sasl.oauthbearer.expected.issuer");
     let audiences = listener.list("sasl.oauthbearer.expected.audience");
@@ -137,18 +142,14 @@ mod tests {
     use std::io::{BufRead as _, BufReader, Write as _};
     use std::net::TcpListener;
 
-    use klamm_config::ServerSettings;
     use klamm_security::tls::{ClientAuth, TlsSettings, server_config};
 
     use super::*;
 
     fn start(given: &[(&str, &str)]) -> Result<(), String> {
-        let mut settings = ServerSettings::default();
-        for (name, value) in given {
-            settings.set(&format!("listener.name.a.oauthbearer.{name}"), value).unwrap();
-        }
-        let listener =
-            ListenerSettings { settings: &settings, name: "A", mechanism: Some(SaslMechanism::OAuthBearer) };
+        let given = given.iter().map(|(name, value)| format!("listener.name.a.oauthbearer.{name}={value}"));
+        let (_, config) = crate::test_node::load(given);
+        let listener = ListenerSettings::new(&config, "A").of_mechanism(SaslMechanism::OAuthBearer);
         validator(&listener).map(drop).map_err(|error| error.to_string())
     }
 

@@ -20,7 +20,9 @@ pub struct ListenerPlan {
     pub advertised: Vec<Endpoint>,
     /// The listener that brokers use among themselves; empty if the node is no broker.
     pub inter_broker: String,
-    /// The protocol of each listener by name.
+    /// The listener at which this node calls controllers.
+    pub to_controllers: String,
+    /// The protocol of each listener by name, and of [`Self::to_controllers`].
     pub protocols: BTreeMap<String, SecurityProtocol>,
 }
 
@@ -46,9 +48,9 @@ impl ListenerPlan {
         let all = endpoints(loaded, LISTENERS)?;
         let controller_names: Vec<String> =
             loaded.settings.list(CONTROLLERS).iter().map(|name| name.to_ascii_uppercase()).collect();
-        if controller_names.is_empty() {
+        let Some(to_controllers) = controller_names.first().cloned() else {
             return Err(unfit(loaded, CONTROLLERS, "is empty; name the listener of the controllers"));
-        }
+        };
         let protocols = protocols(loaded, &all, &controller_names)?;
         let is_controller = |endpoint: &Endpoint| controller_names.contains(&endpoint.name);
         let (controller, clients): (Vec<_>, Vec<_>) = all.into_iter().partition(is_controller);
@@ -56,7 +58,7 @@ impl ListenerPlan {
         let advertised = advertised(loaded, &clients, &controller_names)?;
         let inter_broker =
             if roles.broker { inter_broker(loaded, &clients, &protocols)? } else { String::new() };
-        Ok(Self { clients, controller, advertised, inter_broker, protocols })
+        Ok(Self { clients, controller, advertised, inter_broker, to_controllers, protocols })
     }
 }
 
@@ -94,8 +96,8 @@ fn protocols(
 ) -> Result<BTreeMap<String, SecurityProtocol>, ConfigError> {
     let mapped = protocol_map(loaded, controller_names)?;
     let mut protocols = BTreeMap::new();
-    for endpoint in all {
-        let name = &endpoint.name;
+    let called = controller_names.first().filter(|name| mapped.contains_key(*name));
+    for name in all.iter().map(|endpoint| &endpoint.name).chain(called) {
         let Some(text) = mapped.get(name) else {
             return Err(unfit(loaded, PROTOCOLS, format!("lacks listener {name}; add {name}:PLAINTEXT")));
         };

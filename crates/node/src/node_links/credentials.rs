@@ -1,0 +1,155 @@
+//! The three kinds of credentials with which nodes authenticate each other.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use klamm_rpc::{LinkCredentials, LinkKind, LinkTls};
+use klamm_security::sasl::SaslMechanism;
+use klamm_security::tls::{
+    LinkPassword, NameRules, NodeTls, StoreWatch, TlsSettings, own_subject, subject_of,
+};
+use klamm_security::{Principal, Secret};
+use klamm_types::BrokerId;
+use parking_lot::RwLock;
+use rustls::pki_types::CertificateDer;
+use rustls::{ClientConfig, ServerConfig};
+
+use crate::listener_security::{ListenerSettings, authorizer, keep_fresh};
+use crate::node_config::NodeConfig;
+
+/// Certificates that a node issues itself, with its id.
+#[derive(Debug)]
+struct Issued {
+    tls: NodeTls,
+    /// `None` if the certificates are derived from the cluster secret.
+    password: Option<LinkPassword>,
+}
+
+impl LinkCredentials for Issued {
+    fn client(&self) -> Arc<ClientConfig> {
+        self.tls.client.clone()
+    }
+
+    fn server(&self) -> Arc<ServerConfig> {
+        self.tls.server.clone()
+    }
+
+    fn server_name(&self) -> Option<&'static str> {
+        Some(NodeTls::SERVER_NAME)
+    }
+
+    fn node_of(&self, certificate: &CertificateDer<'_>) -> io::Result<Option<BrokerId>> {
+        NodeTls::node_of(certificate)
+            .map(Some)
+            .ok_or_else(|| io::Error::other("the certificate has no node id"))
+    }
+
+    fn sign(&self, challenge: &[u8]) -> Option<Vec<u8>> {
+        self.password.as_ref().map(|password| password.sign(challenge))
+    }
+}
+
+pub(super) fn of_secret(secrets: &Secret, node: BrokerId) -> io::Result<LinkTls> {
+    let tls = NodeTls::new(secrets, node).map_err(io::Error::other)?;
+    Ok(LinkTls { kind: LinkKind::ClusterSecret, credentials: Arc::new(Issued { tls, password: None }) })
+}
+
+/// For a SASL listener: the password with which Kafka's nodes would log in. `setting` names their mechanism.
+///
+/// # Errors
+/// What is missing.
+pub(super) fn of_password(config: &NodeConfig, listener: &str, setting: &str) -> Result<LinkTls, String> {
+    let mechanism =
+        config.settings.text(setting).and_then(|name| SaslMechanism::from_name(&name.to_uppercase()));
+    let mechanism = mechanism.filter(|mechanism| SaslMechanism::ALL.contains(mechanism));
+    let mechanism = mechanism.ok_or_else(|| format!("{setting} is neither PLAIN nor SCRAM"))?;
+    let module = config.login_module(listener, mechanism).map_err(|problem| format!("it {problem}"))?;
+    let password =
+        module.and_then(|mut module| module.options.remove("password")).filter(|text| !text.is_empty());
+    let password =
+        password.ok_or_else(|| format!("its login module for {} has no password", mechanism.name()))?;
+    let tls = NodeTls::unauthenticated(config.node_id).map_err(|error| error.to_string())?;
+    let credentials = Issued { tls, password: Some(LinkPassword::new(&Secret::new(password))) };
+    Ok(LinkTls { kind: LinkKind::Listener, credentials: Arc::new(credentials) })
+}
+
+/// The key store and trust store of an `SSL` listener. Its certificates have no node id.
+#[derive(Debug)]
+pub(super) struct Stores {
+    settings: TlsSettings,
+    verifies_host: bool,
+    watch: StoreWatch,
+    current: RwLock<NodeTls>,
+    own_subject: String,
+    names: NameRules,
+    /// `None` without an authorizer: then a client with a certificate may do everything anyway.
+    super_users: Option<BTreeSet<String>>,
+}
+
+impl Stores {
+    /// # Errors
+    /// What is missing.
+    pub(super) fn read(config: &NodeConfig, listener: &str) -> Result<Self, String> {
+        let listener = ListenerSettings::new(config, listener);
+        let settings = listener.tls_settings().map_err(|error| error.to_string())?;
+        if settings.trust_store.is_none() {
+            return Err("it has no ssl.truststore.location".to_owned());
+        }
+        let verifies_host = listener.text("ssl.endpoint.identification.algorithm").is_some();
+        Ok(Self {
+            watch: StoreWatch::new(&settings),
+            current: RwLock::new(
+                NodeTls::of_stores(&settings, verifies_host).map_err(|error| error.to_string())?,
+            ),
+            own_subject: own_subject(&settings).map_err(|error| error.to_string())?,
+            names: listener.name_rules().map_err(|error| error.to_string())?,
+            super_users: authorizer(&config.settings)?.map(|authorizer| authorizer.super_users),
+            settings,
+            verifies_host,
+        })
+    }
+
+    /// Reloads the stores when their files change. Must be called within a runtime.
+    pub(super) fn keep_fresh(self: &Arc<Self>) {
+        keep_fresh(self, |stores| {
+            if stores.watch.has_changed(&stores.settings) {
+                match NodeTls::of_stores(&stores.settings, stores.verifies_host) {
+                    Ok(tls) => *stores.current.write() = tls,
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot reload the certificates for links between nodes; keeping the old ones");
+                    }
+                }
+            }
+        });
+    }
+}
+
+impl LinkCredentials for Stores {
+    fn client(&self) -> Arc<ClientConfig> {
+        self.current.read().client.clone()
+    }
+
+    fn server(&self) -> Arc<ServerConfig> {
+        self.current.read().server.clone()
+    }
+
+    fn server_name(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Clients have certificates of the same authority, so trust alone does not make a node.
+    fn node_of(&self, certificate: &CertificateDer<'_>) -> io::Result<Option<BrokerId>> {
+        let Some(super_users) = &self.super_users else { return Ok(None) };
+        let subject = subject_of(certificate).unwrap_or_default();
+        let principal = self.names.apply(&subject).map(|name| Principal::user(&name).to_string());
+        if subject == self.own_subject || principal.as_ref().is_some_and(|name| super_users.contains(name)) {
+            return Ok(None);
+        }
+        Err(io::Error::other(format!("{} is not in super.users", principal.unwrap_or(subject))))
+    }
+
+    fn sign(&self, _: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+}
