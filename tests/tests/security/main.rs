@@ -1,0 +1,74 @@
+//! TLS, logins, ACLs and quotas of live nodes: with real clients, with Apache Kafka's tools and authorizer, with common
+//! mistakes in the settings, and with invalid input.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod authorizer;
+mod clients;
+mod compose;
+mod floods;
+mod hostile;
+mod links;
+mod mistakes;
+mod node;
+mod pki;
+mod quotas;
+mod tools;
+
+use std::time::Duration;
+
+use klamm_client::{Admin, ClientOptions, ClientSecurity, NewTopic, OwnedRecord, Producer, ProducerOptions};
+use klamm_tests::tools::{Jars, ToolError, workspace};
+use klamm_tests::workload::read_all;
+use klamm_types::{Timestamp, TopicPartition};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+fn options(security: ClientSecurity) -> ClientOptions {
+    ClientOptions {
+        connect_timeout: PATIENCE,
+        request_timeout: PATIENCE,
+        operation_timeout: PATIENCE,
+        security,
+        ..ClientOptions::default()
+    }
+}
+
+/// TLS for a client, from properties as Java clients have them.
+fn tls(properties: &[(&str, &str)]) -> ClientSecurity {
+    let properties = [("security.protocol", "SSL")].iter().chain(properties);
+    let properties: Vec<_> = properties.map(|(name, value)| (name.to_string(), value.to_string())).collect();
+    ClientSecurity::from_properties(&properties).unwrap()
+}
+
+fn jars() -> Result<Jars, ToolError> {
+    Jars::of_pom("interop", &workspace().join("tests/interop/java/pom.xml"))
+}
+
+/// Creates a topic whose writes need all of its replicas, with one partition for each of them.
+async fn create_topic(client: &klamm_client::Cluster, name: &str, replicas: i16) -> Vec<TopicPartition> {
+    let topic = NewTopic {
+        partitions: Some(replicas.into()),
+        replication_factor: Some(replicas),
+        configs: vec![("min.insync.replicas".to_owned(), replicas.to_string())],
+        ..NewTopic::named(name)
+    };
+    let admin = Admin::new(client.clone());
+    for (_, result) in admin.create_topics(&[topic], false).await.unwrap() {
+        result.unwrap();
+    }
+    admin.wait_for_leaders(name).await.unwrap();
+    (0..replicas).map(|index| TopicPartition::parse_dir_name(&format!("{name}-{index}")).unwrap()).collect()
+}
+
+/// Writes to each partition of a new topic, and reads it back.
+async fn assert_replicates(client: &klamm_client::Cluster, name: &str, replicas: i16) {
+    let partitions = create_topic(client, name, replicas).await;
+    let producer = Producer::new(client.clone(), ProducerOptions::default());
+    for partition in &partitions {
+        let record = OwnedRecord::of_value(Timestamp(1_700_000_000_000), vec![7; 100_000].into());
+        producer.send(partition, record).await.unwrap().wait().await.unwrap();
+    }
+    let logs = read_all(client, partitions.into_iter()).await.unwrap();
+    assert!(logs.values().all(|log| log.len() == 1));
+}
