@@ -23,7 +23,7 @@ impl ConfirmArgs {
         }
         let refuse = |message: &str| Failure::Usage { message: message.to_owned(), hint };
         if !io::stdin().is_terminal() {
-            return Err(refuse("nobody is here to be asked"));
+            return Err(refuse("this needs a confirmation, and there is no terminal"));
         }
         // A prompt that cannot be shown is answered with no.
         let _ = write!(io::stderr(), "{question} [y/N] ");

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::{env, fs};
 
 use crate::exit::Failure;
+use crate::text_file;
 
 /// The contexts of this user.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -27,11 +28,11 @@ impl Contexts {
     /// Reads them; none if there is no file.
     ///
     /// # Errors
-    /// A file that cannot be read.
+    /// A file that cannot be read, or has a line that is not a context.
     pub(crate) fn load() -> Result<Self, Failure> {
         let Some(path) = path() else { return Ok(Self::default()) };
-        match fs::read_to_string(&path) {
-            Ok(text) => Ok(Self::read(&text)),
+        match text_file::read(&path).and_then(|text| Self::read(&text)) {
+            Ok(contexts) => Ok(contexts),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             Err(source) => Err(Failure::Contexts { path, source }),
         }
@@ -56,18 +57,25 @@ impl Contexts {
         write().map_err(|source| Failure::Contexts { path: path.clone(), source })
     }
 
-    fn read(text: &str) -> Self {
+    /// Skipping a malformed line could send commands to another cluster than the one that it selects.
+    fn read(text: &str) -> io::Result<Self> {
         let mut contexts = Self::default();
-        for line in text.lines().map(str::trim).filter(|line| !line.starts_with('#')) {
-            let Some((name, servers)) = line.split_once('=') else { continue };
-            let (is_current, name) = name.strip_prefix('*').map_or((false, name), |name| (true, name));
-            let name = name.trim().to_owned();
-            if is_current {
-                contexts.current = Some(name.clone());
+        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+            if line.is_empty() || line.starts_with('#') {
+                continue;
             }
-            contexts.servers.insert(name, servers.trim().to_owned());
+            let invalid = |problem| io::Error::other(format!("line {number} {problem}"));
+            let (is_current, line) = line.strip_prefix('*').map_or((false, line), |rest| (true, rest));
+            let (name, servers) = line
+                .split_once('=')
+                .and_then(|(given, servers)| Some((name(given.trim()).ok()?, servers.trim())))
+                .ok_or_else(|| invalid("is not NAME=HOST:PORT,..."))?;
+            if is_current && contexts.current.replace(name.clone()).is_some() {
+                return Err(invalid("has the second *; only one context can be in use"));
+            }
+            contexts.servers.insert(name, servers.to_owned());
         }
-        contexts
+        Ok(contexts)
     }
 
     fn text(&self) -> String {
@@ -93,11 +101,19 @@ mod tests {
     #[test]
     fn contexts_are_read_as_they_are_written() {
         let text = "*dev=127.0.0.1:9092\nprod=a:1,b:2\n";
-        let contexts = Contexts::read(text);
+        let contexts = Contexts::read(text).unwrap();
         assert_eq!(contexts.current.as_deref(), Some("dev"));
         assert_eq!(contexts.servers["prod"], "a:1,b:2");
         assert_eq!(contexts.text(), text);
-        assert_eq!(Contexts::read("# nothing\n\nnonsense\n"), Contexts::default());
+        assert_eq!(Contexts::read("# nothing\n\n").unwrap(), Contexts::default());
+    }
+
+    #[test]
+    fn a_line_that_is_not_a_context_is_an_error() {
+        for text in ["dev=a:1\n*prod b:2\n", "dev=a:1\n\"*prod\"=b:2\n", "*dev=a:1\n*prod=b:2\n"] {
+            let error = Contexts::read(text).unwrap_err().to_string();
+            assert!(error.starts_with("line 2 "), "{text}: {error}");
+        }
     }
 
     #[test]

@@ -202,7 +202,7 @@ impl Failure {
             Self::Produce { error, .. } => hints::for_produce(error),
             Self::Input(_) => "where does it come from?",
             Self::File { .. } => "check the path and what is in the file",
-            Self::Contexts { .. } => "--bootstrap-server does without them",
+            Self::Contexts { .. } => "correct or remove the file, or name brokers with --bootstrap-server",
             Self::Batch(_) => "choose smaller records or batches",
             Self::Usage { hint, .. } => hint,
             Self::Inspect(InspectError::Storage(error)) => match error.source.kind() {

@@ -19,6 +19,7 @@ mod contexts;
 mod exit;
 mod kafka;
 mod moves;
+mod new_partitions;
 mod output;
 mod placement;
 mod places;
@@ -26,6 +27,7 @@ mod progress;
 mod properties;
 mod record_line;
 mod session;
+mod text_file;
 
 pub use commands::{AdminCommand, run};
 pub use exit::Exit;

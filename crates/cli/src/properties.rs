@@ -1,18 +1,18 @@
 //! Reads files with the properties of clients.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 use klamm_client::ClientSecurity;
-use klamm_config::{decode_text, read_properties};
+use klamm_config::read_properties;
 
 use crate::exit::Failure;
+use crate::text_file;
 
 /// The properties of a file, in its order.
 pub(crate) fn read_file(path: &Path) -> Result<Vec<(String, String)>, Failure> {
     let failed = |source| Failure::File { path: path.to_owned(), source };
-    let bytes = fs::read(path).map_err(failed)?;
-    let text = decode_text(&bytes).map_err(|error| failed(io::Error::other(error)))?;
+    let text = text_file::read(path).map_err(failed)?;
     let properties = read_properties(&text).map_err(|error| failed(io::Error::other(error)))?;
     Ok(properties.into_iter().map(|property| (property.name, property.value)).collect())
 }

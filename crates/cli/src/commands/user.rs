@@ -12,6 +12,7 @@ use super::complain;
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, json, rows};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
+use crate::text_file;
 
 /// What can be done with users.
 #[derive(Debug, Subcommand)]
@@ -124,14 +125,11 @@ fn password(file: Option<&PathBuf>) -> Result<Secret, Failure> {
     let mut line = String::new();
     match file {
         Some(path) => {
-            let failed = |source| Failure::File { path: path.clone(), source };
-            io::BufReader::new(std::fs::File::open(path).map_err(failed)?)
-                .read_line(&mut line)
-                .map_err(failed)?;
+            line = text_file::read(path).map_err(|source| Failure::File { path: path.clone(), source })?;
         }
         None => _ = io::stdin().lock().read_line(&mut line).map_err(Failure::Input)?,
     }
-    let password = line.trim_end_matches(['\r', '\n']);
+    let password = line.lines().next().unwrap_or_default();
     if password.is_empty() {
         return Err(Failure::Usage {
             message: "the password is empty".to_owned(),

@@ -1,8 +1,8 @@
 //! `klamm partition move`.
 
-use std::io::Write;
-use std::path::PathBuf;
-use std::{fs, io};
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
 
 use klamm_types::{BrokerId, PartitionId, TopicName, TopicPartition};
 use serde::Deserialize;
@@ -12,6 +12,7 @@ use crate::exit::{Exit, Failure};
 use crate::moves::{Move, MoveRow, run_moves};
 use crate::places::{PartitionArg, known_topic};
 use crate::session::{ConnectArgs, FormatArgs};
+use crate::text_file;
 
 /// The partitions and their new replicas.
 ///
@@ -59,9 +60,9 @@ struct PlannedPartition {
     replicas: Vec<i32>,
 }
 
-fn read_plan(path: &PathBuf) -> Result<Vec<Assignment>, Failure> {
+fn read_plan(path: &Path) -> Result<Vec<Assignment>, Failure> {
     let read = || -> io::Result<Vec<Assignment>> {
-        let plan: Plan = serde_json::from_slice(&fs::read(path)?)?;
+        let plan: Plan = serde_json::from_str(&text_file::read(path)?)?;
         let planned = plan.partitions.into_iter().map(|one| {
             let topic = TopicName::new(&one.topic).map_err(|error| io::Error::other(error.to_string()))?;
             let replicas = one.replicas.into_iter().map(BrokerId).collect();
@@ -69,13 +70,18 @@ fn read_plan(path: &PathBuf) -> Result<Vec<Assignment>, Failure> {
         });
         planned.collect()
     };
-    read().map_err(|source| Failure::File { path: path.clone(), source })
+    read().map_err(|source| Failure::File { path: path.to_owned(), source })
 }
 
 pub(super) async fn run(args: &MoveArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let mut wanted = args.moves.clone();
     if let Some(path) = &args.file {
         wanted.extend(read_plan(path)?);
+    }
+    let mut seen = BTreeSet::new();
+    if let Some((at, _)) = wanted.iter().find(|(at, _)| !seen.insert(at)) {
+        let message = format!("partition {at} is named twice");
+        return Err(Failure::Usage { message, hint: "give each partition one list of brokers" });
     }
     let admin = args.connect.admin().await?;
     let mut moves = Vec::new();
@@ -100,6 +106,8 @@ pub(super) async fn run(args: &MoveArgs, stdout: &mut impl Write) -> Result<Exit
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
@@ -118,10 +126,10 @@ mod tests {
     fn a_plan_of_kafkas_tool_is_read() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let text = r#"{"version":1,"partitions":[{"topic":"t","partition":1,"replicas":[2,3],"log_dirs":["any","any"]}]}"#;
-        fs::write(file.path(), text).unwrap();
-        let plan = read_plan(&file.path().to_owned()).unwrap();
+        fs::write(file.path(), format!("\u{feff}{text}")).unwrap();
+        let plan = read_plan(file.path()).unwrap();
         assert_eq!(plan[0].1, [BrokerId(2), BrokerId(3)]);
         fs::write(file.path(), "{}").unwrap();
-        assert!(matches!(read_plan(&file.path().to_owned()), Err(Failure::File { .. })));
+        assert!(matches!(read_plan(file.path()), Err(Failure::File { .. })));
     }
 }
