@@ -94,6 +94,29 @@ fn objects_may_be_short() {
 }
 
 #[test]
+fn a_key_or_value_that_is_json_is_sent_as_written() {
+    let value = r#"{"price": 1.10, "id":123456789012345678901234567890, "note":"},\"value\":"}"#;
+    let line = format!(r#" {{ "key" : 1e3 , "headers":{{"value":1}},"value": {value} }} "#);
+    let read = args(&["--format", "json"]).read(line.as_bytes()).unwrap();
+    assert_eq!((read.key.unwrap(), read.value.unwrap()), ("1e3".into(), value.into()));
+}
+
+#[test]
+fn input_is_read_as_editors_save_it() {
+    let value = |options: &[&str], number, line: &[u8]| {
+        args(options).read_input(number, line).map(|record| record.and_then(|record| record.value))
+    };
+    let (marked, json) = ("\u{feff}a".as_bytes(), ["--format", "json"]);
+    assert_eq!(value(&[], 1, marked), Ok(Some("a".into())));
+    assert_eq!(value(&[], 2, marked), Ok(Some(marked.into())));
+    assert_eq!(value(&["--record-separator", r"\0"], 1, marked), Ok(Some(marked.into())));
+    assert_eq!(value(&json, 1, "\u{feff}{\"value\":\"a\"}".as_bytes()), Ok(Some("a".into())));
+    assert_eq!(value(&json, 2, b" "), Ok(None));
+    assert_eq!(value(&[], 2, b""), Ok(Some(Bytes::new())));
+    assert_eq!(value(&[], 1, b"\xff\xfea\0"), Err(LineError::Utf16));
+}
+
+#[test]
 fn a_line_that_lacks_a_field_is_refused() {
     let args = args(&["--fields", "key,value", "--separator", ":"]);
     assert_eq!(args.read(b"no separator"), Err(LineError::Fields { found: 1, wanted: 2 }));

@@ -1,9 +1,12 @@
 //! From lines to records.
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use klamm_types::Timestamp;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
 use super::{Encoding, Field, LineArgs, LineFormat, WrittenRecord};
@@ -12,7 +15,7 @@ use super::{Encoding, Field, LineArgs, LineFormat, WrittenRecord};
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum LineError {
     /// Fewer separators than there are between the fields.
-    #[error("has {found} of {wanted} fields; --separator and --fields describe the lines")]
+    #[error("has {found} of {wanted} fields")]
     Fields {
         /// How many there are.
         found: usize,
@@ -38,6 +41,9 @@ pub(crate) enum LineError {
     /// The object has no value, not even `null`.
     #[error("has no field \"value\"; null is a value, too")]
     NoValue,
+    /// The input starts with the byte-order mark of UTF-16, in which a line end is not one byte.
+    #[error("is UTF-16; convert the input with `iconv -f UTF-16 -t UTF-8`")]
+    Utf16,
 }
 
 fn field_error(what: &'static str, text: impl AsRef<[u8]>) -> LineError {
@@ -45,11 +51,31 @@ fn field_error(what: &'static str, text: impl AsRef<[u8]>) -> LineError {
 }
 
 impl LineArgs {
-    /// Reads a record from a line without its end.
+    /// Reads line `number` (from 1) of an input that may be a file from an editor. `None` for a blank line between
+    /// JSON objects. With another record separator than the line end, the input is not taken for text.
     ///
     /// # Errors
     /// [`LineError`], as the end of a sentence that begins with the line.
-    pub(crate) fn read(&self, line: &[u8]) -> Result<WrittenRecord, LineError> {
+    pub(crate) fn read_input(
+        &self,
+        number: u64,
+        mut line: &[u8],
+    ) -> Result<Option<WrittenRecord>, LineError> {
+        if number == 1 && self.end() == b"\n" {
+            line = match line {
+                [0xef, 0xbb, 0xbf, rest @ ..] => rest,
+                [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => return Err(LineError::Utf16),
+                line => line,
+            };
+        }
+        if self.format == LineFormat::Json && line.trim_ascii().is_empty() {
+            return Ok(None);
+        }
+        self.read(line).map(Some)
+    }
+
+    /// Reads a record from a line without its end.
+    pub(super) fn read(&self, line: &[u8]) -> Result<WrittenRecord, LineError> {
         if self.format == LineFormat::Json {
             return read_object(line);
         }
@@ -134,6 +160,14 @@ fn read_object(line: &[u8]) -> Result<WrittenRecord, LineError> {
     let object: serde_json::Map<String, Value> =
         serde_json::from_slice(line).map_err(|error| LineError::Json(error.to_string()))?;
     let mut record = WrittenRecord::default();
+    let payload = |field, encoding| match object.get(field) {
+        // Parsing and printing would sort the members of objects, and round numbers.
+        Some(Value::Object(_) | Value::Array(_) | Value::Number(_)) if !object.contains_key(encoding) => {
+            let written = members_as_written(line).and_then(|members| members.get(field).copied());
+            Ok(Some(Bytes::copy_from_slice(written.ok_or_else(|| field_error("JSON value", line))?)))
+        }
+        _ => bytes_of(&object, field, encoding),
+    };
     for (name, value) in &object {
         match name.as_str() {
             "topic" | "offset" | "key_encoding" | "value_encoding" => {}
@@ -147,13 +181,33 @@ fn read_object(line: &[u8]) -> Result<WrittenRecord, LineError> {
                 let error = || field_error("timestamp in milliseconds", value.to_string());
                 record.timestamp = Some(Timestamp(value.as_i64().ok_or_else(error)?));
             }
-            "key" => record.key = bytes_of(&object, "key", "key_encoding")?,
-            "value" => record.value = bytes_of(&object, "value", "value_encoding")?,
+            "key" => record.key = payload("key", "key_encoding")?,
+            "value" => record.value = payload("value", "value_encoding")?,
             "headers" => record.headers = headers_of(value)?,
             other => return Err(LineError::UnknownField(other.to_owned())),
         }
     }
     if object.contains_key("value") { Ok(record) } else { Err(LineError::NoValue) }
+}
+
+/// The text of each member's value in a valid JSON object with at least one member.
+fn members_as_written(object: &[u8]) -> Option<BTreeMap<String, &[u8]>> {
+    /// Skips a delimiter, and returns the value after it, its text, and the rest.
+    fn next<T: DeserializeOwned>(text: &[u8]) -> Option<(T, &[u8], &[u8])> {
+        let text = text.trim_ascii_start().get(1..)?.trim_ascii_start();
+        let mut values = serde_json::Deserializer::from_slice(text).into_iter();
+        let value = values.next()?.ok()?;
+        let (written, rest) = text.split_at_checked(values.byte_offset())?;
+        Some((value, written, rest))
+    }
+    let (mut members, mut rest) = (BTreeMap::new(), object);
+    while rest.trim_ascii() != b"}" {
+        let (name, _, after_name) = next::<String>(rest)?;
+        let (IgnoredAny, written, after_value) = next(after_name)?;
+        members.insert(name, written);
+        rest = after_value;
+    }
+    Some(members)
 }
 
 fn bytes_of(

@@ -8,6 +8,7 @@ use klamm_client::{Cluster, ConsumedRecord, Consumer, ConsumerOptions, Isolation
 use klamm_types::{Offset, TopicPartition};
 
 use crate::exit::{Exit, Failure};
+use crate::new_partitions::NewPartitions;
 use crate::output::Format;
 use crate::places::{Place, TopicArg, partitions_of, place, resolve};
 use crate::record_line::LineArgs;
@@ -31,7 +32,7 @@ pub struct ConsumeArgs {
     /// 2026-01-31T12:00:00Z or 15m (ago). Default: the beginning, or the end with --follow.
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = place)]
     from: Option<Place>,
-    /// Go on with records that come.
+    /// Wait for new records, also in partitions that are added.
     #[arg(long, short)]
     follow: bool,
     /// End after this many records.
@@ -60,6 +61,10 @@ pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<E
         isolation: if args.committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted },
         follow: args.follow,
         count: args.count,
+        added: (args.follow && args.partition.is_empty()).then(|| {
+            let topics = args.topics.iter().map(|topic| topic.0.to_string()).collect();
+            NewPartitions::new(&cluster, Some(topics), &partitions)
+        }),
     };
     reading
         .run(&cluster, &partitions, |records| {
@@ -72,18 +77,19 @@ pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<E
 }
 
 /// A running read of several partitions.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Reading {
-    pub(crate) from: Place,
-    pub(crate) isolation: Isolation,
-    pub(crate) follow: bool,
-    pub(crate) count: Option<u64>,
+#[derive(Debug)]
+struct Reading {
+    from: Place,
+    isolation: Isolation,
+    follow: bool,
+    count: Option<u64>,
+    added: Option<NewPartitions>,
 }
 
 impl Reading {
     /// Passes on records until all existing ones were read, or the requested number.
-    pub(crate) async fn run(
-        self,
+    async fn run(
+        mut self,
         cluster: &Cluster,
         partitions: &[TopicPartition],
         mut print: impl FnMut(&[ConsumedRecord]) -> std::io::Result<()>,
@@ -106,6 +112,9 @@ impl Reading {
         }
         let mut left = self.count.unwrap_or(u64::MAX);
         while left > 0 && (self.follow || !ends.is_empty()) {
+            if let Some(added) = &mut self.added {
+                added.assign(&mut consumer, |_| true).await;
+            }
             let mut records = consumer.poll(PATIENCE).await?;
             records.retain(|record| {
                 self.follow || ends.get(&record.partition).is_some_and(|end| record.offset < *end)

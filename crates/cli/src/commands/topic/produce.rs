@@ -5,7 +5,10 @@ use std::io::{self, BufRead, IsTerminal as _, Write};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
-use klamm_client::{Acks, Delivered, OwnedRecord, ProduceError, Producer, ProducerOptions, partition_of_key};
+use klamm_client::{
+    Acks, ClientError, Cluster, Delivered, OwnedRecord, ProduceError, Producer, ProducerOptions,
+    partition_of_key,
+};
 use klamm_record::{Codec, CompressionError};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 use serde::Serialize;
@@ -175,13 +178,15 @@ pub(super) async fn run(args: &ProduceArgs, stdout: &mut impl Write) -> Result<E
     };
     let mut sending = Sending {
         args,
-        producer: Producer::new(cluster, options),
+        producer: Producer::new(cluster.clone(), options),
+        cluster,
         partitioner: Partitioner::new(topic.clone(), partitions),
         delivered: 0,
+        prints_offsets: args.format.format() == Format::Json,
         exit: Exit::Done,
     };
     let mut under_way = FuturesOrdered::new();
-    let (mut number, mut is_open) = (0_u64, true);
+    let (mut number, mut is_open, mut stopped) = (0_u64, true, None);
     while is_open || !under_way.is_empty() {
         tokio::select! {
             biased;
@@ -189,9 +194,14 @@ pub(super) async fn run(args: &ProduceArgs, stdout: &mut impl Write) -> Result<E
             line = lines.recv(), if is_open && under_way.len() < UNDER_WAY_MAX => match line {
                 Some(line) => {
                     number += 1;
-                    let line = line.map_err(Failure::Input)?;
-                    let (at, delivery) = sending.send(number, &line).await?;
-                    under_way.push_back(async move { (number, at, delivery.wait().await) });
+                    match sending.send(number, line).await {
+                        Ok(Some((at, delivery))) => {
+                            under_way.push_back(async move { (number, at, delivery.wait().await) });
+                        }
+                        Ok(None) => {}
+                        // Deliver all earlier records first, so that the user can go on from this line.
+                        Err(failure) => (is_open, stopped) = (false, Some(failure)),
+                    }
                 }
                 None => is_open = false,
             },
@@ -200,28 +210,33 @@ pub(super) async fn run(args: &ProduceArgs, stdout: &mut impl Write) -> Result<E
     if args.format.format() == Format::Table {
         say(&format!("{} records delivered to {topic}", sending.delivered));
     }
-    Ok(sending.exit)
+    stopped.map_or(Ok(sending.exit), Err)
 }
 
 struct Sending<'a> {
     args: &'a ProduceArgs,
+    cluster: Cluster,
     producer: Producer,
     partitioner: Partitioner,
     delivered: u64,
+    prints_offsets: bool,
     exit: Exit,
 }
 
 impl Sending<'_> {
+    /// `None` if the line has no record.
     async fn send(
         &mut self,
         number: u64,
-        line: &[u8],
-    ) -> Result<(TopicPartition, klamm_client::Delivery), Failure> {
+        line: io::Result<Vec<u8>>,
+    ) -> Result<Option<(TopicPartition, klamm_client::Delivery)>, Failure> {
+        let line = line.map_err(Failure::Input)?;
         let written = if self.args.value.is_empty() {
-            self.args.line.read(line).map_err(|error| Failure::Line { number, error })?
+            self.args.line.read_input(number, &line).map_err(|error| Failure::Line { number, error })?
         } else {
-            WrittenRecord { value: Some(Bytes::copy_from_slice(line)), ..WrittenRecord::default() }
+            Some(WrittenRecord { value: Some(Bytes::copy_from_slice(&line)), ..WrittenRecord::default() })
         };
+        let Some(written) = written else { return Ok(None) };
         let mut headers = written.headers;
         let more = self.args.header.iter();
         headers.extend(more.map(|(name, value)| (name.clone().into(), Some(value.clone().into()))));
@@ -232,13 +247,30 @@ impl Sending<'_> {
             headers,
         };
         let at = match written.partition.or(self.args.partition) {
-            Some(partition) => self.partitioner.at(partition),
+            Some(partition) => self.existing(number, partition).await?,
             None => self.partitioner.choose(record.key.as_deref(), line.len()),
         };
         match self.producer.send(&at, record).await {
-            Ok(delivery) => Ok((at, delivery)),
+            Ok(delivery) => Ok(Some((at, delivery))),
             Err(error) => Err(Failure::Produce { number, error }),
         }
+    }
+
+    /// The partition that record `number` names. The producer would wait for a missing one until its timeout.
+    async fn existing(&self, number: u64, partition: i32) -> Result<TopicPartition, Failure> {
+        let at = self.partitioner.at(partition);
+        if usize::try_from(partition).is_ok_and(|partition| partition < self.partitioner.partitions) {
+            return Ok(at);
+        }
+        // It may have been added since the start.
+        for _ in 0..2 {
+            if known_topic(&self.cluster, &at.topic).await?.partition(at.partition).is_some() {
+                return Ok(at);
+            }
+            self.cluster.mark_stale(&at);
+        }
+        let error = ClientError::UnknownPartition { partition: at.clone() };
+        Err(Failure::Produce { number, error: ProduceError::Client { partition: at, error } })
     }
 
     /// Prints the error of a rejected record and continues. Stops if the cluster cannot be used.
@@ -252,11 +284,16 @@ impl Sending<'_> {
         match fate {
             Ok(delivered) => {
                 self.delivered += 1;
-                if self.args.format.format() == Format::Json {
+                if self.prints_offsets {
                     let offset = delivered.offset.map(|offset| offset.0);
                     let row = DeliveredRow { topic: at.topic.as_str(), partition: at.partition.0, offset };
-                    json::line(stdout, &row)?;
-                    stdout.flush()?;
+                    match json::line(stdout, &row).and_then(|()| stdout.flush()) {
+                        // Stopping here would drop the rest of the input, with exit code 0.
+                        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+                            self.prints_offsets = false
+                        }
+                        printed => printed?,
+                    }
                 }
                 Ok(())
             }
