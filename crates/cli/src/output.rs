@@ -16,3 +16,10 @@ pub(crate) enum Format {
     /// For programs; field names are stable.
     Json,
 }
+
+impl Format {
+    /// JSON if `--json` was given.
+    pub(crate) fn or_json(self, is_json: bool) -> Self {
+        if is_json { Self::Json } else { self }
+    }
+}

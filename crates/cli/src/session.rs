@@ -55,7 +55,7 @@ pub(crate) struct FormatArgs {
 
 impl FormatArgs {
     pub(crate) fn format(self) -> Format {
-        if self.json { Format::Json } else { self.output }
+        self.output.or_json(self.json)
     }
 }
 

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::config::resource::refused;
 use crate::exit::{Exit, Failure};
-use crate::output::rows;
+use crate::output::{Format, json, rows};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
 /// The name that stands for the default of an entity type.
@@ -43,9 +43,7 @@ pub struct SetArgs {
     #[arg(required = true, value_name = "QUOTA=NUMBER", value_parser = assignment)]
     quotas: Vec<(String, f64)>,
     #[command(flatten)]
-    entity: EntityArgs,
-    #[command(flatten)]
-    connect: ConnectArgs,
+    change: ChangeArgs,
 }
 
 /// The quotas to remove.
@@ -55,9 +53,21 @@ pub struct UnsetArgs {
     #[arg(required = true, value_name = "QUOTA")]
     quotas: Vec<String>,
     #[command(flatten)]
+    change: ChangeArgs,
+}
+
+/// The options of both changes.
+#[derive(Debug, clap::Args)]
+struct ChangeArgs {
+    #[command(flatten)]
     entity: EntityArgs,
+    /// Only check whether the cluster would accept the change.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     connect: ConnectArgs,
+    #[command(flatten)]
+    format: FormatArgs,
 }
 
 /// The clients to which the quotas apply.
@@ -105,17 +115,31 @@ struct QuotaRow<'a> {
     value: f64,
 }
 
+/// A changed quota, in JSON.
+#[derive(Serialize)]
+struct ChangeRow<'a> {
+    entity: BTreeMap<&'static str, Option<&'a str>>,
+    quota: &'a str,
+    /// Null if it is removed.
+    value: Option<f64>,
+    done: bool,
+}
+
+fn names_by_type(entity: &QuotaEntity) -> BTreeMap<&'static str, Option<&str>> {
+    entity.parts().map(|(entity_type, name)| (entity_type.name(), name)).collect()
+}
+
 impl QuotaCommand {
     pub(super) fn run(self, stdout: &mut impl Write) -> Result<Exit, Failure> {
         match self {
             Self::List(args) => block_on(list(&args, stdout)),
-            Self::Set(SetArgs { quotas, entity, connect }) => {
+            Self::Set(SetArgs { quotas, change }) => {
                 let quotas: Vec<_> = quotas.into_iter().map(|(key, value)| (key, Some(value))).collect();
-                block_on(alter(&connect, &entity.entity()?, &quotas, stdout))
+                block_on(alter(&change, &quotas, stdout))
             }
-            Self::Unset(UnsetArgs { quotas, entity, connect }) => {
+            Self::Unset(UnsetArgs { quotas, change }) => {
                 let quotas: Vec<_> = quotas.into_iter().map(|key| (key, None)).collect();
-                block_on(alter(&connect, &entity.entity()?, &quotas, stdout))
+                block_on(alter(&change, &quotas, stdout))
             }
         }
     }
@@ -125,8 +149,11 @@ async fn list(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit, Failure>
     let admin = args.connect.admin().await?;
     let entities = SecurityAdmin::new(&admin).list_quotas().await?;
     let quotas = entities.iter().flat_map(|(entity, quotas)| {
-        let parts = || entity.parts().map(|(entity_type, name)| (entity_type.name(), name)).collect();
-        quotas.iter().map(move |(quota, value)| QuotaRow { entity: parts(), quota, value: *value })
+        quotas.iter().map(move |(quota, value)| QuotaRow {
+            entity: names_by_type(entity),
+            quota,
+            value: *value,
+        })
     });
     let cells = |row: &QuotaRow<'_>| {
         let name =
@@ -144,14 +171,29 @@ async fn list(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit, Failure>
 }
 
 async fn alter(
-    connect: &ConnectArgs,
-    entity: &QuotaEntity,
+    args: &ChangeArgs,
     quotas: &[(String, Option<f64>)],
     stdout: &mut impl Write,
 ) -> Result<Exit, Failure> {
-    let admin = connect.admin().await?;
-    let answer = SecurityAdmin::new(&admin).alter_quotas(entity, quotas).await;
+    let entity = args.entity.entity()?;
+    let admin = args.connect.admin().await?;
+    let admin = SecurityAdmin::new(&admin);
+    let answer = if args.dry_run {
+        admin.check_quotas(&entity, quotas).await
+    } else {
+        admin.alter_quotas(&entity, quotas).await
+    };
     answer.map_err(|error| refused(&entity.to_string(), error))?;
-    writeln!(stdout, "quotas of {entity} changed")?;
+    match args.format.format() {
+        Format::Json => {
+            for (quota, value) in quotas {
+                let row =
+                    ChangeRow { entity: names_by_type(&entity), quota, value: *value, done: !args.dry_run };
+                json::line(stdout, &row)?;
+            }
+        }
+        Format::Table if args.dry_run => writeln!(stdout, "quotas of {entity} would be changed")?,
+        Format::Table => writeln!(stdout, "quotas of {entity} changed")?,
+    }
     Ok(Exit::Done)
 }

@@ -38,6 +38,27 @@ impl SecurityAdmin<'_> {
         entity: &QuotaEntity,
         quotas: &[(String, Option<f64>)],
     ) -> Result<(), ClientError> {
+        self.change_quotas(entity, quotas, false).await
+    }
+
+    /// Checks whether [`alter_quotas`](Self::alter_quotas) would succeed.
+    ///
+    /// # Errors
+    /// The same as for [`alter_quotas`](Self::alter_quotas).
+    pub async fn check_quotas(
+        &self,
+        entity: &QuotaEntity,
+        quotas: &[(String, Option<f64>)],
+    ) -> Result<(), ClientError> {
+        self.change_quotas(entity, quotas, true).await
+    }
+
+    async fn change_quotas(
+        &self,
+        entity: &QuotaEntity,
+        quotas: &[(String, Option<f64>)],
+        validate_only: bool,
+    ) -> Result<(), ClientError> {
         let parts = entity.parts().map(|(entity_type, name)| EntityData {
             entity_type: entity_type.name().to_owned(),
             entity_name: name.map(str::to_owned),
@@ -48,9 +69,7 @@ impl SecurityAdmin<'_> {
             remove: value.is_none(),
         });
         let entries = vec![EntryData { entity: parts.collect(), ops: ops.collect() }];
-        for result in
-            self.0.change(&AlterClientQuotasRequest { entries, validate_only: false }).await?.entries
-        {
+        for result in self.0.change(&AlterClientQuotasRequest { entries, validate_only }).await?.entries {
             ApiError::check(result.error_code, result.error_message.as_deref())?;
         }
         Ok(())

@@ -34,6 +34,9 @@ pub struct ResetArgs {
     /// Make the change. Otherwise it is only shown.
     #[arg(long)]
     execute: bool,
+    /// Only show the change, as is the default.
+    #[arg(long, conflicts_with = "execute")]
+    dry_run: bool,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]

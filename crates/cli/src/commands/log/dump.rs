@@ -30,6 +30,9 @@ pub struct DumpArgs {
     /// The output format. JSON is one object per line; the field `type` is its kind.
     #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     output: Format,
+    /// Short for --output json.
+    #[arg(long, conflicts_with = "output")]
+    json: bool,
 }
 
 pub(super) fn run(args: &DumpArgs, stdout: &mut impl Write) -> Exit {
@@ -98,7 +101,7 @@ impl<W: Write> Dump<'_, W> {
 
     /// In a table the file is printed once above its rows; in JSON it is part of each row.
     fn title(&mut self, kind: ContentKind, bytes: u64) -> Result<(), Failure> {
-        match self.args.output {
+        match self.args.output.or_json(self.args.json) {
             Format::Table => Ok(table::title(self.stdout, self.path, kind.name(), bytes)?),
             Format::Json => Ok(()),
         }
@@ -106,7 +109,7 @@ impl<W: Write> Dump<'_, W> {
 
     fn row(&mut self, row: &Row<'_>) -> Result<(), Failure> {
         self.damaged |= row.is_damage();
-        match self.args.output {
+        match self.args.output.or_json(self.args.json) {
             Format::Table => table::row(self.stdout, row)?,
             Format::Json => json::row(self.stdout, self.path, row)?,
         }

@@ -19,6 +19,9 @@ pub struct VerifyArgs {
     /// How to print the report. JSON is one object in one line.
     #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     output: Format,
+    /// Short for --output json.
+    #[arg(long, conflicts_with = "output")]
+    json: bool,
 }
 
 pub(super) fn run(args: &VerifyArgs, stdout: &mut impl Write) -> Exit {
@@ -27,7 +30,7 @@ pub(super) fn run(args: &VerifyArgs, stdout: &mut impl Write) -> Exit {
 
 fn show(args: &VerifyArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let report: VerifyReport = verify(&RealFs, &args.dir)?;
-    let written = match args.output {
+    let written = match args.output.or_json(args.json) {
         Format::Table => table::report(stdout, &args.dir, &report),
         Format::Json => json::report(stdout, &args.dir, &report),
     };
