@@ -10,9 +10,10 @@ use std::process::ExitCode;
 use clap::Parser;
 use klamm_client::ClientError;
 
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 
 mod api_versions;
+mod auto_create;
 mod configs;
 mod connect;
 mod console_consumer;
@@ -65,6 +66,7 @@ impl KafkaTool {
     pub fn run(self, arguments: &[OsString]) -> ExitCode {
         let mut stdout = io::BufWriter::new(io::stdout().lock());
         let ended = match self {
+            _ if arguments.iter().any(|argument| argument == "--version") => version(&mut stdout),
             Self::Topics => topics::run(arguments, &mut stdout),
             Self::Configs => configs::run(arguments, &mut stdout),
             Self::ConsoleProducer => console_producer::run(arguments, &mut stdout),
@@ -81,6 +83,12 @@ impl KafkaTool {
             Err(ended) => ended.exit(),
         }
     }
+}
+
+/// Scripts read the first word, so it is the version of the tools that these replace.
+fn version(stdout: &mut impl Write) -> Result<Exit, Ended> {
+    writeln!(stdout, "4.4.0 (Klamm {})", env!("CARGO_PKG_VERSION"))?;
+    Ok(Exit::Done)
 }
 
 /// Why a tool stops.

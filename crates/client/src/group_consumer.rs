@@ -42,6 +42,8 @@ pub struct GroupConsumer {
     member: String,
     epoch: i32,
     owned: BTreeSet<TopicPartition>,
+    /// An assignment with a topic that the metadata did not have yet. The coordinator does not send it again.
+    unresolved: Option<Assignment>,
     /// Whether the next heartbeat must report the owned partitions.
     must_report: bool,
     next_heartbeat: Instant,
@@ -71,6 +73,7 @@ impl GroupConsumer {
             member: String::new(),
             epoch: JOIN_EPOCH,
             owned: BTreeSet::new(),
+            unresolved: None,
             must_report: false,
             next_heartbeat: now,
             processed: BTreeMap::new(),
@@ -167,6 +170,7 @@ impl GroupConsumer {
             })) => {
                 // The coordinator has reassigned the partitions. Rejoin with the next poll.
                 self.give_up(&BTreeSet::new());
+                self.unresolved = None;
                 self.epoch = JOIN_EPOCH;
                 return Ok(());
             }
@@ -179,8 +183,11 @@ impl GroupConsumer {
         }
         let interval = u64::try_from(answer.heartbeat_interval_ms).unwrap_or(0);
         self.next_heartbeat = Instant::now() + Duration::from_millis(interval);
-        if let Some(assignment) = answer.assignment {
+        if let Some(assignment) = answer.assignment.or(self.unresolved.take()) {
             self.take(&assignment, &ids).await?;
+            if assignment.topic_partitions.iter().any(|topic| !ids.contains_key(&topic.topic_id)) {
+                self.unresolved = Some(assignment);
+            }
         }
         Ok(())
     }

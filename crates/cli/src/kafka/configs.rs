@@ -1,11 +1,15 @@
 //! `kafka-configs.sh`.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::Write;
 use std::path::PathBuf;
 
-use klamm_client::{Admin, ClientError, ConfigEntry, ConfigOperation, ConfigResource, ConfigSource};
+use klamm_client::{
+    Admin, ApiError, ClientError, ConfigEntry, ConfigOperation, ConfigResource, ConfigSource,
+};
 use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::ListConfigResourcesRequest;
 use klamm_types::BrokerId;
 
 use super::connect::Connect;
@@ -16,9 +20,17 @@ use crate::exit::Exit;
 use crate::properties::read_file;
 use crate::session::block_on;
 
+mod quotas;
+mod selection;
 mod users;
 
-/// Describe and change settings of topics, brokers, groups and subscriptions to clients' metrics, and passwords of users.
+use selection::{Name, Part, SelectionArgs};
+
+/// Types of resources, by their numbers in the protocol.
+const CLIENT_METRICS_RESOURCE: i8 = 16;
+const GROUP_RESOURCE: i8 = 32;
+
+/// Describe and change settings of topics, brokers, groups and subscriptions to clients' metrics, passwords and quotas.
 #[derive(Debug, clap::Parser)]
 #[command(name = "kafka-configs.sh", infer_long_args = true)]
 struct Args {
@@ -33,36 +45,8 @@ struct Args {
     /// List all settings, not only those that were set while the cluster ran.
     #[arg(long)]
     all: bool,
-    /// topics, brokers, broker-loggers, groups, client-metrics or users.
-    #[arg(long)]
-    entity_type: Option<String>,
-    /// The name of the topic, the id of the broker and the like.
-    #[arg(long)]
-    entity_name: Option<String>,
-    /// The defaults of all brokers.
-    #[arg(long)]
-    entity_default: bool,
-    /// Short for --entity-type topics --entity-name.
-    #[arg(long)]
-    topic: Option<String>,
-    /// Short for --entity-type brokers --entity-name.
-    #[arg(long)]
-    broker: Option<String>,
-    /// Short for --entity-type brokers --entity-default.
-    #[arg(long)]
-    broker_defaults: bool,
-    /// Short for --entity-type broker-loggers --entity-name.
-    #[arg(long)]
-    broker_logger: Option<String>,
-    /// Short for --entity-type groups --entity-name.
-    #[arg(long)]
-    group: Option<String>,
-    /// Short for --entity-type client-metrics --entity-name.
-    #[arg(long)]
-    client_metrics: Option<String>,
-    /// Short for --entity-type users --entity-name.
-    #[arg(long)]
-    user: Option<String>,
+    #[command(flatten)]
+    selection: SelectionArgs,
     /// Settings to set, as a=b,c=[d,e].
     #[arg(long)]
     add_config: Option<String>,
@@ -99,12 +83,9 @@ impl Entity {
             "client-metrics" => {
                 (ConfigResource::ClientMetrics(name.to_owned()), "client-metric", ConfigSource::ClientMetrics)
             }
-            "clients" | "ips" => {
-                return Err(Ended::err(format!("Settings of {kind} are quotas: use klamm quota")));
-            }
             other => {
                 return Err(Ended::err(format!(
-                    "Invalid entity type {other}, the entity type must be one of topics, brokers, broker-loggers, groups, client-metrics, users"
+                    "Invalid entity type {other}, the entity type must be one of topics, brokers, broker-loggers, groups, client-metrics, users, clients, ips"
                 )));
             }
         };
@@ -124,51 +105,45 @@ impl Entity {
     }
 }
 
+/// The resources whose settings are meant.
+async fn entities(admin: &Admin, (kind, name): Part<'_>) -> Result<Vec<Entity>, Ended> {
+    let names: Vec<String> = match (kind, name) {
+        (_, Name::Given(name)) => vec![name.to_owned()],
+        ("brokers", Name::Default) => return Ok(vec![Entity::defaults()]),
+        (_, Name::Default) => {
+            return Err(Ended::err(format!("--entity-default must not be specified with {kind}")));
+        }
+        ("topics", Name::All) => {
+            admin.list_topics().await?.into_iter().map(|topic| topic.view.name).collect()
+        }
+        ("brokers", Name::All) => {
+            let brokers = admin.describe_cluster().await?.brokers;
+            let entities = brokers.iter().map(|broker| Entity::new(kind, &broker.id.to_string()));
+            return entities.chain([Ok(Entity::defaults())]).collect();
+        }
+        ("groups", Name::All) => {
+            let mut names = names_with_settings(admin, GROUP_RESOURCE).await?;
+            names.extend(admin.list_groups().await?.into_iter().map(|group| group.group));
+            names.into_iter().collect()
+        }
+        ("client-metrics", Name::All) => {
+            names_with_settings(admin, CLIENT_METRICS_RESOURCE).await?.into_iter().collect()
+        }
+        (_, Name::All) => {
+            return Err(Ended::err(format!("An entity name must be specified with --describe of {kind}")));
+        }
+    };
+    names.iter().map(|name| Entity::new(kind, name)).collect()
+}
+
+async fn names_with_settings(admin: &Admin, resource_type: i8) -> Result<BTreeSet<String>, ClientError> {
+    let request = ListConfigResourcesRequest { resource_types: vec![resource_type] };
+    let answer = admin.cluster().any_broker().await?.call(&request).await?;
+    ApiError::check(answer.error_code, None)?;
+    Ok(answer.config_resources.into_iter().map(|resource| resource.resource_name).collect())
+}
+
 impl Args {
-    fn kind_and_name(&self) -> Result<(&str, Option<&str>), Ended> {
-        let short = [
-            ("topics", &self.topic),
-            ("brokers", &self.broker),
-            ("broker-loggers", &self.broker_logger),
-            ("groups", &self.group),
-            ("client-metrics", &self.client_metrics),
-            ("users", &self.user),
-        ];
-        let named = short.into_iter().find_map(|(kind, name)| Some((kind, name.as_deref()?)));
-        match (named, &self.entity_type) {
-            (Some((kind, name)), _) => Ok((kind, Some(name))),
-            (None, _) if self.broker_defaults => Ok(("brokers", None)),
-            (None, Some(kind)) => Ok((kind, self.entity_name.as_deref())),
-            (None, None) => Err(Ended::err("At least one entity type must be specified")),
-        }
-    }
-
-    /// The resources whose settings are meant; without a name, all of the kind.
-    async fn entities(&self, admin: &Admin) -> Result<Vec<Entity>, Ended> {
-        let (kind, name) = self.kind_and_name()?;
-        if let Some(name) = name {
-            return Ok(vec![Entity::new(kind, name)?]);
-        }
-        if kind == "brokers" && (self.entity_default || self.broker_defaults) {
-            return Ok(vec![Entity::defaults()]);
-        }
-        if self.alter {
-            return Err(Ended::err("An entity-name or default entity must be specified with --alter"));
-        }
-        match kind {
-            "topics" => {
-                let topics = admin.list_topics().await?;
-                topics.iter().map(|topic| Entity::new(kind, &topic.view.name)).collect()
-            }
-            "brokers" => {
-                let brokers = admin.describe_cluster().await?.brokers;
-                let entities = brokers.iter().map(|broker| Entity::new(kind, &broker.id.to_string()));
-                entities.chain([Ok(Entity::defaults())]).collect()
-            }
-            _ => Err(Ended::err(format!("an entity name must be specified with --describe of {kind}"))),
-        }
-    }
-
     fn changes(&self) -> Result<Vec<(String, ConfigOperation)>, Ended> {
         let mut added = match &self.add_config_file {
             Some(path) => read_file(path)?,
@@ -194,36 +169,68 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
         ));
     }
     let args: Args = parse(arguments)?;
+    let parts = args.selection.parts(arguments)?;
+    // The arguments are not repeated in an error, since they may hold a password.
+    let repeated = if parts.iter().any(|(kind, _)| *kind == "users") { &[] } else { arguments };
+    let refused = |stopped| refused(repeated, stopped);
     block_on(async {
         let admin = args.connect.admin().await?;
-        if let ("users", name) = args.kind_and_name()? {
-            let done = if args.describe {
-                users::describe(&admin, name, stdout).await
-            } else {
-                users::Change::new(name, &args.changes()?)?.apply(&admin, stdout).await
-            };
-            // The arguments are not repeated in an error, since they may hold a password.
-            return done.map(|()| Exit::Done).map_err(|error| refused(&[], error));
-        }
-        let entities = args.entities(&admin).await?;
-        if args.describe {
-            for entity in &entities {
-                describe(&args, &admin, entity, stdout).await.map_err(|error| refused(arguments, error))?;
+        if args.alter {
+            alter(&admin, &parts, &args.changes()?, refused).await?;
+            match parts.first() {
+                Some((kind, Name::Given(name))) => {
+                    writeln!(stdout, "Completed updating config for {} {name}.", kind.trim_end_matches('s'))?;
+                }
+                Some((kind, _)) => {
+                    writeln!(stdout, "Completed updating default config for {kind} in the cluster.")?
+                }
+                None => {}
             }
             return Ok(Exit::Done);
         }
-        let changes = args.changes()?;
-        for entity in &entities {
-            let altered = admin.alter_configs(&entity.resource, &changes).await;
-            altered.map_err(|error| refused(arguments, Stopped::Client(error)))?;
-            if entity.is_defaults() {
-                writeln!(stdout, "Completed updating default config for brokers in the cluster.")?;
-            } else {
-                writeln!(stdout, "Completed updating config for {}.", entity.name)?;
+        match parts[..] {
+            [part @ (kind, _)] if quotas::entity_type(kind).is_none() => {
+                for entity in &entities(&admin, part).await? {
+                    describe(&args, &admin, entity, stdout).await.map_err(refused)?;
+                }
             }
+            _ => quotas::describe(&admin, &parts, stdout).await.map_err(refused)?,
+        }
+        match parts[..] {
+            [("users", Name::Given(name))] => {
+                users::describe(&admin, Some(name), stdout).await.map_err(refused)?
+            }
+            [("users", Name::All)] => users::describe(&admin, None, stdout).await.map_err(refused)?,
+            _ => {}
         }
         Ok(Exit::Done)
     })
+}
+
+async fn alter(
+    admin: &Admin,
+    parts: &[Part<'_>],
+    changes: &[(String, ConfigOperation)],
+    refused: impl Fn(Stopped) -> Ended,
+) -> Result<(), Ended> {
+    if parts.iter().any(|(_, name)| *name == Name::All) {
+        return Err(Ended::err("An entity-name or default entity must be specified with --alter"));
+    }
+    match *parts {
+        [part @ (kind, _)] if quotas::entity_type(kind).is_none() => {
+            for entity in entities(admin, part).await? {
+                admin
+                    .alter_configs(&entity.resource, changes)
+                    .await
+                    .map_err(|error| refused(error.into()))?;
+            }
+            Ok(())
+        }
+        [("users", Name::Given(user))] if users::Change::is_meant(changes) => {
+            users::Change::new(user, changes)?.apply(admin).await.map_err(refused)
+        }
+        _ => quotas::Change::new(parts, changes)?.apply(admin).await.map_err(refused),
+    }
 }
 
 /// Why a description or a change stops.

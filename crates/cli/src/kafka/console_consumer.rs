@@ -10,13 +10,15 @@ use klamm_client::{
     Subscription,
 };
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
 use super::connect::Connect;
 use super::patterns::Pattern;
 use super::properties::{property, value, with_file};
-use super::{Ended, parse};
-use crate::exit::Exit;
+use super::{Ended, auto_create, parse};
+use crate::exit::{Exit, Failure};
+use crate::new_partitions::NewPartitions;
 use crate::places::partitions_of;
 use crate::session::block_on;
 
@@ -148,11 +150,11 @@ impl Args {
         }
     }
 
-    async fn topics(&self, cluster: &Cluster) -> Result<Vec<TopicName>, Ended> {
-        let names: Vec<String> = match (&self.topic, &self.include) {
-            (Some(name), _) => vec![name.clone()],
-            (None, include) => {
-                let pattern = Pattern::new(include.as_deref().unwrap_or_default())?;
+    /// The topic of `--topic`, or the existing ones that match `pattern`.
+    async fn topics(&self, cluster: &Cluster, pattern: Option<&Pattern>) -> Result<Vec<TopicName>, Ended> {
+        let names: Vec<String> = match pattern {
+            None => self.topic.iter().cloned().collect(),
+            Some(pattern) => {
                 let topics = Admin::new(cluster.clone()).list_topics().await?;
                 let names = topics.into_iter().map(|topic| topic.view.name);
                 names.filter(|name| pattern.matches(name)).collect()
@@ -163,28 +165,32 @@ impl Args {
     }
 
     async fn reader(&self, cluster: &Cluster, options: ConsumerOptions) -> Result<Reader, Ended> {
+        let pattern = self.include.as_deref().map(Pattern::new).transpose()?;
+        let (topics, start) = (self.topics(cluster, pattern.as_ref()).await?, self.start());
+        let is_missing = match (&pattern, topics.first()) {
+            (None, Some(topic)) => auto_create::request(cluster, topic).await?,
+            _ => false,
+        };
         if let Some(group) = &self.group {
-            let (topics, start) = (self.topics(cluster).await?, self.start());
             let subscription = Subscription { group: group.clone(), topics, start };
             return Ok(Reader::Group(Box::new(GroupConsumer::new(cluster, options, subscription))));
         }
-        let mut consumer = Consumer::new(cluster, options);
-        for at in self.partitions(cluster).await? {
-            consumer.assign(at, self.start());
-        }
-        Ok(Reader::Partitions(consumer))
-    }
-
-    async fn partitions(&self, cluster: &Cluster) -> Result<Vec<TopicPartition>, Ended> {
         let mut partitions = Vec::new();
-        for name in self.topics(cluster).await? {
+        for name in topics {
             match self.partition {
                 // Wait for a partition that does not exist yet, like Kafka's tool.
                 Some(number) => partitions.push(TopicPartition::new(name, PartitionId(number))),
+                None if is_missing => {}
                 None => partitions.extend(partitions_of(cluster, &name, &[]).await?),
             }
         }
-        Ok(partitions)
+        let mut consumer = Consumer::new(cluster, options);
+        partitions.iter().for_each(|at| consumer.assign(at.clone(), start));
+        if self.partition.is_some() {
+            return Ok(Reader::Partition(consumer));
+        }
+        let added = NewPartitions::new(cluster, self.topic.clone().map(|name| vec![name]), &partitions);
+        Ok(Reader::Topics(consumer, Box::new(added), pattern))
     }
 
     fn start(&self) -> Position {
@@ -214,16 +220,20 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
         let options = ConsumerOptions { isolation, reset, ..ConsumerOptions::default() };
         let mut reader = args.reader(&cluster, options).await?;
         let mut count = 0;
-        tokio::select! {
+        let mut terminated = signal(SignalKind::terminate()).map_err(Failure::Runtime)?;
+        let ended = tokio::select! {
             ended = read(&args, &mut reader, |records| {
                 count += records.len();
                 records.iter().try_for_each(|record| formatter.print(stdout, record))?;
                 stdout.flush()
-            }) => ended?,
-            // Print the number of messages, like Kafka's tool.
-            _ = tokio::signal::ctrl_c() => {}
-        }
-        reader.close().await?;
+            }) => ended,
+            _ = tokio::signal::ctrl_c() => Ok(()),
+            _ = terminated.recv() => Ok(()),
+        };
+        // Leave the group however this ends, or its next member waits for the session timeout.
+        let closed = reader.close().await;
+        ended?;
+        closed?;
         Ok::<_, Ended>(count)
     })?;
     // Nothing can be done if stderr is closed.

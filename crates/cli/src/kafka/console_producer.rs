@@ -8,13 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
-use klamm_client::{Acks, Delivered, OwnedRecord, ProduceError, Producer, ProducerOptions};
+use klamm_client::{Acks, Admin, Delivered, OwnedRecord, ProduceError, Producer, ProducerOptions};
 use klamm_record::Codec;
 use klamm_types::TopicName;
 
 use super::connect::Connect;
 use super::properties::{property, value, with_file};
-use super::{Ended, parse};
+use super::{Ended, auto_create, parse};
 use crate::clock::now;
 use crate::commands::topic::produce::{Partitioner, acks, lines_of_stdin};
 use crate::exit::Exit;
@@ -209,12 +209,15 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
     let has_prompt = io::stdin().is_terminal();
     block_on(async {
         let cluster = args.connect.cluster().await?;
+        if auto_create::request(&cluster, &topic).await? {
+            Admin::new(cluster.clone()).wait_for_leaders(topic.as_str()).await?;
+        }
         let partitions = known_topic(&cluster, &topic).await?.partitions.len();
         let mut partitioner = Partitioner::new(topic, partitions);
         let producer = Producer::new(cluster, options);
         let mut lines = lines_of_stdin(b"\n".to_vec());
         let mut under_way = FuturesOrdered::new();
-        let (mut number, mut is_open) = (0_u64, true);
+        let (mut number, mut is_open, mut stopped) = (0_u64, true, None);
         let mut prompt =
             || if has_prompt { write!(stdout, ">").and_then(|()| stdout.flush()) } else { Ok(()) };
         prompt()?;
@@ -230,7 +233,10 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
                     let record = match reader.read(&line, number) {
                         Ok(record) => record,
                         Err(message) => {
-                            return Err(Ended::err(format!("org.apache.kafka.common.KafkaException: {message}")));
+                            // Deliver all earlier records first, like Kafka's tool.
+                            stopped = Some(Ended::err(format!("org.apache.kafka.common.KafkaException: {message}")));
+                            is_open = false;
+                            continue;
                         }
                     };
                     if largest.is_some_and(|largest: usize| line.len() > largest) {
@@ -248,7 +254,7 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
                 }
             }
         }
-        Ok(Exit::Done)
+        stopped.map_or(Ok(Exit::Done), Err)
     })
 }
 

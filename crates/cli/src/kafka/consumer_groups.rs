@@ -39,7 +39,7 @@ struct Args {
     #[arg(long)]
     reset_offsets: bool,
     /// The group; may be given more than once.
-    #[arg(long)]
+    #[arg(long, required_unless_present_any = ["list", "all_groups"])]
     group: Vec<String>,
     /// All groups.
     #[arg(long)]
@@ -56,6 +56,12 @@ struct Args {
     /// Show offsets, as is the default.
     #[arg(long)]
     offsets: bool,
+    /// With --describe, also show epochs and the partitions of each member.
+    #[arg(long)]
+    verbose: bool,
+    /// Accepted without effect: a request may take 30 seconds.
+    #[arg(long, hide = true)]
+    timeout: Option<u64>,
     /// Show states; with --list only groups in one of these.
     #[arg(long, num_args = 0..=1, default_missing_value = "")]
     state: Option<String>,
@@ -71,7 +77,7 @@ struct Args {
 struct ResetArgs {
     #[command(flatten)]
     target: Option<TargetArgs>,
-    /// Offsets from a file with lines as topic,partition,offset.
+    /// Offsets from a file with lines as topic,partition,offset; for several groups, with the group first.
     #[arg(long)]
     from_file: Option<std::path::PathBuf>,
     /// Make the change.

@@ -6,11 +6,20 @@ use std::io::{self, Write};
 #[derive(Debug)]
 pub(crate) struct Columns<const N: usize> {
     rows: Vec<[String; N]>,
+    is_shown: [bool; N],
 }
 
 impl<const N: usize> Columns<N> {
     pub(crate) fn new(head: [&str; N]) -> Self {
-        Self { rows: vec![head.map(str::to_owned)] }
+        Self { rows: vec![head.map(str::to_owned)], is_shown: [true; N] }
+    }
+
+    /// Leaves out the columns with these titles, unless `is_wanted`.
+    pub(crate) fn only_if(mut self, is_wanted: bool, titles: &[&str]) -> Self {
+        for (title, is_shown) in self.rows.iter().take(1).flatten().zip(&mut self.is_shown) {
+            *is_shown &= is_wanted || !titles.contains(&title.as_str());
+        }
+        self
     }
 
     pub(crate) fn row(&mut self, row: [String; N]) {
@@ -25,7 +34,9 @@ impl<const N: usize> Columns<N> {
         let widths: [usize; N] = std::array::from_fn(width);
         for row in &self.rows {
             let mut line = String::new();
-            for (cell, width) in row.iter().zip(widths) {
+            for ((cell, width), _) in
+                row.iter().zip(widths).zip(self.is_shown).filter(|(_, is_shown)| *is_shown)
+            {
                 line.push_str(&format!("{cell:width$}  "));
             }
             writeln!(out, "{}", line.trim_end())?;

@@ -45,19 +45,13 @@ pub(crate) async fn offsets(
     committed: &BTreeMap<TopicPartition, CommittedOffset>,
     now: Timestamp,
 ) -> Result<BTreeMap<TopicPartition, Offset>, Failure> {
-    let of = |spec| partitions.iter().map(|at| (at.clone(), spec)).collect::<Vec<_>>();
-    let cluster = admin.cluster();
-    let starts = cluster.offsets(&of(OffsetSpec::Earliest), Isolation::ReadUncommitted).await;
-    let ends = cluster.offsets(&of(OffsetSpec::Latest), Isolation::ReadUncommitted).await;
     let time = args.to_datetime.or(args.by_duration.map(|millis| Timestamp(now.0.saturating_sub(millis))));
     let at_time = match time {
-        Some(time) => cluster.offsets(&of(OffsetSpec::At(time)), Isolation::ReadUncommitted).await,
+        Some(time) => look_up(admin, partitions, OffsetSpec::At(time)).await,
         None => Bounds::new(),
     };
     let mut targets = BTreeMap::new();
-    for at in partitions {
-        let (start, end) =
-            (found(&starts, at)?.unwrap_or(Offset::ZERO), found(&ends, at)?.unwrap_or(Offset::ZERO));
+    for (at, (start, end)) in partitions.iter().zip(log_ranges(admin, partitions).await?) {
         let present = committed.get(at).map_or(end, |committed| committed.offset);
         let target = if args.to_earliest {
             start
@@ -75,6 +69,32 @@ pub(crate) async fn offsets(
         targets.insert(at.clone(), target.clamp(start, end));
     }
     Ok(targets)
+}
+
+/// Moves each offset into the range of records that are kept.
+pub(crate) async fn within_logs(
+    admin: &Admin,
+    mut offsets: BTreeMap<TopicPartition, Offset>,
+) -> Result<BTreeMap<TopicPartition, Offset>, Failure> {
+    let partitions: Vec<_> = offsets.keys().cloned().collect();
+    for (offset, (start, end)) in offsets.values_mut().zip(log_ranges(admin, &partitions).await?) {
+        *offset = (*offset).clamp(start, end);
+    }
+    Ok(offsets)
+}
+
+/// The start and end offset of each partition.
+async fn log_ranges(admin: &Admin, partitions: &[TopicPartition]) -> Result<Vec<(Offset, Offset)>, Failure> {
+    let starts = look_up(admin, partitions, OffsetSpec::Earliest).await;
+    let ends = look_up(admin, partitions, OffsetSpec::Latest).await;
+    let range =
+        |at| Ok((found(&starts, at)?.unwrap_or(Offset::ZERO), found(&ends, at)?.unwrap_or(Offset::ZERO)));
+    partitions.iter().map(range).collect()
+}
+
+async fn look_up(admin: &Admin, partitions: &[TopicPartition], spec: OffsetSpec) -> Bounds {
+    let queries: Vec<_> = partitions.iter().map(|at| (at.clone(), spec)).collect();
+    admin.cluster().offsets(&queries, Isolation::ReadUncommitted).await
 }
 
 fn found(bounds: &Bounds, at: &TopicPartition) -> Result<Option<Offset>, Failure> {

@@ -41,15 +41,18 @@ pub(super) struct Change {
 }
 
 impl Change {
-    pub(super) fn new(user: Option<&str>, changes: &[(String, ConfigOperation)]) -> Result<Self, Ended> {
-        let user =
-            user.ok_or_else(|| Ended::err("An entity-name must be specified with --alter of users"))?;
+    /// Whether a change is of credentials, and not of quotas.
+    pub(super) fn is_meant(changes: &[(String, ConfigOperation)]) -> bool {
+        changes.iter().any(|(name, _)| MECHANISMS.iter().any(|(mechanism, _)| mechanism == name))
+    }
+
+    pub(super) fn new(user: &str, changes: &[(String, ConfigOperation)]) -> Result<Self, Ended> {
         let (mut password, mut deleted) = (None, Vec::new());
         for (name, operation) in changes {
             let Some((_, code)) = MECHANISMS.iter().find(|(mechanism, _)| mechanism == name) else {
-                return Err(Ended::err(format!(
-                    "Users have only SCRAM-SHA-256 and SCRAM-SHA-512, not {name}; for quotas use klamm quota"
-                )));
+                return Err(Ended::err(
+                    "Cannot alter both quota and SCRAM credential configs simultaneously",
+                ));
             };
             let ConfigOperation::Set(credential) = operation else {
                 deleted.push(*code);
@@ -70,7 +73,7 @@ impl Change {
         Ok(Self { user: user.to_owned(), password: password.map(Secret::new), deleted })
     }
 
-    pub(super) async fn apply(self, admin: &Admin, out: &mut impl Write) -> Result<(), Stopped> {
+    pub(super) async fn apply(self, admin: &Admin) -> Result<(), Stopped> {
         if let Some(password) = &self.password {
             SecurityAdmin::new(admin).set_password(&self.user, password).await?;
         }
@@ -83,7 +86,7 @@ impl Change {
                     .map_err(ClientError::Api)?;
             }
         }
-        Ok(writeln!(out, "Completed updating config for user {}.", self.user)?)
+        Ok(())
     }
 }
 

@@ -4,15 +4,27 @@ use std::time::Duration;
 
 use klamm_client::{ClientError, ConsumedRecord, Consumer, GroupConsumer};
 
+use crate::kafka::patterns::Pattern;
+use crate::new_partitions::NewPartitions;
+
 pub(super) enum Reader {
-    Partitions(Consumer),
+    /// The partition of `--partition`.
+    Partition(Consumer),
+    /// All partitions of one topic, or of those that match a pattern.
+    Topics(Consumer, Box<NewPartitions>, Option<Pattern>),
     Group(Box<GroupConsumer>),
 }
 
 impl Reader {
     pub(super) async fn poll(&mut self, limit: Duration) -> Result<Vec<ConsumedRecord>, ClientError> {
         match self {
-            Self::Partitions(consumer) => consumer.poll(limit).await,
+            Self::Partition(consumer) => consumer.poll(limit).await,
+            Self::Topics(consumer, added, pattern) => {
+                added
+                    .assign(consumer, |name| pattern.as_ref().is_none_or(|pattern| pattern.matches(name)))
+                    .await;
+                consumer.poll(limit).await
+            }
             Self::Group(member) => member.poll(limit).await,
         }
     }
@@ -27,7 +39,7 @@ impl Reader {
     /// Commits what was printed, and leaves the group.
     pub(super) async fn close(self) -> Result<(), ClientError> {
         match self {
-            Self::Partitions(_) => Ok(()),
+            Self::Partition(_) | Self::Topics(..) => Ok(()),
             Self::Group(member) => member.close().await,
         }
     }

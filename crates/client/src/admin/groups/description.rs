@@ -24,6 +24,8 @@ pub struct GroupDescription {
     pub assignor: String,
     /// The group epoch. Classic groups do not report their generation.
     pub epoch: Option<i32>,
+    /// The group epoch of the target assignment; only in consumer groups.
+    pub target_epoch: Option<i32>,
     pub members: Vec<GroupMember>,
 }
 
@@ -36,6 +38,11 @@ pub struct GroupMember {
     /// The client's address, as `/10.0.0.1`.
     pub host: String,
     pub partitions: BTreeSet<TopicPartition>,
+    /// The member epoch; only in consumer groups.
+    pub epoch: Option<i32>,
+    /// The partitions that the member owns once the rebalance is over; only in consumer groups.
+    pub target_partitions: Option<BTreeSet<TopicPartition>>,
+    pub uses_classic_protocol: bool,
 }
 
 impl Admin {
@@ -94,19 +101,23 @@ fn not_found() -> ApiError {
 }
 
 fn consumer(group: consumer_group_describe_response::DescribedGroup) -> GroupDescription {
+    let partitions = |assignment: &consumer_group_describe_response::Assignment| -> BTreeSet<_> {
+        let topics = assignment.topic_partitions.iter();
+        topics
+            .flat_map(|topic| {
+                topic.partitions.iter().filter_map(|number| partition(&topic.topic_name, *number))
+            })
+            .collect()
+    };
     let members = group.members.into_iter().map(|member| GroupMember {
         member: member.member_id,
         instance: member.instance_id,
         client_id: member.client_id,
         host: member.client_host,
-        partitions: member
-            .assignment
-            .topic_partitions
-            .iter()
-            .flat_map(|topic| {
-                topic.partitions.iter().filter_map(|number| partition(&topic.topic_name, *number))
-            })
-            .collect(),
+        partitions: partitions(&member.assignment),
+        epoch: Some(member.member_epoch),
+        target_partitions: Some(partitions(&member.target_assignment)),
+        uses_classic_protocol: member.member_type == 0,
     });
     GroupDescription {
         group: group.group_id,
@@ -114,6 +125,7 @@ fn consumer(group: consumer_group_describe_response::DescribedGroup) -> GroupDes
         state: group.group_state,
         assignor: group.assignor_name,
         epoch: Some(group.group_epoch),
+        target_epoch: Some(group.assignment_epoch),
         members: members.collect(),
     }
 }
@@ -127,6 +139,9 @@ fn classic(group: describe_groups_response::DescribedGroup) -> GroupDescription 
         host: member.client_host,
         // Other types of groups, such as those of Kafka Connect, use another format for assignments.
         partitions: if is_consumer { assigned(&member.member_assignment) } else { BTreeSet::new() },
+        epoch: None,
+        target_partitions: None,
+        uses_classic_protocol: true,
     });
     GroupDescription {
         group: group.group_id,
@@ -134,6 +149,7 @@ fn classic(group: describe_groups_response::DescribedGroup) -> GroupDescription 
         state: group.group_state,
         assignor: group.protocol_data,
         epoch: None,
+        target_epoch: None,
         members: members.collect(),
     }
 }
