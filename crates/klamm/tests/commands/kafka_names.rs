@@ -1,13 +1,12 @@
 //! The program under the names of Kafka's tools: what the comparison with their recording does not cover.
 
 use std::fs::{self, File};
-use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
 use crate::fixture::{Reaped, get, klamm, ports, topic, wait_for};
-use crate::{Cluster, words};
+use crate::{Cluster, succeeds_with_a_closed_pipe, words};
 
 /// A call of each tool that prints what a cluster has.
 const READERS: [&str; 6] = [
@@ -97,13 +96,7 @@ fn a_closed_pipe_is_no_failure() {
     cluster.done(&words("topic produce orders --value a"));
     cluster.done(&words("group reset-offsets billing --topic orders --to-earliest --execute"));
     for line in READERS {
-        let (reader, mut writer) = io::pipe().unwrap();
-        drop(reader);
-        // A process that another test is starting may hold the reader for a moment.
-        wait_for("a closed pipe", || io::Write::write(&mut writer, b"x").is_err());
-        let mut child = Reaped(cluster.tool(line).stdout(writer).spawn().unwrap());
-        wait_for(line, || child.0.try_wait().unwrap().is_some());
-        assert!(child.0.wait().unwrap().success(), "{line}");
+        succeeds_with_a_closed_pipe(&mut cluster.tool(line));
     }
 }
 
@@ -151,10 +144,100 @@ fn kafka_configs_sets_describes_and_deletes_passwords() {
     shows("SCRAM-SHA-512=iterations=8192");
     for (change, reason) in [
         ("--delete-config SCRAM-SHA-256", "ResourceNotFoundException"),
-        ("--add-config producer_byte_rate=1", "use klamm quota"),
+        ("--add-config SCRAM-SHA-256=[password=secret],producer_byte_rate=1", "both quota and SCRAM"),
+        ("--add-config SCRAM-SHA-265=[password=secret]", "Invalid config SCRAM-SHA-265"),
         ("--add-config SCRAM-SHA-256=[iterations=9000,password=secret]", "up to 8192"),
         ("--add-config SCRAM-SHA-256=[password=secret],SCRAM-SHA-512=[password=x]", "same password"),
     ] {
         refused(&mut alter(change), reason);
     }
+}
+
+#[test]
+fn console_tools_create_their_topic_and_find_new_ones() {
+    let cluster = Cluster::start();
+    let consumer = |what: &str| cluster.tool(&format!("kafka-console-consumer.sh {what} --from-beginning"));
+    let (_first, by_name) = cluster.background(consumer("--topic first"), "by-name");
+    wait_for("the consumer's topic", || cluster.rows(&words("topic list")).len() == 1);
+    let (_second, by_pattern) = cluster.background(consumer("--include first|second"), "by-pattern");
+    done(cluster.tool("kafka-console-producer.sh --topic first").stdin(cluster.input("a\n")));
+    wait_for("the first record", || by_name() == "a\n" && by_pattern() == "a\n");
+
+    let mut producer = cluster.tool("kafka-console-producer.sh --topic second --property parse.key=true");
+    refused(producer.stdin(cluster.input("k\tb\nwithout a key\nk\tc\n")), "line number 2");
+    assert_eq!(cluster.done(&words("topic consume second")), "b\n");
+    wait_for("the record of the new topic", || by_pattern() == "a\nb\n");
+}
+
+/// The lines of a table, with one blank between cells.
+fn table(command: &mut Command) -> Vec<String> {
+    let cells = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    done(command).lines().map(cells).filter(|line| !line.is_empty()).collect()
+}
+
+#[test]
+fn a_group_is_described_in_detail_and_reset_once_its_member_is_terminated() {
+    let cluster = Cluster::start();
+    cluster.done(&words("topic create orders --partitions 2"));
+    cluster.done(&words("topic produce orders --partition 0 --value a"));
+    let consumer = cluster.tool("kafka-console-consumer.sh --topic orders --group billing --from-beginning");
+    let (mut consumer, printed) = cluster.background(consumer, "records");
+    wait_for("the record", || printed() == "a\n");
+    let groups = |line: &str| table(&mut cluster.tool(&format!("kafka-consumer-groups.sh {line}")));
+    let members = groups("--describe --group billing --members --verbose --timeout 60000");
+    let titles = "#PARTITIONS CURRENT-EPOCH CURRENT-ASSIGNMENT TARGET-EPOCH TARGET-ASSIGNMENT";
+    assert_eq!(members[0], format!("GROUP CONSUMER-ID HOST CLIENT-ID {titles}"));
+    assert_eq!(members[1].matches(" orders:0,1").count(), 2, "{members:?}");
+    let reset = groups("--reset-offsets --group billing --topic orders --to-latest --execute");
+    assert!(reset[0].contains("can only be reset if the group 'billing' is inactive"), "{reset:?}");
+
+    done(Command::new("sh").args(["-c", &format!("kill {}", consumer.0.id())]));
+    assert!(consumer.0.wait().unwrap().success());
+    assert_eq!(groups("--describe --group billing --verbose")[1], "billing orders 0 - 1 1 0 - - -");
+    let plan =
+        groups("--reset-offsets --group billing --group other --topic orders:0 --to-earliest --export");
+    assert_eq!(plan, ["billing,orders,0,0", "other,orders,0,0"]);
+    fs::write(cluster.home.path().join("plan"), "billing,orders,0,0\nother,orders,0,99\n").unwrap();
+    let reset = groups("--reset-offsets --group billing --group other --from-file plan --execute");
+    assert_eq!(reset[1..], ["billing orders 0 0", "other orders 0 1"]);
+    refused(&mut cluster.tool("kafka-consumer-groups.sh --delete"), "--group");
+}
+
+#[test]
+fn kafka_configs_sets_and_describes_quotas_and_the_settings_of_all_groups() {
+    let cluster = Cluster::start();
+    let configs = |line: &str| done(&mut cluster.tool(&format!("kafka-configs.sh {line}")));
+    for (entity, setting, changed, all, described) in [
+        (
+            "--user bob",
+            "producer_byte_rate=1024",
+            "config for user bob",
+            "users",
+            "Quota configs for user-principal 'bob' are producer_byte_rate=1024.0",
+        ),
+        (
+            "--entity-type users --entity-default --entity-type clients --entity-name app",
+            "consumer_byte_rate=10485760",
+            "default config for users in the cluster",
+            "users --entity-type clients",
+            "Quota configs for the default user-principal, client-id 'app' are consumer_byte_rate=1.048576E7",
+        ),
+        (
+            "--ip 192.0.2.1",
+            "connection_creation_rate=9",
+            "config for ip 192.0.2.1",
+            "ips",
+            "Quota configs for ip '192.0.2.1' are connection_creation_rate=9.0",
+        ),
+    ] {
+        let said = configs(&format!("--alter {entity} --add-config {setting}"));
+        assert_eq!(said, format!("Completed updating {changed}.\n"));
+        wait_for(described, || configs(&format!("--describe --entity-type {all}")).trim_end() == described);
+    }
+    configs("--alter --user bob --delete-config producer_byte_rate");
+    wait_for("the removal", || configs("--describe --user bob").is_empty());
+    configs("--alter --group billing --add-config consumer.session.timeout.ms=50000");
+    let expected = "Dynamic configs for group billing are:\n  consumer.session.timeout.ms=50000 ";
+    wait_for(expected, || configs("--describe --entity-type groups").starts_with(expected));
+    assert!(configs("--version").starts_with("4.4.0 "));
 }

@@ -4,9 +4,9 @@
 #![allow(clippy::disallowed_methods, reason = "a test measures how long it waits")]
 
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::path::Path;
-use std::process::{Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
@@ -43,6 +43,26 @@ impl Cluster {
         child.wait_with_output().unwrap()
     }
 
+    fn command(&self, line: &str) -> Command {
+        let mut command = klamm();
+        command.args(words(line)).args(["--bootstrap-server", &self.node.bootstrap()]);
+        command
+    }
+
+    /// A file with this text, opened for reading.
+    fn input(&self, text: &str) -> File {
+        let path = self.home.path().join("input");
+        fs::write(&path, text).unwrap();
+        File::open(path).unwrap()
+    }
+
+    /// Starts a command that keeps running. The function returns what it has printed so far.
+    fn background(&self, mut command: Command, name: &str) -> (Reaped, impl Fn() -> String + use<>) {
+        let output = self.home.path().join(name);
+        let child = command.stdout(File::create(&output).unwrap()).spawn().unwrap();
+        (Reaped(child), move || fs::read_to_string(&output).unwrap())
+    }
+
     /// The output of a command that must succeed.
     fn done(&self, args: &[&str]) -> String {
         let output = self.with_input(args, "");
@@ -66,6 +86,17 @@ impl Cluster {
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
+}
+
+/// Checks that a command succeeds although its standard output has no reader.
+fn succeeds_with_a_closed_pipe(command: &mut Command) {
+    let (reader, mut writer) = io::pipe().unwrap();
+    drop(reader);
+    // A process that another test is starting may hold the reader for a moment.
+    wait_for("a closed pipe", || writer.write(b"x").is_err());
+    let mut child = Reaped(command.stdout(writer).spawn().unwrap());
+    wait_for(&format!("the end of {command:?}"), || child.0.try_wait().unwrap().is_some());
+    assert!(child.0.wait().unwrap().success(), "{command:?}");
 }
 
 #[test]
@@ -100,7 +131,7 @@ fn records_go_through_a_pipe_as_they_are() {
 }
 
 #[test]
-fn a_line_that_is_no_record_stops_the_rest() {
+fn a_malformed_line_and_an_unknown_topic_are_explained() {
     let cluster = Cluster::start();
     cluster.done(&["topic", "create", "orders"]);
     let output =
@@ -108,8 +139,29 @@ fn a_line_that_is_no_record_stops_the_rest() {
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{error}");
     assert!(error.contains("line 2 is no JSON object"), "{error}");
-    let error = cluster.refused(&["topic", "consume", "nowhere"], 1);
-    assert!(error.contains("UNKNOWN_TOPIC_OR_PARTITION") && error.contains("klamm topic list"), "{error}");
+    assert!(error.contains("1 records delivered"), "{error}");
+    assert_eq!(cluster.done(&words("topic consume orders")), "1\n");
+    for line in [
+        "topic consume nowhere",
+        "topic produce nowhere --value a",
+        "topic describe nowhere",
+        "topic add-partitions nowhere 1",
+        "topic trim nowhere --before end --yes",
+        "topic delete nowhere --yes",
+        "partition list nowhere",
+        "partition move nowhere-0=1",
+        "partition elect nowhere-0",
+        "offset list nowhere",
+        "config get topic/nowhere",
+        "config set topic/nowhere retention.ms=1",
+        "group reset-offsets billing --topic nowhere --to-earliest",
+        "txn why nowhere-0",
+        "perf consume --topic nowhere",
+    ] {
+        let error = cluster.refused(&words(line), 1);
+        let is_explained = error.contains("UNKNOWN_TOPIC_OR_PARTITION") && error.contains("klamm topic list");
+        assert!(is_explained && error.contains("nowhere"), "{line}: {error}");
+    }
 }
 
 #[test]
@@ -138,6 +190,17 @@ fn settings_are_set_shown_compared_and_taken_back() {
     cluster.done(&["config", "set", "loggers/1", "klamm_log=DEBUG"]);
     assert_eq!(cluster.rows(&["config", "get", "loggers/1", "klamm_log"])[0]["value"], "DEBUG");
     assert!(!cluster.rows(&["config", "get", "broker/1"]).is_empty());
+    for (resource, name, typed, expected) in [
+        ("topic/orders", "preallocate", "True", "true"),
+        ("topic/orders", "segment.ms", " 60000 ", "60000"),
+        ("topic/orders", "cleanup.policy", "delete, compact", "delete,compact"),
+        ("topic/orders", "min.cleanable.dirty.ratio", ".25", "0.25"),
+        ("broker/1", "log.cleaner.min.cleanable.ratio", ".25", "0.25"),
+        ("broker/1", "log.preallocate", "True", "true"),
+    ] {
+        cluster.done(&["config", "set", resource, &format!("{name}={typed}")]);
+        wait_for(expected, || cluster.rows(&["config", "get", resource, name])[0]["value"] == expected);
+    }
 }
 
 #[test]
@@ -208,13 +271,41 @@ fn a_reader_that_goes_away_is_no_failure() {
     let cluster = Cluster::start();
     cluster.done(&["topic", "create", "orders"]);
     let lines: String = (0..20_000).map(|n| format!("{n}\n")).collect();
-    assert!(cluster.with_input(&["topic", "produce", "orders"], &lines).status.success());
-    let mut command = klamm();
-    command.args(["topic", "consume", "orders", "--bootstrap-server", &cluster.node.bootstrap()]);
-    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-    // Close stdout without reading it.
-    drop(child.stdout.take());
-    assert!(child.wait().unwrap().success());
+    succeeds_with_a_closed_pipe(cluster.command("topic produce orders --json").stdin(cluster.input(&lines)));
+    assert_eq!(cluster.rows(&words("offset list orders"))[0]["offset"], 20_000);
+    for line in [
+        "topic consume orders",
+        "topic consume orders --from beginning --follow",
+        "topic list",
+        "topic describe orders --settings",
+        "partition list",
+        "offset list orders",
+        "config get broker/1 --all",
+        "cluster brokers",
+        "cluster quorum",
+        "cluster health --watch",
+        "group list",
+        "txn list",
+        "user list",
+        "quota list",
+    ] {
+        succeeds_with_a_closed_pipe(&mut cluster.command(line));
+    }
+}
+
+#[test]
+fn a_consumer_that_follows_reads_partitions_that_are_added() {
+    let cluster = Cluster::start();
+    cluster.done(&words("topic create orders --partitions 1"));
+    cluster.done(&words("topic produce orders --value a"));
+    let follow = cluster.command("topic consume orders --from beginning --follow");
+    let (_consumer, printed) = cluster.background(follow, "records");
+    wait_for("the first record", || printed() == "a\n");
+    let error = cluster.refused(&words("topic produce orders --partition 1 --value b"), 1);
+    assert!(error.contains("orders-1 does not exist") && !error.contains("may have been written"), "{error}");
+    cluster.done(&words("topic add-partitions orders 1"));
+    cluster.done(&words("topic produce orders --partition 1 --value b"));
+    wait_for("the record of the new partition", || printed() == "a\nb\n");
 }
 
 #[test]
@@ -263,7 +354,7 @@ fn a_group_is_reset_described_and_deleted() {
     cluster.done(&words("topic produce orders --value a --value b"));
     rows("group reset-offsets billing --topic orders --topic other --to-earliest --execute");
     assert_eq!(rows("group list")[0]["group"], "billing");
-    assert_eq!(rows("group reset-offsets billing --topic orders --to-latest")[0]["new_offset"], 2);
+    assert_eq!(rows("group reset-offsets billing --topic orders --to-latest --dry-run")[0]["new_offset"], 2);
     assert_eq!(rows("group delete-offsets billing --topic other --dry-run")[0]["deleted"], false);
     assert_eq!(rows("group delete billing --dry-run")[0]["deleted"], false);
     let lags = || rows("group describe billing").iter().map(|row| row["lag"].clone()).collect::<Vec<_>>();
@@ -277,8 +368,16 @@ fn a_group_is_reset_described_and_deleted() {
 }
 
 #[test]
-fn a_dry_run_changes_no_user() {
+fn a_dry_run_changes_no_user_and_no_quota() {
     let cluster = Cluster::start();
+    assert_eq!(cluster.rows(&words("quota set producer_byte_rate=7 --user bob --dry-run"))[0]["done"], false);
+    assert!(
+        cluster.refused(&words("quota set no_such=7 --user bob --dry-run"), 1).contains("INVALID_REQUEST")
+    );
+    assert_eq!(cluster.rows(&words("quota set consumer_byte_rate=8 --user bob"))[0]["done"], true);
+    wait_for("only the second quota", || {
+        cluster.rows(&words("quota list")).iter().map(|row| &row["value"]).eq([&Value::from(8.0)])
+    });
     assert_eq!(cluster.done(&words("user set bob --dry-run")), "bob would be created\n");
     assert!(cluster.refused(&words("user delete bob --dry-run"), 1).contains("RESOURCE_NOT_FOUND"));
     assert!(cluster.with_input(&words("user set bob"), "secret\n").status.success());
@@ -291,11 +390,8 @@ fn a_dry_run_changes_no_user() {
 #[test]
 fn watching_the_health_prints_each_change() {
     let cluster = Cluster::start();
-    let output = cluster.home.path().join("output");
-    let mut command = klamm();
-    command.args(words("cluster health --watch --bootstrap-server")).arg(cluster.node.bootstrap());
-    let _watch = Reaped(command.stdout(File::create(&output).unwrap()).spawn().unwrap());
-    let shows = |text| wait_for(text, || fs::read_to_string(&output).unwrap().contains(text));
+    let (_watch, printed) = cluster.background(cluster.command("cluster health --watch"), "output");
+    let shows = |text| wait_for(text, || printed().contains(text));
     shows("1 brokers, 0 partitions");
     cluster.done(&words("topic create orders --partitions 2"));
     shows("1 brokers, 2 partitions");
