@@ -121,7 +121,7 @@ pub struct Cluster {
     dir: Option<TempDir>,
     /// Only one cluster runs at a time, because two would slow each other down. The lock is released when the file is
     /// closed.
-    _turn: File,
+    turn: File,
 }
 
 impl Cluster {
@@ -134,6 +134,19 @@ impl Cluster {
         let turn = tokio::task::spawn_blocking(take_turn).await;
         let turn = turn.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()));
         let turn = turn.map_err(HarnessError::io("wait for the turn of this test"))?;
+        Self::start_in_turn(spec, program, turn).await
+    }
+
+    /// Starts another cluster of `program`, which runs at the same time as this one.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub async fn start_beside(&self, spec: &ClusterSpec, program: PathBuf) -> Result<Self, HarnessError> {
+        let turn = self.turn.try_clone().map_err(HarnessError::io("share the turn of a cluster"))?;
+        Self::start_in_turn(spec, program, turn).await
+    }
+
+    async fn start_in_turn(spec: &ClusterSpec, program: PathBuf, turn: File) -> Result<Self, HarnessError> {
         let dir = TempDir::with_prefix("klamm-cluster-").map_err(HarnessError::io("make a directory"))?;
         let ids = 1..=spec.nodes;
         let mut free = ports::free(usize::from(spec.nodes) * 3)?.into_iter();
@@ -144,7 +157,7 @@ impl Cluster {
             }
         }
         let mut cluster =
-            Self { nodes: BTreeMap::new(), ports, disks: BTreeMap::new(), dir: Some(dir), _turn: turn };
+            Self { nodes: BTreeMap::new(), ports, disks: BTreeMap::new(), dir: Some(dir), turn };
         for id in ids {
             let home = cluster.home(id);
             fs::create_dir_all(&home).map_err(HarnessError::io("make a node's directory"))?;
@@ -188,13 +201,9 @@ impl Cluster {
             voters.join(","),
             self.home(id).join("data").display(),
         );
-        let fill = |value: &str| {
-            let value = value.replace("{node}", &id.to_string()).replace("{client}", &client.to_string());
-            value.replace("{controller}", &controller.to_string())
-        };
         for (name, value) in &spec.settings {
             // Writing to a string does not fail.
-            let _ = writeln!(text, "{name}={}", fill(value));
+            let _ = writeln!(text, "{name}={}", fill(value, id, client, controller));
         }
         text
     }
@@ -343,6 +352,12 @@ impl Cluster {
     fn check_alive(&mut self) -> Result<(), HarnessError> {
         self.nodes.values_mut().try_for_each(NodeProcess::check_alive)
     }
+}
+
+/// Replaces the placeholders in the value of a setting by a node's id and ports.
+pub(crate) fn fill(value: &str, id: u16, client: u16, controller: u16) -> String {
+    let value = value.replace("{node}", &id.to_string()).replace("{client}", &client.to_string());
+    value.replace("{controller}", &controller.to_string())
 }
 
 /// Waits until no other test of this machine runs a cluster, in this process or another.

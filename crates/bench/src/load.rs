@@ -10,15 +10,18 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::bed::Side;
+use crate::chosen::IfChosen;
 use crate::machine;
 
 pub(crate) mod latency;
 pub(crate) mod paced;
 pub(crate) mod partition_writers;
 pub(crate) mod steady;
+pub(crate) mod streaming;
 
 /// Takes records and prints nothing.
 const NO_OUTPUT: &str = "org.apache.kafka.tools.consumer.NoOpMessageFormatter";
+const PRODUCE_SECONDS_MAX: u64 = 600;
 const MIB: f64 = (1 << 20) as f64;
 
 /// The program that generates the load.
@@ -28,7 +31,7 @@ pub(crate) enum Tool {
     Perf,
     /// `rdkafka_performance`.
     Librdkafka,
-    /// Kafka's `ProducerPerformance` and `ConsumerPerformance`.
+    /// Kafka's Java clients, in its own tools where those can make the load.
     Java,
 }
 
@@ -37,8 +40,13 @@ impl Tool {
         match self {
             Self::Perf => "klamm perf",
             Self::Librdkafka => "rdkafka_performance",
-            Self::Java => "Kafka's perf tools",
+            Self::Java => "Kafka's Java clients",
         }
+    }
+
+    /// Whether it can connect: librdkafka is built without TLS.
+    pub(crate) fn works(self, is_secured: bool) -> bool {
+        !is_secured || self != Self::Librdkafka
     }
 
     /// The fraction of the usual work for this tool: other tools are slower, and run only once.
@@ -54,17 +62,18 @@ impl Tool {
 /// The paths of the tools.
 pub(crate) struct Tools {
     pub(crate) klamm: PathBuf,
-    pub(crate) librdkafka: PathBuf,
-    pub(crate) jars: Jars,
+    pub(crate) librdkafka: IfChosen<PathBuf>,
+    pub(crate) jars: IfChosen<Jars>,
 }
 
 impl Tools {
-    pub(crate) fn find() -> anyhow::Result<Self> {
+    /// Installs those that are needed and missing.
+    pub(crate) fn find(needs_librdkafka: bool, needs_jars: bool) -> anyhow::Result<Self> {
         let pom = tools::workspace().join("tests/interop/java/pom.xml");
         Ok(Self {
             klamm: node_process::binary()?,
-            librdkafka: tools::rdkafka_performance()?,
-            jars: Jars::of_pom("interop", &pom)?,
+            librdkafka: IfChosen(needs_librdkafka.then(tools::rdkafka_performance).transpose()?),
+            jars: IfChosen(needs_jars.then(|| Jars::of_pom("interop", &pom)).transpose()?),
         })
     }
 }
@@ -178,7 +187,7 @@ fn output(command: &mut Command) -> anyhow::Result<String> {
 impl Produce {
     pub(crate) fn run(&self, tool: Tool, tools: &Tools, side: &Side, topic: &str) -> anyhow::Result<Sample> {
         let mut command = match tool {
-            Tool::Perf => self.perf(tools, side, topic),
+            Tool::Perf => self.perf(tools, side, topic, PRODUCE_SECONDS_MAX),
             Tool::Librdkafka => self.librdkafka(tools, side, topic),
             Tool::Java => self.java(tools, side, topic),
         };
@@ -191,10 +200,22 @@ impl Produce {
         .with_context(|| format!("after {:.1} s", start.elapsed().as_secs_f64()))
     }
 
-    fn perf(&self, tools: &Tools, side: &Side, topic: &str) -> Command {
+    /// Sends the records with `klamm perf`, but for at most `seconds`, and measures nothing.
+    pub(crate) fn warm_up(
+        &self,
+        tools: &Tools,
+        side: &Side,
+        topic: &str,
+        seconds: u64,
+    ) -> anyhow::Result<()> {
+        output(&mut self.perf(tools, side, topic, seconds)).map(drop)
+    }
+
+    fn perf(&self, tools: &Tools, side: &Side, topic: &str, seconds: u64) -> Command {
         let mut command = perf(tools, "produce", side, topic);
-        command.args(["--compression", self.codec, "--acks", self.acks, "--duration", "600"]);
+        command.args(["--compression", self.codec, "--acks", self.acks]);
         for (name, value) in [
+            ("--duration", seconds),
             ("--record-size", self.record_size as u64),
             ("--batch-size", self.batch_size as u64),
             ("--records", self.records),
@@ -214,7 +235,7 @@ impl Produce {
     fn librdkafka(&self, tools: &Tools, side: &Side, topic: &str) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", "n=$1; shift; for i in $(seq \"$n\"); do \"$@\" & done; wait", "sh"]);
-        command.arg(self.connections.to_string()).arg(&tools.librdkafka);
+        command.arg(self.connections.to_string()).arg(&*tools.librdkafka);
         let records = self.records / u64::from(self.connections);
         command.args(["-P", "-t", topic, "-b", &side.bootstrap, "-q", "-z", self.codec]);
         command.args(["-a", self.acks_number(), "-s", &self.record_size.to_string()]);
@@ -236,9 +257,9 @@ impl Produce {
     fn java(&self, tools: &Tools, side: &Side, topic: &str) -> Command {
         let mut command = java(tools, "org.apache.kafka.tools.ProducerPerformance");
         command.args(["--topic", topic, "--num-records", &self.records.to_string(), "--throughput", "-1"]);
+        command.args(side.arguments());
         command.args(["--record-size", &self.record_size.to_string(), "--command-property"]);
         command.args([
-            format!("bootstrap.servers={}", side.bootstrap),
             format!("acks={}", self.acks_number()),
             format!("batch.size={}", self.batch_size),
             format!("compression.type={}", self.codec),
@@ -254,7 +275,7 @@ impl Produce {
 
 fn perf(tools: &Tools, verb: &str, side: &Side, topic: &str) -> Command {
     let mut command = Command::new(&tools.klamm);
-    command.args(["perf", verb, "--json", "--bootstrap-server", &side.bootstrap, "--topic", topic]);
+    command.args(["perf", verb, "--json", "--topic", topic]).args(side.arguments());
     command
 }
 
@@ -279,7 +300,7 @@ impl Consume {
                 command
             }
             Tool::Librdkafka => {
-                let mut command = Command::new(&tools.librdkafka);
+                let mut command = Command::new(&*tools.librdkafka);
                 command.args(["-C", "-t", topic, "-p", "0", "-b", &side.bootstrap, "-q", "-o", "beginning"]);
                 command.args(["-c", &self.records.to_string(), "-X", "enable.partition.eof=true"]);
                 command.args(["-X", &format!("fetch.message.max.bytes={}", self.fetch_size)]);
@@ -289,7 +310,7 @@ impl Consume {
             Tool::Java => {
                 let mut command = java(tools, "org.apache.kafka.tools.consumer.ConsoleConsumer");
                 command.args(["--topic", topic, "--partition", "0", "--offset", "earliest"]);
-                command.args(["--bootstrap-server", &side.bootstrap]);
+                command.args(side.arguments());
                 command.args(["--max-messages", &self.records.to_string()]);
                 command.args(["--formatter", NO_OUTPUT, "--timeout-ms", "30000"]);
                 command

@@ -9,7 +9,9 @@ mod latency;
 mod produce;
 mod replicated;
 mod scale;
+mod security;
 mod transactions;
+mod turns;
 
 use std::time::Duration;
 
@@ -17,28 +19,19 @@ use anyhow::{Context, ensure};
 use klamm_tests::tools;
 use tokio::time::Instant;
 
+use self::turns::{BARE, Entry, KAFKA, KAFKA_SYNCED, KLAMM, KLAMM_CACHED};
+pub(crate) use self::turns::{Contender, FirstPass};
 use crate::Options;
 use crate::ballast::Ballast;
-use crate::bed::{Bed, System};
-use crate::load::{Produce, Sample, Tool, Tools};
+use crate::bed::security::Security;
+use crate::bed::{Bed, BedSpec, Side};
+use crate::disk::{self, SlowDisk};
+use crate::load::{Tool, Tools};
 use crate::report::{Figures, Line, Report, Table};
 
-/// An entry of a row: the system, its name, and the settings of the topic.
-#[derive(Clone, Copy, Debug)]
-struct Entry {
-    name: &'static str,
-    system: System,
-    topic: &'static [(&'static str, &'static str)],
-    replicas: i16,
-}
-
-const KLAMM: Entry = Entry { name: "Klamm", system: System::Klamm, topic: &[], replicas: 1 };
-const KLAMM_CACHED: Entry =
-    Entry { name: "Klamm, write.caching=true", topic: &[("write.caching", "true")], ..KLAMM };
-const KAFKA: Entry = Entry { name: "Kafka", system: System::Kafka, ..KLAMM };
-const KAFKA_SYNCED: Entry =
-    Entry { name: "Kafka, flush.messages=1", topic: &[("flush.messages", "1")], ..KAFKA };
-const BARE: Entry = Entry { name: "bare", system: System::Bare, ..KLAMM };
+const TOPIC_PREFIX: &str = "bench-";
+/// CPU time is counted in ticks of 10 ms, so shorter times say little.
+const WATCH_TIME_MIN: Duration = Duration::from_secs(2);
 
 /// The context of a row.
 struct Run<'a> {
@@ -46,7 +39,7 @@ struct Run<'a> {
     tools: &'a Tools,
     bed: &'a mut Bed,
     report: &'a mut Report,
-    ballast: Ballast,
+    ballast: &'a mut Ballast,
     /// Topics so far: each pass has its own.
     topics: u32,
 }
@@ -56,6 +49,7 @@ struct Row {
     id: &'static str,
     what: &'static str,
     nodes: u16,
+    security: Option<Security>,
     work: Work,
 }
 
@@ -87,32 +81,67 @@ enum Work {
     Compaction,
     /// Transactions of one producer.
     Transactions,
+    /// The loads of the OpenMessaging benchmark at their fixed rate.
+    StreamingAtRate,
+    /// The loads of the OpenMessaging benchmark at the highest rate.
+    StreamingAtMost,
+    /// New TLS connections.
+    Handshakes,
+    /// The cost of checking ACLs.
+    Authorisation,
     /// The effects of faults.
     Fault(faults::Fault),
 }
 
-const ROWS: [Row; 29] = [
-    Row { id: "P1", what: "batches of 1 MiB", nodes: 1, work: Work::Produce(&produce::LARGE) },
-    Row { id: "P2", what: "batches of 16 KiB", nodes: 1, work: Work::Produce(&produce::SMALL) },
-    Row { id: "P3", what: "compressed batches", nodes: 1, work: Work::Produce(&produce::COMPRESSED) },
-    Row { id: "P7", what: "a record per batch", nodes: 1, work: Work::Produce(&produce::SINGLE) },
-    Row {
-        id: "S1",
-        what: "on disk before it is acknowledged",
-        nodes: 1,
-        work: Work::Produce(&produce::SYNCED),
-    },
-    Row { id: "D1", what: "what durability costs", nodes: 1, work: Work::Produce(&produce::DURABLE) },
-    Row { id: "C2", what: "reading all of a topic, from the page cache", nodes: 1, work: Work::Consume },
-    Row { id: "L1", what: "from when a record is due until it is read", nodes: 1, work: Work::Latency },
-    Row { id: "N1", what: "10,000 partitions (with M1 and M2)", nodes: 1, work: Work::Partitions },
-    Row { id: "N3", what: "10,000 idle connections", nodes: 1, work: Work::Connections },
-    Row { id: "G1", what: "groups of 100 members rebalance", nodes: 1, work: Work::Rebalances },
-    Row { id: "G2", what: "10,000 commits of offsets a second", nodes: 1, work: Work::Commits },
-    Row { id: "K1", what: "compaction of 4 GiB", nodes: 1, work: Work::Compaction },
+impl Work {
+    /// Whether it compares any contenders. The others compare this build with Kafka.
+    fn takes_any_contenders(&self) -> bool {
+        matches!(
+            self,
+            Self::Produce(_)
+                | Self::Consume
+                | Self::Latency
+                | Self::Replicated(_)
+                | Self::Keyed
+                | Self::Slow
+                | Self::Shares
+                | Self::StreamingAtRate
+                | Self::StreamingAtMost
+                | Self::Handshakes
+                | Self::Authorisation
+                | Self::Fault(faults::Fault::Leader | faults::Fault::Join)
+        )
+    }
+
+    /// Whether it runs the other generators of `--tools` too.
+    fn uses(&self, tool: Tool) -> bool {
+        match self {
+            Self::Produce(_) | Self::Consume | Self::Latency => true,
+            Self::Replicated(cases) => cases.iter().any(|case| case.tools.contains(&tool)),
+            Self::StreamingAtRate | Self::StreamingAtMost => tool == Tool::Java,
+            _ => false,
+        }
+    }
+}
+
+/// Neighbours with the same number of nodes and the same security share their clusters.
+const ROWS: &[Row] = &[
+    single("P1", "batches of 1 MiB", Work::Produce(&produce::LARGE)),
+    single("P2", "batches of 16 KiB", Work::Produce(&produce::SMALL)),
+    single("P3", "compressed batches", Work::Produce(&produce::COMPRESSED)),
+    single("P7", "a record per batch", Work::Produce(&produce::SINGLE)),
+    single("S1", "on disk before it is acknowledged", Work::Produce(&produce::SYNCED)),
+    single("D1", "what durability costs", Work::Produce(&produce::DURABLE)),
+    single("C2", "reading all of a topic, from the page cache", Work::Consume),
+    single("L1", "from when a record is due until it is read", Work::Latency),
+    single("N1", "10,000 partitions (with M1 and M2)", Work::Partitions),
+    single("N3", "10,000 idle connections", Work::Connections),
+    single("G1", "groups of 100 members rebalance", Work::Rebalances),
+    single("G2", "10,000 commits of offsets a second", Work::Commits),
+    single("K1", "compaction of 4 GiB", Work::Compaction),
     // For nodes that have not had any load yet.
-    Row { id: "Z1", what: "memory and start (with Z2)", nodes: 3, work: Work::Footprint },
-    Row { id: "M1", what: "creating topics of three replicas", nodes: 3, work: Work::Topics },
+    replicated("Z1", "memory and start (with Z2)", Work::Footprint),
+    replicated("M1", "creating topics of three replicas", Work::Topics),
     replicated("P4", "three replicas, batches of 1 MiB", Work::Replicated(&replicated::LARGE)),
     replicated("P5", "three replicas, batches of 16 KiB", Work::Replicated(&replicated::SMALL)),
     replicated("P6", "three replicas, 64 partitions", Work::Replicated(&replicated::MANY)),
@@ -122,6 +151,8 @@ const ROWS: [Row; 29] = [
     replicated("S1R", "three replicas, all on disk", Work::Replicated(&replicated::SYNCED)),
     replicated("L1R", "three replicas, latency of single records", Work::Slow),
     replicated("L2", "three replicas, latency of batches at 20 % and 50 % of P4", Work::Shares),
+    replicated("O1", "OpenMessaging: 1 to 100 partitions at 50,000 records a second", Work::StreamingAtRate),
+    replicated("O2", "OpenMessaging: 1 to 100 partitions at the highest rate", Work::StreamingAtMost),
     replicated("F1", "the active controller dies", Work::Fault(faults::Fault::Controller)),
     replicated("F2", "a leader dies under load", Work::Fault(faults::Fault::Leader)),
     replicated("F3", "a follower stands still under load", Work::Fault(faults::Fault::Pause)),
@@ -130,59 +161,94 @@ const ROWS: [Row; 29] = [
         "an emptied replica, and one that is behind, catch up",
         Work::Fault(faults::Fault::Join),
     ),
-    // The last one, because it leaves a broker of each dead.
+    // The last one of its clusters, because it leaves a broker of each dead.
     replicated(
         "N1R",
         "1,000 and 10,000 partitions of three replicas",
         Work::Fault(faults::Fault::Partitions),
     ),
+    single("P1T", "P1 over TLS", Work::Produce(&produce::LARGE)).with(Security::Tls),
+    single("C2T", "C2 over TLS", Work::Consume).with(Security::Tls),
+    single("H1", "TLS handshakes", Work::Handshakes).with(Security::Tls),
+    replicated("P5T", "P5 over TLS, between the nodes too", Work::Replicated(&replicated::SMALL))
+        .with(Security::Tls),
+    single("A1", "authorisation of a request among 100,000 ACLs", Work::Authorisation).with(Security::Acls),
 ];
 
 const fn replicated(id: &'static str, what: &'static str, work: Work) -> Row {
-    Row { id, what, nodes: 3, work }
+    Row { id, what, nodes: 3, security: None, work }
+}
+
+const fn single(id: &'static str, what: &'static str, work: Work) -> Row {
+    Row { id, what, nodes: 1, security: None, work }
+}
+
+impl Row {
+    const fn with(self, security: Security) -> Self {
+        Self { security: Some(security), ..self }
+    }
 }
 
 pub(crate) fn list() {
-    for row in &ROWS {
+    for row in ROWS {
         println!("{:<4} {}", row.id, row.what);
     }
 }
 
 /// Runs the requested rows.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    for name in &options.rows {
-        ensure!(ROWS.iter().any(|row| row.id == name), "no row {name}; see `klamm-bench list`");
-    }
+    let rows = chosen(options)?;
     ensure!(options.passes > 0 && options.scale > 0.0, "nothing would be measured");
     raise_open_files()?;
-    let tools = Tools::find()?;
+    // Dropped last, after the clusters that have their files on it.
+    let _disk = options.disk.is_slow().then(|| SlowDisk::set_up(&options.disk)).transpose()?;
+    let has_kafka = !options.without.contains(&Contender::Kafka);
+    let needs = |tool| {
+        options.tools.contains(&tool)
+            && rows.iter().any(|row| row.work.uses(tool) && tool.works(row.security.is_some()))
+    };
+    let tools = Tools::find(needs(Tool::Librdkafka), has_kafka || needs(Tool::Java))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let mut report = Report::open(&tools::workspace().join(&options.samples))?;
-    for nodes in [1, 3] {
-        let is_chosen = |row: &&Row| options.rows.is_empty() || options.rows.iter().any(|id| id == row.id);
-        let chosen: Vec<&Row> = ROWS.iter().filter(|row| row.nodes == nodes).filter(is_chosen).collect();
-        if chosen.is_empty() {
-            continue;
-        }
+    let mut ballast = Ballast::new(!options.no_fill)?;
+    let start = Instant::now();
+    ballast.fill()?;
+    print_time("filling the memory", start);
+    disk::measure(&options.disk, &mut report)?;
+    for rows in rows.chunk_by(|one, next| (one.nodes, one.security) == (next.nodes, next.security)) {
+        let Some(first) = rows.first() else { continue };
+        let spec = BedSpec {
+            nodes: first.nodes,
+            security: first.security,
+            kafka: has_kafka.then(|| &*tools.jars),
+            // An older build may lack the settings.
+            baseline: options.baseline.as_deref().filter(|_| first.security.is_none()),
+        };
         runtime.block_on(async {
-            let mut bed = Bed::start(&tools.jars, nodes).await?;
-            let ballast = Ballast::new(bed.scratch())?;
-            let report = &mut report;
-            let mut run = Run { options, tools: &tools, bed: &mut bed, report, ballast, topics: 0 };
-            let mut is_warm = false;
-            for row in chosen {
-                if !is_warm && !matches!(row.work, Work::Footprint) {
-                    run.warm_up().await?;
-                    is_warm = true;
-                }
-                let start = Instant::now();
-                run.row(row).await.with_context(|| format!("row {}", row.id))?;
-                eprintln!("{} took {:.0} s", row.id, start.elapsed().as_secs_f64());
-            }
-            anyhow::Ok(())
+            let start = Instant::now();
+            let mut bed = Bed::start(&spec).await?;
+            print_time("starting the clusters", start);
+            let (report, ballast) = (&mut report, &mut ballast);
+            Run { options, tools: &tools, bed: &mut bed, report, ballast, topics: 0 }.rows(rows).await
         })?;
     }
     Ok(())
+}
+
+/// The rows of `--rows`, or all that the contenders allow, in the order of [`ROWS`].
+fn chosen(options: &Options) -> anyhow::Result<Vec<&'static Row>> {
+    let can_run = |row: &Row| row.work.takes_any_contenders() || !options.without.contains(&Contender::Kafka);
+    for name in &options.rows {
+        let row = ROWS.iter().find(|row| row.id == name);
+        let row = row.with_context(|| format!("no row {name}; see `klamm-bench list`"))?;
+        ensure!(can_run(row), "row {name} compares with Kafka only, and cannot run without it");
+    }
+    let is_named = |row: &Row| options.rows.is_empty() || options.rows.iter().any(|id| id == row.id);
+    Ok(ROWS.iter().filter(|row| is_named(row) && can_run(row)).collect())
+}
+
+fn print_time(what: &str, start: Instant) {
+    eprintln!("{what} took {:.0} s", start.elapsed().as_secs_f64());
 }
 
 /// Ten thousand connections are ten thousand files on this side, too.
@@ -194,6 +260,22 @@ fn raise_open_files() -> anyhow::Result<()> {
 }
 
 impl Run<'_> {
+    async fn rows(&mut self, rows: &[&Row]) -> anyhow::Result<()> {
+        let mut is_warm = false;
+        for row in rows {
+            if !is_warm && !matches!(row.work, Work::Footprint) {
+                let start = Instant::now();
+                self.warm_up().await.context("warm up")?;
+                print_time("warming up", start);
+                is_warm = true;
+            }
+            let start = Instant::now();
+            self.row(row).await.with_context(|| format!("row {}", row.id))?;
+            print_time(row.id, start);
+        }
+        Ok(())
+    }
+
     async fn row(&mut self, row: &Row) -> anyhow::Result<()> {
         match row.work {
             Work::Produce(cases) => produce::run(self, row.id, cases).await,
@@ -211,6 +293,10 @@ impl Run<'_> {
             Work::Commits => groups::commits(self, row.id).await,
             Work::Compaction => compaction::run(self, row.id).await,
             Work::Transactions => transactions::run(self, row.id).await,
+            Work::StreamingAtRate => replicated::streaming::at_fixed_rate(self, row.id).await,
+            Work::StreamingAtMost => replicated::streaming::at_highest_rate(self, row.id).await,
+            Work::Handshakes => security::handshakes(self, row.id).await,
+            Work::Authorisation => security::authorisation(self, row.id).await,
             Work::Fault(fault) => faults::run(self, row.id, fault).await,
         }
     }
@@ -218,7 +304,7 @@ impl Run<'_> {
     /// A name for a topic that there was not yet.
     fn topic_name(&mut self) -> String {
         self.topics += 1;
-        format!("bench-{}", self.topics)
+        format!("{TOPIC_PREFIX}{}", self.topics)
     }
 
     /// A number of operations, reduced by `--scale`.
@@ -226,64 +312,35 @@ impl Run<'_> {
         ((count as f64 * self.options.scale) as u64).max(1)
     }
 
-    /// A Java machine is slow until it has compiled what it runs.
-    async fn warm_up(&mut self) -> anyhow::Result<()> {
-        let start = Instant::now();
-        // On several nodes, all of them lead and all of them follow.
-        let nodes = self.bed.nodes;
-        let (partitions, replicas) = (i32::from(nodes), i16::try_from(nodes.min(3))?);
-        while start.elapsed() < Duration::from_secs(self.options.warm_up) {
-            for (batch_size, codec, acks) in
-                [(1 << 20, "none", "1"), (16 << 10, "lz4", "all"), (1 << 10, "none", "1")]
-            {
-                let records = self.scaled(if batch_size > 1024 { 300_000 } else { 30_000 });
-                let (record_size, in_flight, connections) = (1024, 5, 4);
-                let load = Produce { records, record_size, batch_size, codec, acks, in_flight, connections };
-                for system in [System::Klamm, System::Kafka] {
-                    let (topic, side) = (self.topic_name(), self.bed.side(system));
-                    side.create(&topic, partitions, replicas, &[]).await?;
-                    load.run(Tool::Perf, self.tools, &side, &topic)?;
-                    self.bed.delete(system, &topic).await?;
-                }
-            }
-        }
-        Ok(())
+    /// A time for which nodes are watched, reduced by `--scale`.
+    fn scaled_time(&self, time: Duration) -> Duration {
+        time.mul_f64(self.options.scale.min(1.0)).max(WATCH_TIME_MIN)
     }
 
-    /// Lets the entries take turns: forwards, backwards, and so on. The first pass does not count.
-    async fn turns(
-        &mut self,
-        entries: &[Entry],
-        passes: usize,
-        measure: impl AsyncFnMut(&mut Self, &Entry) -> anyhow::Result<Sample>,
-    ) -> anyhow::Result<Vec<Line>> {
-        let found = self.take_turns(entries, passes, measure).await?;
-        let line = |(entry, samples): (&Entry, _)| Line { contender: entry.name.to_owned(), samples };
-        Ok(entries.iter().zip(found).map(line).collect())
+    /// Whether `--tools` names this generator, and it can connect.
+    fn has_tool(&self, tool: Tool) -> bool {
+        self.options.tools.contains(&tool) && tool.works(self.bed.is_secured())
     }
 
-    /// Like [`turns`](Self::turns), for any kind of result. Returns the results of all measured passes by entry.
-    async fn take_turns<T>(
+    /// Whether `--skip` leaves out the case with this title.
+    fn skips(&self, what: &str) -> bool {
+        self.options.skip.iter().any(|text| what.contains(text))
+    }
+
+    /// Runs a load on a new topic of an entry, and deletes the topic. On several nodes, its replicas are in sync first.
+    async fn on_new_topic<T>(
         &mut self,
-        entries: &[Entry],
-        passes: usize,
-        mut measure: impl AsyncFnMut(&mut Self, &Entry) -> anyhow::Result<T>,
-    ) -> anyhow::Result<Vec<Vec<T>>> {
-        let mut found: Vec<Vec<T>> = entries.iter().map(|_| Vec::new()).collect();
-        for pass in 0..=passes {
-            let mut order: Vec<usize> = (0..entries.len()).collect();
-            if pass % 2 == 1 {
-                order.reverse();
-            }
-            for index in order {
-                let (Some(entry), Some(found)) = (entries.get(index), found.get_mut(index)) else { continue };
-                self.ballast.fill()?;
-                let sample = measure(self, entry).await.with_context(|| entry.name)?;
-                if pass > 0 {
-                    found.push(sample);
-                }
-            }
+        entry: &Entry,
+        partitions: i32,
+        load: impl FnOnce(&Self, &Side, &str) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let (topic, side) = (self.topic_name(), self.bed.side_as(entry.system, entry.user));
+        side.create(&topic, partitions, entry.replicas, entry.topic).await?;
+        if self.bed.nodes > 1 {
+            side.settled(&topic, usize::try_from(entry.replicas)?).await?;
         }
+        let found = load(self, &side, &topic)?;
+        self.bed.delete(entry.system, &topic).await?;
         Ok(found)
     }
 

@@ -17,7 +17,8 @@ is given more than once, the last value applies. `klamm server FILE --check` val
 
 The file may be in UTF-8, UTF-16 or Latin-1, with the line ends of any system. Values are taken literally: quotes are not removed, and
 variables such as `${HOME}` are not expanded. `KLAMM_DATA_DIR` is the default of `log.dirs`;
-the image sets it to `/var/lib/klamm`.
+the image sets it to `/var/lib/klamm`. Likewise, `KLAMM_OPEN_LISTENERS` is the default of `klamm.open.listeners`. In the
+variable of a Kafka setting, a backslash is an escape as in a file.
 
 All settings of Kafka 4.4 are known here. A node does not start if a setting is misspelt, has an invalid value, or needs a
 feature that Klamm lacks; the error has the name, the source and the allowed values. An unknown `KAFKA_*` variable is an error only

@@ -172,7 +172,7 @@ fn sources(config: &std::path::Path, cluster_id: Option<&str>) -> Sources {
     }
 }
 
-fn tell(error: &NodeError) -> String {
+fn describe(error: &NodeError) -> String {
     error.to_string()
 }
 
@@ -184,14 +184,14 @@ fn format(args: &FormatArgs) -> Result<String, String> {
         ));
     }
     let sources = sources(&args.config, Some(&args.cluster_id));
-    let before = StorageReport::look(&sources).map_err(|error| tell(&error))?;
+    let before = StorageReport::look(&sources).map_err(|error| describe(&error))?;
     if let Some(dir) = before.formatted.first().filter(|_| !args.ignore_formatted) {
         let dir = dir.display();
         return Err(format!(
             "Log directory {dir} is already formatted. Use --ignore-formatted to ignore this directory and format the others."
         ));
     }
-    let formatted = klamm_node::format_storage(&sources).map_err(|error| tell(&error))?;
+    let formatted = klamm_node::format_storage(&sources).map_err(|error| describe(&error))?;
     if formatted.is_empty() {
         return Ok("All of the log directories are already formatted.".to_owned());
     }
@@ -203,7 +203,7 @@ fn format(args: &FormatArgs) -> Result<String, String> {
 
 fn info(args: &InfoArgs) -> Result<String, String> {
     let StorageReport { formatted, missing, cluster_id, node_id } =
-        StorageReport::look(&sources(&args.config, None)).map_err(|error| tell(&error))?;
+        StorageReport::look(&sources(&args.config, None)).map_err(|error| describe(&error))?;
     let mut lines = vec!["Found log directories:".to_owned()];
     lines.extend(formatted.iter().chain(&missing).map(|dir| format!("  {}", dir.display())));
     lines.push(String::new());

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use klamm_config::{EncodingError, PropertiesError, SettingError};
+use klamm_security::jaas::JaasError;
 
 use crate::origin::Origin;
 
@@ -37,7 +38,14 @@ pub enum ConfigError {
     VariableNoText { variable: String },
     /// The file is not in the properties format.
     #[error("{} {source}", path.display())]
-    Format { path: PathBuf, source: PropertiesError },
+    Format {
+        /// The file.
+        path: PathBuf,
+        source: PropertiesError,
+    },
+    /// The JAAS file is malformed.
+    #[error("the JAAS file {} {source}", path.display())]
+    Jaas { path: PathBuf, source: JaasError },
     /// An override without a value.
     #[error("--override {text:?} must be name=value")]
     Override {

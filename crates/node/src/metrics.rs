@@ -70,8 +70,12 @@ impl Observed {
     pub(crate) fn new() -> Self {
         let parts = Arc::new(Mutex::new(NodeState::default()));
         let mut registry = Registry::with_prefix("klamm");
-        registry
-            .register_collector(Box::new(NodeCollector { parts: parts.clone(), start: StartTime::now() }));
+        let held = transactions::HeldPartitions::default();
+        registry.register_collector(Box::new(NodeCollector {
+            parts: parts.clone(),
+            start: StartTime::now(),
+            held,
+        }));
         Self { parts, registry: Arc::new(registry) }
     }
 
@@ -179,6 +183,7 @@ impl NodeView for Observed {
 struct NodeCollector {
     parts: Arc<Mutex<NodeState>>,
     start: StartTime,
+    held: transactions::HeldPartitions,
 }
 
 impl fmt::Debug for NodeCollector {
@@ -207,7 +212,7 @@ impl Collector for NodeCollector {
             host::write_flushes(&broker, &mut samples)?;
             partitions::write_partitions(&broker, &mut samples)?;
             groups::write_groups(&broker, &mut samples)?;
-            transactions::write_transactions(&broker, &mut samples)?;
+            transactions::write_transactions(&broker, &self.held, &mut samples)?;
             write_socket_server(&socket_server, &mut samples)?;
         }
         Ok(())

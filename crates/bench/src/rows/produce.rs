@@ -147,12 +147,8 @@ pub(super) const DURABLE: [Case; 3] = [
 ];
 
 pub(super) async fn run(run: &mut Run<'_>, row: &'static str, cases: &[Case]) -> anyhow::Result<()> {
-    let wanted = run.options.tools.clone();
-    for case in cases.iter().filter(|_| wanted.contains(&Tool::Perf)) {
-        table(run, row, case, Tool::Perf).await?;
-    }
     for case in cases {
-        for tool in case.tools.iter().filter(|tool| wanted.contains(tool)) {
+        for tool in [Tool::Perf].iter().chain(case.tools) {
             table(run, row, case, *tool).await?;
         }
     }
@@ -160,6 +156,9 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str, cases: &[Case]) ->
 }
 
 async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) -> anyhow::Result<()> {
+    if !run.has_tool(tool) || run.skips(case.what) {
+        return Ok(());
+    }
     // Other tools run only once, and cannot use the bare sink.
     let (is_ours, passes) = (tool == Tool::Perf, run.options.passes);
     let entries = case.entries.iter().copied().filter(|entry| is_ours || entry.system != System::Bare);
@@ -169,24 +168,21 @@ async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) ->
     let load = Produce { records: run.scaled(records), ..case.load };
     let lines = run.turns(&entries, passes, async |run, entry| match entry.system {
         System::Bare => bare(run, &load),
-        _ => sample(run, entry, case, &load, tool).await,
+        _ => sample(run, entry, case.partitions, &load, tool).await,
     });
     let lines = lines.await.with_context(|| format!("{}: {}", tool.name(), case.what))?;
     run.add_table(row, case.what.to_owned(), tool, Figures::Throughput, lines)
 }
 
-async fn sample(
+/// One run of a load on a new topic.
+pub(super) async fn sample(
     run: &mut Run<'_>,
     entry: &Entry,
-    case: &Case,
+    partitions: i32,
     load: &Produce,
     tool: Tool,
 ) -> anyhow::Result<Sample> {
-    let (topic, side) = (run.topic_name(), run.bed.side(entry.system));
-    side.create(&topic, case.partitions, 1, entry.topic).await?;
-    let sample = load.run(tool, run.tools, &side, &topic)?;
-    run.bed.delete(entry.system, &topic).await?;
-    Ok(sample)
+    run.on_new_topic(entry, partitions, |run, side, topic| load.run(tool, run.tools, side, topic)).await
 }
 
 /// The same batches through a socket into a file.
