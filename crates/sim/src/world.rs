@@ -459,7 +459,7 @@ impl World {
             }
             Message::Flushed { partition, fetch } => {
                 self.with_replica(id, None, partition, |hosted, now, out| {
-                    hosted.follower_flushed(now, fetch, out)
+                    hosted.follower_flushed(now, fetch, out);
                 });
             }
             Message::FetchResponse { post, partition, id: fetch_id, answer, records } => {

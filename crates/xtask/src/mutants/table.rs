@@ -106,7 +106,7 @@ const fn markers(id: &'static str, bug: &'static str, names: &'static [&'static 
 }
 
 /// All mutants, by id.
-pub(crate) const MUTANTS: [Mutant; 109] = [
+pub(crate) const MUTANTS: [Mutant; 110] = [
     control("B09", "KIP-841: the controller admits a fenced member to the in-sync set"),
     control("B10-controller", "KIP-903: a member that restarted since is admitted under its old epoch"),
     control("B11", "KAFKA-14154: a controller that knows less calls newer epochs fenced"),
