@@ -76,6 +76,9 @@ async fn describe_share_group(admin: &Admin, id: &str) -> Result<GroupDescriptio
     let members = group.members.into_iter().map(|member| GroupMember {
         member: member.member_id,
         instance: None,
+        epoch: Some(member.member_epoch),
+        target_partitions: None,
+        uses_classic_protocol: false,
         client_id: member.client_id,
         host: member.client_host,
         partitions: member
@@ -93,6 +96,7 @@ async fn describe_share_group(admin: &Admin, id: &str) -> Result<GroupDescriptio
         state: group.group_state,
         assignor: group.assignor_name,
         epoch: Some(group.group_epoch),
+        target_epoch: Some(group.assignment_epoch),
         members: members.collect(),
     })
 }
@@ -106,6 +110,9 @@ async fn describe_streams_group(admin: &Admin, id: &str) -> Result<GroupDescript
         partitions: partitions_of_tasks(&member.assignment.active_tasks, &subtopologies),
         member: member.member_id,
         instance: member.instance_id,
+        epoch: Some(member.member_epoch),
+        target_partitions: None,
+        uses_classic_protocol: false,
         client_id: member.client_id,
         host: member.client_host,
     });
@@ -115,6 +122,7 @@ async fn describe_streams_group(admin: &Admin, id: &str) -> Result<GroupDescript
         state: group.group_state,
         assignor: group.assignor_name.unwrap_or_default(),
         epoch: Some(group.group_epoch),
+        target_epoch: Some(group.assignment_epoch),
         members: members.collect(),
     })
 }

@@ -182,7 +182,7 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
                     writeln!(stdout, "Completed updating config for {} {name}.", kind.trim_end_matches('s'))?;
                 }
                 Some((kind, _)) => {
-                    writeln!(stdout, "Completed updating default config for {kind} in the cluster.")?
+                    writeln!(stdout, "Completed updating default config for {kind} in the cluster.")?;
                 }
                 None => {}
             }
@@ -198,7 +198,7 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
         }
         match parts[..] {
             [("users", Name::Given(name))] => {
-                users::describe(&admin, Some(name), stdout).await.map_err(refused)?
+                users::describe(&admin, Some(name), stdout).await.map_err(refused)?;
             }
             [("users", Name::All)] => users::describe(&admin, None, stdout).await.map_err(refused)?,
             _ => {}

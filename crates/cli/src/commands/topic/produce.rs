@@ -290,7 +290,7 @@ impl Sending<'_> {
                     match json::line(stdout, &row).and_then(|()| stdout.flush()) {
                         // Stopping here would drop the rest of the input, with exit code 0.
                         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
-                            self.prints_offsets = false
+                            self.prints_offsets = false;
                         }
                         printed => printed?,
                     }

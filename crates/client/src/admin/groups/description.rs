@@ -24,7 +24,7 @@ pub struct GroupDescription {
     pub assignor: String,
     /// The group epoch. Classic groups do not report their generation.
     pub epoch: Option<i32>,
-    /// The group epoch of the target assignment; only in consumer groups.
+    /// The group epoch of the target assignment; not in classic groups.
     pub target_epoch: Option<i32>,
     pub members: Vec<GroupMember>,
 }
@@ -38,7 +38,7 @@ pub struct GroupMember {
     /// The client's address, as `/10.0.0.1`.
     pub host: String,
     pub partitions: BTreeSet<TopicPartition>,
-    /// The member epoch; only in consumer groups.
+    /// The member epoch; not in classic groups.
     pub epoch: Option<i32>,
     /// The partitions that the member owns once the rebalance is over; only in consumer groups.
     pub target_partitions: Option<BTreeSet<TopicPartition>>,
