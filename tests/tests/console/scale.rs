@@ -110,11 +110,12 @@ async fn go_on_shows_each_record_once(browser: &Browser) {
         ("compacted", "newest"),
         ("compacted", "oldest"),
     ] {
+        let total = if topic == "compacted" { "of 9,999,999,900 records" } else { "of 200 records" };
         let (mut next, mut seen) = (Some(format!("?from={from}")), BTreeSet::new());
         for pages in 0.. {
             let Some(query) = next else { break };
             assert!(pages < 30, "{topic} from the {from} has no end");
-            let page = browser.see(&format!("/topics/{topic}{query}"), "Partition:offset").await;
+            let page = browser.see(&format!("/topics/{topic}{query}"), total).await;
             for link in page.split("/record?").skip(1) {
                 assert!(seen.insert(link.split('"').next().unwrap().to_owned()), "{link}");
             }
