@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use klamm_log::fs::LogFs;
 use klamm_log::{
-    DirContent, FailureListener, LogConfig, LogManager, ManagerError, ManagerOptions, ProducerLimits,
+    DirContent, FailureListener, Log, LogConfig, LogManager, ManagerError, ManagerOptions, ProducerLimits,
     StartReport,
 };
 use klamm_metadata::DirectoryId;
@@ -105,6 +105,12 @@ impl LogDirs {
     #[must_use]
     pub fn statuses(&self) -> Vec<LogDirStatus> {
         self.statuses.borrow().clone()
+    }
+
+    /// The logs in all directories.
+    #[must_use]
+    pub fn logs(&self) -> Vec<Arc<Log>> {
+        self.manager.logs()
     }
 
     /// The directories with full disks, and how many bytes each lacks.

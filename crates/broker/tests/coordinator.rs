@@ -418,10 +418,10 @@ async fn a_compacted_log_with_gaps_and_empty_batches_is_loaded() {
         all.put(1, key, value).await;
     }
     // The first batch stays without its record, since it starts a leader epoch. The second one is removed.
-    let (partition, later) =
-        (all.cluster.partition(1), all.cluster.nodes[&1].clock.wall().plus_millis(YEAR_MS));
-    partition.log().seal_expired_segment(later).unwrap();
-    let cleaned = Cleaner::new(1 << 20, 0.9).clean(partition.log(), later, &mut ()).unwrap().unwrap();
+    let node = &all.cluster.nodes[&1];
+    let (log, later) = (node.manager.log_dirs().logs().remove(0), node.clock.wall().plus_millis(YEAR_MS));
+    log.seal_expired_segment(later).unwrap();
+    let cleaned = Cleaner::new(1 << 20, 0.9).clean(&log, later, &mut ()).unwrap().unwrap();
     assert!(cleaned.bytes_after < cleaned.bytes_before, "{cleaned:?}");
 
     let reads = || all.cluster.disks[&1].calls(Operation::Read);
