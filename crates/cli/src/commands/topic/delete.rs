@@ -43,7 +43,7 @@ pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
         return Ok(());
     }
     let question = format!("delete {} with all records?", args.names.join(", "));
-    args.confirm.confirm(&question, "deleted records cannot be had back; --yes means that you know")
+    args.confirm.confirm(&question, "deleted records cannot be recovered; confirm with --yes")
 }
 
 pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {

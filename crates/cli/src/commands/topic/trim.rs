@@ -60,7 +60,7 @@ pub(super) fn run(args: &TrimArgs, stdout: &mut impl Write) -> Result<Exit, Fail
     if !args.dry_run && !cuts.is_empty() {
         let records: i64 = cuts.iter().map(|cut| cut.before.0 - cut.start.0).sum();
         let question = format!("delete {records} records of {}?", args.topic.0);
-        args.confirm.confirm(&question, "deleted records cannot be had back; --yes means that you know")?;
+        args.confirm.confirm(&question, "deleted records cannot be recovered; confirm with --yes")?;
     }
     block_on(cut(args, cuts, stdout))
 }
