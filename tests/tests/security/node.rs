@@ -125,7 +125,8 @@ impl Node {
 
     /// Waits for a line of the node's log or audit log that has all these parts.
     pub(crate) async fn wait_for_line(&self, parts: &[&str]) {
-        let found = wait_for(&format!("a line with {parts:?}"), PATIENCE, async || {
+        let what = format!("a line with {parts:?}");
+        let found = wait_for(&what, PATIENCE, async || {
             let logs = self.log() + &fs::read_to_string(self.pki.path("audit")).unwrap();
             let is_found = logs.lines().any(|line| parts.iter().all(|part| line.contains(part)));
             if is_found { Ok(()) } else { Err("no such line".to_owned()) }
