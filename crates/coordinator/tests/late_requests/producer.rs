@@ -25,7 +25,7 @@ enum Outcome {
     Unknown,
 }
 
-/// An acknowledged record: the partition and the value.
+/// A record that was acknowledged or given up: the partition and the value.
 type Sent = (usize, u64);
 
 struct Client {
@@ -132,6 +132,12 @@ impl Client {
                 return false;
             }
             let write = Write { producer: self.producer, sequence: self.sequences[at], value };
+            if self.world.chance.percent(8) {
+                // The producer gives up on the record and aborts, while the request is still on its way.
+                self.world.abandon(|call| Message::Produce(call, at, write));
+                sent.push((at, value));
+                return false;
+            }
             loop {
                 match self.world.call(|call, _| Message::Produce(call, at, write)) {
                     Reply::Code(ErrorCode::None) => break,

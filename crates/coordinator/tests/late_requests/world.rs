@@ -141,6 +141,14 @@ impl World {
         }
     }
 
+    /// Sends a request of the producer once, and waits for a moment, but not for the response.
+    pub(crate) fn abandon(&mut self, request: impl FnOnce(Call) -> Message) {
+        self.calls += 1;
+        self.send(request(self.calls));
+        let patience = self.chance.below(30);
+        self.wait(patience);
+    }
+
     /// Lets time pass.
     pub(crate) fn wait(&mut self, millis: i64) {
         assert_eq!(self.run_until(self.now + millis, Call::MAX), None);
