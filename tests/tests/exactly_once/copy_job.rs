@@ -37,9 +37,10 @@ enum Fault {
     TransactionCoordinator,
     /// `kill -9` of a node that coordinates groups.
     GroupCoordinator,
-    /// `kill -9` of an instance, which is started again at once.
+    /// `kill -9` of an instance of each job, which is started again at once. The jobs are independent, so they wait for
+    /// their time-outs together.
     Instance,
-    /// SIGSTOP of an instance until the others have taken over, in the middle of whatever it was doing; then SIGCONT.
+    /// SIGSTOP of an instance of each job until the others have taken over, in the middle of whatever it was doing; then SIGCONT.
     Pause,
 }
 
@@ -55,14 +56,14 @@ async fn copy_jobs_copy_each_record_once_whatever_is_killed() {
         (Fault::Leader, 1),
         (Fault::TransactionCoordinator, 1),
         (Fault::GroupCoordinator, 1),
-        (Fault::Instance, 2),
+        (Fault::Instance, 1),
         (Fault::Pause, 1),
     ]);
     assert_kept(&run(&three(), copiers, faults).await);
 }
 
-/// The figures of `docs/benchmarks.md`.
-#[ignore = "takes ten minutes"]
+/// Kills 150 nodes and 130 instances, and pauses 20 instances.
+#[ignore = "takes a quarter of an hour"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copy_jobs_copy_each_record_once_in_three_hundred_faults() {
     let test = "copy_jobs_copy_each_record_once_in_three_hundred_faults";
@@ -71,8 +72,8 @@ async fn copy_jobs_copy_each_record_once_in_three_hundred_faults() {
         (Fault::Leader, 50),
         (Fault::TransactionCoordinator, 50),
         (Fault::GroupCoordinator, 50),
-        (Fault::Instance, 130),
-        (Fault::Pause, 20),
+        (Fault::Instance, 65),
+        (Fault::Pause, 10),
     ]);
     assert_kept(&run(&three(), copiers, faults).await);
 }
@@ -146,7 +147,7 @@ async fn run(
     faults: Vec<Fault>,
 ) -> Vec<(&'static str, CheckResult)> {
     let seed = seed();
-    eprintln!("seed {seed}: {} faults", faults.len());
+    eprintln!("seed {seed}: {} rounds of faults", faults.len());
     let cluster = Cluster::start(spec).await.unwrap();
     create(&cluster, &[SOURCE], PARTITIONS, spec.nodes).await;
     let mut jobs = Vec::new();
@@ -173,7 +174,7 @@ async fn run(
     for (number, fault) in faults.into_iter().enumerate() {
         let begun = Instant::now();
         if end.is_some_and(|end| begun >= end) {
-            println!("ended after {number} faults");
+            println!("ended after {number} rounds");
             break;
         }
         campaign.strike(fault).await;
@@ -188,19 +189,25 @@ async fn run(
 impl Campaign {
     async fn strike(&mut self, fault: Fault) {
         let job = self.chance.place(self.jobs.len());
-        let number = self.chance.place(INSTANCES);
+        let numbers: Vec<_> = self.jobs.iter().map(|_| self.chance.place(INSTANCES)).collect();
         let topic = match fault {
             Fault::Leader => self.jobs[job].job.target(),
             Fault::TransactionCoordinator => "__transaction_state".to_owned(),
             Fault::GroupCoordinator => "__consumer_offsets".to_owned(),
             Fault::Instance => {
-                self.jobs[job].instances[number].replace().await;
+                for (job, number) in self.jobs.iter_mut().zip(numbers) {
+                    job.instances[number].replace().await;
+                }
                 return self.jobs_go_on().await;
             }
             Fault::Pause => {
-                self.jobs[job].instances[number].pause();
+                for (job, number) in self.jobs.iter().zip(&numbers) {
+                    job.instances[*number].pause();
+                }
                 self.all_partitions_go_on().await;
-                self.jobs[job].instances[number].resume();
+                for (job, number) in self.jobs.iter().zip(&numbers) {
+                    job.instances[*number].resume();
+                }
                 return self.jobs_go_on().await;
             }
         };
