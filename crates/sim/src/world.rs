@@ -1,6 +1,7 @@
 //! The world: every node, what is on its way between them, and the passing of time.
 
 mod clients;
+mod durability;
 mod faults;
 mod finale;
 
@@ -296,6 +297,7 @@ impl World {
         }
         let mut out = Vec::new();
         act(hosted, now, &mut out);
+        durability::check(&self.brokers, self.broker(id), partition);
         self.carry_out(id, out);
         self.schedule_wake(id, partition);
     }
