@@ -465,7 +465,7 @@ mod tests {
         let loaded = Sources { variables, ..Sources::default() }.load().unwrap();
         let [(origin, notice)] = &loaded.notices[..] else { panic!("{:?}", loaded.notices) };
         assert_eq!(origin, &Origin::Variable("KAFKA_HEAP_OPTS".to_owned()));
-        assert!(notice.name == "KAFKA_HEAP_OPTS" && notice.reason.contains("Java"), "{notice:?}");
+        assert!(notice.name == "KAFKA_HEAP_OPTS" && notice.reason.contains("no JVM"), "{notice:?}");
     }
 
     #[test]
