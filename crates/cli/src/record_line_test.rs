@@ -112,6 +112,7 @@ fn input_is_read_as_editors_save_it() {
     assert_eq!(value(&["--record-separator", r"\0"], 1, marked), Ok(Some(marked.into())));
     assert_eq!(value(&json, 1, "\u{feff}{\"value\":\"a\"}".as_bytes()), Ok(Some("a".into())));
     assert_eq!(value(&json, 2, b" "), Ok(None));
+    assert_eq!(value(&["--fields", "key,value"], 2, b""), Ok(None));
     assert_eq!(value(&[], 2, b""), Ok(Some(Bytes::new())));
     assert_eq!(value(&[], 1, b"\xff\xfea\0"), Err(LineError::Utf16));
 }

@@ -70,7 +70,7 @@ fn that_no_broker_answers_is_said_in_one_line_with_exit_code_three() {
         &["quota", "list"],
         &["quota", "set", "producer_byte_rate=1", "--user", "bob"],
         &["quota", "unset", "producer_byte_rate", "--user", "bob"],
-        &["perf", "keyed", "--topic", "orders"],
+        &["perf", "keyed", "--topic", "orders", "--rate", "1"],
         &["perf", "produce", "--topic", "orders"],
         &["perf", "consume", "--topic", "orders"],
         &["perf", "latency", "--topic", "orders"],

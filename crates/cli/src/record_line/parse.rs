@@ -51,8 +51,8 @@ fn field_error(what: &'static str, text: impl AsRef<[u8]>) -> LineError {
 }
 
 impl LineArgs {
-    /// Reads line `number` (from 1) of an input that may be a file from an editor. `None` for a blank line between
-    /// JSON objects. With another record separator than the line end, the input is not taken for text.
+    /// Reads line `number` (from 1) of an input that may be a file from an editor. `None` for a blank line that cannot
+    /// be a record. With another record separator than the line end, the input is not taken for text.
     ///
     /// # Errors
     /// [`LineError`], as the end of a sentence that begins with the line.
@@ -68,10 +68,10 @@ impl LineArgs {
                 line => line,
             };
         }
-        if self.format == LineFormat::Json && line.trim_ascii().is_empty() {
-            return Ok(None);
+        match self.read(line) {
+            Err(LineError::Json(_) | LineError::Fields { .. }) if line.trim_ascii().is_empty() => Ok(None),
+            read => read.map(Some),
         }
-        self.read(line).map(Some)
     }
 
     /// Reads a record from a line without its end.

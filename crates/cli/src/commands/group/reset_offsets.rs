@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::target::{self, TargetArgs};
 use super::{TopicSelection, complain, say};
+use crate::commands::config::resource::refused;
 use crate::exit::{Exit, Failure};
 use crate::output::columns::Columns;
 use crate::output::{Format, json};
@@ -113,7 +114,8 @@ async fn partitions(
     }
     let mut partitions = Vec::new();
     for selection in &args.topics {
-        partitions.extend(selection.partitions_in(admin).await?);
+        let found = selection.partitions_in(admin).await;
+        partitions.extend(found.map_err(|error| refused(&format!("topic {}", selection.topic), error))?);
     }
     partitions.sort_unstable();
     partitions.dedup();

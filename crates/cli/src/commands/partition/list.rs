@@ -2,7 +2,8 @@
 
 use std::io::Write;
 
-use klamm_client::PartitionView;
+use klamm_client::{ApiError, PartitionView};
+use klamm_protocol::ErrorCode;
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure};
@@ -66,10 +67,8 @@ pub(super) async fn run(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit
     if let Some(unknown) =
         args.topics.iter().find(|name| topics.iter().all(|topic| topic.view.name != **name))
     {
-        return Err(Failure::Usage {
-            message: format!("there is no topic {unknown}"),
-            hint: "`klamm topic list` shows the topics that exist",
-        });
+        let error = ApiError { code: ErrorCode::UnknownTopicOrPartition, message: None };
+        return Err(Failure::Refused { subject: format!("topic {unknown}"), error });
     }
     let wanted =
         topics.into_iter().filter(|topic| args.topics.is_empty() || args.topics.contains(&topic.view.name));

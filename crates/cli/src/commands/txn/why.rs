@@ -10,6 +10,7 @@ use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 use serde::Serialize;
 
 use crate::clock::{now, shown};
+use crate::commands::config::resource::refused;
 use crate::commands::group::duration;
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, json};
@@ -127,7 +128,8 @@ pub(super) async fn run(args: &WhyArgs, stdout: &mut impl Write) -> Result<Exit,
     let queries = [(at.clone(), OffsetSpec::Latest)];
     let mut high_watermark = None;
     for (_, found) in admin.cluster().offsets(&queries, Isolation::ReadUncommitted).await {
-        high_watermark = found?.offset.map(|offset| offset.0);
+        let found = found.map_err(|error| refused(&format!("partition {at}"), error))?;
+        high_watermark = found.offset.map(|offset| offset.0);
     }
     let transaction = oldest_transaction(&admin, at).await?;
     let row = WhyRow { topic: at.topic.as_str(), partition: at.partition.0, high_watermark, transaction };
