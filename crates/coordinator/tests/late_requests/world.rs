@@ -106,8 +106,16 @@ impl World {
 
     /// Sends a message that may be lost or late.
     fn send(&mut self, message: Message) {
-        let (is_lost, is_late) = (self.chance.percent(5), self.chance.percent(8));
-        let delay = 1 + self.chance.below(if is_late && !self.is_healed { 4_000 } else { 10 });
+        let is_lost = self.chance.percent(5);
+        let delay_max = match self.chance.below(100) {
+            _ if self.is_healed => 10,
+            // After several further transactions.
+            0..8 => 4_000,
+            // About when its own transaction has ended.
+            8..20 => 150,
+            _ => 10,
+        };
+        let delay = 1 + self.chance.below(delay_max);
         if !is_lost || self.is_healed {
             self.arrive_in(delay, message);
         }
