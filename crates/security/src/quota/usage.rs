@@ -61,8 +61,13 @@ impl SampledRate {
         let measured = self.samples.front().map_or(Duration::ZERO, |oldest| now.saturating_sub(oldest.first));
         // The time before the first sample counts as idle, or the first request would have an infinite rate.
         let least = window.length().saturating_sub(window.sample_time).max(window.sample_time);
-        limit * measured.max(least).as_secs_f64()
-            - self.samples.iter().map(|sample| sample.amount).sum::<f64>()
+        // Only whole samples are added, so that the allowance grows steadily while the window fills.
+        let seconds = if measured < least {
+            least.as_secs_f64() + measured.as_secs_f64() % window.sample_time.as_secs_f64()
+        } else {
+            measured.as_secs_f64()
+        };
+        limit * seconds - self.samples.iter().map(|sample| sample.amount).sum::<f64>()
     }
 }
 
