@@ -249,7 +249,10 @@ impl LoadedSettings {
                 {
                     self.unknown.push((origin.clone(), Notice::new(&name, "is no setting of a node")));
                 }
-                Err(SettingError::Elsewhere { name, help }) if lets_unknown_pass || is_variable => {
+                // No other program has variables for a listener, so those are misspelled.
+                Err(SettingError::Elsewhere { name, help })
+                    if lets_unknown_pass || (is_variable && !name.starts_with("listener.name.")) =>
+                {
                     self.unknown.push((origin.clone(), Notice { name, reason: help.into() }));
                 }
                 Err(source) => errors.push(ConfigError::Setting { origin: origin.clone(), source }),
