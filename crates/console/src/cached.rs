@@ -16,6 +16,8 @@ const LIFETIME_PER_PARTITION: Duration = Duration::from_micros(300);
 const LIFETIME_MIN: Duration = Duration::from_secs(2);
 /// How long a page waits for a load if it can do without. A small cluster responds within this time.
 const LOAD_WAIT: Duration = Duration::from_millis(20);
+/// The same for a small value that is old enough to be marked: brokers that are far away need longer.
+const SMALL_LOAD_WAIT: Duration = Duration::from_millis(500);
 /// Pages show the age of older values.
 const UNMARKED_AGE_MAX: Duration = Duration::from_secs(10);
 
@@ -64,7 +66,9 @@ impl<T: Send + Sync + 'static> Cached<T> {
     {
         match self.maybe_load(load) {
             (last, None) => last,
-            (Ok(old), Some(pending)) => timeout(LOAD_WAIT, result_of(pending)).await.unwrap_or(Ok(old)),
+            (Ok(old), Some(pending)) => {
+                timeout(self.load_wait(), result_of(pending)).await.unwrap_or(Ok(old))
+            }
             (Err(_), Some(pending)) => result_of(pending).await,
         }
     }
@@ -76,7 +80,7 @@ impl<T: Send + Sync + 'static> Cached<T> {
     {
         match self.maybe_load(load) {
             (last, None) => last.ok(),
-            (last, Some(pending)) => timeout(LOAD_WAIT, result_of(pending)).await.unwrap_or(last).ok(),
+            (last, Some(pending)) => timeout(self.load_wait(), result_of(pending)).await.unwrap_or(last).ok(),
         }
     }
 
@@ -95,6 +99,17 @@ impl<T: Send + Sync + 'static> Cached<T> {
             if let Ok(value) = &mut entry.result {
                 *value = change(value);
             }
+        }
+    }
+
+    fn load_wait(&self) -> Duration {
+        let is_small_and_old = |entry: &Entry<T>| {
+            entry.expires_at == entry.loaded_at + LIFETIME_MIN && entry.loaded_at.elapsed() > UNMARKED_AGE_MAX
+        };
+        if self.state.lock().last.as_ref().is_some_and(is_small_and_old) {
+            SMALL_LOAD_WAIT
+        } else {
+            LOAD_WAIT
         }
     }
 
@@ -186,6 +201,20 @@ mod tests {
         }
         sleep(2 * SECOND).await;
         assert_eq!(get(&cached, Ok((5, 0))).await, Some((3, None)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_page_waits_longer_for_a_small_value_than_for_a_large_one() {
+        for (cost, expected) in [(10, 2), (100_000, 1)] {
+            let cached = Cached::default();
+            get(&cached, Ok((1, cost))).await;
+            sleep(60 * SECOND).await;
+            let load = || async move {
+                sleep(SECOND / 10).await;
+                Ok((2, cost))
+            };
+            assert_eq!(*cached.get(load).await.unwrap().value, expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]

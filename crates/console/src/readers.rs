@@ -96,11 +96,15 @@ impl AllReaders {
         let Some(readers) = self.by_topic.get(topic) else {
             return if self.unknown == 0 { "none" } else { "unknown" }.to_owned();
         };
-        let groups = format!("{}{}", readers.len(), if self.unknown == 0 { "" } else { " or more" });
+        let groups = match (readers.len(), self.unknown) {
+            (1, 0) => "1 group".to_owned(),
+            (known, 0) => format!("{known} groups"),
+            (known, _) => format!("{known} or more groups"),
+        };
         match readers.iter().map(|reader| reader.lag.records).max().unwrap_or(0) {
             _ if readers.iter().any(|reader| reader.lag.unknown > 0) => groups,
             0 => format!("{groups}, up to date"),
-            lag => format!("{groups}, {} behind", count(lag)),
+            lag => format!("{groups}, lag {}", count(lag)),
         }
     }
 }

@@ -80,7 +80,7 @@ async fn pages_of_a_large_cluster_are_small_and_share_their_requests() {
     assert!(after.partitions_max <= 500, "{after:?}");
 
     // Deleted records are not part of the lag, on any page.
-    browser.see("/topics", "301, 200 behind").await;
+    browser.see("/topics", "301 groups, lag 200").await;
     browser.see("/topics/topic-00000/groups", ">200<").await;
     browser.see("/group?id=group-0", ">200 records").await;
 
