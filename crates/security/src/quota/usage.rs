@@ -123,7 +123,9 @@ mod tests {
             while now - sent[0] >= 11 * SECOND {
                 sent.pop_front();
             }
-            assert!(sent.len() as f64 * 1e4 < 11.5e6, "{} requests in the window before {now:?}", sent.len());
+            // In Kafka's formula, samples drift against the window after some minutes, until twelve of them count.
+            let bytes_max = if now < 120 * SECOND { 11.5e6 } else { 12e6 };
+            assert!(sent.len() as f64 * 1e4 < bytes_max, "{} requests before {now:?}", sent.len());
             now += rate.record(now, WINDOW, 1e6, 1e4) + Duration::from_millis(1);
         }
     }
