@@ -7,6 +7,7 @@
 
 mod finding;
 mod page;
+mod selection;
 mod simulated;
 mod table;
 
@@ -71,10 +72,12 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
     }
 }
 
-/// All mutants, as a step of `ci`. The steps before it have shown that the tests pass without one.
-pub(crate) fn run_all(workspace: &Workspace) -> anyhow::Result<()> {
+/// The step of `ci`: the mutants that concern the change. Earlier steps have shown that the tests pass without one.
+pub(crate) fn run_for_change(workspace: &Workspace) -> anyhow::Result<()> {
     let programs = test_programs::build(workspace, &[])?;
-    check_with_mutants(workspace, &programs, &MUTANTS.iter().collect::<Vec<_>>())
+    let chosen = selection::for_change(workspace);
+    println!("{} of {} mutants; `cargo xtask mutants` runs all", chosen.len(), MUTANTS.len());
+    check_with_mutants(workspace, &programs, &chosen)
 }
 
 fn check_with_mutants(

@@ -14,7 +14,7 @@ const PATH: &str = "docs/mutants.md";
 const HEAD: &str = "\
 # Mutants, and the tests that catch them
 
-Each is a bug that a real system had, kept behind a switch ([development](development.md#mutants)). `cargo xtask ci` runs the tests
+Each is a bug that a real system had, kept behind a switch ([development](development.md#mutants)). `cargo xtask mutants` runs the tests
 with each of them and checks that they fail. This page is written by
 
 ```sh
