@@ -154,7 +154,7 @@ impl Broker {
                     };
                     let known = (registration_of(registration), brokers_of(image, registration));
                     hosted.on_image(now, config, known, out);
-                    hosted.tell_waiting(now, out);
+                    hosted.respond_to_held(now, out);
                 } else if let Some(mut hosted) = process.replicas.remove(&partition) {
                     let brokers = brokers_of(image, registration);
                     let registration = registration_of(registration);

@@ -16,7 +16,8 @@ use klamm_types::{BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, Offset, Partit
 use crate::message::{Address, Message, Post, ProduceOutcome};
 
 /// The maximum size of records in a response; small, so that catching up takes several.
-const FETCH_BYTES: usize = 600;
+/// Brokers with even ids use the first, which is one batch, so that their followers fetch while they flush.
+const FETCH_BYTES: [usize; 2] = [1, 600];
 /// How long an append may wait for its followers.
 const APPEND_WAIT_MS: i64 = 1_500;
 
@@ -154,10 +155,10 @@ impl Hosted {
                     self.fail(now, out);
                 }
             }
-            Effect::AdvanceLogEnd(_) => self.tell_waiting(now, out),
+            Effect::AdvanceLogEnd(_) => self.respond_to_held(now, out),
             Effect::AdvanceHighWatermark(offset) => {
                 self.log.advance_high_watermark(offset);
-                self.tell_waiting(now, out);
+                self.respond_to_held(now, out);
             }
             Effect::LowerHighWatermark(to) => panic!("{} lowers its high watermark to {to}", self.name()),
             Effect::CompleteAppend { id, outcome } => {
@@ -188,7 +189,7 @@ impl Hosted {
         self.wakes_at = None;
         self.ticked_at = now;
         self.feed(now, Event::Tick, out);
-        self.tell_waiting(now, out);
+        self.respond_to_held(now, out);
         let next = self.next_wakeup();
         assert!(next.is_none_or(|next| next > now), "{} is not content with a tick", self.name());
     }
@@ -319,7 +320,7 @@ impl Hosted {
             held.fetch = fetch;
         }
         self.feed(now, Event::FollowerFlushed(fetch), out);
-        self.tell_waiting(now, out);
+        self.respond_to_held(now, out);
     }
 
     fn answer_fetch(
@@ -352,7 +353,8 @@ impl Hosted {
         if bounds.offset >= bounds.log_end_offset {
             return Some(Bytes::new());
         }
-        let read = self.log.read(bounds.offset, FETCH_BYTES, FetchIsolation::LogEnd);
+        let bytes_max = FETCH_BYTES[usize::from(self.broker.0 % 2 == 1)];
+        let read = self.log.read(bounds.offset, bytes_max, FetchIsolation::LogEnd);
         let bytes = read.and_then(|outcome| outcome.slice.map(|slice| slice.to_vec()).transpose());
         match bytes {
             Ok(bytes) => {
@@ -388,7 +390,7 @@ impl Hosted {
     }
 
     /// Responds to waiting fetches that now have new data.
-    pub(crate) fn tell_waiting(&mut self, now: Timestamp, out: &mut Vec<Request>) {
+    pub(crate) fn respond_to_held(&mut self, now: Timestamp, out: &mut Vec<Request>) {
         let waiting: Vec<_> = self.held.iter().map(|(id, held)| (*id, held.fetch)).collect();
         for (id, fetch) in waiting {
             match self.replica.check_fetch(&fetch) {

@@ -97,7 +97,7 @@ impl Quorum {
     }
 
     /// Describes the changes of partitions in an entry, and the settings after it, for the trace.
-    pub(crate) fn tell(&self, entry: usize) -> String {
+    pub(crate) fn describe(&self, entry: usize) -> String {
         let (before, after) = (self.image(entry), self.image(entry + 1));
         let changed = after.topics.partitions().filter(|(topic, id, partition)| {
             before.topics.partition(topic.id, *id).is_none_or(|old| old != *partition)
