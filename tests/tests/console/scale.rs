@@ -25,7 +25,7 @@ pub(crate) const PAGES: [(&str, &str); 26] = [
     ("/topics?sort=size", "of 10001"),
     ("/topics/missing", "there is no topic missing"),
     ("/topics/topic-00000", "Go on"),
-    ("/topics/topic-00000/record?p=0&o=10", "send again"),
+    ("/topics/topic-00000/record?p=0&o=10", "Send again"),
     ("/topics/topic-00000/produce?p=0&o=10", "customer"),
     ("/topics/topic-00000/settings", "Set by"),
     ("/topics/topic-00000/groups", "1–50 of 301"),
