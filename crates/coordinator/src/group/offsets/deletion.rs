@@ -223,7 +223,7 @@ impl GroupShard {
         let mut room = BatchRoom::default();
         let topics: Vec<(TopicName, TopicId)> = self.sweeps.deleted_topics.keys().cloned().collect();
         for (topic, id) in topics {
-            for (group, partitions) in self.offsets_of_topic((&topic, id), room.tombstones_max()) {
+            for (group, partitions) in offsets_of_topic(self, (&topic, id), room.tombstones_max()) {
                 self.delete_partitions(step, &group, partitions, &mut room);
             }
             if room.is_full() {
@@ -233,25 +233,25 @@ impl GroupShard {
             self.sweeps.deleted_topics.remove(&(topic, id));
         }
     }
+}
 
-    /// The partitions of a topic that have offsets, by group. Stops once it has `enough` of them, so that a step does not
-    /// collect the offsets that later steps delete.
-    fn offsets_of_topic(
-        &self,
-        (topic, id): (&TopicName, TopicId),
-        enough: usize,
-    ) -> Vec<(GroupId, Vec<Partition>)> {
-        let (mut found, mut count) = (Vec::new(), 0);
-        for (group, state) in self.groups.iter() {
-            let partitions = state.offsets.partitions_of(topic, id);
-            count += partitions.len();
-            if !partitions.is_empty() {
-                found.push((Arc::clone(group), partitions));
-            }
-            if count >= enough {
-                break;
-            }
+/// The partitions of a topic that have offsets, by group. Stops once it has `enough` of them, so that a step does not
+/// collect the offsets that later steps delete.
+fn offsets_of_topic(
+    shard: &GroupShard,
+    (topic, id): (&TopicName, TopicId),
+    enough: usize,
+) -> Vec<(GroupId, Vec<Partition>)> {
+    let (mut found, mut count) = (Vec::new(), 0);
+    for (group, state) in shard.groups.iter() {
+        let partitions = state.offsets.partitions_of(topic, id);
+        count += partitions.len();
+        if !partitions.is_empty() {
+            found.push((Arc::clone(group), partitions));
         }
-        found
+        if count >= enough {
+            break;
+        }
     }
+    found
 }
