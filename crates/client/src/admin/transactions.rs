@@ -80,15 +80,6 @@ impl Admin {
         Ok(all)
     }
 
-    /// Whether a partition of `__transaction_state` has no leader, so that its transactional ids are in no list.
-    ///
-    /// # Errors
-    /// [`ClientError`] if no broker responds.
-    pub async fn lacks_transaction_coordinator(&self) -> Result<bool, ClientError> {
-        let answer = self.cluster.metadata(Some(&["__transaction_state".to_owned()])).await?;
-        Ok(answer.topics.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.leader_id < 0))
-    }
-
     /// Describes one transactional id.
     ///
     /// # Errors

@@ -164,7 +164,7 @@ async fn oldest_transaction(admin: &Admin, at: &TopicPartition) -> Result<Option
             None => None,
         };
         let mut row = OpenRow::new(at, first, oldest, known);
-        if row.transactional_id.is_none() && admin.lacks_transaction_coordinator().await? {
+        if row.transactional_id.is_none() && lacks_coordinator(admin).await? {
             row.status = Status::Unknown;
         }
         if row.status != Status::Hanging {
@@ -174,6 +174,12 @@ async fn oldest_transaction(admin: &Admin, at: &TopicPartition) -> Result<Option
         suspect = Some(row);
     }
     Ok(None)
+}
+
+/// Whether a partition of `__transaction_state` has no leader, so that its transactional ids are in no list.
+async fn lacks_coordinator(admin: &Admin) -> Result<bool, ClientError> {
+    let answer = admin.cluster().metadata(Some(&["__transaction_state".to_owned()])).await?;
+    Ok(answer.topics.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.leader_id < 0))
 }
 
 fn print(at: &TopicPartition, row: &WhyRow<'_>, out: &mut impl Write) -> io::Result<()> {
