@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use klamm_tests::skip;
 use klamm_tests::tools::{GoProgram, JavaProgram, NodePackages, PythonEnvironment, ToolError, workspace};
 use serde::{Deserialize, Serialize};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::spawn_blocking;
 
 use crate::node::{MECHANISMS, Node, PASSWORD};
 use crate::pki::Pki;
@@ -99,13 +99,11 @@ async fn every_client_logs_in_by_every_mechanism() {
     let node = Node::start(Pki::new(), &[]).await.with_alice().await;
     let (valid, invalid) = attempts(&node);
     let file = node.pki.write("attempts", serde_json::to_string(&[&valid[..], &invalid].concat()).unwrap());
-    let mut running = JoinSet::new();
+    // One at a time: all at once could starve a handshake beyond the node's time limit.
     for (client, command) in drivers {
         let mut command = tokio::process::Command::from(command);
         command.arg(&file).stdin(Stdio::null()).kill_on_drop(true);
-        running.spawn(async move { (client, tokio::time::timeout(3 * PATIENCE, command.output()).await) });
-    }
-    for (client, output) in running.join_all().await {
+        let output = tokio::time::timeout(3 * PATIENCE, command.output()).await;
         let output = output.unwrap_or_else(|_| panic!("{client} does not end")).unwrap();
         let outcomes: Vec<Outcome> =
             serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{client}: {output:?}"));
