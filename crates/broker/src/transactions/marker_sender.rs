@@ -15,17 +15,17 @@ use klamm_types::{BrokerId, CoordinatorEpoch, TopicPartition, mutant};
 
 use super::{BrokerPeers, Marker, MarkerOutcome, Transactions};
 
-/// How often to look if no marker is missing. A new decision wakes this task at once.
+/// The check interval if no marker is missing. A new decision wakes this task at once.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
-/// How often to look while markers are missing: a partition without a leader may have one again.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// The check interval while markers are missing: a partition without a leader may have one again.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a leader may take for its markers.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before a marker is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The most partitions in one request.
 const PARTITIONS_MAX: usize = 10_000;
-/// The most requests in flight in one [`Lane`]. With only one, each marker would wait for the commit of earlier ones.
+/// The most requests in flight per [`MarkerQueue`]. With only one, each marker would wait for earlier ones to commit.
 const REQUESTS_MAX: usize = 4;
 
 /// A decided transaction.
@@ -90,44 +90,45 @@ impl WrittenMarkers {
     }
 }
 
-/// Markers that are sent together. Those that have failed before travel apart: a partition that lacks replicas must not
-/// delay the markers of healthy partitions with the same leader.
+/// Identifies the markers that are sent together. Retries have their own queue: a partition that lacks replicas must
+/// not delay the markers of healthy partitions with the same leader.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Lane {
+struct MarkerQueue {
     leader: BrokerId,
     is_retry: bool,
 }
 
-/// The markers that are on their way, and those that have failed.
+/// The markers in flight, and those that have failed.
 #[derive(Default)]
 struct Attempts {
     /// By leader, so that a new leader gets its marker while the old one does not respond.
     in_flight: BTreeSet<(BrokerId, Decision, TopicPartition)>,
-    requests: BTreeMap<Lane, usize>,
+    requests: BTreeMap<MarkerQueue, usize>,
     failed: Marked,
 }
 
 impl Attempts {
-    /// The lane in which to send a marker now; `None` if it has to wait.
-    fn lane(&self, leader: BrokerId, decision: &Decision, at: &TopicPartition) -> Option<Lane> {
-        let lane = Lane { leader, is_retry: self.failed.get(decision).is_some_and(|all| all.contains(at)) };
-        let has_room = self.requests.get(&lane).is_none_or(|count| *count < REQUESTS_MAX);
-        (has_room && !self.in_flight.contains(&(leader, decision.clone(), at.clone()))).then_some(lane)
+    /// The queue in which to send a marker now; `None` if it has to wait.
+    fn queue(&self, leader: BrokerId, decision: &Decision, at: &TopicPartition) -> Option<MarkerQueue> {
+        let queue =
+            MarkerQueue { leader, is_retry: self.failed.get(decision).is_some_and(|all| all.contains(at)) };
+        let has_room = self.requests.get(&queue).is_none_or(|count| *count < REQUESTS_MAX);
+        (has_room && !self.in_flight.contains(&(leader, decision.clone(), at.clone()))).then_some(queue)
     }
 
-    fn on_sent(&mut self, lane: Lane, parcels: &[Parcel]) {
-        *self.requests.entry(lane).or_default() += 1;
-        for Parcel { decision, partitions, .. } in parcels {
-            self.in_flight.extend(partitions.iter().map(|at| (lane.leader, decision.clone(), at.clone())));
+    fn on_sent(&mut self, queue: MarkerQueue, batches: &[MarkerBatch]) {
+        *self.requests.entry(queue).or_default() += 1;
+        for MarkerBatch { decision, partitions, .. } in batches {
+            self.in_flight.extend(partitions.iter().map(|at| (queue.leader, decision.clone(), at.clone())));
         }
     }
 
     /// Returns the partitions that need no marker any more.
-    fn on_delivery(&mut self, Delivery { lane, outcomes }: Delivery) -> Marked {
-        self.requests.entry(lane).and_modify(|count| *count -= 1);
+    fn on_delivery(&mut self, Delivery { queue, outcomes }: Delivery) -> Marked {
+        self.requests.entry(queue).and_modify(|count| *count -= 1);
         let mut done = Marked::new();
         for (decision, at, outcome) in outcomes {
-            self.in_flight.remove(&(lane.leader, decision.clone(), at.clone()));
+            self.in_flight.remove(&(queue.leader, decision.clone(), at.clone()));
             let partitions = match outcome {
                 MarkerOutcome::Done | MarkerOutcome::ProducerFenced => &mut done,
                 // A coordinator that was replaced resigns as soon as it knows, and its successor sends the marker.
@@ -144,20 +145,20 @@ impl Attempts {
     }
 }
 
-/// Markers for partitions of one leader.
-struct Parcel {
+/// The markers of one transaction for the partitions of one leader.
+struct MarkerBatch {
     decision: Decision,
     marker: Marker,
     partitions: Vec<TopicPartition>,
 }
 
-/// The results of a leader for its parcels.
+/// The results of a leader for its batches.
 struct Delivery {
-    lane: Lane,
+    queue: MarkerQueue,
     outcomes: Vec<(Decision, TopicPartition, MarkerOutcome)>,
 }
 
-/// See the module.
+/// The task that sends markers and reports the written ones to the coordinator.
 pub(crate) struct MarkerSender {
     transactions: Transactions,
     written: WrittenMarkers,
@@ -198,37 +199,37 @@ impl MarkerSender {
                 () = self.transactions.coordinator.decided() => {}
                 () = tokio::time::sleep(self.interval) => {}
             }
-            self.look().await;
+            self.send_missing().await;
         }
     }
 
     /// Finds the missing markers and sends those that need not wait.
-    async fn look(&mut self) {
+    async fn send_missing(&mut self) {
         let pending = self.transactions.coordinator.pending_markers().await;
         let open: BTreeSet<Decision> = pending.iter().map(|(_, one)| Decision::of(one)).collect();
-        self.interval = if pending.is_empty() { IDLE_INTERVAL } else { LOOK_INTERVAL };
+        self.interval = if pending.is_empty() { IDLE_INTERVAL } else { CHECK_INTERVAL };
         self.written.retain(&open);
         self.attempts.retain(&open);
-        let mut parcels: BTreeMap<Lane, Vec<Parcel>> = BTreeMap::new();
+        let mut batches: BTreeMap<MarkerQueue, Vec<MarkerBatch>> = BTreeMap::new();
         for (epoch, pending) in pending {
-            self.sort(epoch, &pending, &mut parcels);
+            self.add_to_batches(epoch, &pending, &mut batches);
         }
-        for (lane, parcels) in parcels {
-            self.attempts.on_sent(lane, &parcels);
-            self.sending.push(Box::pin(deliver(self.transactions.clone(), lane, parcels)));
+        for (queue, batches) in batches {
+            self.attempts.on_sent(queue, &batches);
+            self.sending.push(Box::pin(deliver(self.transactions.clone(), queue, batches)));
         }
     }
 
-    /// Puts the markers of one transaction into the parcels of their leaders.
-    fn sort(
+    /// Puts the markers of one transaction into the batches of their leaders.
+    fn add_to_batches(
         &mut self,
         coordinator_epoch: CoordinatorEpoch,
         pending: &PendingMarkers,
-        parcels: &mut BTreeMap<Lane, Vec<Parcel>>,
+        batches: &mut BTreeMap<MarkerQueue, Vec<MarkerBatch>>,
     ) {
         let decision = Decision::of(pending);
         let image = self.transactions.peers.metadata.image();
-        let mut by_lane: BTreeMap<Lane, Vec<TopicPartition>> = BTreeMap::new();
+        let mut by_queue: BTreeMap<MarkerQueue, Vec<TopicPartition>> = BTreeMap::new();
         let mut done = BTreeSet::new();
         for at in &pending.partitions {
             let topic = image.topics.topic_by_name(&at.topic);
@@ -239,10 +240,10 @@ impl MarkerSender {
                 (MarkerStep::Report, _) | (MarkerStep::Send, None) => _ = done.insert(at.clone()),
                 // Without a leader it waits for one.
                 (MarkerStep::Send, Some(partition)) => {
-                    if let Some(lane) =
-                        partition.leader.and_then(|leader| self.attempts.lane(leader, &decision, at))
+                    if let Some(queue) =
+                        partition.leader.and_then(|leader| self.attempts.queue(leader, &decision, at))
                     {
-                        by_lane.entry(lane).or_default().push(at.clone());
+                        by_queue.entry(queue).or_default().push(at.clone());
                     }
                 }
             }
@@ -253,12 +254,12 @@ impl MarkerSender {
             committed: pending.committed,
             bumps_epoch: pending.bumps_epoch,
         };
-        for (lane, mut partitions) in by_lane {
-            let parcels = parcels.entry(lane).or_default();
-            let sent: usize = parcels.iter().map(|parcel| parcel.partitions.len()).sum();
+        for (queue, mut partitions) in by_queue {
+            let batches = batches.entry(queue).or_default();
+            let sent: usize = batches.iter().map(|batch| batch.partitions.len()).sum();
             partitions.truncate(PARTITIONS_MAX.saturating_sub(sent));
             if !partitions.is_empty() {
-                parcels.push(Parcel { decision: decision.clone(), marker, partitions });
+                batches.push(MarkerBatch { decision: decision.clone(), marker, partitions });
             }
         }
         if !done.is_empty() {
@@ -284,46 +285,46 @@ impl MarkerSender {
     }
 }
 
-async fn deliver(transactions: Transactions, lane: Lane, parcels: Vec<Parcel>) -> Delivery {
-    let Lane { leader, is_retry } = lane;
+async fn deliver(transactions: Transactions, queue: MarkerQueue, batches: Vec<MarkerBatch>) -> Delivery {
+    let MarkerQueue { leader, is_retry } = queue;
     if is_retry {
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     let is_here = leader == transactions.peers.identity.node_id();
     let outcomes = if is_here {
-        let writes = parcels.iter().flat_map(|parcel| {
-            parcel.partitions.iter().map(|at| transactions.markers.write(parcel.marker, at))
-        });
+        let writes = batches
+            .iter()
+            .flat_map(|batch| batch.partitions.iter().map(|at| transactions.markers.write(batch.marker, at)));
         Some(join_all(writes).await)
     } else {
-        send(&transactions.peers, leader, &parcels).await
+        send(&transactions.peers, leader, &batches).await
     };
-    let partitions = parcels.into_iter().flat_map(|Parcel { decision, partitions, .. }| {
+    let partitions = batches.into_iter().flat_map(|MarkerBatch { decision, partitions, .. }| {
         partitions.into_iter().map(move |at| (decision.clone(), at))
     });
     let outcomes = outcomes.unwrap_or_default().into_iter().chain(std::iter::repeat(MarkerOutcome::Retry));
     let outcomes: Vec<_> =
         partitions.zip(outcomes).map(|((decision, at), outcome)| (decision, at, outcome)).collect();
-    Delivery { lane, outcomes }
+    Delivery { queue, outcomes }
 }
 
-/// The results in the order of the parcels and their partitions; `None` without a response.
-async fn send(peers: &BrokerPeers, leader: BrokerId, parcels: &[Parcel]) -> Option<Vec<MarkerOutcome>> {
+/// The results in the order of the batches and their partitions; `None` without a response.
+async fn send(peers: &BrokerPeers, leader: BrokerId, batches: &[MarkerBatch]) -> Option<Vec<MarkerOutcome>> {
     let address = peers.address(leader)?;
     let channel = peers.channels.channel(&address, TrafficClass::Control).ok()?;
     let partition =
         |at: &TopicPartition| pb::Partition { topic: at.topic.to_string(), partition: at.partition.0 };
-    let marker = |parcel: &Parcel| pb::Marker {
-        producer_id: parcel.marker.producer.id.0,
-        producer_epoch: i32::from(parcel.marker.producer.epoch),
-        coordinator_epoch: parcel.marker.coordinator_epoch.0,
-        committed: parcel.marker.committed,
-        bumps_epoch: parcel.marker.bumps_epoch,
-        partitions: parcel.partitions.iter().map(partition).collect(),
+    let marker = |batch: &MarkerBatch| pb::Marker {
+        producer_id: batch.marker.producer.id.0,
+        producer_epoch: i32::from(batch.marker.producer.epoch),
+        coordinator_epoch: batch.marker.coordinator_epoch.0,
+        committed: batch.marker.committed,
+        bumps_epoch: batch.marker.bumps_epoch,
+        partitions: batch.partitions.iter().map(partition).collect(),
     };
     let request = pb::WriteMarkersRequest {
         caller: Some(peers.identity.caller()),
-        markers: parcels.iter().map(marker).collect(),
+        markers: batches.iter().map(marker).collect(),
     };
     let deadline = Deadline::after(SEND_TIMEOUT);
     let mut client = TransactionsClient::new(channel);
@@ -337,7 +338,7 @@ async fn send(peers: &BrokerPeers, leader: BrokerId, parcels: &[Parcel]) -> Opti
     });
     let outcomes: Vec<_> = outcomes.collect();
     // Ignore a response with another number of results, since they cannot be assigned to partitions.
-    let expected: usize = parcels.iter().map(|parcel| parcel.partitions.len()).sum();
+    let expected: usize = batches.iter().map(|batch| batch.partitions.len()).sum();
     (outcomes.len() == expected).then_some(outcomes)
 }
 
@@ -355,22 +356,22 @@ mod tests {
             Marker { producer, coordinator_epoch: CoordinatorEpoch(0), committed: true, bumps_epoch: true };
         let [failing, healthy] =
             ["orders-0", "orders-1"].map(|name| TopicPartition::parse_dir_name(name).unwrap());
-        let parcels = [Parcel { decision: decision.clone(), marker, partitions: vec![failing.clone()] }];
+        let batches = [MarkerBatch { decision: decision.clone(), marker, partitions: vec![failing.clone()] }];
         let (leader, mut attempts) = (BrokerId(1), Attempts::default());
-        let first = attempts.lane(leader, &decision, &failing).unwrap();
-        attempts.on_sent(first, &parcels);
-        assert_eq!(attempts.lane(leader, &decision, &failing), None, "it is on its way");
-        assert_eq!(attempts.lane(leader, &decision, &healthy), Some(first));
-        assert!(attempts.lane(BrokerId(2), &decision, &failing).is_some());
+        let first = attempts.queue(leader, &decision, &failing).unwrap();
+        attempts.on_sent(first, &batches);
+        assert_eq!(attempts.queue(leader, &decision, &failing), None, "it is in flight");
+        assert_eq!(attempts.queue(leader, &decision, &healthy), Some(first));
+        assert!(attempts.queue(BrokerId(2), &decision, &failing).is_some());
         let outcomes = vec![(decision.clone(), failing.clone(), MarkerOutcome::Retry)];
-        assert!(attempts.on_delivery(Delivery { lane: first, outcomes }).is_empty());
-        let retry = attempts.lane(leader, &decision, &failing).unwrap();
+        assert!(attempts.on_delivery(Delivery { queue: first, outcomes }).is_empty());
+        let retry = attempts.queue(leader, &decision, &failing).unwrap();
         assert!(retry.is_retry);
         for _ in 0..REQUESTS_MAX {
             attempts.on_sent(retry, &[]);
         }
-        assert_eq!(attempts.lane(leader, &decision, &failing), None, "the lane is full");
-        assert_eq!(attempts.lane(leader, &decision, &healthy), Some(first));
+        assert_eq!(attempts.queue(leader, &decision, &failing), None, "the queue is full");
+        assert_eq!(attempts.queue(leader, &decision, &healthy), Some(first));
     }
 
     #[test]
