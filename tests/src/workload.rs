@@ -38,7 +38,7 @@ pub enum Fate {
         at: Instant,
     },
     /// It was rejected, so it must not be in the log.
-    Refused(ProduceError),
+    Rejected(ProduceError),
     /// It may be in the log or not.
     Unknown(ProduceError),
 }
@@ -123,7 +123,7 @@ impl Writer {
             while let Some(delivery) = under_way.recv().await {
                 fates.push(match delivery.wait().await {
                     Ok(delivered) => Fate::Acknowledged { offset: delivered.offset, at: Instant::now() },
-                    Err(error) if error.is_definite() => Fate::Refused(error),
+                    Err(error) if error.is_definite() => Fate::Rejected(error),
                     Err(error) => Fate::Unknown(error),
                 });
             }
@@ -204,7 +204,7 @@ impl Verification {
                         (_, Some(_)) => {}
                     }
                 }
-                (Fate::Refused(error), place) => {
+                (Fate::Rejected(error), place) => {
                     self.refused += 1;
                     if let Some(found) = place {
                         self.find(|| format!("{at}: number {number}, refused ({error}), is at {found}"));
@@ -333,6 +333,6 @@ mod tests {
         assert!(is_found(&check(&two, &[(0, 1), (1, 0)]), "comes after"));
         assert!(is_found(&check(&two, &[(0, 0), (2, 1)]), "is at 2"));
         assert!(is_found(&check(&two, &[(0, 0), (1, 1), (2, 9)]), "never sent"));
-        assert!(is_found(&check(&[Fate::Refused(ProduceError::Closed)], &[(0, 0)]), "refused"));
+        assert!(is_found(&check(&[Fate::Rejected(ProduceError::Closed)], &[(0, 0)]), "refused"));
     }
 }

@@ -94,7 +94,7 @@ pub enum BrokerStartError {
 pub enum BrokerFailure {
     /// The controller has rejected this broker permanently.
     #[error("the controller rejected this broker: {0}")]
-    Refused(ControllerError),
+    Rejected(ControllerError),
     /// The metadata cannot be decoded or applied.
     #[error(transparent)]
     Metadata(LoaderFault),
@@ -305,7 +305,7 @@ impl Broker {
     /// Waits for a fatal failure. A failed log directory is not fatal as long as another one is online.
     pub async fn failed(&self) -> BrokerFailure {
         tokio::select! {
-            refusal = self.lifecycle.refusal() => BrokerFailure::Refused(refusal),
+            refusal = self.lifecycle.refusal() => BrokerFailure::Rejected(refusal),
             failure = self.loader_failed() => failure,
             failure = self.log_dirs_failed() => failure,
         }

@@ -48,7 +48,7 @@ impl ControllerClientConfig {
 pub enum ControllerError {
     /// The controller rejected it; nothing was changed.
     #[error("the controller rejected the request: {code}: {message}")]
-    Refused { code: ErrorCode, message: String },
+    Rejected { code: ErrorCode, message: String },
     /// No active controller was found in time; nothing was changed.
     #[error("no active controller in time: {last}")]
     NotFound {
@@ -71,7 +71,7 @@ impl ControllerError {
     #[must_use]
     pub const fn is_without_effect(&self) -> bool {
         match self {
-            Self::Refused { .. } | Self::NotFound { .. } => true,
+            Self::Rejected { .. } | Self::NotFound { .. } => true,
             Self::OutcomeUnknown { .. } | Self::MissingField(_) => false,
             Self::Impossible(error) => error.is_without_effect(),
         }
@@ -242,7 +242,7 @@ fn millis(duration: Duration) -> u32 {
 
 impl From<pb::RequestError> for ControllerError {
     fn from(error: pb::RequestError) -> Self {
-        Self::Refused { code: ErrorCode::from_peer(error.code), message: error.message }
+        Self::Rejected { code: ErrorCode::from_peer(error.code), message: error.message }
     }
 }
 

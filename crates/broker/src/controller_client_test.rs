@@ -109,9 +109,9 @@ async fn a_refusal_of_the_whole_is_an_error_and_final() {
     let client = client_of(&[&active]);
     let error = client.submit(change(), PATIENCE).await.unwrap_err();
     let code = ErrorCode::PolicyViolation;
-    assert_eq!(error, ControllerError::Refused { code, message: "as scripted".to_owned() });
+    assert_eq!(error, ControllerError::Rejected { code, message: "as scripted".to_owned() });
     let error = client.call(pb::AlterPartitionRequest::default(), PATIENCE).await.unwrap_err();
-    assert!(matches!(error, ControllerError::Refused { .. }), "{error}");
+    assert!(matches!(error, ControllerError::Rejected { .. }), "{error}");
     assert_eq!(active.script().calls.len(), 2);
 }
 

@@ -170,7 +170,7 @@ async fn bring(client: &ControllerClient, broker_epoch: BrokerEpoch, batch: Batc
 /// The response for each proposal of a request that failed as a whole.
 fn undecided(error: &ControllerError) -> IsrResponse {
     match error {
-        ControllerError::Refused { code, .. } => match certain_error(*code) {
+        ControllerError::Rejected { code, .. } => match certain_error(*code) {
             Some(refusal) => IsrResponse::Refused(refusal),
             None => IsrResponse::Lost,
         },

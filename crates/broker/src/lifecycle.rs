@@ -7,7 +7,7 @@
 //! ```
 //!
 //! If the controller does not know the broker epoch any more, the broker registers again; if it is shutting down, it is
-//! released. If the controller rejects the registration permanently, the phase is `Refused`.
+//! released. If the controller rejects the registration permanently, the phase is `Rejected`.
 //!
 //! The session is a stream of heartbeats to the active controller. Each response extends the [`SessionLease`],
 //! starting at the time when the heartbeat was *sent*. The controller starts its timeout when the heartbeat arrives,
@@ -52,7 +52,7 @@ pub enum BrokerPhase {
     /// It may flush, write its clean-shutdown marker and exit.
     Released,
     /// The controller has rejected it permanently, see [`BrokerLifecycle::refusal`].
-    Refused,
+    Rejected,
 }
 
 /// A broker's state according to the last response of the controller.
@@ -212,7 +212,7 @@ impl BrokerLifecycle {
             self.shared.contact.send_modify(|contact| contact.at = Instant::now());
         }
         let mut contact = self.shared.contact.subscribe();
-        let done = |state: BrokerState| matches!(state.phase, BrokerPhase::Released | BrokerPhase::Refused);
+        let done = |state: BrokerState| matches!(state.phase, BrokerPhase::Released | BrokerPhase::Rejected);
         let controller_lost = async {
             loop {
                 let ControllerContact { at, session_timeout } = *contact.borrow_and_update();
@@ -287,7 +287,7 @@ impl LifecycleTask {
                     warn!(error = %refusal, cause, "the controller rejected the registration of this broker");
                     // Set once: the task ends here.
                     let _ = self.shared.refusal.set(refusal);
-                    return self.shared.set(BrokerPhase::Refused, previous);
+                    return self.shared.set(BrokerPhase::Rejected, previous);
                 }
             };
             let epoch = BrokerEpoch(registered.broker_epoch);
@@ -306,7 +306,7 @@ impl LifecycleTask {
             self.options.lease.end();
             match end {
                 SessionEnd::Released => return self.shared.set(BrokerPhase::Released, epoch),
-                SessionEnd::EpochRefused => {}
+                SessionEnd::EpochRejected => {}
             }
         }
     }

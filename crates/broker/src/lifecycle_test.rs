@@ -211,8 +211,8 @@ async fn a_broker_that_is_never_taken_says_why() {
     let broker = Broker::start(&[&controller]);
     let refusal = tokio::time::timeout(PATIENCE, broker.lifecycle.refusal()).await.unwrap();
     let code = ErrorCode::UnsupportedVersion;
-    assert_eq!(refusal, ControllerError::Refused { code, message: "as scripted".to_owned() });
-    broker.until(BrokerPhase::Refused).await;
+    assert_eq!(refusal, ControllerError::Rejected { code, message: "as scripted".to_owned() });
+    broker.until(BrokerPhase::Rejected).await;
 }
 
 #[tokio::test]

@@ -48,7 +48,7 @@ pub(crate) enum Failure {
     Client(#[from] ClientError),
     /// The cluster rejected one item of several.
     #[error("{subject}: {error}")]
-    Refused {
+    Rejected {
         /// The topic, partition or other thing.
         subject: String,
         error: ApiError,
@@ -136,7 +136,7 @@ impl Failure {
             Self::Usage { .. } | Self::Client(ClientError::NoBootstrap) => Exit::Usage,
             Self::Output(_)
             | Self::Client(_)
-            | Self::Refused { .. }
+            | Self::Rejected { .. }
             | Self::Partition { .. }
             | Self::NoPlace { .. }
             | Self::Line { .. }
@@ -178,7 +178,7 @@ impl Failure {
             Self::Output(_) => "check that the output can be written, and that its disk is not full",
             Self::Runtime(_) => "look at the limits of this user's processes and files",
             Self::Client(error) => hints::for_client(error),
-            Self::Refused { subject, error } => hints::for_refusal(subject, error.code),
+            Self::Rejected { subject, error } => hints::for_refusal(subject, error.code),
             Self::Partition { error, .. } => hints::for_client(error),
             Self::NoPlace { .. } => "add a broker, or keep fewer replicas (`klamm partition move`)",
             Self::Line { .. } => "--format, --fields and --separator say what a line is",

@@ -73,7 +73,7 @@ pub(crate) async fn known_topic(
     name: &TopicName,
 ) -> Result<std::sync::Arc<TopicView>, Failure> {
     cluster.topic(name.as_str()).await.map_err(|error| match error {
-        ClientError::Api(error) => Failure::Refused { subject: format!("topic {name}"), error },
+        ClientError::Api(error) => Failure::Rejected { subject: format!("topic {name}"), error },
         error => error.into(),
     })
 }

@@ -95,7 +95,7 @@ pub struct Delivered {
 pub enum ProduceError {
     /// The broker rejected the batch, which was not written.
     #[error("{partition}: {error}")]
-    Refused {
+    Rejected {
         partition: TopicPartition,
         /// The broker's error.
         error: ApiError,
@@ -133,7 +133,7 @@ impl ProduceError {
     /// Whether the record was certainly not written.
     #[must_use]
     pub fn is_definite(&self) -> bool {
-        matches!(self, Self::Refused { .. } | Self::Build { .. })
+        matches!(self, Self::Rejected { .. } | Self::Build { .. })
     }
 
     /// Whether a new attempt to send the record may succeed. The record may then be written twice, unless the error
@@ -141,7 +141,7 @@ impl ProduceError {
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Refused { error, .. } => error.is_retryable(),
+            Self::Rejected { error, .. } => error.is_retryable(),
             Self::TimedOut { .. } | Self::Behind { .. } => true,
             Self::Client { error, .. } => error.is_retryable(),
             Self::Build { .. } | Self::Closed => false,

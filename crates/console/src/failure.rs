@@ -61,12 +61,12 @@ impl Failure {
 
     pub(crate) fn status(&self) -> StatusCode {
         match self {
-            Self::NotFound { .. } | Self::Registry(RegistryError::Refused { status: 404, .. }) => {
+            Self::NotFound { .. } | Self::Registry(RegistryError::Rejected { status: 404, .. }) => {
                 StatusCode::NOT_FOUND
             }
             Self::Form(_)
             | Self::Client(ClientError::Api(_))
-            | Self::Produce(ProduceError::Refused { .. }) => StatusCode::BAD_REQUEST,
+            | Self::Produce(ProduceError::Rejected { .. }) => StatusCode::BAD_REQUEST,
             Self::Client(_) | Self::Registry(_) | Self::Produce(_) => StatusCode::BAD_GATEWAY,
             Self::Interrupted => StatusCode::INTERNAL_SERVER_ERROR,
         }

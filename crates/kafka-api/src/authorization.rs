@@ -42,7 +42,7 @@ pub enum Decision<R> {
     /// The rest of the request is handled; the function adds the refusals to the response. A client that expects no response
     /// learns of a refusal by the end of its connection.
     Partly(Report<R>),
-    Refused(Response<R>),
+    Rejected(Response<R>),
 }
 
 impl<R> std::fmt::Debug for Decision<R> {
@@ -50,14 +50,14 @@ impl<R> std::fmt::Debug for Decision<R> {
         f.write_str(match self {
             Self::Allowed => "Allowed",
             Self::Partly(_) => "Partly",
-            Self::Refused(_) => "Refused",
+            Self::Rejected(_) => "Rejected",
         })
     }
 }
 
 impl<R> Decision<R> {
     fn refused(response: R) -> Self {
-        Self::Refused(Response::Message(response))
+        Self::Rejected(Response::Message(response))
     }
 
     fn partly(report: impl FnOnce(&mut R) + Send + 'static) -> Self {

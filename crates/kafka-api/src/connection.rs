@@ -475,7 +475,7 @@ impl Connection {
     async fn linger(mut self, cause: &CloseCause) {
         let lingers = matches!(
             cause,
-            CloseCause::Refused(_)
+            CloseCause::Rejected(_)
                 | CloseCause::Unanswerable(_)
                 | CloseCause::Shutdown
                 | CloseCause::LoginFailed

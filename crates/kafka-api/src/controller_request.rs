@@ -53,7 +53,7 @@ impl Cluster {
 impl From<ControllerError> for ApiError {
     fn from(error: ControllerError) -> Self {
         let (code, message) = match error {
-            ControllerError::Refused { code, message } => return Self::of_controller(code, &message),
+            ControllerError::Rejected { code, message } => return Self::of_controller(code, &message),
             ControllerError::NotFound { .. } => (
                 ErrorCode::RequestTimedOut,
                 "no active controller was found in time; nothing was changed".to_owned(),

@@ -85,7 +85,7 @@ pub enum CloseCause {
     Unreadable(#[source] io::Error),
     /// The client sent an invalid or unsupported request.
     #[error(transparent)]
-    Refused(#[from] RequestError),
+    Rejected(#[from] RequestError),
     /// A response cannot be sent.
     #[error(transparent)]
     Unanswerable(#[from] ResponseError),

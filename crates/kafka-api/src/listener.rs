@@ -426,7 +426,7 @@ fn report(server: &SocketServer, peer: &Peer, cause: &CloseCause) {
     let is_first = |kind| server.is_first_refusal(peer.address.ip(), kind);
     match cause {
         // The first bytes of a TLS handshake, read as the length of a request.
-        CloseCause::Refused(RequestError::Frame(FrameError::TooLong {
+        CloseCause::Rejected(RequestError::Frame(FrameError::TooLong {
             len: 0x1603_0000..0x1604_0000,
             ..
         })) if is_first("unexpected TLS") => {
@@ -435,7 +435,7 @@ fn report(server: &SocketServer, peer: &Peer, cause: &CloseCause) {
                 "closed connection: the client uses TLS, and the listener does not; check its security.protocol"
             );
         }
-        CloseCause::Refused(error) if is_first("request") => {
+        CloseCause::Rejected(error) if is_first("request") => {
             tracing::warn!(connection, peer = %peer.address, %error, "closed connection: invalid request");
         }
         CloseCause::Handshake(error) if is_first(error.kind()) => {

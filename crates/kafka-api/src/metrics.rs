@@ -127,7 +127,7 @@ impl SocketServerMetrics {
             CloseCause::ClientWithinRequest => add(&self.closed_within_request, 1),
             CloseCause::Socket(_) => add(&self.closed_socket, 1),
             CloseCause::Unreadable(_) => add(&self.closed_unreadable, 1),
-            CloseCause::Refused(_)
+            CloseCause::Rejected(_)
             | CloseCause::Handshake(_)
             | CloseCause::LoginFailed
             | CloseCause::ConnectionRate => {

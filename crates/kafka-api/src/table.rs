@@ -260,7 +260,7 @@ impl<H: Handler> Typed<H> {
                 .0
                 .handle(context, request)
                 .completed_by(move |response| authorization::complete(report, response)),
-            Decision::Refused(response) => PendingResponse::ready(response),
+            Decision::Rejected(response) => PendingResponse::ready(response),
         })
     }
 }

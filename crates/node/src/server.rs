@@ -430,7 +430,7 @@ impl Node {
     /// Converts a failure of the broker to an error of this node.
     fn broker_failure(&self, broker: &Broker, failure: BrokerFailure) -> NodeError {
         let message = match failure {
-            BrokerFailure::Refused(ControllerError::Impossible(RpcError::ForeignCluster { message })) => {
+            BrokerFailure::Rejected(ControllerError::Impossible(RpcError::ForeignCluster { message })) => {
                 message
             }
             failure => return NodeError::BrokerFailed(failure),

@@ -407,7 +407,7 @@ fn refuse(fetch: InFlightFetch<PartitionHandle>, refusal: Option<FetchError>) {
     let Some(refusal) = refusal else {
         return partition.on_fetch_answer(id, FetchOutcome::Unreachable);
     };
-    let outcome = FetchOutcome::Refused(refusal);
+    let outcome = FetchOutcome::Rejected(refusal);
     match refusal {
         // The log may have to be truncated, which waits for the disk.
         FetchError::Diverging { .. } | FetchError::OffsetOutOfRange { .. } => {

@@ -65,14 +65,14 @@ impl Registrar {
                 Err(error) => error,
             };
             match &error {
-                ControllerError::Refused { code, .. } if is_passing(*code) => {
+                ControllerError::Rejected { code, .. } if is_passing(*code) => {
                     if *code != last_code {
                         warn!(%error, "registration rejected for now; will retry");
                         last_code = *code;
                     }
                     tokio::time::sleep(DUPLICATE_PAUSE).await;
                 }
-                ControllerError::Refused { .. } | ControllerError::Impossible(_) => return Err(error),
+                ControllerError::Rejected { .. } | ControllerError::Impossible(_) => return Err(error),
                 ControllerError::NotFound { .. } | ControllerError::OutcomeUnknown { .. } => {
                     warn!(%error, "cannot reach the active controller to register; will retry");
                     tokio::time::sleep(pauses.next_pause()).await;

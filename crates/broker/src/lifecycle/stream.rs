@@ -23,7 +23,7 @@ pub(super) enum SessionEnd {
     /// The broker may exit.
     Released,
     /// The controller does not know the broker epoch: the broker must register again.
-    EpochRefused,
+    EpochRejected,
 }
 
 /// Why a stream is over.
@@ -206,7 +206,7 @@ impl<'a> SessionStreams<'a> {
                 StreamEnd::Session(if wants_shutdown {
                     SessionEnd::Released
                 } else {
-                    SessionEnd::EpochRefused
+                    SessionEnd::EpochRejected
                 })
             }
             ErrorCode::NotController => StreamEnd::Broken(RpcError::NotActiveController { hint: None }),

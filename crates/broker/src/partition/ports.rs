@@ -51,7 +51,7 @@ pub enum FetchOutcome {
         log_end_offset: Option<Offset>,
     },
     /// The leader returned an error.
-    Refused(FetchError),
+    Rejected(FetchError),
     /// No response: the connection was lost, it did not arrive in time, or it is invalid.
     Unreachable,
 }

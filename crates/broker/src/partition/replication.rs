@@ -76,7 +76,7 @@ impl PartitionHandle {
     /// Checks a response before the lock is taken. Damaged records count as a missing response.
     fn fetch_answer(&self, outcome: FetchOutcome) -> (FetchResponse, StepIo) {
         let (mut records, high_watermark, log_start_offset, leader_end_offset) = match outcome {
-            FetchOutcome::Refused(refusal) => return (FetchResponse::Refused(refusal), StepIo::default()),
+            FetchOutcome::Rejected(refusal) => return (FetchResponse::Refused(refusal), StepIo::default()),
             FetchOutcome::Unreachable => return (FetchResponse::Unreachable, StepIo::default()),
             FetchOutcome::Records { records, high_watermark, log_start_offset, log_end_offset } => {
                 (records, high_watermark, log_start_offset, log_end_offset)

@@ -173,12 +173,12 @@ async fn ask(
     let Some(manager) = network.leader(me, leader) else { return FetchOutcome::Unreachable };
     let name = partition.partition();
     let Ok(theirs) = manager.partition(partition.topic_id(), name.partition) else {
-        return FetchOutcome::Refused(FetchError::NotLeader);
+        return FetchOutcome::Rejected(FetchError::NotLeader);
     };
     let outcome = answer(&theirs, fetch).await;
     // A network failure also loses the response.
     match network.leader(me, leader) {
-        Some(_) => outcome.unwrap_or_else(FetchOutcome::Refused),
+        Some(_) => outcome.unwrap_or_else(FetchOutcome::Rejected),
         None => FetchOutcome::Unreachable,
     }
 }

@@ -178,7 +178,7 @@ async fn delete(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Fail
                 ChangeRow { user, done: !args.dry_run }.print(stdout, args.format.format(), outcome)?;
             }
             Err(ClientError::Api(error)) => {
-                exit = exit.max(complain(&Failure::Refused { subject: format!("user {user}"), error }));
+                exit = exit.max(complain(&Failure::Rejected { subject: format!("user {user}"), error }));
             }
             Err(error) => return Err(error.into()),
         }

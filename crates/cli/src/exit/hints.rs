@@ -28,7 +28,7 @@ pub(super) fn for_client(error: &ClientError) -> &'static str {
 
 pub(super) fn for_produce(error: &ProduceError) -> &'static str {
     match error {
-        ProduceError::Refused { error, .. } => for_code(error.code),
+        ProduceError::Rejected { error, .. } => for_code(error.code),
         ProduceError::Build { .. } => "choose smaller records",
         ProduceError::Client { error, .. } => for_client(error),
         ProduceError::TimedOut { .. } | ProduceError::Behind { .. } | ProduceError::Closed => {

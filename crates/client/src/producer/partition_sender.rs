@@ -247,7 +247,7 @@ impl PartitionSender {
                 self.retry(error.into(), has_new_leader).await;
             }
             Err(error) => {
-                self.give_up(ProduceError::Refused { partition: self.at.clone(), error }).await;
+                self.give_up(ProduceError::Rejected { partition: self.at.clone(), error }).await;
             }
         }
     }

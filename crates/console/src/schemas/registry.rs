@@ -70,7 +70,7 @@ pub(crate) enum RegistryError {
     Unreachable { url: String, reason: String },
     /// It refused, and said why.
     #[error("the schema registry refused: {message}")]
-    Refused { status: u16, message: String },
+    Rejected { status: u16, message: String },
 }
 
 /// A schema as the registry has it.
@@ -215,7 +215,7 @@ impl Registry {
     /// The compatibility level of a subject, and whether it is set for the subject itself.
     pub(crate) async fn compatibility(&self, subject: &str) -> Result<(String, bool), RegistryError> {
         match self.get::<Config>(format!("/config/{}", urlencoded(subject))).await {
-            Err(RegistryError::Refused { status: 404, .. }) => {
+            Err(RegistryError::Rejected { status: 404, .. }) => {
                 Ok((self.get::<Config>("/config".to_owned()).await?.compatibility_level, false))
             }
             own => Ok((own?.compatibility_level, true)),
@@ -231,7 +231,7 @@ impl Registry {
         let path = format!("/compatibility/subjects/{}/versions", urlencoded(subject));
         match self.post(format!("{path}?verbose=true"), schema).await {
             // Older registries check against one version only, which is not enough for the transitive levels.
-            Err(RegistryError::Refused { status: 404 | 405, .. }) => {
+            Err(RegistryError::Rejected { status: 404 | 405, .. }) => {
                 self.post(format!("{path}/latest?verbose=true"), schema).await
             }
             outcome => outcome,
@@ -288,7 +288,7 @@ impl Registry {
         }
         let problem: Result<Problem, _> = serde_json::from_str(&text);
         let message = problem.map_or_else(|_| format!("HTTP status {status}"), |problem| problem.message);
-        Err(RegistryError::Refused { status, message })
+        Err(RegistryError::Rejected { status, message })
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct Appender {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum NotAppended {
     /// Raft rejected it, so the log is unchanged.
-    Refused,
+    Rejected,
     /// The log differs from `latest`, which must be dropped.
     StaleImage,
 }
@@ -68,7 +68,7 @@ impl Appender {
         let last = self.raft.with_raft_state(|state| state.log_ids.last().copied()).await;
         let last = last.map_err(|_| NotAppended::StaleImage)?;
         if last.is_some_and(|last| last.index + 1 == expected.index) {
-            return Err(NotAppended::Refused);
+            return Err(NotAppended::Rejected);
         }
         if last != Some(expected) {
             return Err(NotAppended::StaleImage);

@@ -158,8 +158,8 @@ impl Leadership {
         let encoded = Appender::encode(entries).map_err(|error| (error, Ok(())))?;
         for (i, (records, encoded)) in entries.iter().zip(encoded).enumerate() {
             self.appender.append(records, encoded).await.map_err(|error| match error {
-                NotAppended::Refused if i == 0 => (ControllerError::NotActive { hint: None }, Ok(())),
-                NotAppended::Refused => (ControllerError::Interrupted, Ok(())),
+                NotAppended::Rejected if i == 0 => (ControllerError::NotActive { hint: None }, Ok(())),
+                NotAppended::Rejected => (ControllerError::Interrupted, Ok(())),
                 NotAppended::StaleImage => (ControllerError::Interrupted, Err(StaleImage)),
             })?;
         }

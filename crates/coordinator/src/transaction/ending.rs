@@ -31,7 +31,7 @@ enum EndAction {
     BumpOnly,
     /// A retry after a lost response: return the same result.
     Repeated,
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
 }
 
 /// Identifies one transaction of a transactional id.
@@ -63,10 +63,10 @@ impl TransactionShard {
             if end.bumps_epoch { validate_bumping_end(&value, end) } else { validate_plain_end(&value, end) };
         let ends_open = matches!(action, EndAction::Decide) && !end.bumps_epoch;
         if ends_open && self.may_be_late(&end.id, end.connection) {
-            action = EndAction::Refused(ErrorCode::ConcurrentTransactions);
+            action = EndAction::Rejected(ErrorCode::ConcurrentTransactions);
         }
         match action {
-            EndAction::Refused(code) => TransactionResponse::Producer(Err(code)),
+            EndAction::Rejected(code) => TransactionResponse::Producer(Err(code)),
             EndAction::Repeated if end.bumps_epoch && value.producer.epoch == EPOCH_LAST => {
                 self.replace_producer(context, effects, end, &value)
             }
@@ -253,31 +253,31 @@ impl Preparation {
 fn validate_bumping_end(value: &TransactionValue, end: &End) -> EndAction {
     use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
     if matches!(value.state, PrepareCommit | PrepareAbort) {
-        return EndAction::Refused(ErrorCode::ConcurrentTransactions);
+        return EndAction::Rejected(ErrorCode::ConcurrentTransactions);
     }
     if value.is_repeated_by(end.producer) {
         return match (value.state, end.committed) {
-            (CompleteCommit, true) if mutant!("T30") => EndAction::Refused(ErrorCode::InvalidTxnState),
-            (CompleteAbort, true) if mutant!("T07") => EndAction::Refused(ErrorCode::InvalidTxnState),
+            (CompleteCommit, true) if mutant!("T30") => EndAction::Rejected(ErrorCode::InvalidTxnState),
+            (CompleteAbort, true) if mutant!("T07") => EndAction::Rejected(ErrorCode::InvalidTxnState),
             (CompleteCommit, true) | (CompleteAbort, false) => EndAction::Repeated,
-            (CompleteCommit, false) => EndAction::Refused(ErrorCode::InvalidTxnState),
+            (CompleteCommit, false) => EndAction::Rejected(ErrorCode::InvalidTxnState),
             // The transaction timed out before the commit arrived.
             (CompleteAbort, true) | (Empty | Ongoing | PrepareAbort | PrepareCommit, _) => {
-                EndAction::Refused(ErrorCode::ProducerFenced)
+                EndAction::Rejected(ErrorCode::ProducerFenced)
             }
         };
     }
     if end.producer.id != value.producer.id {
-        return EndAction::Refused(ErrorCode::InvalidProducerIdMapping);
+        return EndAction::Rejected(ErrorCode::InvalidProducerIdMapping);
     }
     if !value.is_current_epoch(end.producer.epoch) {
         let code = if mutant!("T23") { ErrorCode::InvalidTxnState } else { ErrorCode::ProducerFenced };
-        return EndAction::Refused(code);
+        return EndAction::Rejected(code);
     }
     match (value.state, end.committed) {
         (Ongoing, _) => EndAction::Decide,
-        (Empty, false) if mutant!("T36") => EndAction::Refused(ErrorCode::InvalidTxnState),
-        (_, true) => EndAction::Refused(ErrorCode::InvalidTxnState),
+        (Empty, false) if mutant!("T36") => EndAction::Rejected(ErrorCode::InvalidTxnState),
+        (_, true) => EndAction::Rejected(ErrorCode::InvalidTxnState),
         (_, false) => EndAction::BumpOnly,
     }
 }
@@ -287,23 +287,23 @@ fn validate_bumping_end(value: &TransactionValue, end: &End) -> EndAction {
 fn validate_plain_end(value: &TransactionValue, end: &End) -> EndAction {
     use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
     if matches!(value.state, PrepareCommit | PrepareAbort) {
-        return EndAction::Refused(ErrorCode::ConcurrentTransactions);
+        return EndAction::Rejected(ErrorCode::ConcurrentTransactions);
     }
     if end.producer.id != value.producer.id {
-        return EndAction::Refused(ErrorCode::InvalidProducerIdMapping);
+        return EndAction::Rejected(ErrorCode::InvalidProducerIdMapping);
     }
     if end.producer.epoch != value.producer.epoch {
         // A timeout has already aborted the transaction, as the client wants. The client requests its next epoch
         // afterwards.
         let is_aborted = value.state == CompleteAbort && value.is_repeated_by(end.producer);
-        let refused = EndAction::Refused(ErrorCode::ProducerFenced);
+        let refused = EndAction::Rejected(ErrorCode::ProducerFenced);
         return if is_aborted && !end.committed { EndAction::Repeated } else { refused };
     }
     match (value.state, end.committed) {
         (Ongoing, _) => EndAction::Decide,
         (CompleteCommit, true) | (CompleteAbort, false) => EndAction::Repeated,
         (Empty | CompleteCommit | CompleteAbort | PrepareCommit | PrepareAbort, _) => {
-            EndAction::Refused(ErrorCode::InvalidTxnState)
+            EndAction::Rejected(ErrorCode::InvalidTxnState)
         }
     }
 }

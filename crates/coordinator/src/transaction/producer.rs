@@ -31,7 +31,7 @@ enum InitAction {
     Fresh,
     /// A transaction is open: abort it, and let the client retry.
     AbortFirst,
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
 }
 
 impl TransactionShard {
@@ -48,7 +48,7 @@ impl TransactionShard {
         let stored = self.value(&init.id).cloned();
         let action = stored.as_ref().map_or(InitAction::Fresh, |value| validate_init(value, init.expected));
         let (producer, last_epoch) = match (action, &stored) {
-            (InitAction::Refused(code), _) => return TransactionResponse::Producer(Err(code)),
+            (InitAction::Rejected(code), _) => return TransactionResponse::Producer(Err(code)),
             (InitAction::AbortFirst, _) => {
                 // A new instance replaces the old one, which must not get the next epoch by retrying.
                 let is_recovery = init.expected.is_some();
@@ -86,17 +86,17 @@ impl TransactionShard {
 
 fn validate_init(value: &TransactionValue, expected: Option<Producer>) -> InitAction {
     if value.state.is_prepared() {
-        return InitAction::Refused(ErrorCode::ConcurrentTransactions);
+        return InitAction::Rejected(ErrorCode::ConcurrentTransactions);
     }
     let is_exhausted = value.producer.epoch >= EPOCH_LAST - 1;
     if let Some(expected) = expected {
         let is_previous = expected.id == value.previous_producer && expected.epoch >= EPOCH_LAST - 1;
         if expected.id != value.producer.id && !is_previous {
-            return InitAction::Refused(ErrorCode::ProducerFenced);
+            return InitAction::Rejected(ErrorCode::ProducerFenced);
         }
         let is_present = expected == value.producer;
         if !is_present && !value.is_repeated_by(expected) {
-            return InitAction::Refused(ErrorCode::ProducerFenced);
+            return InitAction::Rejected(ErrorCode::ProducerFenced);
         }
     }
     match expected {

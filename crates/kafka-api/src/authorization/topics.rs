@@ -34,7 +34,7 @@ impl Authorize for ProduceRequest {
         let id = self.transactional_id.as_deref();
         if id.is_some_and(|id| !access.transaction(Operation::Write, id)) {
             if self.acks == 0 {
-                return Decision::Refused(Response::CloseConnection);
+                return Decision::Rejected(Response::CloseConnection);
             }
             let mut response = ProduceResponse::default();
             refuse_produce(&mut response, std::mem::take(&mut self.topic_data), TRANSACTION_REFUSED);

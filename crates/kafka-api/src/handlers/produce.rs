@@ -123,14 +123,14 @@ struct TopicAppends {
 }
 
 enum PartitionAppend {
-    Refused(Failure),
+    Rejected(Failure),
     Written(PendingAppend),
 }
 
 impl TopicAppends {
     fn is_known(&self) -> bool {
         self.partitions.iter().all(|(_, append)| match append {
-            PartitionAppend::Refused(_) => true,
+            PartitionAppend::Rejected(_) => true,
             PartitionAppend::Written(pending) => pending.known().is_some(),
         })
     }
@@ -307,7 +307,7 @@ impl Job {
             if let Some(batch) = header.as_ref().and_then(Sequenced::of) {
                 self.note_order(found.as_deref().map_err(|_| &key), index, batch, &outcome);
             }
-            (index, outcome.map_or_else(PartitionAppend::Refused, PartitionAppend::Written))
+            (index, outcome.map_or_else(PartitionAppend::Rejected, PartitionAppend::Written))
         };
         let partitions = partition_data.into_iter().map(append).collect();
         TopicAppends { name, id: topic_id, partitions }
@@ -387,7 +387,7 @@ impl Job {
     /// The response, if all outcomes are known or `acks` is 0.
     fn answer_now(&self, acks: Acks, written: Vec<TopicAppends>) -> Response<ProduceResponse> {
         let known = |append: PartitionAppend| match append {
-            PartitionAppend::Refused(failure) => Some(Err(failure)),
+            PartitionAppend::Rejected(failure) => Some(Err(failure)),
             PartitionAppend::Written(pending) => {
                 pending.done().now_or_never().map(|known| known.map_err(Failure::from))
             }
@@ -407,7 +407,7 @@ impl Job {
             let mut known = Vec::with_capacity(partitions.len());
             for (index, append) in partitions {
                 let outcome = match append {
-                    PartitionAppend::Refused(failure) => Err(failure),
+                    PartitionAppend::Rejected(failure) => Err(failure),
                     PartitionAppend::Written(pending) => pending.done().await.map_err(Failure::from),
                 };
                 known.push((index, outcome));

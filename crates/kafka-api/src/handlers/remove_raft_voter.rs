@@ -79,7 +79,7 @@ mod tests {
         let VoterChange::Remove(asked) = test.voters.lock()[0].clone() else { panic!("a removal") };
         assert_eq!((asked.node_id, &asked.directory_id[..]), (4, &[5; 16][..]));
         let code = ErrorCode::VoterNotFound;
-        *test.voters_refused.lock() = Some(ControllerError::Refused { code, message: "who?".to_owned() });
+        *test.voters_refused.lock() = Some(ControllerError::Rejected { code, message: "who?".to_owned() });
         assert_eq!(ask(&test, "cluster"), (code.code(), Some("who?".to_owned())));
     }
 

@@ -57,7 +57,7 @@ impl ResourceArg {
 /// An error of the cluster, with the resource.
 pub(crate) fn refused(subject: &str, error: ClientError) -> Failure {
     match error {
-        ClientError::Api(error) => Failure::Refused { subject: subject.to_owned(), error },
+        ClientError::Api(error) => Failure::Rejected { subject: subject.to_owned(), error },
         error => error.into(),
     }
 }

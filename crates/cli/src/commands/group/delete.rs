@@ -45,7 +45,7 @@ pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Ex
                 Format::Table => writeln!(stdout, "{group} deleted")?,
             },
             Err(ClientError::Api(error)) => {
-                exit = exit.max(complain(&Failure::Refused { subject: format!("group {group}"), error }));
+                exit = exit.max(complain(&Failure::Rejected { subject: format!("group {group}"), error }));
             }
             Err(error) => return Err(error.into()),
         }

@@ -65,7 +65,7 @@ pub(super) async fn run(args: &DeleteOffsetsArgs, stdout: &mut impl Write) -> Re
                 Format::Table => writeln!(stdout, "{at} deleted")?,
             },
             Err(error) => {
-                exit = exit.max(complain(&Failure::Refused { subject: at.to_string(), error }));
+                exit = exit.max(complain(&Failure::Rejected { subject: at.to_string(), error }));
             }
         }
     }

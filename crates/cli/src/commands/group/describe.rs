@@ -62,7 +62,7 @@ pub(super) async fn run(args: &DescribeArgs, stdout: &mut impl Write) -> Result<
         let group = match admin.describe_group(group).await {
             Ok(found) => found,
             Err(klamm_client::ClientError::Api(error)) => {
-                exit = exit.max(complain(&Failure::Refused { subject: format!("group {group}"), error }));
+                exit = exit.max(complain(&Failure::Rejected { subject: format!("group {group}"), error }));
                 continue;
             }
             Err(error) => return Err(error.into()),

@@ -65,7 +65,7 @@ pub(super) async fn run(args: &ResetArgs, stdout: &mut impl Write) -> Result<Exi
     if args.execute {
         for (at, outcome) in admin.alter_committed_offsets(&args.group, &targets).await? {
             if let Err(error) = outcome {
-                exit = exit.max(complain(&Failure::Refused { subject: at.to_string(), error }));
+                exit = exit.max(complain(&Failure::Rejected { subject: at.to_string(), error }));
                 refused.push(at);
             }
         }

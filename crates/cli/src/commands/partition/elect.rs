@@ -101,7 +101,7 @@ async fn elect(args: &ElectArgs, needy: &[TopicPartition], stdout: &mut impl Wri
                 Ok(()) => elected.push(ElectedRow { topic, partition: partition.0, done: true }),
                 Err(error) => {
                     let subject = format!("partition {topic}-{partition}");
-                    exit = exit.max(complain(&Failure::Refused { subject, error }));
+                    exit = exit.max(complain(&Failure::Rejected { subject, error }));
                 }
             }
         }

@@ -68,7 +68,7 @@ pub(super) async fn run(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit
         args.topics.iter().find(|name| topics.iter().all(|topic| topic.view.name != **name))
     {
         let error = ApiError { code: ErrorCode::UnknownTopicOrPartition, message: None };
-        return Err(Failure::Refused { subject: format!("topic {unknown}"), error });
+        return Err(Failure::Rejected { subject: format!("topic {unknown}"), error });
     }
     let wanted =
         topics.into_iter().filter(|topic| args.topics.is_empty() || args.topics.contains(&topic.view.name));

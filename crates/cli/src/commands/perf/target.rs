@@ -57,14 +57,14 @@ impl TargetArgs {
             for (name, result) in admin.create_topics(&[topic], false).await? {
                 match result {
                     Err(error) if error.code != ErrorCode::TopicAlreadyExists => {
-                        return Err(Failure::Refused { subject: format!("topic {name}"), error });
+                        return Err(Failure::Rejected { subject: format!("topic {name}"), error });
                     }
                     Ok(_) | Err(_) => {}
                 }
             }
         } else {
             cluster.topic(name.as_str()).await.map_err(|error| match error {
-                ClientError::Api(error) => Failure::Refused { subject: format!("topic {name}"), error },
+                ClientError::Api(error) => Failure::Rejected { subject: format!("topic {name}"), error },
                 error => error.into(),
             })?;
         }

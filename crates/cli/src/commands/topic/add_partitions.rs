@@ -54,7 +54,7 @@ pub(super) async fn run(args: &AddPartitionsArgs, stdout: &mut impl Write) -> Re
         admin.create_partitions(name.as_str(), wanted, &[]).await
     };
     answer.map_err(|error| match error {
-        ClientError::Api(error) => Failure::Refused { subject: format!("topic {name}"), error },
+        ClientError::Api(error) => Failure::Rejected { subject: format!("topic {name}"), error },
         error => error.into(),
     })?;
     match args.format.format() {

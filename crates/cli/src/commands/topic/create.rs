@@ -76,7 +76,7 @@ pub(super) async fn run(args: &CreateArgs, stdout: &mut impl Write) -> Result<Ex
                 continue;
             }
             Err(error) => {
-                exit = exit.max(complain(&Failure::Refused { subject: format!("topic {name}"), error }));
+                exit = exit.max(complain(&Failure::Rejected { subject: format!("topic {name}"), error }));
                 continue;
             }
         };

@@ -66,7 +66,7 @@ pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Ex
                 say(&format!("{name} does not exist"));
             }
             Err(error) => {
-                exit = exit.max(complain(&Failure::Refused { subject: format!("topic {name}"), error }));
+                exit = exit.max(complain(&Failure::Rejected { subject: format!("topic {name}"), error }));
             }
         }
     }

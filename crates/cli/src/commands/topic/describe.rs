@@ -132,7 +132,7 @@ async fn look_up(
         let mut topic = match result {
             Ok(topic) => topic,
             Err(error) => {
-                exit = exit.max(complain(&Failure::Refused { subject: format!("topic {name}"), error }));
+                exit = exit.max(complain(&Failure::Rejected { subject: format!("topic {name}"), error }));
                 continue;
             }
         };

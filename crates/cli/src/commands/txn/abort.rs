@@ -70,7 +70,7 @@ pub(super) async fn run(args: &AbortArgs, stdout: &mut impl Write) -> Result<Exi
             },
             Err(ClientError::Api(error)) => {
                 let subject = format!("transactional id {id}");
-                exit = exit.max(complain(&Failure::Refused { subject, error }));
+                exit = exit.max(complain(&Failure::Rejected { subject, error }));
             }
             Err(error) => return Err(error.into()),
         }

@@ -44,7 +44,7 @@ pub(super) async fn run(args: &DescribeArgs, stdout: &mut impl Write) -> Result<
             Ok(found) => print(&found, args.format.format(), stdout)?,
             Err(ClientError::Api(error)) => {
                 let subject = format!("transactional id {id}");
-                exit = exit.max(complain(&Failure::Refused { subject, error }));
+                exit = exit.max(complain(&Failure::Rejected { subject, error }));
             }
             Err(error) => return Err(error.into()),
         }
