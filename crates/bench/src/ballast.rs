@@ -1,4 +1,4 @@
-//! Keeps the memory full, as that of a server is which has run for a while.
+//! Keeps the page cache full, as on a server that has run for a while.
 //!
 //! A virtual machine may give memory that is free back to its host, which takes it again page by page when a file is written: five
 //! times the cost of a write into pages that the machine has. What is measured then is what was free, and for how long.

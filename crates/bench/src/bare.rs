@@ -143,7 +143,7 @@ fn batch(record_size: usize, batch_size: usize) -> anyhow::Result<(Vec<u8>, u64)
     Ok((builder.build()?, records))
 }
 
-/// Each batch behind its length, in four bytes.
+/// Each batch is prefixed with its length, in four bytes.
 fn send(port: u16, batch: &(Vec<u8>, u64), in_flight: usize, records: u64) -> anyhow::Result<Run> {
     let (bytes, batch_records) = batch;
     let mut framed = u32::try_from(bytes.len())?.to_be_bytes().to_vec();

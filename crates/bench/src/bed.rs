@@ -1,4 +1,4 @@
-//! The contenders of a run, side by side on this machine, all up all the time.
+//! The contenders of a run, which all run on this machine for its whole duration.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use crate::chosen::IfChosen;
 pub(crate) mod nodes;
 pub(crate) mod security;
 
-/// Kafka uses the broker's value, whatever the topic's setting is.
+/// Kafka uses the broker's value, regardless of the topic's setting.
 const DELETE_DELAY: (&str, &str) = ("log.segment.delete.delay.ms", "100");
 /// The delay has a purpose, but says nothing about the speed of rebalances.
 const REBALANCE_DELAY: (&str, &str) = ("group.initial.rebalance.delay.ms", "0");

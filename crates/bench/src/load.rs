@@ -231,7 +231,7 @@ impl Produce {
         if self.acks == "all" { "-1" } else { self.acks }
     }
 
-    /// A process of its own for each connection: one has one connection to a broker.
+    /// One process per connection, since a process opens only one connection to a broker.
     fn librdkafka(&self, tools: &Tools, side: &Side, topic: &str) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", "n=$1; shift; for i in $(seq \"$n\"); do \"$@\" & done; wait", "sh"]);

@@ -111,7 +111,7 @@ pub(crate) struct Copy {
     pub(crate) bytes_all: u64,
 }
 
-/// Looks at the sizes of the logs of all partitions that move.
+/// Requests the log sizes of all partitions that move.
 pub(crate) async fn copies(admin: &Admin, under_way: &[Reassignment]) -> BTreeMap<TopicPartition, Copy> {
     let brokers: BTreeSet<BrokerId> = under_way.iter().flat_map(|one| one.replicas.iter().copied()).collect();
     let brokers: Vec<BrokerId> = brokers.into_iter().collect();

@@ -19,19 +19,19 @@ use crate::server::App;
 use crate::snapshot::{Disk, Topics};
 use crate::text::{bytes, count};
 
-/// A disk with less free space than one part in so many is nearly full.
+/// A disk is nearly full if its free space is less than its size divided by this.
 const FREE_PART_MIN: u64 = 10;
 /// Partitions that one problem names.
 const NAMED_MAX: usize = 3;
 /// How long the page waits for the quorum. Without a majority, the request is retried until its timeout.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How bad it is; the worst first.
+/// The severity of a problem, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Severity {
     /// Clients cannot read or write.
     Failing,
-    /// One more fault, and clients notice.
+    /// One more failure would affect clients.
     Endangered,
     /// Works, but not as it should.
     Uneven,
@@ -46,7 +46,7 @@ struct Problem {
     examples: String,
     /// Its cause, or what it means.
     why: String,
-    /// The command that shows or mends it.
+    /// The command that shows or fixes the problem.
     command: &'static str,
 }
 
@@ -64,7 +64,7 @@ impl Problem {
 enum Controller {
     Active(i32),
     Missing,
-    /// The user may not ask, or the cluster has no quorum to describe.
+    /// The user is not authorized, or the cluster has no quorum to describe.
     Unknown,
 }
 
@@ -82,7 +82,7 @@ struct BrokerRow {
     rack: String,
     counts: ReplicaCounts,
     used: String,
-    /// How full its fullest disk is, in hundredths.
+    /// The usage of its fullest disk, in percent.
     full: Option<u64>,
 }
 

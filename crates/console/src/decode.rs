@@ -1,7 +1,7 @@
-//! What bytes of a record look like to a person.
+//! Formats the bytes of a record for display.
 //!
-//! Nothing is left out in silence: what is cut says how much there is, and what is no text is shown as hex. Numbers stay
-//! the text that they are in the record: a browser would round them.
+//! A truncated value shows its full size, and binary data is shown as hex. Numbers keep
+//! their text from the record, since a browser would round them.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ use serde::de::IgnoredAny;
 
 use crate::schemas::{Decoding, SchemaId};
 
-/// How much of a value a page shows before it is asked for all of it, in bytes.
+/// The bytes of a value that a page shows unless the user requests all of it.
 pub(crate) const SHOWN_BYTES_MAX: usize = 20 << 10;
 /// Characters of a value in a list.
 const LINE_CHARS: usize = 240;
@@ -41,11 +41,11 @@ pub(crate) struct Shown {
     pub(crate) size: u64,
     /// Whether `text` lacks the end.
     pub(crate) is_cut: bool,
-    /// Four or eight bytes that are no text, as the big-endian integer that Kafka's serialisers write.
+    /// Four or eight bytes that are not text, as the big-endian integer that Kafka's serialisers write.
     pub(crate) integer: Option<i64>,
 }
 
-/// Lines of indented JSON. Those from one that opens to one that closes can be folded.
+/// Lines of indented JSON. The lines of an object or array can be folded.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TreeLines {
     pub(crate) text: String,
@@ -135,7 +135,7 @@ impl Shown {
                 None => tree.push(TreeLines { text: line.to_owned(), opens, closes }),
             }
         }
-        // A value that is cut ends within its folds.
+        // A truncated value leaves folds open.
         tree.extend((0..depth).map(|_| TreeLines { text: String::new(), opens: false, closes: true }));
         tree
     }
@@ -173,7 +173,7 @@ pub(crate) fn without_schema_id(bytes: &[u8]) -> (Option<SchemaId>, &[u8]) {
     }
 }
 
-/// Whether control characters are more than a tenth of it: a number or a structure then, not a text.
+/// Whether control characters are more than a tenth of it, which indicates binary data.
 fn is_binary(text: &str) -> bool {
     let is_odd = |c: &char| c.is_control() && !matches!(c, '\n' | '\r' | '\t');
     text.chars().filter(is_odd).count() * 10 > text.chars().count()
@@ -183,7 +183,7 @@ pub(crate) fn is_json(text: &str) -> bool {
     text.trim_start().starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
-/// Valid JSON with a line for each field, its words as they are; up to about `max` bytes.
+/// Indents valid JSON, one field per line, without changing its tokens; up to about `max` bytes.
 pub(crate) fn indented(json: &str, max: usize) -> (String, bool) {
     let mut text = String::with_capacity(json.len().min(max) + 64);
     let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);

@@ -17,13 +17,13 @@ pub(crate) enum Failure {
         /// A topic, group or record, with its name.
         what: String,
     },
-    /// The form asks for what cannot be.
+    /// The form has invalid input.
     #[error("{0}")]
     Form(#[from] FormError),
-    /// A broker refused, or none answered.
+    /// A broker returned an error, or none responded.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The schema registry refused, or did not answer.
+    /// The schema registry returned an error, or did not respond.
     #[error(transparent)]
     Registry(#[from] RegistryError),
     /// A record did not arrive, or may not have.
@@ -34,7 +34,7 @@ pub(crate) enum Failure {
     Interrupted,
 }
 
-/// A field that cannot be understood.
+/// A field that cannot be parsed.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{field}: {problem}")]
 pub(crate) struct FormError {

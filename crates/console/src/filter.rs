@@ -1,4 +1,4 @@
-//! Which records a search wants.
+//! The filter of a record search.
 
 use klamm_client::ConsumedRecord;
 use regex::bytes::Regex;
@@ -67,7 +67,7 @@ impl Filter {
         !matches!(self.condition, Condition::Any) || matches!(self.field, Field::Path(_))
     }
 
-    /// The whole key that is wanted: its records are in one partition.
+    /// The key, if the search is for an exact key. Its records are in one partition.
     pub(crate) fn whole_key(&self) -> Option<&[u8]> {
         match (&self.field, &self.condition) {
             (Field::Key, Condition::Is(key)) => Some(key),
@@ -148,7 +148,7 @@ fn regex(text: &str) -> Result<Regex, Failure> {
     })
 }
 
-/// Whether `bytes` has `part` in it, whatever the case of ASCII letters.
+/// Whether `bytes` contains `part`, ignoring ASCII case.
 fn contains(bytes: &[u8], part: &[u8]) -> bool {
     let Some(first) = part.first() else { return true };
     let (lower, upper) = (first.to_ascii_lowercase(), first.to_ascii_uppercase());

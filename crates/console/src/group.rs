@@ -1,4 +1,4 @@
-//! One group: who reads what, and how far behind it is.
+//! The page of one group: its members, their assignments, and its lag.
 
 use askama::Template;
 use axum::extract::Query;
@@ -16,7 +16,7 @@ use crate::picture::Picture;
 use crate::server::App;
 use crate::text::{count, now, span};
 
-/// Which group: any text, so it stands in the query, not in the path.
+/// The group id. It can be any text, so it is in the query string, not in the path.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct GroupQuery {
@@ -37,7 +37,7 @@ struct Row {
     log_end: Option<String>,
     lag: Option<String>,
     lag_time: Option<String>,
-    /// How much of the log is read, in hundredths.
+    /// How much of the log is consumed, in percent.
     read: u64,
     member: Option<String>,
     host: String,

@@ -12,7 +12,7 @@ use crate::lag::LagSum;
 use crate::page::{self, Cut, Frame, Section};
 use crate::server::App;
 
-/// What the list shows, as it stands in the address.
+/// The query parameters of the list.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct ListQuery {

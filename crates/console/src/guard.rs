@@ -1,4 +1,4 @@
-//! What every request passes before a page sees it.
+//! The checks that run before every request handler.
 //!
 //! The console acts with its owner's rights, and other pages in the same browser can send requests to it. A change must
 //! therefore come from a page of ours: by its `Origin`, and by a token that only our pages contain. Without a login `Host`
@@ -113,7 +113,7 @@ async fn explained(response: Response) -> Response {
         .into_response()
 }
 
-/// Why a request reaches no page.
+/// Why a request is rejected.
 enum Rejection {
     NoLogin { to: String },
     Foreign(&'static str),
@@ -164,7 +164,7 @@ async fn admit(site: &Site, mut request: Request) -> Result<Request, Rejection> 
     Ok(Request::from_parts(parts, Body::from(form)))
 }
 
-/// The session that the browser names.
+/// The session id from the browser's cookie.
 pub(crate) fn session_of(headers: &HeaderMap) -> Option<&str> {
     cookie(headers, COOKIE)
 }
@@ -196,7 +196,7 @@ fn is_html(response: &Response) -> bool {
     text(response.headers(), &header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/html"))
 }
 
-/// Names a page by its content, and leaves the content out where the browser has it: pages ask again every few seconds.
+/// Adds an ETag, and omits the body if the browser already has it: pages reload every few seconds.
 async fn tagged(response: Response, known: Option<&HeaderValue>) -> Response {
     let (mut parts, body) = response.into_parts();
     let Ok(bytes) = to_bytes(body, usize::MAX).await else {

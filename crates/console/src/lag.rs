@@ -61,7 +61,7 @@ impl GroupLag {
         let all: Vec<TopicPartition> = owners.keys().cloned().collect();
         let bounds = Bounds::of(admin.cluster(), &all).await;
         let (uncommitted, unavailable) = (all.len() - committed.len(), bounds.failed.len());
-        // The members of a share group read the same partitions, so each is summed up by itself.
+        // The members of a share group read the same partitions, so each is summed separately.
         let of_member = |member: &GroupMember| {
             let mut sum = LagSum::default();
             for at in &member.partitions {

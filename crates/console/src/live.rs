@@ -23,7 +23,7 @@ use crate::server::App;
 
 /// How long one wait for messages lasts; a browser that has left is noticed after it.
 const WAIT: Duration = Duration::from_secs(5);
-/// How many messages one event brings at most: the newest. More cannot be read at this pace anyway.
+/// The most messages in one event; the newest are kept. A person cannot read more at this rate.
 const ROWS_MAX: usize = 100;
 /// The pace of a stream, so that a busy topic is not read at full speed.
 const PAUSE_MIN: Duration = Duration::from_millis(100);

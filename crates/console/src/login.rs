@@ -1,4 +1,4 @@
-//! The login form, and the end of a session.
+//! Login and logout.
 
 use askama::Template;
 use axum::Form;

@@ -32,7 +32,7 @@ struct Block {
     last: usize,
 }
 
-/// The form above the messages, as it stands in the address.
+/// The query parameters of the form above the messages.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct SearchForm {
@@ -45,7 +45,7 @@ pub(crate) struct SearchForm {
     /// `contains`, `is` or `matches`.
     pub(crate) how: String,
     pub(crate) text: String,
-    /// Where to go on, as `partition:offset,...`.
+    /// Where to continue, as `partition:offset,...`.
     next: String,
     /// Which block of partitions to read, from 0.
     block: Option<usize>,
@@ -237,7 +237,7 @@ fn progress(outcome: &Outcome, total: u64, is_search: bool, direction: Direction
     progress
 }
 
-/// Splits off the partitions to look through first: that in which producers put a whole key that is wanted, or all.
+/// Splits off the partitions to search first: the one to which producers hash the exact key, or else all.
 fn home_first(
     filter: &Filter,
     topic: &TopicView,
@@ -250,7 +250,7 @@ fn home_first(
     if first.is_empty() { (others, first) } else { (first, others) }
 }
 
-/// The whole logs, or what of them begins at `start`.
+/// The offset ranges to read: the whole logs, or from `start` on.
 fn begin(bounds: &Bounds, start: Start) -> Vec<PartitionRange> {
     let range = |(at, (first, end)): (&TopicPartition, &(Offset, Offset))| {
         let from = match start {
@@ -262,7 +262,7 @@ fn begin(bounds: &Bounds, start: Start) -> Vec<PartitionRange> {
     bounds.found.iter().map(range).collect()
 }
 
-/// Where the partitions that have failed go on, so that a later page shows their records.
+/// Where the failed partitions resume, so that a later page shows their records.
 fn unread(
     bounds: &Bounds,
     start: Start,

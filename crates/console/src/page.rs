@@ -18,7 +18,7 @@ pub(crate) enum Section {
     None,
 }
 
-/// What stands around every page.
+/// The layout around every page.
 #[derive(Clone, Debug)]
 pub(crate) struct Frame {
     pub(crate) section: Section,
@@ -26,7 +26,7 @@ pub(crate) struct Frame {
     pub(crate) has_menu: bool,
     /// Whether the menu has schemas.
     pub(crate) has_schemas: bool,
-    /// Who is logged in, and the token of the form that ends that.
+    /// The logged-in user, and the token of the logout form.
     pub(crate) user: Option<(String, Token)>,
 }
 

@@ -6,7 +6,7 @@ use crate::text::count;
 /// The size of a chart in its own units.
 const WIDTH: usize = 900;
 const HEIGHT: u64 = 100;
-/// A chart has room for this many values, or a multiple: a young series should not be a stub in the corner.
+/// A chart has room for this many values, or a multiple: a short series should still fill a visible part.
 const ROOM_STEP: usize = 30;
 
 /// A line over time, the newest value at the right.

@@ -1,4 +1,4 @@
-//! Writing a record, or one that is there already once more.
+//! Produces a new record, or a copy of an existing one.
 
 use askama::Template;
 use axum::Form;
@@ -36,9 +36,9 @@ pub(crate) struct ProduceForm {
     value: String,
     /// `name: value`, one a line.
     headers: String,
-    /// `on` for a value that is null: what deletes a key in a compacted topic.
+    /// `on` for a null value (a tombstone).
     tombstone: String,
-    /// Where the bytes come from, if they are no text: `partition:offset`.
+    /// Where the bytes come from, if they are not text: `partition:offset`.
     source: String,
 }
 

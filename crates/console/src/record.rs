@@ -1,4 +1,4 @@
-//! One record with all that it has, and its bytes as a file.
+//! The page of one record, and the download of its bytes.
 
 use askama::Template;
 use axum::extract::{Path, Query};
@@ -33,7 +33,7 @@ pub(crate) struct RecordQuery {
     pub(crate) o: i64,
     /// `json`, `text` or `hex`; otherwise what is recognised.
     r#as: String,
-    /// `key` or `value`: of which all is shown, or which is downloaded.
+    /// `key` or `value`: the part that is shown in full, or downloaded.
     part: String,
     /// After it was sent from here.
     sent: bool,
@@ -130,7 +130,7 @@ pub(crate) async fn read(
         if let Some(record) = records.into_iter().find(|record| record.offset.0 == offset) {
             return Ok(record);
         }
-        // Compaction may have taken it, or it is a mark of a transaction.
+        // Compaction may have removed it, or it is a transaction marker.
         if consumer.position(&at).is_some_and(|position| position.0 > offset) {
             break;
         }
@@ -175,7 +175,7 @@ pub(crate) async fn show(
     }))
 }
 
-/// `GET /topics/{name}/download`: the bytes as they are, which no browser may take for a page.
+/// `GET /topics/{name}/download`: the raw bytes, which a browser must not render as a page.
 pub(crate) async fn download(
     app: App,
     Path(name): Path<String>,

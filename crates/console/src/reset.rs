@@ -56,7 +56,7 @@ impl Change {
         count(self.end.0)
     }
 
-    /// How many records are read again, or passed over.
+    /// How many records are read again, or skipped.
     fn effect(&self) -> String {
         let Some(old) = self.old else { return "first commit".to_owned() };
         match self.new.0 - old.0 {

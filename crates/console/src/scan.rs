@@ -17,13 +17,13 @@ use crate::filter::Filter;
 use crate::schemas::{Decodings, Schemas};
 use crate::server::App;
 
-/// How long a search may take before the page says how far it came.
+/// How long a search may take before the page shows its partial result.
 const TIME_MAX: Duration = Duration::from_secs(10);
 /// How many bytes of records a search may read.
 const READ_BYTES_MAX: u64 = 256 << 20;
 /// How many records of one partition are read at a time, at most.
 const STEP_MAX: i64 = 20_000;
-/// How long to wait for a leader before looking at the clock.
+/// How long to wait for a leader before checking the deadline.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The first piece is small, since the size of the records is not known yet.
 const STEP_FIRST: i64 = 2;
@@ -57,7 +57,7 @@ pub(crate) struct PartitionRange {
     pub(crate) at: TopicPartition,
     start: i64,
     end: i64,
-    /// Found, and not taken yet: the next one first.
+    /// Matching records that are not returned yet, the next one first.
     found: VecDeque<Row>,
     /// Offsets per wanted record: 1, or more in the gaps of a compacted log.
     stretch: i64,
@@ -73,7 +73,7 @@ struct Piece {
     /// How many records were read so far.
     records: i64,
     reached: Option<Timestamp>,
-    /// Those that the filter takes, by ascending offset.
+    /// The records that match the filter, by ascending offset.
     rows: Vec<Row>,
 }
 
@@ -81,11 +81,11 @@ struct Piece {
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) rows: Vec<Row>,
-    /// How many records were looked at.
+    /// How many records were examined.
     pub(crate) read: u64,
     /// The time up to which all partitions were read.
     pub(crate) reached: Option<Timestamp>,
-    /// Where each partition goes on; none if all is read.
+    /// Where each partition resumes; empty if everything was read.
     pub(crate) rest: Vec<(PartitionId, Offset)>,
 }
 
@@ -160,7 +160,7 @@ impl PartitionRange {
         self.found.extend(piece.rows);
     }
 
-    /// Where the next search goes on; `None` if nothing is left.
+    /// Where the next search resumes; `None` if nothing is left.
     pub(crate) fn rest(&self, direction: Direction) -> Option<Offset> {
         match (direction, self.found.front()) {
             (Direction::Backward, Some(row)) => Some(Offset(row.offset + 1)),
@@ -210,7 +210,7 @@ impl Scan {
         }
     }
 
-    /// Up to `limit` records that the filter takes.
+    /// Up to `limit` records that match the filter.
     pub(crate) async fn run(mut self, limit: usize) -> Result<Outcome, ClientError> {
         let share = limit.div_ceil(self.ranges.len().max(1)).max(5);
         let page_step = i64::try_from(2 * share).unwrap_or(STEP_MAX);

@@ -1,7 +1,7 @@
 //! Decodes keys and values that name a schema of a registry.
 //!
-//! The id of the schema stands in a header, or in front of the data. Where no registry is named, the console shows the id
-//! and what it recognises by itself.
+//! The schema id is in a header, or in front of the data. Without a configured registry, the console shows the id
+//! and the format that it detects.
 
 mod avro;
 mod protobuf;
@@ -24,7 +24,7 @@ use self::registry::{Registry, RegistryError, Schema};
 
 /// How long to wait before a schema that failed to load is requested again.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(10);
-/// Schemas that are kept. After that all are forgotten, which costs a request each.
+/// The most cached schemas. Beyond that the cache is cleared, and each schema is requested again.
 const KNOWN_MAX: usize = 1_000;
 
 /// The name and the value of a record's header.
@@ -80,9 +80,9 @@ enum Decoder {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Framed<'a> {
     schema: SchemaId,
-    /// Begins with the indexes that Protobuf needs; the data follow, unless they stand elsewhere.
+    /// Begins with the indexes that Protobuf needs; the data follow, unless the id is in a header.
     indexes: &'a [u8],
-    /// The data, if the id stands in a header.
+    /// The data, if the id is in a header.
     data: Option<&'a [u8]>,
 }
 

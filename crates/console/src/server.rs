@@ -38,7 +38,7 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 /// Which cluster to show, and where.
 #[derive(Clone, Debug)]
 pub struct ConsoleOptions {
-    /// Brokers to begin with; any one that answers will do.
+    /// The bootstrap servers.
     pub bootstrap: Vec<Endpoint>,
     /// Where to listen; port 0 takes any free one.
     pub listen: SocketAddr,
@@ -68,7 +68,7 @@ impl ConsoleOptions {
     }
 }
 
-/// How to connect to the cluster, as whatever user.
+/// The connection settings that all users share.
 #[derive(Debug)]
 pub(crate) struct Connecting {
     pub(crate) bootstrap: Vec<Endpoint>,
@@ -97,7 +97,7 @@ pub enum ConsoleError {
     },
 }
 
-/// A console that listens; browsers wait until it runs.
+/// A console with a bound socket. Connections wait until it runs.
 #[derive(Debug)]
 pub struct Console {
     listener: TcpListener,
@@ -187,7 +187,7 @@ async fn sample(site: &Site) -> Infallible {
     }
 }
 
-/// [`guard`] has found out whose request it is.
+/// [`guard`] has identified the user of the request.
 impl<S: Sync> FromRequestParts<S> for App {
     type Rejection = StatusCode;
 
@@ -268,7 +268,7 @@ impl App {
         found.ok_or_else(|| Failure::no_topic(name))
     }
 
-    /// A topic that people may change: those of the cluster itself are locked.
+    /// A topic that users may change. Internal topics are read-only.
     pub(crate) async fn changeable(&self, name: &str) -> Result<Topic, Failure> {
         let topic = self.topic(name).await?;
         if topic.is_internal {

@@ -1,4 +1,4 @@
-//! Who looks at the console: everyone on this machine, or people who have logged in.
+//! The users of the console: any local user, or those who have logged in.
 //!
 //! A login is that of a user of the cluster. The console connects as this user, so the cluster decides what the user may
 //! do, and there is no second system of rights. Passwords are kept in memory only, as long as the session lives.
@@ -97,7 +97,7 @@ impl Site {
             let app = App::new(&self.connecting, security, Some(user.to_owned()));
             match app.cluster().metadata(Some(&[])).await {
                 Ok(_) => return Ok(self.begin(app)),
-                // Without a broker there is no use in trying the others.
+                // If no broker responds, the other mechanisms would fail too.
                 Err(error) if error.is_unreachable() => return Err(error),
                 Err(error) => refused = error,
             }

@@ -73,7 +73,7 @@ impl From<LogDirDescription> for Disk {
 }
 
 impl Disk {
-    /// How full its file system is, in hundredths.
+    /// The usage of its file system, in percent.
     pub(crate) fn used_part(&self) -> Option<u64> {
         let (total, free) = (self.total_bytes?, self.usable_bytes?);
         total.saturating_sub(free).saturating_mul(100).checked_div(total)

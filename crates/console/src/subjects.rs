@@ -69,7 +69,7 @@ pub(crate) struct SubjectQuery {
     compare: String,
 }
 
-/// A line of a schema, and whether it is new, gone or as before.
+/// A line of a schema, and whether it was added, removed or unchanged.
 struct Line {
     mark: char,
     class: &'static str,

@@ -34,7 +34,7 @@ impl Escaper for Visible {
     }
 }
 
-/// Whether a browser would draw nothing for it, or change the order of what stands around it.
+/// Whether a browser would draw nothing for it, or change the order of the surrounding text.
 fn is_hidden(c: char) -> bool {
     match c {
         '\n' | '\t' => false,
@@ -75,7 +75,7 @@ pub(crate) fn bytes(size: u64) -> String {
     format!("{scaled:.digits$} {}", UNITS[unit])
 }
 
-/// A time in UTC, to the millisecond; a number that is no time stays a number.
+/// A time in UTC, to the millisecond; a value that is out of range is shown as a number.
 pub(crate) fn time(at: Timestamp) -> String {
     match DateTime::from_timestamp_millis(at.0) {
         Some(time) if at.0 >= 0 => time.format("%Y-%m-%d %H:%M:%S%.3f").to_string(),
@@ -132,7 +132,7 @@ pub(crate) fn urlencoded(text: &str) -> String {
     text.bytes().map(byte).collect()
 }
 
-/// The time as this machine knows it.
+/// The current time by the local clock.
 #[expect(clippy::disallowed_methods, reason = "the console shows how old things are")]
 pub(crate) fn now() -> Timestamp {
     let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);

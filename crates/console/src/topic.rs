@@ -205,7 +205,7 @@ pub(crate) async fn groups(
     }))
 }
 
-/// How many partitions there shall be.
+/// The new number of partitions.
 #[derive(Debug, Deserialize)]
 pub(crate) struct GrowForm {
     partitions: i32,

@@ -21,18 +21,18 @@ use crate::picture::Picture;
 use crate::server::App;
 use crate::text::{bytes, count, span};
 
-/// How many partitions are asked for their offsets to fill one page.
+/// The most partitions whose offsets are requested for one page.
 const ASKED_MAX: usize = 2_000;
 
 /// Topics with more partitions are not sampled for the list.
 const SAMPLED_MAX: usize = 100;
 
-/// What the list shows, as it stands in the address.
+/// The query parameters of the list.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct ListQuery {
     name: String,
-    /// `on` to show the topics of the cluster itself.
+    /// `on` to show internal topics.
     internal: String,
     /// `on` to show only topics with a star.
     starred: String,
@@ -262,7 +262,7 @@ pub(crate) async fn create(app: App, Form(form): Form<CreateForm>) -> Result<Res
             return create_page(&app, form, Some(error.text().to_owned())).await;
         }
     }
-    // The broker that shows it may hear of it a moment later.
+    // The broker that serves the next page may get the new metadata a moment later.
     let created = app.admin().wait_for_leaders(&name).await;
     app.snapshot().on_topic_changed(&name, created.ok());
     Ok(Redirect::to(&format!("/topics/{name}")).into_response())

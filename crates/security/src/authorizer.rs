@@ -114,7 +114,7 @@ fn matching<'a>(
 
 /// The entries of the prefixed patterns that match the name.
 ///
-/// Each step seeks the first pattern from a prefix of the name on, and skips what that pattern shares with the name. A
+/// Each step seeks the first pattern at or after a prefix of the name, and skips their common prefix. A
 /// look-up for every prefix would cost the square of a length that the client chooses.
 fn prefixes<'a>(
     image: &'a MetadataImage,

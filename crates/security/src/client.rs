@@ -38,7 +38,7 @@ impl Login {
     /// The first message.
     ///
     /// # Errors
-    /// The system gives no random bytes.
+    /// The system's random number generator failed.
     pub fn begin(&self) -> Result<(LoginExchange, Vec<u8>), SaslError> {
         match self.mechanism {
             SaslMechanism::Plain => {
@@ -58,10 +58,10 @@ impl Login {
 }
 
 impl LoginExchange {
-    /// Takes the server's next message, and gives the answer to it; `None` at the end.
+    /// Takes the server's next message, and returns the response; `None` at the end.
     ///
     /// # Errors
-    /// [`SaslError::Malformed`] if the server does not know the user, or speaks another language.
+    /// [`SaslError::Malformed`] if the server does not know the user, or sends an invalid message.
     pub fn step(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
         match self {
             Self::Plain => Ok(None),

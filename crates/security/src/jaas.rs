@@ -23,7 +23,7 @@ impl std::fmt::Debug for JaasModule {
     }
 }
 
-/// Why a text is no login settings.
+/// Why a JAAS configuration cannot be parsed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum JaasError {
     #[error("ends within a text in quotes")]
@@ -40,7 +40,7 @@ enum Token {
     Symbol(char),
 }
 
-/// The modules of a property: one, as a rule.
+/// The modules of a property; usually one.
 ///
 /// # Errors
 /// [`JaasError`].

@@ -1,9 +1,9 @@
-//! Who a client is, and what it may do.
+//! Authentication and authorization of clients.
 //!
 //! **For:** TLS configurations from Kafka's key stores ([`tls`]), SASL exchanges ([`sasl`], [`scram`], [`oauth`],
 //! [`delegation`]), login settings in
 //! the form of JAAS ([`jaas`]), access control lists ([`Authorizer`]), client quotas ([`quota`]),
-//! the audit log ([`audit`]), and the other side of all that: [`ClientSecurity`].
+//! the audit log ([`audit`]), and the client side: [`ClientSecurity`].
 //!
 //! **Not for:** sockets. `kafka-api` carries the messages, and `node` reads the settings.
 //!

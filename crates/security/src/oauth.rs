@@ -126,7 +126,7 @@ impl ClaimRules {
         };
         let user = text(claims, &self.subject_claim).filter(|user| !user.trim().is_empty());
         let (user, expires) = user.zip(time("exp")?).ok_or(TokenError::MissingClaim)?;
-        // The clock skew does not apply here: the session ends with the token, so it would be over already.
+        // The clock skew does not apply here: the session ends with the token, so it would already have expired.
         if expires <= now {
             return Err(TokenError::Expired);
         }

@@ -1,4 +1,4 @@
-//! Logins by SASL, whatever the mechanism.
+//! SASL authentication: the part that all mechanisms share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl SaslMechanism {
 /// Why a login failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SaslError {
-    /// One text for a wrong user and a wrong password, so that names cannot be tried out.
+    /// One text for a wrong user and a wrong password, so that user names cannot be enumerated.
     #[error("invalid user name or password")]
     InvalidCredentials,
     #[error("malformed message of the login")]

@@ -127,7 +127,7 @@ impl ScramCredential {
     /// A credential with a random salt.
     ///
     /// # Errors
-    /// The system gives no random bytes.
+    /// The system's random number generator failed.
     pub fn new(mechanism: ScramMechanism, password: &str, iterations: NonZeroU32) -> Result<Self, SaslError> {
         Ok(Self::of_password(mechanism, password, &random::<24>()?, iterations))
     }
@@ -145,7 +145,7 @@ impl ScramCredential {
         let is_text = real.is_some_and(|real| real.salt.iter().all(|byte| DIGITS.contains(byte)));
         let digit = |byte: u8| DIGITS.get(usize::from(byte) % DIGITS.len()).copied().filter(|_| is_text);
         let salt = noise.into_iter().take(real.map_or(24, |real| real.salt.len()));
-        // No input has this hash, as far as anyone knows.
+        // No known input has this hash.
         let key = Secret::new(vec![0; mechanism.digest().output_len()]);
         Self {
             salt: salt.map(|byte| digit(byte).unwrap_or(byte)).collect(),

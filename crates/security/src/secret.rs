@@ -4,7 +4,7 @@ use std::fmt;
 
 use subtle::ConstantTimeEq as _;
 
-/// A password or a key. It has no text for people, and comparing it takes the same time for every text of its length.
+/// A password or a key. It is never printed, and is compared in constant time.
 #[derive(Clone, Default)]
 pub struct Secret(Vec<u8>);
 

@@ -27,7 +27,7 @@ struct Quantiles {
     p99_ms: f64,
 }
 
-/// Appends and syncs `count` times, `rate` times in a second; each is timed by itself, not from when it was due.
+/// Appends and syncs `count` times, `rate` times in a second; each is timed from its start, not from its due time.
 pub(super) fn append_and_sync(count: u64, rate: f64, path: &PathBuf) -> anyhow::Result<SyncRun> {
     ensure!(count > 0 && rate > 0.0, "nothing would be measured");
     let mut file = File::create(path).with_context(|| path.display().to_string())?;

@@ -1,4 +1,4 @@
-//! Single nodes of a contender: what is done to them, and what they show.
+//! Stops, starts and observes single nodes of a contender.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Bed, Side, System};
 
-/// How long a state of a cluster may take to come about: Kafka starts slowly with many partitions.
+/// How long to wait for a cluster to reach a state: Kafka starts slowly with many partitions.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
 
 impl Bed {
@@ -66,7 +66,7 @@ impl Bed {
         Ok(())
     }
 
-    /// Takes away what is left of a node that was killed.
+    /// Cleans up after a node that was killed.
     pub(crate) fn bury(&mut self, system: System, id: u16) -> anyhow::Result<()> {
         match system {
             System::Kafka => self.kafka.kill(id)?,

@@ -1,6 +1,6 @@
 //! A second listener with TLS or with logins, set up by the same settings for Klamm and Kafka.
 //!
-//! The load goes to this listener. Topics are still created and deleted through the open one.
+//! Load generators use this listener. Topics are still created and deleted through the open one.
 
 use std::fs;
 use std::path::PathBuf;

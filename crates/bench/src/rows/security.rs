@@ -29,7 +29,7 @@ const AT_A_TIME: u64 = 8;
 const ACLS: u64 = 100_000;
 /// Kafka takes at most 10,000.
 const ACLS_PER_REQUEST: usize = 2_000;
-/// In pairs: neither system looks at ACLs for a super user.
+/// In pairs: neither system checks ACLs for a super user.
 const USERS: [Entry; 4] = [
     Entry { user: ORDINARY_USER, ..KLAMM },
     Entry { name: "Klamm, super user", ..KLAMM },

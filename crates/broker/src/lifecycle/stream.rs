@@ -17,7 +17,7 @@ use super::{BrokerPhase, LifecycleOptions, RequestedTransitions};
 /// How long opening a stream may take.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why a session is over.
+/// Why a session has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SessionEnd {
     /// The broker may exit.
@@ -26,7 +26,7 @@ pub(super) enum SessionEnd {
     EpochRejected,
 }
 
-/// Why a stream is over.
+/// Why a stream has ended.
 enum StreamEnd {
     Session(SessionEnd),
     /// Retry with a new stream, perhaps to another node.

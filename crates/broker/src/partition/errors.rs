@@ -46,7 +46,7 @@ pub enum NotServing {
         leader: Option<BrokerId>,
         leader_epoch: LeaderEpoch,
     },
-    /// The caller's leader epoch is over. Kafka: FENCED_LEADER_EPOCH.
+    /// The caller's leader epoch is stale. Kafka: FENCED_LEADER_EPOCH.
     #[error("leader epoch {requested} is over, the current one is {current}")]
     FencedLeaderEpoch {
         /// The caller's.

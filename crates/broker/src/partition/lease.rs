@@ -29,7 +29,7 @@ impl SessionLease {
         self.0.fetch_max(until.0, Ordering::AcqRel);
     }
 
-    /// The session is over, known by other means than time.
+    /// The session is known to have ended before its timeout.
     pub fn end(&self) {
         self.0.store(i64::MIN, Ordering::Release);
     }

@@ -13,7 +13,7 @@ impl SecurityAdmin<'_> {
     /// All quotas, by entity and key.
     ///
     /// # Errors
-    /// [`ClientError`] if no broker responds, or if it refuses.
+    /// [`ClientError`] if no broker responds, or if it returns an error.
     pub async fn list_quotas(&self) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>, ClientError> {
         let request = DescribeClientQuotasRequest::default();
         let found = self.0.look_up(&request, |answer| {
@@ -32,7 +32,7 @@ impl SecurityAdmin<'_> {
     /// Sets quotas of an entity, and removes those without a value.
     ///
     /// # Errors
-    /// [`ClientError`] if there is no response, or the cluster refuses.
+    /// [`ClientError`] if there is no response, or the cluster returns an error.
     pub async fn alter_quotas(
         &self,
         entity: &QuotaEntity,

@@ -45,7 +45,7 @@ impl<'a> SecurityAdmin<'a> {
     /// All users with a password in the metadata, by name.
     ///
     /// # Errors
-    /// [`ClientError`] if no broker responds, or if it refuses.
+    /// [`ClientError`] if no broker responds, or if it returns an error.
     pub async fn list_users(&self) -> Result<Vec<UserDescription>, ClientError> {
         let request = DescribeUserScramCredentialsRequest { users: None };
         let found = self.0.look_up(&request, |answer| {
@@ -71,7 +71,7 @@ impl<'a> SecurityAdmin<'a> {
     /// Gives a user this password for both mechanisms of SCRAM. Only what is derived from it is sent.
     ///
     /// # Errors
-    /// [`ClientError`] if there is no response, or the cluster refuses.
+    /// [`ClientError`] if there is no response, or the cluster returns an error.
     pub async fn set_password(&self, user: &str, password: &Secret) -> Result<(), ClientError> {
         for mechanism in ScramMechanism::ALL {
             let salt = random::<24>().map_err(|error| {
@@ -99,7 +99,7 @@ impl<'a> SecurityAdmin<'a> {
     /// Deletes all passwords of a user.
     ///
     /// # Errors
-    /// [`ClientError`] if there is no response, or the cluster refuses; RESOURCE_NOT_FOUND if there is no such user.
+    /// [`ClientError`] if there is no response, or the cluster returns an error; RESOURCE_NOT_FOUND if there is no such user.
     pub async fn delete_user(&self, user: &str) -> Result<(), ClientError> {
         let known = self.list_users().await?.into_iter().find(|known| known.name == user);
         let Some(known) = known else {
@@ -126,7 +126,7 @@ impl<'a> SecurityAdmin<'a> {
     /// All ACLs, by resource.
     ///
     /// # Errors
-    /// [`ClientError`] if no broker responds, or if it refuses.
+    /// [`ClientError`] if no broker responds, or if it returns an error.
     pub async fn list_acls(&self) -> Result<Vec<AclBinding>, ClientError> {
         let request = DescribeAclsRequest {
             resource_type_filter: ANY,
@@ -163,7 +163,7 @@ impl<'a> SecurityAdmin<'a> {
     }
 
     /// # Errors
-    /// [`ClientError`] if there is no response, or the cluster refuses.
+    /// [`ClientError`] if there is no response, or the cluster returns an error.
     pub async fn create_acls(&self, acls: &[AclBinding]) -> Result<(), ClientError> {
         let creations = acls.iter().map(|AclBinding { pattern, entry }| AclCreation {
             resource_type: pattern.resource.code(),
@@ -181,7 +181,7 @@ impl<'a> SecurityAdmin<'a> {
     }
 
     /// # Errors
-    /// [`ClientError`] if there is no response, or the cluster refuses.
+    /// [`ClientError`] if there is no response, or the cluster returns an error.
     pub async fn delete_acls(&self, acls: &[AclBinding]) -> Result<(), ClientError> {
         let filters = acls.iter().map(|AclBinding { pattern, entry }| DeleteAclsFilter {
             resource_type_filter: pattern.resource.code(),

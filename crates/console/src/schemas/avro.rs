@@ -94,7 +94,7 @@ impl JsonText<'_> {
             | Value::LocalTimestampMillis(number)
             | Value::LocalTimestampMicros(number)
             | Value::LocalTimestampNanos(number) => self.plain(number),
-            // Infinities and what is no number have no JSON, so they are words.
+            // JSON has no infinity and no NaN, so they are written as strings.
             Value::Float(number) if number.is_finite() => self.plain(number),
             Value::Float(number) => self.string(&number.to_string()),
             Value::Double(number) if number.is_finite() => self.plain(number),
@@ -162,7 +162,7 @@ impl JsonText<'_> {
         self.plain(serde_json::Value::from(text));
     }
 
-    /// Text where it is text, else hex.
+    /// The bytes as text if possible, otherwise as hex.
     fn bytes(&mut self, bytes: &[u8]) {
         match std::str::from_utf8(bytes) {
             Ok(text) if !text.chars().any(char::is_control) => self.string(text),

@@ -72,7 +72,7 @@ impl ProtobufDecoder {
         Ok(Self { file })
     }
 
-    /// `indexes` begins with the path to the message's type; `data` follows it, or stands elsewhere.
+    /// `indexes` begins with the path to the message's type; `data` follows it, or is separate.
     pub(super) fn decode(&self, indexes: &[u8], data: Option<&[u8]>) -> Result<String, String> {
         let (path, rest) = path(indexes).ok_or("the path to the message's type is damaged")?;
         let descriptor = self.message(&path).ok_or_else(|| format!("the schema has no message {path:?}"))?;

@@ -63,7 +63,7 @@ impl fmt::Debug for RegistryAddress {
     }
 }
 
-/// Why the registry gave no answer.
+/// Why a request to the registry failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum RegistryError {
     #[error("the schema registry at {url} does not answer: {reason}")]

@@ -13,7 +13,7 @@ use crate::{Context, RequestId};
 
 /// How long an add waits at most. A partition without a leader may keep a transaction from completing for longer.
 pub(super) const WAIT_MS_MAX: i64 = 1_000;
-/// How many adds of one producer wait: each leader that it writes to asks by itself.
+/// The most waiting adds of one producer. Each leader that it writes to sends its own.
 const PARKED_MAX: usize = 1_000;
 
 /// A request without a response yet.

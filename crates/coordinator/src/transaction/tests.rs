@@ -379,7 +379,7 @@ fn an_old_instance_does_not_get_the_producer_id_of_its_successor() {
     assert_eq!(bed.init(Some(old)), Err(ProducerFenced), "T-3");
 }
 
-/// A partition refuses a marker that claims a new epoch and has none, and the transaction would hang there.
+/// A partition rejects a marker that claims an epoch bump without one, and the transaction would hang there.
 #[test]
 fn markers_say_whether_the_end_has_bumped_the_epoch() {
     let ends = [Some(false), Some(true), None];

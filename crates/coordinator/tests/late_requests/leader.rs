@@ -125,7 +125,7 @@ impl Leader {
             });
         }
         match appended {
-            // A newer epoch has written here, so this transaction is over.
+            // A newer epoch has written here, so this transaction has ended.
             Ok(_) | Err(AppendError::Producer(ProducerError::Fenced { .. })) => true,
             Err(AppendError::Producer(ProducerError::CoordinatorFenced { .. })) => false,
             Err(error) => panic!("{pending:?}: {error}"),

@@ -301,7 +301,7 @@ impl World {
             for at in 0..self.leaders.len() {
                 if pending.partitions.contains(&self.leaders[at].at) {
                     let message = Message::Marker(at, pending.clone(), self.coordinator.epoch);
-                    // Only its epoch tells a late marker from one of the next transaction. Without a new epoch, the
+                    // Only the epoch separates a late marker from the next transaction's. Without a new epoch, the
                     // coordinator relies on its marker arriving before the call's deadline, or never.
                     if self.level == Level::New || self.coordinator.has_aborted() {
                         self.send_copies(message);

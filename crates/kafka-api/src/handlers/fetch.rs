@@ -3,7 +3,7 @@
 //! A request reads its partitions once on arrival. If there is less data than it wants and it may wait, it is parked:
 //! it keeps its parameters and a watch on each partition, but no records. It reads again whenever one of the
 //! partitions changes. The response is sent when there is enough data, when a partition has something other than
-//! records to return, such as an error, or when the wait time is over.
+//! records to return, such as an error, or when the wait time expires.
 //!
 //! A consumer that sends its rack may be redirected to a follower in that rack (`closest_replica.rs`). That response
 //! is sent at once.

@@ -117,7 +117,7 @@ impl Handler for InitProducerIdHandler {
     }
 }
 
-/// No response of the protocol says where a transactional producer runs, so operators find it in the log.
+/// No API reports the address of a transactional producer, so it is logged for operators.
 fn log_instance(context: &RequestContext, id: &str, producer: ProducerId) {
     let shortened = |text: &str| text.chars().take(LOGGED_CHARS_MAX).collect::<String>();
     tracing::info!(

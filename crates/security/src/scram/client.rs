@@ -30,10 +30,10 @@ enum State {
 }
 
 impl ScramClient {
-    /// Begins a login, and gives the first message.
+    /// Begins a login, and returns the first message.
     ///
     /// # Errors
-    /// The system gives no random bytes.
+    /// The system's random number generator failed.
     pub fn begin(
         mechanism: ScramMechanism,
         user: &str,
@@ -45,7 +45,7 @@ impl ScramClient {
         Ok((Self { mechanism, password: password.clone(), nonce, state: State::Begun(bare) }, first))
     }
 
-    /// Takes the server's next message, and gives the answer to it; `None` at the end.
+    /// Takes the server's next message, and returns the response; `None` at the end.
     ///
     /// # Errors
     /// [`SaslError::Malformed`] if the message is not one of a server that knows the password.

@@ -17,7 +17,7 @@ const PHRASE: &[u8] = b"Mighty Aphrodite";
 const PRIVATE_KEY: u32 = 1;
 const TRUSTED_CERTIFICATE: u32 = 2;
 
-/// Fields at the front of the bytes that are left. Lengths are checked against them, so none of them allocates.
+/// Reads fields from the remaining bytes. Lengths are checked against them, so none of them allocates.
 struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
@@ -42,7 +42,7 @@ impl<'a> Fields<'a> {
         self.bytes(u16::from_be_bytes(length).into())
     }
 
-    /// From version 2 on the type of a certificate stands before it.
+    /// From version 2 on each certificate is preceded by its type.
     fn certificate(&mut self, version: u32) -> Result<CertificateDer<'static>, StoreError> {
         if version > 1 {
             self.text()?;

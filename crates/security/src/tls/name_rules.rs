@@ -83,7 +83,7 @@ enum Case {
 #[derive(Clone, Debug)]
 pub struct NameRules(Vec<Rule>);
 
-/// Why a text is no list of rules.
+/// Why a list of rules cannot be parsed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NameRuleError {
     #[error("{0:?} is no rule; write DEFAULT or RULE:pattern/replacement/")]

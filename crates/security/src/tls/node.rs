@@ -18,7 +18,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use super::{ClientAuth, TlsError, TlsSettings, client_config, provider, server_config, subject_of};
 use crate::Secret;
 
-/// A certificate lets a stranger test guesses of the secret offline, so it must not be a password.
+/// A certificate lets an attacker test guesses of the secret offline, so it must not be a password.
 const SECRET_BYTES_MIN: usize = 32;
 /// The PKCS#8 encoding of an Ed25519 key, up to its 32 bytes (RFC 8410, section 7).
 const ED25519_PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";

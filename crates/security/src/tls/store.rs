@@ -17,7 +17,7 @@ use crate::Secret;
 /// No key store has more bytes.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// A private key with its certificate, and those up to the root.
+/// A private key with its certificate chain.
 #[derive(Debug)]
 pub struct KeyMaterial {
     pub key: PrivateKeyDer<'static>,

@@ -68,7 +68,7 @@ pub(super) fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<Exit, F
                 meter: Arc::clone(&meter),
             };
             readers.spawn(async move {
-                // Time is over: what was read counts.
+                // The time limit is reached: report what was read so far.
                 timeout_at(deadline, reader.read()).await.unwrap_or(Ok(()))
             });
         }

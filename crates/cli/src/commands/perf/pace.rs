@@ -76,7 +76,7 @@ impl Pace {
         }
     }
 
-    /// The next request; `None` when the run is over.
+    /// The next request; `None` when the run has ended.
     pub(super) async fn next(&self) -> Option<Due> {
         if self.is_stopped() {
             return None;

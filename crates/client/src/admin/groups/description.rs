@@ -40,7 +40,7 @@ pub struct GroupMember {
     pub partitions: BTreeSet<TopicPartition>,
     /// The member epoch; not in classic groups.
     pub epoch: Option<i32>,
-    /// The partitions that the member owns once the rebalance is over; only in consumer groups.
+    /// The partitions that the member owns after the rebalance; only in consumer groups.
     pub target_partitions: Option<BTreeSet<TopicPartition>>,
     pub uses_classic_protocol: bool,
 }

@@ -22,7 +22,7 @@ use crate::partition_errors::{not_serving_code, read_code};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// A response with fewer bytes of records waits until the time is over.
+    /// A response with fewer bytes of records waits until the wait time expires.
     pub(super) bytes_min: usize,
     /// The most bytes of records, except that the first batch is always returned.
     pub(super) bytes_max: usize,
@@ -143,7 +143,7 @@ impl Search {
         Found { partitions, is_enough: is_final || bytes >= self.limits.bytes_min }
     }
 
-    /// Reads the partitions again whenever one changes, until there is enough or the time is over.
+    /// Reads the partitions again whenever one changes, until there is enough or the wait time expires.
     pub(super) async fn wait(&self, deadline: Instant) -> Found {
         let wake_up = PartitionWakeUp::new();
         let partitions = self.targets.iter().filter_map(|target| target.found.as_ref().ok());
