@@ -144,7 +144,7 @@ fn check_opening(
     match u64::try_from(opening.to_broker) {
         Ok(_) if opening.to_broker == identity.node_id().0 => {}
         Ok(to) => return Err(status::wrong_node(to, identity.node_id())),
-        Err(_) => return Err(Status::invalid_argument(format!("{} is no node id", opening.to_broker))),
+        Err(_) => return Err(Status::invalid_argument(format!("{} is not a node id", opening.to_broker))),
     }
     let bytes_max = usize::try_from(opening.partition_bytes_max).unwrap_or(usize::MAX);
     Ok((from, bytes_max.max(1)))

@@ -176,7 +176,7 @@ impl Failure {
     pub(crate) fn hint(&self) -> &'static str {
         match self {
             Self::Output(_) => "check that the output can be written, and that its disk is not full",
-            Self::Runtime(_) => "look at the limits of this user's processes and files",
+            Self::Runtime(_) => "check the limits of this user's processes and files",
             Self::Client(error) => hints::for_client(error),
             Self::Rejected { subject, error } => hints::for_refusal(subject, error.code),
             Self::Partition { error, .. } => hints::for_client(error),
@@ -192,7 +192,7 @@ impl Failure {
                 io::ErrorKind::NotFound => "check the path",
                 io::ErrorKind::PermissionDenied => "run as the user that the broker runs as",
                 io::ErrorKind::FileTooLarge => "no broker writes such a file",
-                _ => "look at the disk",
+                _ => "check the disk",
             },
             Self::Inspect(InspectError::Damaged(_)) => {
                 "`klamm log verify` on its directory explains the damage"

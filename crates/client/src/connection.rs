@@ -180,7 +180,7 @@ impl Connection {
     ///
     /// # Errors
     /// The same as for [`start`](Self::start).
-    pub async fn tell<R: ApiRequest>(&self, request: &R, version: i16) -> Result<(), ClientError> {
+    pub async fn send_one_way<R: ApiRequest>(&self, request: &R, version: i16) -> Result<(), ClientError> {
         let (_, frame) = self.shared.encode(request, version)?;
         let deadline = Instant::now() + self.shared.request_timeout;
         self.shared

@@ -87,7 +87,7 @@ impl Failure {
             Self::Registry(_) => "The console finds the registry by --schema-registry.",
             Self::Produce(error) if error.is_definite() => "The record was not written.",
             Self::Produce(_) => {
-                "Whether the record was written is unknown: look at the topic before you try again."
+                "Whether the record was written is unknown: check the topic before you try again."
             }
         }
     }

@@ -196,7 +196,7 @@ fn is_html(response: &Response) -> bool {
     text(response.headers(), &header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/html"))
 }
 
-/// Adds an ETag, and omits the body if the browser already has it: pages reload every few seconds.
+/// Adds an `ETag`, and omits the body if the browser already has it: pages reload every few seconds.
 async fn tagged(response: Response, known: Option<&HeaderValue>) -> Response {
     let (mut parts, body) = response.into_parts();
     let Ok(bytes) = to_bytes(body, usize::MAX).await else {

@@ -16,7 +16,7 @@ pub enum AppendError {
         leader_epoch: LeaderEpoch,
     },
     /// The request names an older leader epoch. Kafka: FENCED_LEADER_EPOCH. Definite.
-    #[error("leader epoch {requested} is over, the current one is {current}")]
+    #[error("leader epoch {requested} is stale, the current one is {current}")]
     FencedLeaderEpoch {
         requested: LeaderEpoch,
         /// The epoch of this replica.
@@ -88,7 +88,7 @@ impl AppendError {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum FetchError {
     /// The follower's leader epoch is outdated. Kafka: FENCED_LEADER_EPOCH.
-    #[error("the leader epoch is over, the current one is {current}")]
+    #[error("the leader epoch is stale, the current one is {current}")]
     FencedLeaderEpoch {
         /// The leader epoch of this replica.
         current: LeaderEpoch,

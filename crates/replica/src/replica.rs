@@ -319,7 +319,7 @@ impl Replica {
                 log.truncate_to(log_end_offset);
             }
             Some(LogOperation::Restart(offset)) => {
-                assert_eq!(log_end_offset, offset, "the log starts anew at another offset");
+                assert_eq!(log_end_offset, offset, "the log restarts at another offset");
                 log.restart_at(offset);
             }
             other => panic!("a truncation ends while {other:?} is under way"),

@@ -76,7 +76,7 @@ pub enum TlsError {
     SubjectChanged { old: String, new: String },
     #[error("the new certificate is not valid for {host}; ssl.allow.san.changes=true allows that")]
     HostRemoved { host: String },
-    #[error("{0} is no supported version of TLS: use TLSv1.2 and TLSv1.3")]
+    #[error("{0} is not a supported version of TLS: use TLSv1.2 and TLSv1.3")]
     Version(String),
     #[error("a trusted certificate cannot be used: {0}")]
     Root(#[source] rustls::Error),

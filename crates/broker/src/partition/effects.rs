@@ -239,7 +239,7 @@ impl PartitionHandle {
                 );
                 Event::Truncated { log_end_offset: offset }
             }
-            Err(error) => self.fail("start anew", &error),
+            Err(error) => self.fail("empty the log", &error),
         }
     }
 

@@ -47,7 +47,7 @@ pub enum NotServing {
         leader_epoch: LeaderEpoch,
     },
     /// The caller's leader epoch is stale. Kafka: FENCED_LEADER_EPOCH.
-    #[error("leader epoch {requested} is over, the current one is {current}")]
+    #[error("leader epoch {requested} is stale, the current one is {current}")]
     FencedLeaderEpoch {
         /// The caller's.
         requested: LeaderEpoch,

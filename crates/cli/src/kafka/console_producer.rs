@@ -225,7 +225,7 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
             let room = if args.sync { 1 } else { UNDER_WAY_MAX };
             tokio::select! {
                 biased;
-                Some(fate) = under_way.next() => tell(fate),
+                Some(fate) = under_way.next() => print_if_failed(fate),
                 line = lines.recv(), if is_open && under_way.len() < room => {
                     let Some(line) = line else { is_open = false; continue };
                     number += 1;
@@ -259,7 +259,7 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
 }
 
 /// Kafka's tool continues after a failed record and exits with 0; only its output shows the error.
-fn tell(fate: Result<Delivered, ProduceError>) {
+fn print_if_failed(fate: Result<Delivered, ProduceError>) {
     if let Err(error) = fate {
         complain(&error.to_string());
     }

@@ -217,7 +217,7 @@ impl PartitionSender {
             let newest = if leader.topic_id.is_zero() { 12 } else { i16::MAX };
             let version = leader.connection.newest(ApiKey::Produce, newest)?;
             if self.options.acks == Acks::None {
-                leader.connection.tell(&request, version).await?;
+                leader.connection.send_one_way(&request, version).await?;
                 // All earlier batches are complete, so this is the first one in the window.
                 if let Some(batch) = self.window.pop() {
                     batch.complete(&PartitionProduceResponse { base_offset: -1, ..Default::default() });

@@ -86,7 +86,7 @@ pub struct NameRules(Vec<Rule>);
 /// Why a list of rules cannot be parsed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NameRuleError {
-    #[error("{0:?} is no rule; write DEFAULT or RULE:pattern/replacement/")]
+    #[error("{0:?} is not a rule; write DEFAULT or RULE:pattern/replacement/")]
     Form(String),
     #[error("the pattern {pattern:?} cannot be used: {reason}")]
     Pattern { pattern: String, reason: String },
@@ -215,9 +215,9 @@ mod tests {
     #[test]
     fn bad_rules_are_named() {
         for (text, problem) in [
-            ("RULE:a/b", "is no rule"),
-            ("default", "is no rule"),
-            ("RULE:a/b/ RULE:c/d/", "is no rule"),
+            ("RULE:a/b", "is not a rule"),
+            ("default", "is not a rule"),
+            ("RULE:a/b/ RULE:c/d/", "is not a rule"),
             ("RULE:(?=a)/b/", "look-around"),
         ] {
             let error = NameRules::parse(text).unwrap_err().to_string();

@@ -126,7 +126,7 @@ async fn return_after(
         let moment = Instant::now();
         run.bed.signal(*system, *victim, Signal::CONT)?;
         for Watched { cluster, topic, .. } in &of_system {
-            wait_shown(cluster, topic, "who goes on is in sync", |view| {
+            wait_shown(cluster, topic, "the resumed node in sync", |view| {
                 view.partitions.iter().all(|partition| has(partition, *victim))
             })
             .await?;

@@ -74,7 +74,7 @@ pub(super) fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<Exit, F
         }
         tokio::select! {
             result = join(&mut readers) => result?,
-            () = meter.tell() => {}
+            () = meter.print_progress() => {}
         }
         Ok::<_, Failure>(meter.result("consume"))
     })?;

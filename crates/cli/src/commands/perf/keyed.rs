@@ -154,7 +154,7 @@ pub(super) fn run(args: &KeyedArgs, stdout: &mut impl Write) -> Result<Exit, Fai
         }
         tokio::select! {
             result = join(&mut senders) => result?,
-            () = meter.tell() => {}
+            () = meter.print_progress() => {}
         }
         Ok::<_, Failure>(meter.result("keyed"))
     })?;

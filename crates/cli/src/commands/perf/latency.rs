@@ -111,7 +111,7 @@ async fn measure(args: &LatencyArgs) -> Result<(Arc<Meter>, Arc<Meter>), Failure
     tasks.spawn(tail.run(Arc::clone(&read)));
     tokio::select! {
         result = join(&mut tasks) => result?,
-        () = acknowledged.tell() => {}
+        () = acknowledged.print_progress() => {}
     }
     Ok((acknowledged, read))
 }

@@ -192,7 +192,7 @@ pub(super) fn run(args: &ProduceArgs, stdout: &mut impl Write) -> Result<Exit, F
         }
         tokio::select! {
             result = join(&mut senders) => result?,
-            () = meter.tell() => {}
+            () = meter.print_progress() => {}
         }
         Ok::<_, Failure>(meter.result("produce"))
     })?;
@@ -262,7 +262,7 @@ impl Sender {
         let newest = if leader.topic_id.is_zero() { 12 } else { i16::MAX };
         let version = leader.connection.newest(ApiKey::Produce, newest)?;
         if self.acks == 0 {
-            return leader.connection.tell(&request, version).await;
+            return leader.connection.send_one_way(&request, version).await;
         }
         let answer = leader.connection.start(&request, version, timeout).await?.wait().await?;
         for partition in answer.responses.iter().flat_map(|topic| &topic.partition_responses) {

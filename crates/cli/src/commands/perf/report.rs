@@ -127,7 +127,7 @@ impl Meter {
     }
 
     /// Prints the progress every second, forever.
-    pub(super) async fn tell(&self) {
+    pub(super) async fn print_progress(&self) {
         let second = Duration::from_secs(1);
         let mut ticks = interval(second);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
