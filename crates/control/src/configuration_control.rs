@@ -91,7 +91,7 @@ pub enum ConfigError {
     MetadataVersion,
     /// `INVALID_CONFIG`.
     #[error("invalid setting")]
-    Refused(#[source] ConfigValueError),
+    Rejected(#[source] ConfigValueError),
 }
 
 impl HasErrorCode for ConfigError {
@@ -101,7 +101,7 @@ impl HasErrorCode for ConfigError {
             Self::UnknownBroker => ErrorCode::BrokerIdNotRegistered,
             Self::NamedTwice | Self::NoName => ErrorCode::InvalidRequest,
             Self::MetadataVersion => ErrorCode::UnsupportedVersion,
-            Self::Refused(_) => ErrorCode::InvalidConfig,
+            Self::Rejected(_) => ErrorCode::InvalidConfig,
         }
     }
 }
@@ -172,9 +172,9 @@ impl<'a> ConfigurationControl<'a> {
         self.check_exists(resource)?;
         let mut values = NewValues::new();
         for (key, operation) in &alter.operations {
-            let value = self.new_value(resource, key, operation).map_err(ConfigError::Refused)?;
+            let value = self.new_value(resource, key, operation).map_err(ConfigError::Rejected)?;
             if let Some(value) = &value {
-                self.validate(resource, key, value).map_err(ConfigError::Refused)?;
+                self.validate(resource, key, value).map_err(ConfigError::Rejected)?;
             }
             if values.insert(key.clone(), value).is_some() {
                 return Err(ConfigError::NamedTwice);
@@ -195,7 +195,7 @@ impl<'a> ConfigurationControl<'a> {
                 None => together.remove(key),
             };
         }
-        self.schema.validate_together(resource, &together).map_err(ConfigError::Refused)?;
+        self.schema.validate_together(resource, &together).map_err(ConfigError::Rejected)?;
         Ok(values)
     }
 

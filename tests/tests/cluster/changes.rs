@@ -31,7 +31,7 @@ pub(crate) enum Outcome {
     Accepted(Uuid),
     Deleted,
     /// Rejected with this error; nothing was done.
-    Refused(String),
+    Rejected(String),
     /// It may have been done.
     Unknown(String),
     /// It may have been deleted.
@@ -141,7 +141,7 @@ impl Stream {
                 Some((_, Err(error))) if error.code == klamm_protocol::ErrorCode::TopicAlreadyExists => {
                     Outcome::Unknown(error.to_string())
                 }
-                Some((_, Err(error))) => Outcome::Refused(error.to_string()),
+                Some((_, Err(error))) => Outcome::Rejected(error.to_string()),
                 None => Outcome::Unknown("an empty answer".to_owned()),
             },
             Err(error) => Outcome::Unknown(error.to_string()),

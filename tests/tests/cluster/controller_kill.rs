@@ -76,8 +76,8 @@ fn check(changes: &[Change], view: &View) {
                 accepted += 1;
             }
             (Outcome::Accepted(_), None) => panic!("{change:?} is lost"),
-            (Outcome::Refused(_), Some(_)) => panic!("{change:?} was done all the same"),
-            (Outcome::Refused(_), None) | (Outcome::Unknown(_), _) => {}
+            (Outcome::Rejected(_), Some(_)) => panic!("{change:?} was done all the same"),
+            (Outcome::Rejected(_), None) | (Outcome::Unknown(_), _) => {}
         }
     }
     assert!(accepted > 0, "no change was accepted: {:?}", changes.first());
