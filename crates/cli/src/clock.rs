@@ -10,7 +10,7 @@ pub(crate) fn now() -> Timestamp {
     Timestamp(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// Reads a point in time: `2026-01-31T12:00:00Z`, the same with less of it (UTC then), `@` and milliseconds since 1970, or
+/// Reads a point in time: `2026-01-31T12:00:00Z`, a prefix of that (in UTC), `@` and milliseconds since 1970, or
 /// how long ago, as `90s`, `15m`, `2h` and `7d`.
 pub(crate) fn time(text: &str) -> Result<Timestamp, String> {
     read(text.trim(), now()).ok_or_else(|| {

@@ -107,7 +107,7 @@ async fn copied(admin: &Admin, under_way: &[Reassignment]) -> String {
 pub(crate) struct Copy {
     /// Bytes that the new replicas have.
     pub(crate) bytes: u64,
-    /// Bytes that they will have: as many as the largest replica, each.
+    /// Their expected total size: that of the largest replica for each.
     pub(crate) bytes_all: u64,
 }
 

@@ -32,7 +32,7 @@ impl NewPartitions {
             return;
         }
         let answer = self.cluster.metadata(self.topics.as_deref()).await;
-        // Without any partition the consumer is waiting for its topic, and a person for the first record.
+        // Without any partition, the consumer is still waiting for its topic, and the user for the first record.
         self.next_request = Instant::now() + if self.known.is_empty() { Duration::ZERO } else { INTERVAL };
         // The consumer deals with brokers that are down; a later request finds the partitions.
         let Ok(answer) = answer else { return };

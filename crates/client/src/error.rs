@@ -78,7 +78,7 @@ pub enum ClientError {
         timeout: Duration,
     },
     /// The client and the broker have no common version of the API.
-    #[error("{endpoint} serves no version of {api} that this client can speak")]
+    #[error("{endpoint} has no version of {api} that this client supports")]
     Unsupported { endpoint: Endpoint, api: ApiKey },
     /// A frame with an invalid length. The connection is closed.
     #[error("{endpoint} sent a malformed frame: {source}")]

@@ -32,7 +32,7 @@ pub(crate) struct PendingAcks {
     by_end: BTreeMap<(Offset, AppendId), PendingAppend>,
     /// By the deadline that applies now.
     by_deadline: BTreeSet<(Timestamp, Offset, AppendId)>,
-    /// This replica has its log up to here as safely as an acknowledgement promises.
+    /// Up to here, the local log is as durable as an acknowledgement requires.
     held_end: Offset,
 }
 

@@ -1,4 +1,4 @@
-//! `klamm perf`: a load generator that is light enough not to be what is measured.
+//! `klamm perf`: a load generator that is light enough not to be the bottleneck.
 //!
 //! Batches are encoded once and sent again and again. A closed loop keeps a number of requests under way; an open loop
 //! (`--rate`) sends by the clock and measures from when a request was *due*, so that a stall is seen by all requests

@@ -1,4 +1,4 @@
-//! The names of Kafka's exceptions, which scripts look for in what its tools print.
+//! The names of Kafka's exceptions, which scripts search for in the output of its tools.
 
 use klamm_client::{ApiError, ClientError};
 use klamm_protocol::ErrorCode;

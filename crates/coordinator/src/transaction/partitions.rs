@@ -37,7 +37,7 @@ impl TransactionShard {
         };
         let is_open = value.state == TransactionState::Ongoing;
         if is_open && partitions.is_subset(&value.partitions) {
-            // A leader that asks again for a partition says nothing about the client's connections.
+            // A leader's repeated request for a partition reveals nothing about the client's connections.
             if connection.is_some() {
                 self.note_add(id, connection, false);
             }

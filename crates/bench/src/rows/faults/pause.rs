@@ -118,7 +118,7 @@ async fn return_after(
         let of_system = ENTRIES.iter().zip(watched).filter(|(entry, _)| entry.system == *system);
         let of_system: Vec<&Watched> = of_system.map(|(_, watched)| watched).collect();
         for Watched { cluster, topic, .. } in &of_system {
-            wait_shown(cluster, topic, "who stands still is out of sync", |view| {
+            wait_shown(cluster, topic, "the paused node is out of sync", |view| {
                 view.partitions.iter().all(|partition| !has(partition, *victim))
             })
             .await?;
@@ -126,7 +126,7 @@ async fn return_after(
         let moment = Instant::now();
         run.bed.signal(*system, *victim, Signal::CONT)?;
         for Watched { cluster, topic, .. } in &of_system {
-            wait_shown(cluster, topic, "the resumed node in sync", |view| {
+            wait_shown(cluster, topic, "the resumed node is in sync", |view| {
                 view.partitions.iter().all(|partition| has(partition, *victim))
             })
             .await?;

@@ -156,7 +156,7 @@ pub(super) async fn run(args: &HealthArgs, stdout: &mut impl Write) -> Result<Ex
     }
 }
 
-/// A connection of its own each time: what is down now may have been up before.
+/// Use a new connection each time, since a broker may have gone down since the last check.
 async fn look(args: &HealthArgs) -> Result<HealthRow, Failure> {
     Ok(Seen::look(&args.connect.admin().await?).await?.classify(args.brokers))
 }

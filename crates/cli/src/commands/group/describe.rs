@@ -172,7 +172,7 @@ fn print_members(group: &GroupDescription, format: Format, stdout: &mut impl Wri
     Ok(columns.print(stdout)?)
 }
 
-/// A span of time as people read it: the largest unit that fits, to one decimal below ten.
+/// Formats a duration: the largest unit that fits, to one decimal below ten.
 pub(crate) fn duration(millis: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")];
     match units.into_iter().find(|(unit, _)| millis >= *unit) {

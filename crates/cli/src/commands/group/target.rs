@@ -105,7 +105,7 @@ fn found(bounds: &Bounds, at: &TopicPartition) -> Result<Option<Offset>, Failure
     }
 }
 
-/// Reads `2026-05-31T13:00:00.000`, with `Z`, `+02:00` or nothing (UTC) behind it.
+/// Reads `2026-05-31T13:00:00.000`, with `Z`, `+02:00` or no suffix (UTC).
 fn parse_time(text: &str) -> Result<Timestamp, String> {
     read_time(text)
         .ok_or_else(|| format!("`{text}` is not a time; use 2026-05-31T13:00:00.000 or 2026-05-31T13:00:00Z"))

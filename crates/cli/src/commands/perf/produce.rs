@@ -128,7 +128,7 @@ impl Chance {
         (self.state >> 33) % n.max(1)
     }
 
-    /// Lines of JSON as applications log them, with about as much for a codec to find.
+    /// Lines of JSON as applications log them, and about as compressible.
     pub(super) fn text(&mut self, len: usize) -> Vec<u8> {
         const PATHS: [&str; 6] = ["/cart", "/search", "/login", "/orders/items", "/account", "/help/contact"];
         const AGENTS: [&str; 4] = ["Firefox/143.0", "Chrome/141.0.7390", "Safari/26.0", "curl/8.16"];
@@ -160,7 +160,7 @@ pub(super) fn run(args: &ProduceArgs, stdout: &mut impl Write) -> Result<Exit, F
         let clusters = (1..args.connections).map(|_| cluster.apart());
         for cluster in clusters.chain([cluster.clone()]) {
             for at in &partitions {
-                // One after the other, before the clock runs: a broker need not take many connections at once.
+                // Connect one at a time, before the measurement: a broker may not accept many connections at once.
                 cluster.leader(at).await?;
                 places.push((cluster.clone(), at.clone()));
             }
@@ -223,7 +223,7 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    /// Sends one batch and counts what comes of it. Fails only for what will not pass.
+    /// Sends one batch and records the result. Fails only on a permanent error.
     pub(super) async fn send(&self, due: Due, batch: &Encoded) -> Result<(), Failure> {
         match self.try_send(batch).await {
             Ok(()) => {

@@ -100,7 +100,7 @@ impl Reading {
         } else {
             resolve(cluster, partitions, Place::End, self.isolation).await?
         };
-        // Records that retention deletes while they are awaited are no reason to end.
+        // Continue if retention deletes the records before they are read.
         let reset = if self.follow { Reset::Earliest } else { Reset::Error };
         let options = ConsumerOptions { isolation: self.isolation, reset, ..ConsumerOptions::default() };
         let mut consumer = Consumer::new(cluster, options);

@@ -222,7 +222,7 @@ fn print(out: &mut impl Write, described: &Described, lags: &FollowerLags) -> st
     writeln!(out)
 }
 
-/// How many partitions there are, how many of them ail, and the topic's own settings.
+/// The number of partitions, how many are unhealthy, and the topic's own settings.
 fn summary(described: &Described) -> String {
     let partitions = &described.topic.partitions;
     let count = |ails: &dyn Fn(&PartitionDescription) -> bool| partitions.iter().filter(|p| ails(p)).count();
@@ -247,7 +247,7 @@ fn summary(described: &Described) -> String {
     parts.join(", ")
 }
 
-/// The followers that lack something: `3: 1200 records, 4.5 s`; a hyphen if none does.
+/// The followers that lag: `3: 1200 records, 4.5 s`; a hyphen if none does.
 fn lag_text(lag: Option<&[FollowerLag]>) -> String {
     let Some(followers) = lag else { return "?".to_owned() };
     let behind = followers.iter().filter_map(|follower| {

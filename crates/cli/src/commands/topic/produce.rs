@@ -119,7 +119,7 @@ impl Partitioner {
     }
 }
 
-/// Reads standard input on a thread of its own: it may have nothing for hours, while records are acknowledged.
+/// Reads standard input on its own thread: the read may block for hours while acknowledgements arrive.
 pub(crate) fn lines_of_stdin(end: Vec<u8>) -> mpsc::Receiver<io::Result<Vec<u8>>> {
     let (sender, lines) = mpsc::channel(LINES_MAX);
     std::thread::spawn(move || {
@@ -199,7 +199,7 @@ pub(super) async fn run(args: &ProduceArgs, stdout: &mut impl Write) -> Result<E
                             under_way.push_back(async move { (number, at, delivery.wait().await) });
                         }
                         Ok(None) => {}
-                        // Deliver all earlier records first, so that the user can go on from this line.
+                        // Deliver all earlier records first, so that the user can resume from this line.
                         Err(failure) => (is_open, stopped) = (false, Some(failure)),
                     }
                 }

@@ -16,7 +16,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs};
 
-/// If so many transactions in a row end while they are looked up, none holds the partition back.
+/// If this many transactions in a row end during their lookup, none holds the partition back.
 const ATTEMPTS: usize = 5;
 
 /// Which partition to look at.

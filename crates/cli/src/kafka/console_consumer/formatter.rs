@@ -48,7 +48,7 @@ impl Kind {
         }
     }
 
-    /// Bytes of another length than the number has are printed as they are.
+    /// Bytes of the wrong length for the number are printed unchanged.
     fn print(self, out: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
         let number = match self {
             Self::Text => None,

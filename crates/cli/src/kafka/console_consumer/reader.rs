@@ -1,4 +1,4 @@
-//! Where the records come from: partitions that were named, or those that a group gives.
+//! Where the records come from: explicit partitions, or a group's assignment.
 
 use std::time::Duration;
 

@@ -78,7 +78,7 @@ impl GroupShard {
         let group = match self.consumer_group(&id) {
             Some(group) => group.clone(),
             None if joins => ConsumerGroup::default(),
-            // The group was downgraded while the member was silent. This error makes the member rejoin.
+            // The group was downgraded since the member's last heartbeat. This error makes the member rejoin.
             None if self.classic_group(&id).is_some() => return Err(unknown_member(&request.member_id)),
             None => return Err(not_found(&id)),
         };
