@@ -57,7 +57,7 @@ impl Pki {
         pki.issue("expired", ca, |params| params.not_after = date_time_ymd(2020, 1, 1));
         pki.issue("future", ca, |params| params.not_before = date_time_ymd(2999, 1, 1));
         pki.issue("server-only", ca, |params| {
-            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]
+            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         });
         pki.issue("revoked", ca, |params| params.serial_number = Some(REVOKED.into()));
         let key = URL_SAFE_NO_PAD.encode(pki.token_key.public_key_raw());
