@@ -87,7 +87,7 @@ pub(super) fn decide(
     // failed voter that it replaces.
     let stranger = membership.is_some_and(|membership| !membership.voter_ids().any(|voter| voter == this));
     if stranger && membership.is_some_and(|membership| is_known_by_majority(membership, others)) {
-        return Decision::Join;
+        return unheard_founders(this, founders, others).map_or(Decision::Join, Decision::Ask);
     }
     if !silent.is_empty() {
         return Decision::Ask(silent);
@@ -102,6 +102,20 @@ pub(super) fn decide(
         until: others.values().filter_map(|memory| memory.last).max(),
         vote: newest_vote(this, others),
     }
+}
+
+/// The other founders that have not responded, if this node is a founder and no majority of them has. A quorum that does
+/// not list a founder may have been created next to the real one, and must not be chosen because it responds first.
+fn unheard_founders(
+    this: u64,
+    founders: &BTreeMap<u64, ControllerNode>,
+    others: &BTreeMap<u64, VoterMemory>,
+) -> Option<BTreeMap<u64, ControllerNode>> {
+    let mut unheard = founders.clone();
+    unheard.remove(&this)?;
+    let count = unheard.len();
+    unheard.retain(|id, _| !others.contains_key(id));
+    (!unheard.is_empty() && unheard.len() * 2 >= count).then_some(unheard)
 }
 
 /// The quorum that a majority of the founders belongs to, which is then the quorum of this node. Founders without

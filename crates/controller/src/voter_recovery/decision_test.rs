@@ -124,6 +124,14 @@ fn the_voters_are_those_of_the_newest_log() {
 }
 
 #[test]
+fn a_founder_does_not_join_a_quorum_without_it_on_the_word_of_one_node() {
+    let alone = follower(1, 1, 3, &[1]);
+    assert_eq!(of_blank(3, &[(1, alone.clone())]), Decision::Ask(founders(&[2])));
+    assert_eq!(of_blank(3, &[(1, alone.clone()), (2, alone.clone())]), Decision::Join);
+    assert_eq!(of_blank(4, &[(1, alone)]), Decision::Join, "it is no founder");
+}
+
+#[test]
 fn a_log_that_was_cut_is_held_against_the_others() {
     let own = follower(3, 1, 5, &[1, 2, 3]);
     let others = |memories: &[(u64, VoterMemory)]| memories.iter().cloned().collect::<BTreeMap<_, _>>();
