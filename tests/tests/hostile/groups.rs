@@ -29,6 +29,9 @@ const TOO_LARGE: usize = 2 << 20;
 pub(crate) async fn send_all(bed: &mut Bed) {
     wait_for_coordinator(bed).await;
     large_subscriptions(bed).await;
+    // Checks their memory separately: the later cases leave tens of megabytes of valid state.
+    bed.restart().await;
+    wait_for_coordinator(bed).await;
     invalid_assignments(bed).await;
     unknown_members(bed).await;
     consumer_groups(bed).await;
