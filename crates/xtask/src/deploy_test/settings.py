@@ -5,7 +5,9 @@ usage: settings.py DIRECTORY FILE...
 Each file is a compose file or holds Kubernetes manifests. DIRECTORY has a `klamm` that only checks its settings.
 """
 
+import os
 import re
+import secrets
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -46,7 +48,22 @@ def nodes(compose: dict[str, Any]) -> Iterator[Node]:
             yield ["klamm", "server"], defaults
 
 
+def image_variables() -> dict[str, str]:
+    """The variables for the server that the image sets."""
+    with open("deploy/Dockerfile", encoding="utf-8") as text:
+        return dict(re.findall(r"^ENV (KLAMM_\w+)=(\S+)$", text.read(), re.MULTILINE))
+
+
+def write_secret(directory: str) -> str:
+    """Writes a file in place of the cluster secret that the compose file generates, and returns its path."""
+    path = os.path.join(directory, "secret")
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
+        file.write(secrets.token_hex(32))
+    return path
+
+
 def main(directory: str, *files: str) -> None:
+    secret = write_secret(directory)
     for file in files:
         with open(file, encoding="utf-8") as text:
             documents = list(yaml.safe_load_all(text))
@@ -54,7 +71,9 @@ def main(directory: str, *files: str) -> None:
         found += [node for document in documents if "services" in document for node in nodes(document)]
         said = []
         for command, variables in found:
-            environment = {"PATH": f"{directory}:/usr/bin:/bin", **variables}
+            environment = {"PATH": f"{directory}:/usr/bin:/bin", **image_variables(), **variables}
+            if "KAFKA_KLAMM_NODE_SECRET_FILE" in environment:
+                environment["KAFKA_KLAMM_NODE_SECRET_FILE"] = secret
             checked = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
             if checked.returncode != 0 or "warn" in checked.stderr.lower():
                 sys.exit(f"{file}: {checked.stdout}{checked.stderr}")
