@@ -240,15 +240,15 @@ mod tests {
     #[test]
     fn a_cluster_is_found_again_with_its_ports() {
         let dir = tempfile::tempdir().unwrap();
-        let first = Layout::plan(&args(dir.path(), Some(2), 30_000)).unwrap();
-        let again = Layout::plan(&args(dir.path(), None, 40_000)).unwrap();
+        let first = Layout::plan(&args(dir.path(), Some(2), 28_000)).unwrap();
+        let again = Layout::plan(&args(dir.path(), None, 28_100)).unwrap();
         let fixed = |layout: &Layout| {
             layout.nodes.iter().map(|node| (node.controller_port, node.admin_port)).collect::<Vec<_>>()
         };
         assert_eq!(fixed(&first), fixed(&again));
         assert_eq!(first.cluster_id, again.cluster_id);
-        assert!(again.nodes[0].client_port >= 40_000);
-        let other = Layout::plan(&args(dir.path(), Some(3), 30_000)).unwrap_err();
+        assert!(again.nodes[0].client_port >= 28_100);
+        let other = Layout::plan(&args(dir.path(), Some(3), 28_000)).unwrap_err();
         assert!(matches!(other, LayoutError::OtherSize { has: 2, .. }), "{other}");
     }
 
@@ -267,10 +267,10 @@ mod tests {
     #[test]
     fn a_taken_controller_port_is_reported() {
         let dir = tempfile::tempdir().unwrap();
-        let layout = Layout::plan(&args(dir.path(), Some(1), 31_000)).unwrap();
+        let layout = Layout::plan(&args(dir.path(), Some(1), 28_200)).unwrap();
         let port = layout.nodes[0].controller_port;
         let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
-        let refused = Layout::plan(&args(dir.path(), None, 31_000)).unwrap_err();
+        let refused = Layout::plan(&args(dir.path(), None, 28_200)).unwrap_err();
         assert!(matches!(refused, LayoutError::PortTaken { node: 1, .. }), "{refused}");
     }
 
@@ -278,16 +278,16 @@ mod tests {
     fn a_damaged_file_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(CLUSTER_FILE), "cluster.id=x\ncontroller.ports=1,a\n").unwrap();
-        let refused = Layout::plan(&args(dir.path(), None, 31_000)).unwrap_err();
+        let refused = Layout::plan(&args(dir.path(), None, 28_200)).unwrap_err();
         assert!(matches!(refused, LayoutError::Damaged { .. }), "{refused}");
     }
 
     #[test]
     fn metrics_take_another_port_only_where_theirs_is_taken() {
         let dir = tempfile::tempdir().unwrap();
-        let first = Layout::plan(&args(dir.path(), Some(2), 32_000)).unwrap();
+        let first = Layout::plan(&args(dir.path(), Some(2), 28_300)).unwrap();
         let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, first.nodes[0].admin_port)).unwrap();
-        let again = Layout::plan(&args(dir.path(), None, 32_000)).unwrap();
+        let again = Layout::plan(&args(dir.path(), None, 28_300)).unwrap();
         assert_ne!(first.nodes[0].admin_port, again.nodes[0].admin_port);
         assert_eq!(first.nodes[1].admin_port, again.nodes[1].admin_port);
     }
@@ -295,9 +295,9 @@ mod tests {
     #[test]
     fn a_cluster_of_before_has_no_ports_for_metrics_yet() {
         let dir = tempfile::tempdir().unwrap();
-        fs::write(dir.path().join(CLUSTER_FILE), "cluster.id=x\ncontroller.ports=33992,33993\n").unwrap();
-        let first = Layout::plan(&args(dir.path(), None, 33_000)).unwrap();
-        let again = Layout::plan(&args(dir.path(), None, 33_000)).unwrap();
+        fs::write(dir.path().join(CLUSTER_FILE), "cluster.id=x\ncontroller.ports=29492,29493\n").unwrap();
+        let first = Layout::plan(&args(dir.path(), None, 28_400)).unwrap();
+        let again = Layout::plan(&args(dir.path(), None, 28_400)).unwrap();
         assert_eq!(first.nodes[1].admin_port, again.nodes[1].admin_port);
     }
 
@@ -306,10 +306,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for name in ["Tom's files", "with space", "Größe"] {
             let data = dir.path().join(name);
-            Layout::plan(&args(&data, Some(1), 34_000)).unwrap_or_else(|error| panic!("{name}: {error}"));
+            Layout::plan(&args(&data, Some(1), 28_500)).unwrap_or_else(|error| panic!("{name}: {error}"));
         }
         for name in ["a,b", "a, b"] {
-            let refused = Layout::plan(&args(&dir.path().join(name), Some(1), 34_000)).unwrap_err();
+            let refused = Layout::plan(&args(&dir.path().join(name), Some(1), 28_500)).unwrap_err();
             assert!(matches!(&refused, LayoutError::Settings { .. }), "{refused}");
             assert!(refused.to_string().contains("give another --data"), "{refused}");
         }
@@ -319,7 +319,7 @@ mod tests {
     fn settings_for_all_nodes_are_checked_before_any_starts() {
         let dir = tempfile::tempdir().unwrap();
         let plan = |set: &str| {
-            Layout::plan(&DevArgs { set: vec![set.to_owned()], ..args(dir.path(), Some(1), 35_000) })
+            Layout::plan(&DevArgs { set: vec![set.to_owned()], ..args(dir.path(), Some(1), 28_600) })
         };
         let layout = plan("num.partitions=7").unwrap();
         let written = fs::read_to_string(&layout.nodes[0].properties).unwrap();
