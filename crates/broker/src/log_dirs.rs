@@ -200,6 +200,12 @@ fn log_report(report: &StartReport) {
                 tracing::error!(dir = %dir.path.display(), %error, "log directory is offline");
             }
             Ok(content) => {
+                if content.journal.is_damaged {
+                    tracing::error!(
+                        dir = %dir.path.display(),
+                        "the journal was damaged: logs in this directory may lack their last records"
+                    );
+                }
                 for log in &content.logs {
                     if let Err(error) = &log.result {
                         tracing::error!(partition = %log.partition, %error, "cannot open log");
@@ -249,7 +255,7 @@ fn recovery_verdict(report: &StartReport) -> RecoveryVerdict {
         let content = dir.result.as_ref().ok();
         content.is_some_and(|content| {
             let mut logs = content.logs.iter().map(|log| log.result.as_ref());
-            logs.all(|log| log.is_ok_and(|report| report.damage.is_empty()))
+            !content.journal.is_damaged && logs.all(|log| log.is_ok_and(|report| report.damage.is_empty()))
         })
     };
     match !report.lacks_dir && report.dirs.iter().all(can_serve_all) {

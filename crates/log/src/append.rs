@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::io::IoSlice;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use klamm_record::{
@@ -11,14 +10,14 @@ use klamm_record::{
 use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, mutant};
 
 use crate::config::LogConfig;
-use crate::error::{AppendError, ProducerError, StorageError};
+use crate::error::{AppendError, ProducerError};
 use crate::index::AbortedTxn;
 use crate::indexing::index_batch;
-use crate::log::{ActiveSegment, Log, Writer};
+use crate::log::Log;
 use crate::offsets::Offsets;
-use crate::producers::{BatchMetadata, SequenceCheck, TransactionGuard};
+use crate::producers::{BatchMetadata, Producers, SequenceCheck, TransactionGuard};
 use crate::ready::{Assigned, Place, Ready, marker_of};
-use crate::segment::Segment;
+use crate::writer::LogWriter;
 
 /// The most bytes that a client's compressed batch may become.
 const DECOMPRESSED_BYTES_MAX: u64 = 1 << 30;
@@ -141,28 +140,9 @@ impl Log {
         records: &[u8],
         epoch: LeaderEpoch,
     ) -> Result<AppendInfo, AppendError> {
-        let PreparedAppend { converted, max_timestamps, timestamp_type, origin, now, first_sequence } =
-            prepared;
-        let records = converted.as_deref().unwrap_or(records);
         let mut writer = self.writer();
         self.check_online()?;
-        if let Some(latest) = self.latest_epoch().filter(|latest| epoch < *latest) {
-            return Err(AppendError::EpochWentBack { epoch, latest });
-        }
-        if let Some(duplicate) = self.check_producers(&mut writer, records, origin, first_sequence)? {
-            return Ok(duplicate);
-        }
-        let append_time = match timestamp_type {
-            TimestampType::LogAppendTime => now,
-            TimestampType::CreateTime => Timestamp::NONE,
-        };
-        let first_offset = self.log_end_offset();
-        let assigned = Assigned::new(records, Place { first_offset, epoch, append_time }, &max_timestamps)?;
-        let Some(last_offset) = assigned.ready.last().map(|last| last.header.last_offset()) else {
-            return Err(AppendError::Empty);
-        };
-        self.write(&mut writer, &mut assigned.slices(), &assigned.ready, now)?;
-        Ok(AppendInfo { first_offset, last_offset, append_time, duplicate: None })
+        writer.append_prepared(prepared, records, epoch)
     }
 
     /// Appends batches that the leader sent, with the offsets and epochs they have. Gaps between offsets are legal
@@ -182,11 +162,11 @@ impl Log {
         let (first_offset, last_offset) = (first.header.base_offset(), last.header.last_offset());
         let mut writer = self.writer();
         self.check_online()?;
-        self.check_continues(&ready)?;
-        self.write(&mut writer, &mut [IoSlice::new(records)], &ready, now)?;
+        writer.check_continues(&ready)?;
+        writer.write(&mut [IoSlice::new(records)], &ready, now)?;
         // The bug: knows only the producers that this replica itself has served (Redpanda #3039).
         if mutant!("B32") {
-            writer.producers.clear();
+            writer.state.producers.clear();
         }
         Ok(AppendInfo { first_offset, last_offset, append_time: Timestamp::NONE, duplicate: None })
     }
@@ -202,7 +182,7 @@ impl Log {
         producer: ProducerId,
         epoch: ProducerEpoch,
     ) -> Result<Option<TransactionGuard>, ProducerError> {
-        self.writer().producers.begin_transaction(producer, epoch)
+        self.writer().state.producers.begin_transaction(producer, epoch)
     }
 
     fn check_online(&self) -> Result<(), AppendError> {
@@ -216,11 +196,40 @@ impl Log {
             false => Ok(()),
         }
     }
+}
+
+impl LogWriter<'_> {
+    fn append_prepared(
+        &mut self,
+        prepared: PreparedAppend,
+        records: &[u8],
+        epoch: LeaderEpoch,
+    ) -> Result<AppendInfo, AppendError> {
+        let PreparedAppend { converted, max_timestamps, timestamp_type, origin, now, first_sequence } =
+            prepared;
+        let records = converted.as_deref().unwrap_or(records);
+        if let Some(latest) = self.latest_epoch().filter(|latest| epoch < *latest) {
+            return Err(AppendError::EpochWentBack { epoch, latest });
+        }
+        if let Some(duplicate) = self.check_producers(records, origin, first_sequence)? {
+            return Ok(duplicate);
+        }
+        let append_time = match timestamp_type {
+            TimestampType::LogAppendTime => now,
+            TimestampType::CreateTime => Timestamp::NONE,
+        };
+        let first_offset = self.log_end_offset();
+        let assigned = Assigned::new(records, Place { first_offset, epoch, append_time }, &max_timestamps)?;
+        let Some(last_offset) = assigned.ready.last().map(|last| last.header.last_offset()) else {
+            return Err(AppendError::Empty);
+        };
+        self.write(&mut assigned.slices(), &assigned.ready, now)?;
+        Ok(AppendInfo { first_offset, last_offset, append_time, duplicate: None })
+    }
 
     /// Checks the records against the state of their producers. `Some` if they are in the log already.
     fn check_producers(
-        &self,
-        writer: &mut Writer,
+        &mut self,
         records: &[u8],
         origin: AppendOrigin,
         first_sequence: Option<i32>,
@@ -229,14 +238,14 @@ impl Log {
             let batch = batch?;
             if let Some(marker) = marker_of(&batch)? {
                 let bumps_epoch = origin == AppendOrigin::EndOfTransaction;
-                writer.producers.check_marker(batch.header(), &marker, bumps_epoch)?;
+                self.state.producers.check_marker(batch.header(), &marker, bumps_epoch)?;
             } else if !origin.is_client() {
-                writer.producers.check_epoch(batch.header())?;
+                self.state.producers.check_epoch(batch.header())?;
             } else {
-                let found = match writer.producers.check(batch.header(), first_sequence)? {
+                let found = match self.state.producers.check(batch.header(), first_sequence)? {
                     SequenceCheck::New => {
                         if let AppendOrigin::Transaction(guard) = origin {
-                            writer.producers.check_transaction(batch.header(), guard)?;
+                            self.state.producers.check_transaction(batch.header(), guard)?;
                         }
                         continue;
                     }
@@ -289,78 +298,39 @@ impl Log {
 
     /// Writes batches that have their offsets, and only then makes them visible to readers. `records` are their bytes.
     fn write(
-        &self,
-        writer: &mut Writer,
+        &mut self,
         records: &mut [IoSlice<'_>],
         ready: &[Ready],
         now: Timestamp,
     ) -> Result<(), AppendError> {
         let Some(last) = ready.last() else { return Err(AppendError::Empty) };
         let bytes = ready.iter().map(|batch| batch.header.size() as u64).sum();
-        self.dir.log_dir.take_room(bytes).map_err(|error| self.refuse_write(error))?;
-        self.maybe_roll(writer, bytes, ready, now)?;
+        self.dir.log_dir.take_room(bytes).map_err(|error| self.write_error(error))?;
+        self.maybe_roll(bytes, ready, now)?;
         let active = self.active_segment();
         if let Err(error) = active.write(records) {
-            return Err(self.refuse_write(error));
+            return Err(self.write_error(error));
         }
         let interval = u64::from(self.config().index_interval_bytes);
         let mut position = active.size();
         for Ready { header, marker } in ready {
-            self.index_batch(&active, &mut writer.active, header, position, interval)?;
-            self.note_epoch_of_batch(writer, header.leader_epoch(), header.base_offset());
-            if let Some(aborted) = note_producer(writer, header, marker.as_ref()) {
-                self.index_aborted(&active, aborted)?;
+            let indexed = index_batch(&active, &mut self.state.active, header, position, interval);
+            self.tolerate_full(indexed)?;
+            self.note_epoch_of_batch(header.leader_epoch(), header.base_offset());
+            if let Some(aborted) = note_producer(&mut self.state.producers, header, marker.as_ref()) {
+                self.tolerate_full(active.txns.append(aborted))?;
             }
             position += header.size() as u64;
         }
-        active.set_max_timestamp(writer.active.max_timestamp);
+        active.set_max_timestamp(self.state.active.max_timestamp);
         active.publish_size(position);
-        writer.bytes_since_checkpoint += bytes;
-        self.publish_first_unstable(writer);
+        self.state.bytes_since_checkpoint += bytes;
+        self.publish_first_unstable();
         self.remember_log_end(last.header.next_offset(), &active, position);
         self.offsets.last_append.store(now.0, Ordering::Relaxed);
         Offsets::store(&self.offsets.log_end, last.header.next_offset());
         self.check_invariants();
         Ok(())
-    }
-
-    /// A full disk fails only this append; any other write error takes the directory out of service.
-    pub(crate) fn refuse_write(&self, error: StorageError) -> AppendError {
-        if error.verb != "truncate" && error.is_full() {
-            return AppendError::Full(error);
-        }
-        AppendError::Storage(self.dir.log_dir.fail(error))
-    }
-
-    pub(crate) fn active_segment(&self) -> Arc<Segment> {
-        let segments = self.segments();
-        Arc::clone(&segments[segments.len() - 1])
-    }
-
-    /// Adds index entries for a batch at `position`, once `interval` bytes have passed since the last.
-    fn index_batch(
-        &self,
-        segment: &Segment,
-        active: &mut ActiveSegment,
-        header: &BatchHeader,
-        position: u64,
-        interval: u64,
-    ) -> Result<(), AppendError> {
-        let result = index_batch(segment, active, header, position, interval);
-        self.tolerate_full(result)
-    }
-
-    fn index_aborted(&self, segment: &Segment, aborted: AbortedTxn) -> Result<(), AppendError> {
-        self.tolerate_full(segment.txns.append(aborted))
-    }
-
-    /// If the disk has no space for an index, it stays in memory and is written later.
-    pub(crate) fn tolerate_full(&self, result: Result<(), StorageError>) -> Result<(), AppendError> {
-        match result {
-            Err(error) if error.is_full() => Ok(()),
-            Err(error) => Err(AppendError::Storage(self.dir.log_dir.fail(error))),
-            Ok(()) => Ok(()),
-        }
     }
 }
 
@@ -431,16 +401,16 @@ fn validation_options(config: &LogConfig, origin: AppendOrigin, now: Timestamp) 
 }
 
 /// Updates the producer state with a batch. Returns the transaction that it aborts.
-pub(crate) fn note_producer(
-    writer: &mut Writer,
+fn note_producer(
+    producers: &mut Producers,
     header: &BatchHeader,
     marker: Option<&EndTxnMarker>,
 ) -> Option<AbortedTxn> {
     match marker {
-        Some(marker) => writer.producers.on_marker(header, marker),
+        Some(marker) => producers.on_marker(header, marker),
         None => {
             if !header.attributes().is_control() {
-                writer.producers.on_batch(header);
+                producers.on_batch(header);
             }
             None
         }

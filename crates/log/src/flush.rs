@@ -2,200 +2,49 @@
 //!
 //! Appending and flushing are separate. A flush reads the log end, syncs every file with bytes below it, and then
 //! publishes that end as the *flushed end offset*. Before that it also syncs the names of new files, the leader
-//! epochs, and the producer snapshots at segment starts.
+//! epochs, and the producer snapshots at segment starts. Small flushes without such work may use the journal instead
+//! ([`group_flush`](crate::group_flush)).
 
+use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset, Timestamp, mutant};
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use klamm_types::{Offset, Timestamp, mutant};
 
 use crate::checkpoint::{LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, render_topic_id, write_epochs};
 use crate::error::{Describe as _, LogError};
+use crate::flush_state::{FlushListener, FlushState, FlushedTail, Unflushed};
 use crate::fs::{put_file, write_file};
+use crate::journal::Journal;
 use crate::log::Log;
 use crate::names::{FileKind, segment_file_name};
 use crate::offsets::Offsets;
+use crate::reader::LogReader;
 use crate::segment::Segment;
-
-/// What a flush must do besides syncing the active segment.
-#[derive(Debug, Default)]
-pub(crate) struct Unflushed {
-    /// Segments that were sealed since the last flush.
-    pub(crate) sealed: Vec<Arc<Segment>>,
-    /// Producer snapshots at segment starts, not written yet.
-    pub(crate) snapshots: Vec<(Offset, Arc<[u8]>)>,
-    /// The leader epochs changed since they were last written.
-    pub(crate) epochs_changed: bool,
-    /// The log is new: its directory and its topic id are not durable yet.
-    pub(crate) created: bool,
-}
-
-impl Unflushed {
-    /// Adds a snapshot to be written, in place of one of the same offset that could not be.
-    pub(crate) fn add_snapshot(&mut self, offset: Offset, bytes: Arc<[u8]>) {
-        self.snapshots.retain(|(known, _)| *known != offset);
-        self.snapshots.push((offset, bytes));
-    }
-
-    fn is_empty(&self) -> bool {
-        self.is_blank() && !self.created
-    }
-
-    /// Whether there is nothing to do but to make the log's existence durable.
-    pub(crate) fn is_blank(&self) -> bool {
-        self.sealed.is_empty() && self.snapshots.is_empty() && !self.epochs_changed
-    }
-}
-
-/// The part of a log that flushing works on.
-#[derive(Debug)]
-pub(crate) struct FlushState {
-    /// Held throughout a flush or a truncation, which exclude each other. Taken after the writer's lock, never before
-    /// it.
-    running: Mutex<()>,
-    unflushed: Mutex<Unflushed>,
-    flushed: Condvar,
-    /// The newest leader epoch in the file; -1 if there is none. Changes only under `running`.
-    stored_epoch: AtomicI32,
-    /// A flush was requested and has not started.
-    requested: AtomicBool,
-    /// A deferred flush was requested and has not been passed on.
-    soon: AtomicBool,
-    /// A background task was requested and has not started.
-    chore_requested: AtomicBool,
-    listener: Mutex<Option<FlushListener>>,
-}
-
-/// Called with the flushed end offset each time it has advanced.
-#[derive(Clone)]
-pub struct FlushListener(pub Arc<dyn Fn(Offset) + Send + Sync>);
-
-impl std::fmt::Debug for FlushListener {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("FlushListener")
-    }
-}
-
-impl FlushState {
-    /// The state of a log whose file has these epochs.
-    pub(crate) fn new(stored: &LeaderEpochCache) -> Self {
-        let state = Self {
-            running: Mutex::default(),
-            unflushed: Mutex::default(),
-            flushed: Condvar::new(),
-            stored_epoch: AtomicI32::default(),
-            requested: AtomicBool::default(),
-            soon: AtomicBool::default(),
-            chore_requested: AtomicBool::default(),
-            listener: Mutex::default(),
-        };
-        state.set_stored_epoch(stored);
-        state
-    }
-
-    /// The newest leader epoch that the file has, or may have after a crash.
-    pub(crate) fn stored_epoch(&self) -> LeaderEpoch {
-        LeaderEpoch(self.stored_epoch.load(Ordering::Acquire))
-    }
-
-    pub(crate) fn set_stored_epoch(&self, stored: &LeaderEpochCache) {
-        let newest = stored.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
-        self.stored_epoch.store(newest.0, Ordering::Release);
-    }
-
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Unflushed> {
-        self.unflushed.lock()
-    }
-
-    /// Marks a flush as requested. Returns whether it already was.
-    pub(crate) fn set_requested(&self) -> bool {
-        self.requested.swap(true, Ordering::AcqRel)
-    }
-
-    pub(crate) fn clear_requested(&self) {
-        self.requested.store(false, Ordering::Release);
-    }
-
-    /// Like [`set_requested`](Self::set_requested), for a deferred flush.
-    pub(crate) fn set_soon(&self) -> bool {
-        self.soon.swap(true, Ordering::AcqRel)
-    }
-
-    pub(crate) fn clear_soon(&self) {
-        self.soon.store(false, Ordering::Release);
-    }
-
-    pub(crate) fn set_chore_requested(&self) -> bool {
-        self.chore_requested.swap(true, Ordering::AcqRel)
-    }
-
-    pub(crate) fn clear_chore_requested(&self) {
-        self.chore_requested.store(false, Ordering::Release);
-    }
-
-    /// Keeps flushes out while the files are truncated.
-    pub(crate) fn exclude(&self) -> MutexGuard<'_, ()> {
-        self.running.lock()
-    }
-
-    /// Records a roll. `publish` makes the new segments visible, so that a flush sees either both changes or neither.
-    pub(crate) fn on_roll(
-        &self,
-        sealed: Option<Arc<Segment>>,
-        snapshot: (Offset, Arc<[u8]>),
-        publish: impl FnOnce(),
-    ) {
-        let mut unflushed = self.lock();
-        unflushed.sealed.extend(sealed);
-        unflushed.add_snapshot(snapshot.0, snapshot.1);
-        publish();
-    }
-}
+use crate::writer::LogWriter;
 
 impl Log {
-    /// Makes everything appended before this call durable and returns the flushed end offset.
+    /// Makes everything appended before this call durable in the log's own files, and returns the flushed end offset.
     ///
     /// # Errors
     /// The disk's errors; the directory is then out of service, and the flushed end offset has not moved.
     pub fn flush(&self) -> Result<Offset, LogError> {
         let before = self.flushed_end_offset();
-        let end = self.flush_quietly()?;
+        let end = self.flusher().flush()?;
         if end > before {
             self.notify_listener();
         }
         Ok(end)
     }
 
-    /// Like [`flush`](Self::flush), without calling the listener: for callers that hold the writer's lock.
-    pub(crate) fn flush_quietly(&self) -> Result<Offset, LogError> {
-        self.dir.log_dir.check()?;
-        let running = self.flush.exclude();
-        if self.dir.is_deleted() {
-            return Ok(self.flushed_end_offset());
-        }
-        let (end, work, active) = self.begin_flush();
-        if end <= self.flushed_end_offset() && work.is_empty() {
-            return Ok(self.flushed_end_offset());
-        }
-        if mutant!("B39") {
-            self.publish_flushed(end);
-        }
-        let postponed = match self.sync_all(&work, &active) {
-            Ok(postponed) => postponed,
-            Err(error) => return Err(self.give_back(work, error)),
-        };
-        self.dir.log_dir.check()?;
-        self.flush.lock().sealed.splice(..0, postponed);
-        self.publish_flushed(end);
-        drop(running);
-        Ok(end)
+    pub(crate) fn flusher(&self) -> LogFlusher<'_> {
+        LogFlusher { reader: self.reader(), flush: &self.flush }
     }
 
-    /// Asks the disk to start writing what a flush will have to wait for.
-    pub fn start_writeback(&self) {
-        self.active_segment().log().start_writeback();
+    /// Lets small flushes use `journal`, which must be that of the log's directory. Only the first call has an effect.
+    pub fn use_journal(&self, journal: &Arc<Journal>) {
+        self.flush.journal.get_or_init(|| Arc::clone(journal));
     }
 
     /// Waits at most `timeout` until the flushed end offset reaches `end`. Returns whether it has.
@@ -224,6 +73,88 @@ impl Log {
     pub(crate) fn wake_flush_waiters(&self) {
         let _unflushed = self.flush.lock();
         self.flush.flushed.notify_all();
+    }
+
+    /// Calls the listener with the flushed end offset. Must not be called with a lock of the log held.
+    pub(crate) fn notify_listener(&self) {
+        let listener = self.flush.listener.lock().clone();
+        if let Some(FlushListener(listener)) = listener {
+            listener(self.flushed_end_offset());
+        }
+    }
+}
+
+impl LogWriter<'_> {
+    pub(crate) fn flusher(&self) -> LogFlusher<'_> {
+        LogFlusher { reader: self.reader, flush: self.flush }
+    }
+}
+
+/// The steps of a flush. They never take the writer's lock, so the writer may run them too.
+pub(crate) struct LogFlusher<'a> {
+    reader: &'a LogReader,
+    flush: &'a FlushState,
+}
+
+impl Deref for LogFlusher<'_> {
+    type Target = LogReader;
+
+    fn deref(&self) -> &LogReader {
+        self.reader
+    }
+}
+
+impl LogFlusher<'_> {
+    /// Like [`Log::flush`], without calling the listener.
+    pub(crate) fn flush(&self) -> Result<Offset, LogError> {
+        self.dir.log_dir.check()?;
+        let running = self.flush.exclude();
+        if self.dir.is_deleted() {
+            return Ok(self.flushed_end_offset());
+        }
+        let (end, work, active) = self.begin_flush();
+        let is_synced = self.flush.tail.lock().is_none_or(|tail| tail.synced_bytes == tail.flushed_bytes);
+        if end <= self.flushed_end_offset() && work.is_empty() && is_synced {
+            return Ok(self.flushed_end_offset());
+        }
+        let size = active.size();
+        let tail = FlushedTail { base_offset: active.base_offset(), flushed_bytes: size, synced_bytes: size };
+        if mutant!("B39") {
+            self.publish_flushed(end, tail);
+        }
+        let postponed = match self.sync_all(&work, &active) {
+            Ok(postponed) => postponed,
+            Err(error) => return Err(self.give_back(work, error)),
+        };
+        self.dir.log_dir.check()?;
+        self.flush.lock().sealed.splice(..0, postponed);
+        self.publish_flushed(end, tail);
+        drop(running);
+        Ok(end)
+    }
+
+    /// Whether a flush has nothing to do.
+    pub(crate) fn is_flushed(&self) -> bool {
+        self.log_end_offset() <= self.flushed_end_offset() && self.flush.lock().is_empty()
+    }
+
+    /// What a flush through the journal would copy now: the active segment from the returned position on. Also returns
+    /// the state after that flush. `None` if the flush is too large for the journal, or must sync other files too.
+    pub(crate) fn journal_range(&self) -> Option<(Arc<Segment>, u64, FlushedTail)> {
+        let limits = self.flush.journal.get()?.limits();
+        let unflushed = self.flush.lock();
+        let active = self.active_segment();
+        // Read the size while no roll or new epoch can be recorded, so that it covers no batch that needs them.
+        let size = active.size();
+        // The name of the segment's file is durable once one of its records is.
+        let has_durable_name = self.flushed_end_offset() > active.base_offset();
+        if !unflushed.is_empty() || !has_durable_name || self.dir.is_deleted() {
+            return None;
+        }
+        let tail = self.flush.tail.lock().filter(|tail| tail.base_offset == active.base_offset())?;
+        let is_small = size.checked_sub(tail.flushed_bytes)? <= limits.flush_bytes_max
+            && size - tail.synced_bytes <= limits.unsynced_bytes_max;
+        is_small.then_some((active, tail.flushed_bytes, FlushedTail { flushed_bytes: size, ..tail }))
     }
 
     fn begin_flush(&self) -> (Offset, Unflushed, Arc<Segment>) {
@@ -294,20 +225,13 @@ impl Log {
         error
     }
 
-    fn publish_flushed(&self, end: Offset) {
+    pub(crate) fn publish_flushed(&self, end: Offset, tail: FlushedTail) {
         debug_assert!(end <= self.log_end_offset(), "INV9: flushed end {end} past the log end");
         let _unflushed = self.flush.lock();
+        *self.flush.tail.lock() = Some(tail);
         if end > self.flushed_end_offset() {
             Offsets::store(&self.offsets.flushed_end, end);
         }
         self.flush.flushed.notify_all();
-    }
-
-    /// Calls the listener with the flushed end offset. Must not be called with a lock of the log held.
-    pub(crate) fn notify_listener(&self) {
-        let listener = self.flush.listener.lock().clone();
-        if let Some(FlushListener(listener)) = listener {
-            listener(self.flushed_end_offset());
-        }
     }
 }

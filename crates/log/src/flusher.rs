@@ -1,8 +1,9 @@
 //! Group commit: a few threads that flush logs on request, and do other background work that waits for the disk.
 //!
-//! Two effects save syncs. Appends that arrive while their log is being flushed share its next flush. And different
-//! logs are synced in parallel, so that the file system commits them together: with 64 written files, 16 threads are
-//! 15 to 30 times faster than one.
+//! Three effects save syncs. Appends that arrive while their log is being flushed share its next flush. Small flushes
+//! of different logs share one sync of the directory's journal, on a thread of their own. And the other logs are synced
+//! in parallel, so that the file system commits them together: with 64 written files, 16 threads are 15 to 30 times
+//! faster than one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,8 +11,10 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use klamm_types::{DurationCounts, DurationHistogram};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use crate::group_flush::GroupFlush;
+use crate::journal::Journal;
 use crate::log::Log;
 
 /// How long a deferred flush waits for more appends. Without the pause, flushes of single small batches took a
@@ -25,6 +28,7 @@ pub struct Flusher {
     queue: FlushQueue,
     threads: Vec<JoinHandle<()>>,
     pacer: Option<JoinHandle<()>>,
+    journal_thread: Option<JoinHandle<()>>,
 }
 
 /// Accepts requests for flushes. Cheap to clone.
@@ -37,6 +41,8 @@ struct Shared {
     wake: Condvar,
     /// Wakes the thread that passes on deferred flushes.
     pace: Condvar,
+    /// Wakes the thread that writes the journal.
+    wake_journal: Condvar,
     durations: DurationHistogram,
 }
 
@@ -44,6 +50,11 @@ struct Shared {
 struct State {
     /// Flushes that a client waits for, in the order of requests; each log at most once.
     flushes: VecDeque<Arc<Log>>,
+    /// Such flushes that are small enough for the journal.
+    small_flushes: Vec<Arc<Log>>,
+    /// False without a journal, during its reset, and after its thread has ended.
+    uses_journal: bool,
+    journal_stopping: bool,
     /// Background work, done when there are no such flushes; each log at most once.
     chores: VecDeque<(Arc<Log>, Task)>,
     /// Deferred flushes; each log at most once.
@@ -64,12 +75,23 @@ pub(crate) enum Task {
 }
 
 impl Flusher {
-    /// Starts `threads` threads (at least one) under the given name.
+    /// Starts `threads` threads (at least one) under the given name. `journal` is that of the logs' directory.
     ///
     /// # Errors
     /// If a thread cannot be created.
-    pub fn start(name: &str, threads: usize) -> std::io::Result<Self> {
-        let mut flusher = Self { queue: FlushQueue(Arc::default()), threads: Vec::new(), pacer: None };
+    pub fn start(name: &str, threads: usize, journal: Option<&Arc<Journal>>) -> std::io::Result<Self> {
+        let mut flusher = Self {
+            queue: FlushQueue(Arc::default()),
+            threads: Vec::new(),
+            pacer: None,
+            journal_thread: None,
+        };
+        if let Some(journal) = journal.cloned() {
+            let queue = flusher.queue.clone();
+            let builder = std::thread::Builder::new().name(name.to_owned());
+            flusher.journal_thread = Some(builder.spawn(move || queue.run_journal(&journal))?);
+            flusher.queue.lock().uses_journal = true;
+        }
         let queue = flusher.queue.clone();
         let builder = std::thread::Builder::new().name(name.to_owned());
         flusher.pacer = Some(builder.spawn(move || queue.pass_on())?);
@@ -96,6 +118,9 @@ impl Drop for Flusher {
         self.queue.0.pace.notify_all();
         let pacer = self.pacer.take();
         let _ = pacer.map(JoinHandle::join);
+        self.queue.lock().journal_stopping = true;
+        self.queue.0.wake_journal.notify_all();
+        let _ = self.journal_thread.take().map(JoinHandle::join);
         self.queue.lock().stopping = true;
         self.queue.0.wake.notify_all();
         for thread in self.threads.drain(..) {
@@ -113,8 +138,17 @@ impl FlushQueue {
         if log.flush.set_requested() {
             return;
         }
-        self.lock().flushes.push_back(Arc::clone(log));
-        self.0.wake.notify_one();
+        let is_small = log.flusher().journal_range().is_some();
+        let mut state = self.lock();
+        if is_small && state.uses_journal {
+            state.small_flushes.push(Arc::clone(log));
+            drop(state);
+            self.0.wake_journal.notify_one();
+        } else {
+            state.flushes.push_back(Arc::clone(log));
+            drop(state);
+            self.0.wake.notify_one();
+        }
     }
 
     /// Like [`request`](Self::request), for appends whose durability no client waits for: the flush starts after 2 ms
@@ -140,14 +174,55 @@ impl FlushQueue {
                 return;
             }
             self.0.pace.wait_while_for(&mut state, |state| !state.pacer_stopping, SOON);
-            for log in std::mem::take(&mut state.soon) {
-                // A request after this point may be too late for this flush, so it must count as a new one.
-                log.flush.clear_soon();
-                if !log.flush.set_requested() {
-                    state.flushes.push_back(log);
-                    self.0.wake.notify_one();
+            let due = std::mem::take(&mut state.soon);
+            MutexGuard::unlocked(&mut state, || {
+                for log in due {
+                    // A request after this point may be too late for this flush, so it must count as a new one.
+                    log.flush.clear_soon();
+                    self.request(&log);
                 }
+            });
+        }
+    }
+
+    /// Flushes all waiting small flushes together, again and again.
+    fn run_journal(&self, journal: &Arc<Journal>) {
+        let mut group = GroupFlush::new(Arc::clone(journal));
+        while let Some(logs) = self.next_small_flushes() {
+            logs.iter().for_each(|log| log.flush.clear_requested());
+            // The directory's listener reports an error.
+            let Ok(left_over) = self.measured(|| group.flush(&logs)) else {
+                logs.iter().for_each(|log| log.wake_flush_waiters());
+                continue;
+            };
+            self.flush_directly(left_over.logs.into_iter().filter(|log| !log.flush.set_requested()));
+            if left_over.is_full {
+                let mut state = self.lock();
+                state.uses_journal = false;
+                let waiting = std::mem::take(&mut state.small_flushes);
+                drop(state);
+                self.flush_directly(waiting.into_iter());
+                // After an error the journal stays full, and the next flush tries again.
+                let _ = journal.reset();
+                self.lock().uses_journal = true;
             }
+        }
+    }
+
+    /// All waiting small flushes; `None` when there are none left and the flusher stops.
+    fn next_small_flushes(&self) -> Option<Vec<Arc<Log>>> {
+        let mut state = self.lock();
+        let idle = |state: &mut State| state.small_flushes.is_empty() && !state.journal_stopping;
+        self.0.wake_journal.wait_while(&mut state, idle);
+        state.uses_journal = !state.small_flushes.is_empty();
+        state.uses_journal.then(|| std::mem::take(&mut state.small_flushes))
+    }
+
+    /// Queues flushes, which are marked as requested, for the threads that sync the logs' own files.
+    fn flush_directly(&self, logs: impl Iterator<Item = Arc<Log>>) {
+        for log in logs {
+            self.lock().flushes.push_back(log);
+            self.0.wake.notify_one();
         }
     }
 
@@ -216,7 +291,7 @@ impl FlushQueue {
         }
     }
 
-    fn lock(&self) -> parking_lot::MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.0.state.lock()
     }
 }

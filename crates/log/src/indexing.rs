@@ -1,10 +1,11 @@
-//! Index entries for batches that were written.
+//! Keeps the indexes of a segment in step with its batches.
 
 use klamm_record::BatchHeader;
+use klamm_types::Offset;
 
+use crate::active_segment::ActiveSegment;
 use crate::error::StorageError;
 use crate::index::{OffsetEntry, TimeEntry};
-use crate::log::ActiveSegment;
 use crate::segment::Segment;
 
 /// Adds index entries for a batch at `position` if they are due, and updates the segment's statistics. Also used by
@@ -34,4 +35,14 @@ pub(crate) fn index_batch(
     }
     active.include(header);
     result
+}
+
+/// Drops the index entries that point at or past `position`, or to offsets at or past `end`.
+pub(crate) fn truncate_indexes(segment: &Segment, position: u64, end: Offset) -> Result<(), StorageError> {
+    let relative_end = end.0.saturating_sub(segment.base_offset().0);
+    segment.offsets.truncate_where(|e| {
+        u64::from(e.position) < position && i64::from(e.relative_offset) < relative_end
+    })?;
+    segment.times.truncate_where(|e| i64::from(e.relative_offset) < relative_end)?;
+    segment.txns.truncate_where(|txn| txn.last_offset < end)
 }

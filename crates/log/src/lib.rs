@@ -20,6 +20,7 @@ pub mod checkpoint;
 pub mod fs;
 pub mod inspect;
 
+mod active_segment;
 mod append;
 mod compaction;
 mod config;
@@ -27,14 +28,18 @@ mod dir;
 mod error;
 mod file_cache;
 mod flush;
+mod flush_state;
 mod flusher;
+mod group_flush;
 mod index;
 mod indexing;
+mod journal;
 mod log;
 mod maintenance;
 mod manager;
 mod names;
 mod offsets;
+mod parallel;
 mod producers;
 mod read;
 mod reader;
@@ -48,6 +53,7 @@ mod segment;
 mod sequence;
 mod time_lookup;
 mod truncate;
+mod writer;
 
 pub use append::{AppendInfo, AppendOrigin, Duplicate, PreparedAppend};
 pub use compaction::{
@@ -58,9 +64,11 @@ pub use config::*;
 pub use dir::{CLEANED_FILE, FailureListener, LOG_START_FILE, LogDir, RECOVERY_POINT_FILE};
 pub use error::{AppendError, DirOffline, LogError, ProducerError, ReadError, StorageError};
 pub use file_cache::FileCache;
-pub use flush::FlushListener;
+pub use flush_state::FlushListener;
 pub use flusher::{FlushQueue, Flusher};
+pub use group_flush::{GroupFlush, LeftOver};
 pub use index::{AbortedTxn, OffsetEntry, TimeEntry};
+pub use journal::{JOURNAL_FILE, Journal, JournalLimits, JournalReplay};
 pub use log::{Log, ProducerLimits};
 pub use manager::{
     DirContent, DirStart, HIGH_WATERMARK_FILE, LogManager, LogStart, METADATA_DIR, ManagerError,

@@ -4,19 +4,18 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use klamm_record::BatchHeader;
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset, ProducerId, Timestamp, TopicId};
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, RwLock};
 
+use crate::active_segment::ActiveSegment;
 use crate::config::LogConfig;
 use crate::dir::PartitionDir;
-use crate::error::StorageError;
-use crate::flush::FlushState;
-use crate::names::Ending;
+use crate::flush_state::FlushState;
 use crate::offsets::{DamagedRange, Offsets};
 use crate::producers::{ProducerEntry, Producers};
 use crate::reader::LogReader;
-use crate::segment::{MaxTimestamp, Segment};
+use crate::segment::Segment;
+use crate::writer::{LogWriter, WriterState};
 
 /// The log of one partition: one writer at a time, many readers.
 ///
@@ -41,14 +40,14 @@ use crate::segment::{MaxTimestamp, Segment};
 /// One lock serialises appends, truncations and other changes. Readers never take it, so that reads and writes do not
 /// block each other.
 ///
-/// A log dereferences to its [`LogReader`], which has all read-only methods.
+/// A log dereferences to its [`LogReader`], which has all read-only methods. Changes are made by its `LogWriter`.
 #[derive(Debug)]
 pub struct Log {
     reader: Arc<LogReader>,
     pub(crate) flush: FlushState,
     /// Segments are removed only if they are below the log start.
     keeps_all: AtomicBool,
-    pub(crate) writer: Mutex<Writer>,
+    writer: Mutex<WriterState>,
 }
 
 impl Deref for Log {
@@ -56,79 +55,6 @@ impl Deref for Log {
 
     fn deref(&self) -> &LogReader {
         &self.reader
-    }
-}
-
-/// The state of the writer. Locked by every change of the log.
-#[derive(Debug)]
-pub(crate) struct Writer {
-    pub(crate) producers: Producers,
-    pub(crate) active: ActiveSegment,
-    /// Segments that were renamed to `*.deleted`, and when they may be removed.
-    pub(crate) deleted: Vec<(Timestamp, Arc<Segment>)>,
-    /// Bytes appended since the last checkpoint.
-    pub(crate) bytes_since_checkpoint: u64,
-    /// Compaction has renamed files since the directory was last synced.
-    pub(crate) has_unsynced_swap: bool,
-    /// The offset of the newest producer snapshot file that does not belong to a segment's start.
-    pub(crate) stray_snapshot: Option<Offset>,
-    /// The newest leader epoch has no batch yet and is not in any file.
-    pub(crate) has_silent_epoch: bool,
-}
-
-impl Writer {
-    /// Takes the files of a segment out of the log: they are removed later, so that readers have time to finish. Another
-    /// segment of the same base offset may still wait for that.
-    pub(crate) fn delete_segment(
-        &mut self,
-        segment: &Arc<Segment>,
-        now: Timestamp,
-    ) -> Result<(), StorageError> {
-        let same = self.deleted.iter().filter(|(_, other)| other.base_offset() == segment.base_offset());
-        let newest = same.filter_map(|(_, other)| other.deletion_number()).max();
-        segment.rename(Ending::Deleted(newest.map_or(0, |number| number + 1)))?;
-        self.deleted.push((now, Arc::clone(segment)));
-        Ok(())
-    }
-}
-
-/// The writer's state of the active segment.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ActiveSegment {
-    pub(crate) bytes_since_index_entry: u64,
-    pub(crate) max_timestamp: MaxTimestamp,
-    /// The largest timestamp of the batches that compaction has left without records.
-    pub(crate) emptied: MaxTimestamp,
-    /// The newest timestamp that the time index has.
-    pub(crate) indexed_timestamp: Timestamp,
-    /// The first timestamp of the segment, from which `segment.ms` counts.
-    pub(crate) first_timestamp: Option<Timestamp>,
-    /// When the segment was made, from which `segment.ms` counts without timestamps.
-    pub(crate) created: Timestamp,
-}
-
-impl ActiveSegment {
-    pub(crate) fn new(now: Timestamp) -> Self {
-        Self {
-            bytes_since_index_entry: 0,
-            max_timestamp: MaxTimestamp::NONE,
-            emptied: MaxTimestamp::NONE,
-            indexed_timestamp: Timestamp::NONE,
-            first_timestamp: None,
-            created: now,
-        }
-    }
-
-    /// Includes a batch of the segment in the state.
-    pub(crate) fn include(&mut self, header: &BatchHeader) {
-        self.max_timestamp.include(header);
-        if header.record_count() == 0 && header.max_timestamp() > self.emptied.timestamp {
-            self.emptied = MaxTimestamp { timestamp: header.max_timestamp(), offset: header.last_offset() };
-        }
-        self.bytes_since_index_entry += header.size() as u64;
-        if self.first_timestamp.is_none() && header.max_timestamp().0 >= 0 {
-            self.first_timestamp = Some(header.max_timestamp());
-        }
     }
 }
 
@@ -194,7 +120,7 @@ impl Log {
             reader: Arc::new(reader),
             flush,
             keeps_all: AtomicBool::new(false),
-            writer: Mutex::new(Writer {
+            writer: Mutex::new(WriterState {
                 producers: state.producers,
                 active: state.active,
                 deleted: Vec::new(),
@@ -205,7 +131,7 @@ impl Log {
             }),
         };
         log.flush.lock().created = state.created;
-        log.check_invariants();
+        log.writer().check_invariants();
         Arc::new(log)
     }
 
@@ -233,16 +159,11 @@ impl Log {
         }
         if self.offsets.first_unstable.load(Ordering::Acquire) != Offsets::STABLE {
             let mut writer = self.writer();
-            if writer.producers.on_high_watermark(to) {
-                self.publish_first_unstable(&writer);
+            if writer.state.producers.on_high_watermark(to) {
+                writer.publish_first_unstable();
             }
         }
         true
-    }
-
-    pub(crate) fn publish_first_unstable(&self, writer: &Writer) {
-        let unstable = writer.producers.first_unstable_offset().map_or(Offsets::STABLE, |offset| offset.0);
-        self.offsets.first_unstable.store(unstable, Ordering::Release);
     }
 
     /// Records that `epoch` starts at the log end. A new leader must do this before its first append, even if it
@@ -254,30 +175,21 @@ impl Log {
         let mut writer = self.writer();
         let mut epochs = self.epochs.write();
         let is_new = epochs.assign(epoch, self.log_end_offset());
-        writer.has_silent_epoch |= is_new;
+        writer.state.has_silent_epoch |= is_new;
         is_new
-    }
-
-    /// Records the epoch of a batch written at `base`. If it is the first batch of its epoch, the next flush writes the
-    /// epoch file.
-    pub(crate) fn note_epoch_of_batch(&self, writer: &mut Writer, epoch: LeaderEpoch, base: Offset) {
-        let is_new = self.epochs.write().assign(epoch, base);
-        if is_new | std::mem::take(&mut writer.has_silent_epoch) {
-            self.flush.lock().epochs_changed = true;
-        }
     }
 
     /// The state of each producer, by id.
     #[must_use]
     pub fn producers(&self) -> Vec<(ProducerId, ProducerEntry)> {
-        self.writer().producers.entries()
+        self.writer().state.producers.entries()
     }
 
     /// Removes producers that have been idle for longer than `limits` allow.
     pub fn expire_producers(&self, now: Timestamp, limits: &ProducerLimits) {
         let mut writer = self.writer();
-        if !writer.producers.is_empty() {
-            writer.producers.expire(now, limits.expiration_ms);
+        if !writer.state.producers.is_empty() {
+            writer.state.producers.expire(now, limits.expiration_ms);
         }
     }
 
@@ -287,27 +199,8 @@ impl Log {
         &self.reader
     }
 
-    pub(crate) fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.writer.lock()
-    }
-
-    /// Publishes a new list of segments to readers. The caller must hold the writer's lock.
-    pub(crate) fn publish_segments(&self, segments: Vec<Arc<Segment>>) {
-        assert!(!segments.is_empty(), "a log has an active segment");
-        debug_assert!(segments.is_sorted_by_key(|segment| segment.base_offset()));
-        *self.reader.segments.write() = segments.into();
-    }
-
-    /// INV9. Must be called with the writer's lock held, or before the log is shared.
-    pub(crate) fn check_invariants(&self) {
-        let (start, hw, end) = (self.log_start_offset(), self.high_watermark(), self.log_end_offset());
-        debug_assert!(
-            start <= hw && hw <= end,
-            "INV9: log start {start}, high watermark {hw}, log end {end}"
-        );
-        let flushed = self.flushed_end_offset();
-        debug_assert!(flushed <= end, "INV9: flushed end {flushed}, log end {end}");
-        let recovery_point = self.recovery_point();
-        debug_assert!(recovery_point <= flushed, "recovery point {recovery_point}, flushed end {flushed}");
+    /// Waits for the writer's lock.
+    pub(crate) fn writer(&self) -> LogWriter<'_> {
+        LogWriter { reader: &self.reader, flush: &self.flush, state: self.writer.lock() }
     }
 }

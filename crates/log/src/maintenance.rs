@@ -28,7 +28,7 @@ impl Log {
         }
         let mut writer = self.writer();
         let end = self.log_end_offset();
-        if end == self.recovery_point() && writer.bytes_since_checkpoint == 0 {
+        if end == self.recovery_point() && writer.state.bytes_since_checkpoint == 0 {
             drop(writer);
             // A log that never had a record need not survive: it is created again if it is missing.
             if end > Offset::ZERO || !self.flush.lock().is_blank() {
@@ -47,10 +47,10 @@ impl Log {
             }
             Err(error) => return Err(self.dir.log_dir.fail(error).into()),
         }
-        let bytes = snapshot::encode(&writer.producers);
-        writer.bytes_since_checkpoint = 0;
+        let bytes = snapshot::encode(&writer.state.producers);
+        writer.state.bytes_since_checkpoint = 0;
         let truncations = self.truncations();
-        let before = writer.stray_snapshot.replace(end);
+        let before = writer.state.stray_snapshot.replace(end);
         self.flush.lock().add_snapshot(end, bytes.into());
         drop(writer);
         self.flush()?;
@@ -80,7 +80,7 @@ impl Log {
     /// Whether so many bytes were appended since the last checkpoint that recovery would take long.
     #[must_use]
     pub fn bytes_since_checkpoint(&self) -> u64 {
-        self.writer().bytes_since_checkpoint
+        self.writer().state.bytes_since_checkpoint
     }
 
     /// Removes the snapshot of an earlier checkpoint, unless a segment starts there.
@@ -107,6 +107,7 @@ impl Log {
     pub(crate) fn mark_deleted(&self, name: &str) -> Result<PathBuf, StorageError> {
         let _writer = self.writer();
         let _running = self.flush.exclude();
+        self.segments().iter().try_for_each(|segment| self.flush.release_from_journal(segment))?;
         self.dir.rename(name)?;
         Ok(self.dir.path().to_path_buf())
     }

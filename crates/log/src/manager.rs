@@ -15,6 +15,7 @@ use crate::error::{Describe as _, DirOffline, LogError};
 use crate::file_cache::FileCache;
 use crate::flusher::{FlushQueue, Flusher};
 use crate::fs::LogFs;
+use crate::journal::{Journal, JournalLimits};
 use crate::log::{Log, ProducerLimits};
 use crate::recovery::{FlushPoint, OpenOptions, RecoveryReport};
 
@@ -43,6 +44,8 @@ pub struct ManagerOptions {
     pub recovery_threads_per_dir: usize,
     /// How many logs of a directory are flushed at once.
     pub flush_threads_per_dir: usize,
+    /// Which flushes share a sync of their directory's journal.
+    pub journal: JournalLimits,
     /// How many producers a partition remembers.
     pub producers: ProducerLimits,
     /// `log.flush.offset.checkpoint.interval.ms`: how often recovery points are brought up to date.
@@ -68,6 +71,7 @@ impl ManagerOptions {
             open_files_max: 8192,
             recovery_threads_per_dir: 2,
             flush_threads_per_dir: 16,
+            journal: JournalLimits::default(),
             producers: ProducerLimits::default(),
             checkpoint_interval_ms: 60_000,
             checkpoint_bytes_max: 64 * 1024 * 1024,
@@ -101,6 +105,7 @@ struct ManagedDir {
     /// All log directories of the broker, according to this one.
     siblings: Mutex<Siblings>,
     flusher: Flusher,
+    journal: Arc<Journal>,
     /// Partitions that have a directory here and no open log. Their files and their checkpoint entries are left
     /// unchanged.
     unopened: BTreeSet<TopicPartition>,
@@ -210,6 +215,7 @@ impl LogManager {
             let path = managed.dir.path().join(partition.to_string());
             let _ = deletion::remove_dir_all(self.fs.as_ref(), &path);
         })?;
+        log.use_journal(&managed.journal);
         let mut logs = self.logs.write();
         logs.insert(partition.clone(), Arc::clone(&log));
         Ok(log)
@@ -295,6 +301,7 @@ impl LogManager {
         }
         let written = self.write_checkpoints(managed);
         result.and(written)?;
+        managed.journal.close()?;
         if !managed.unopened.is_empty() {
             return Ok(());
         }

@@ -159,6 +159,11 @@ impl LogReader {
         Arc::clone(&self.segments.read())
     }
 
+    pub(crate) fn active_segment(&self) -> Arc<Segment> {
+        let segments = self.segments();
+        Arc::clone(&segments[segments.len() - 1])
+    }
+
     /// Fails if the offset is in a damaged range.
     pub(crate) fn check_damage(&self, offset: Offset) -> Result<(), ReadError> {
         let damage = self.damage.read();

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use klamm_types::{Offset, Timestamp, TopicId, TopicPartition};
 
+use crate::active_segment::ActiveSegment;
 use crate::checkpoint::{
     LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, read_topic_id, render_topic_id, write_epochs,
 };
@@ -28,10 +29,11 @@ use crate::config::LogConfig;
 use crate::dir::{LogDir, PartitionDir};
 use crate::error::{Describe as _, LogError};
 use crate::fs::write_file;
-use crate::log::{ActiveSegment, Log, ProducerLimits, RecoveredState};
+use crate::log::{Log, ProducerLimits, RecoveredState};
 use crate::names::{FileKind, segment_file_name};
 use crate::offsets::DamagedRange;
 use crate::producers::{Producers, rebuild_producers};
+use crate::reader::LogReader;
 use crate::scan::BatchScanner;
 use crate::segment::{MaxTimestamp, Segment};
 
@@ -252,7 +254,7 @@ impl ActiveSegment {
     }
 }
 
-impl Log {
+impl LogReader {
     /// Removes the producer snapshots whose offset `unwanted` selects. Returns whether there were any.
     pub(crate) fn remove_snapshots(&self, unwanted: impl Fn(Offset) -> bool) -> Result<bool, LogError> {
         let mut removed = false;

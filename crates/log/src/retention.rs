@@ -6,9 +6,10 @@ use klamm_types::{Offset, Timestamp};
 
 use crate::config::LogConfig;
 use crate::error::{AppendError, LogError};
-use crate::log::{Log, Writer};
+use crate::log::Log;
 use crate::offsets::Offsets;
 use crate::segment::Segment;
+use crate::writer::LogWriter;
 
 impl Log {
     /// Raises the log start to `to`, for a request to delete records or because the leader's log start has moved. The
@@ -19,13 +20,51 @@ impl Log {
     /// [`LogError::OutOfRange`] above the high watermark.
     pub fn advance_log_start(&self, to: Offset) -> Result<bool, LogError> {
         self.dir.log_dir.check()?;
-        let _writer = self.writer();
+        let writer = self.writer();
         if to > self.high_watermark() {
             return Err(self.out_of_range("move the log start", to));
         }
-        Ok(self.raise_log_start(to))
+        Ok(writer.raise_log_start(to))
     }
 
+    /// Removes segments by age (`retention.ms`), by size (`retention.bytes`), and below the log start. Only complete
+    /// segments below the high watermark are removed; an expired active segment is rolled first. Returns the number
+    /// of removed segments.
+    ///
+    /// Reads in progress can continue: [`remove_deleted`](Self::remove_deleted) removes the files after
+    /// `file.delete.delay.ms`.
+    ///
+    /// # Errors
+    /// Errors of the disk.
+    pub fn apply_retention(&self, now: Timestamp) -> Result<usize, LogError> {
+        self.dir.log_dir.check()?;
+        if self.dir.is_deleted() {
+            return Ok(0);
+        }
+        let gone = self.writer().retire_expired(self.keeps_all(), now)?;
+        if gone > 0 {
+            self.notify_listener();
+        }
+        Ok(gone)
+    }
+
+    /// Removes the files of segments that left the log `file.delete.delay.ms` ago or longer. Returns how many
+    /// segments still wait.
+    ///
+    /// # Errors
+    /// The disk's errors.
+    pub fn remove_deleted(&self, now: Timestamp) -> Result<usize, LogError> {
+        let mut writer = self.writer();
+        let delay = self.config().file_delete_delay_ms;
+        let due = writer.state.deleted.partition_point(|(since, _)| now.millis_since(*since) >= delay);
+        for (_, segment) in writer.state.deleted.drain(..due) {
+            segment.remove_files()?;
+        }
+        Ok(writer.state.deleted.len())
+    }
+}
+
+impl LogWriter<'_> {
     fn raise_log_start(&self, to: Offset) -> bool {
         if to <= self.log_start_offset() {
             return false;
@@ -44,56 +83,34 @@ impl Log {
         }
     }
 
-    /// Removes segments by age (`retention.ms`), by size (`retention.bytes`), and below the log start. Only complete
-    /// segments below the high watermark are removed; an expired active segment is rolled first. Returns the number
-    /// of removed segments.
-    ///
-    /// Reads in progress can continue: [`remove_deleted`](Self::remove_deleted) removes the files after
-    /// `file.delete.delay.ms`.
-    ///
-    /// # Errors
-    /// Errors of the disk.
-    pub fn apply_retention(&self, now: Timestamp) -> Result<usize, LogError> {
-        self.dir.log_dir.check()?;
-        if self.dir.is_deleted() {
-            return Ok(0);
-        }
-        let gone = self.retire_expired(now)?;
-        if gone > 0 {
-            self.notify_listener();
-        }
-        Ok(gone)
-    }
-
-    fn retire_expired(&self, now: Timestamp) -> Result<usize, LogError> {
-        let mut writer = self.writer();
+    fn retire_expired(&mut self, keeps_all: bool, now: Timestamp) -> Result<usize, LogError> {
         let config = self.config();
-        let mut count = self.expired(&config, now)?;
+        let mut count = self.expired(&config, keeps_all, now)?;
         if count == 0 {
             return Ok(0);
         }
         if count == self.segments().len() {
             let end = self.log_end_offset();
-            self.roll_at(&mut writer, end, now).map_err(into_log_error)?;
+            self.roll_at(end, now).map_err(into_log_error)?;
         }
         // The name of the remaining segment must be durable before the others are removed.
-        self.flush_quietly()?;
+        self.flusher().flush()?;
         let segments = self.segments();
         count = count.min(segments.len() - 1);
         let (gone, kept) = segments.split_at(count);
         self.raise_log_start(kept[0].base_offset());
         self.publish_segments(kept.to_vec());
         self.forget_bound_position();
-        self.retire(&mut writer, gone, now)?;
+        self.retire(gone, now)?;
         self.forget_epochs_below(kept[0].base_offset());
         self.check_invariants();
         Ok(count)
     }
 
     /// Renames the files of segments, oldest first, so that a crash leaves a log without a hole.
-    fn retire(&self, writer: &mut Writer, gone: &[Arc<Segment>], now: Timestamp) -> Result<(), LogError> {
+    fn retire(&mut self, gone: &[Arc<Segment>], now: Timestamp) -> Result<(), LogError> {
         for segment in gone {
-            writer.delete_segment(segment, now)?;
+            self.delete_segment(segment, now)?;
         }
         let start = self.segments()[0].base_offset();
         self.remove_snapshots(|offset| offset < start)?;
@@ -101,11 +118,11 @@ impl Log {
     }
 
     /// How many segments, from the oldest, need not be kept.
-    fn expired(&self, config: &LogConfig, now: Timestamp) -> Result<usize, LogError> {
+    fn expired(&self, config: &LogConfig, keeps_all: bool, now: Timestamp) -> Result<usize, LogError> {
         let segments = self.segments();
         let high_watermark = self.high_watermark();
         let log_start = self.log_start_offset();
-        let delete = config.cleanup_policy.delete && !self.keeps_all();
+        let delete = config.cleanup_policy.delete && !keeps_all;
         let mut surplus = match config.retention_bytes {
             Some(keep) if delete => self.size_bytes().saturating_sub(keep),
             _ => 0,
@@ -127,21 +144,6 @@ impl Log {
             count = i + 1;
         }
         Ok(count)
-    }
-
-    /// Removes the files of segments that left the log `file.delete.delay.ms` ago or longer. Returns how many
-    /// segments still wait.
-    ///
-    /// # Errors
-    /// The disk's errors.
-    pub fn remove_deleted(&self, now: Timestamp) -> Result<usize, LogError> {
-        let mut writer = self.writer();
-        let delay = self.config().file_delete_delay_ms;
-        let due = writer.deleted.partition_point(|(since, _)| now.millis_since(*since) >= delay);
-        for (_, segment) in writer.deleted.drain(..due) {
-            segment.remove_files()?;
-        }
-        Ok(writer.deleted.len())
     }
 }
 

@@ -2,19 +2,19 @@
 
 use klamm_types::{Offset, Timestamp};
 
+use crate::active_segment::ActiveSegment;
 use crate::config::LogConfig;
 use crate::error::{AppendError, LogError, StorageError};
 use crate::index::TimeEntry;
-use crate::log::{ActiveSegment, Log, Writer};
 use crate::producers::snapshot;
 use crate::ready::Ready;
 use crate::segment::{Segment, is_out_of_reach};
+use crate::writer::LogWriter;
 
-impl Log {
+impl LogWriter<'_> {
     /// Starts a new segment if the active one is full, too old, or cannot take the offsets.
     pub(crate) fn maybe_roll(
-        &self,
-        writer: &mut Writer,
+        &mut self,
         bytes: u64,
         ready: &[Ready],
         now: Timestamp,
@@ -25,19 +25,20 @@ impl Log {
         if active.size() == 0 {
             // Nothing to seal; but a gap may put the records out of the segment's reach.
             if is_out_of_reach(active.base_offset(), first_offset) {
-                self.roll_at(writer, first_offset, now)?;
+                self.roll_at(first_offset, now)?;
             }
             return Ok(());
         }
         let config = self.config();
         let full = active.size() + bytes > u64::from(config.segment_bytes);
         let newest = ready.iter().map(|r| r.header.max_timestamp()).max().unwrap_or(Timestamp::NONE);
-        let waited = match writer.active.first_timestamp {
+        let waited = match self.state.active.first_timestamp {
             Some(first) if newest.0 >= 0 => newest.millis_since(first),
-            _ => now.millis_since(writer.active.created),
+            _ => now.millis_since(self.state.active.created),
         };
         let old = waited > config.segment_ms_max() - self.roll_jitter(&config);
-        let index_full = index_is_full(&active, &config).describe_index(self)?;
+        let index_full = index_is_full(&active, &config)
+            .map_err(|error| AppendError::Storage(self.dir.log_dir.fail(error)))?;
         if full || old || index_full || active.relative(last_offset).is_none() {
             let end = self.log_end_offset();
             let reach = i64::from(i32::MAX);
@@ -45,7 +46,7 @@ impl Log {
             // are records after a gap that no segment can span.
             let is_far = is_out_of_reach(active.base_offset(), first_offset);
             let base = if is_far && last_offset.0 - end.0 > reach { first_offset } else { end };
-            self.roll_at(writer, base, now)?;
+            self.roll_at(base, now)?;
         }
         Ok(())
     }
@@ -62,35 +63,30 @@ impl Log {
     }
 
     /// Seals the active segment and starts one at `base`.
-    pub(crate) fn roll_at(
-        &self,
-        writer: &mut Writer,
-        base: Offset,
-        now: Timestamp,
-    ) -> Result<(), AppendError> {
+    pub(crate) fn roll_at(&mut self, base: Offset, now: Timestamp) -> Result<(), AppendError> {
         let sealed = self.active_segment();
         if is_out_of_reach(sealed.base_offset(), base) {
             // Recovery treats such a gap as legal, not as lost data.
             self.flush_before_gap()?;
         }
-        self.seal_indexes(&sealed, &mut writer.active)?;
+        self.seal_indexes(&sealed)?;
         let mut segments = self.segments().to_vec();
         if sealed.size() == 0 {
             segments.pop();
         }
-        segments.push(Segment::create_file(&self.dir, base).map_err(|error| self.refuse_write(error))?);
-        let snapshot = snapshot::encode(&writer.producers);
+        segments.push(Segment::create_file(&self.dir, base).map_err(|error| self.write_error(error))?);
+        let snapshot = snapshot::encode(&self.state.producers);
         let sealed = (sealed.size() > 0).then_some(sealed);
         self.flush.on_roll(sealed, (base, snapshot.into()), || self.publish_segments(segments));
-        writer.active = ActiveSegment::new(now);
+        self.state.active = ActiveSegment::new(now);
         Ok(())
     }
 
     /// Flushes the whole log. The next flush calls the listener.
     fn flush_before_gap(&self) -> Result<(), AppendError> {
-        match self.flush_quietly() {
+        match self.flusher().flush() {
             Ok(_) => Ok(()),
-            Err(LogError::Storage(error)) => Err(self.refuse_write(error)),
+            Err(LogError::Storage(error)) => Err(self.write_error(error)),
             Err(LogError::Offline(error)) => Err(AppendError::Offline(error)),
             Err(error) => {
                 let source = std::io::Error::other(error);
@@ -100,7 +96,8 @@ impl Log {
         }
     }
 
-    fn seal_indexes(&self, sealed: &Segment, active: &mut ActiveSegment) -> Result<(), AppendError> {
+    fn seal_indexes(&mut self, sealed: &Segment) -> Result<(), AppendError> {
+        let active = &mut self.state.active;
         let max = active.max_timestamp;
         let mut result = Ok(());
         if max.timestamp > active.indexed_timestamp
@@ -118,15 +115,4 @@ fn index_is_full(segment: &Segment, config: &LogConfig) -> Result<bool, StorageE
     let bytes = u64::from(config.segment_index_bytes);
     Ok(u64::from(segment.offsets.len()?) >= (bytes / 8).max(1)
         || u64::from(segment.times.len()?) >= (bytes / 12).saturating_sub(1).max(1))
-}
-
-/// Turns an index's error into that of an append.
-trait DescribeIndex<T> {
-    fn describe_index(self, log: &Log) -> Result<T, AppendError>;
-}
-
-impl<T> DescribeIndex<T> for Result<T, StorageError> {
-    fn describe_index(self, log: &Log) -> Result<T, AppendError> {
-        self.map_err(|error| AppendError::Storage(log.dir.log_dir.fail(error)))
-    }
 }

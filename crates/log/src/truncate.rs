@@ -4,15 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
+use parking_lot::MutexGuard;
 
+use crate::active_segment::ActiveSegment;
 use crate::checkpoint::{LEADER_EPOCH_FILE, write_epochs};
 use crate::dir::OffsetKind;
 use crate::error::{Describe as _, LogError, ReadError, StorageError};
-use crate::log::{ActiveSegment, Log, Writer};
+use crate::indexing::truncate_indexes;
+use crate::log::Log;
 use crate::offsets::Offsets;
 use crate::producers::rebuild_producers;
 use crate::recovery::names::snapshots;
 use crate::segment::{Place, Segment, floor_segment};
+use crate::writer::LogWriter;
 
 impl Log {
     /// Removes every batch with an offset at or after `offset`, and returns the new log end: `offset`, or the end of
@@ -26,7 +30,30 @@ impl Log {
     /// Errors of the disk. The log may then end anywhere between `offset` and its old end.
     pub fn truncate_to(&self, offset: Offset, now: Timestamp) -> Result<Offset, LogError> {
         self.check_present()?;
-        let mut writer = self.writer();
+        self.writer().truncate_to(offset, now)
+    }
+
+    /// Removes everything and starts again, empty, at `offset`: log start, high watermark and log end are there.
+    /// Durable on return.
+    ///
+    /// # Errors
+    /// The disk's errors.
+    pub fn truncate_fully_and_start_at(&self, offset: Offset, now: Timestamp) -> Result<(), LogError> {
+        self.check_present()?;
+        self.writer().restart_at(offset, now)
+    }
+
+    fn check_present(&self) -> Result<(), LogError> {
+        self.dir.log_dir.check()?;
+        match self.dir.is_deleted() {
+            true => Err(LogError::Deleted(self.partition().clone())),
+            false => Ok(()),
+        }
+    }
+}
+
+impl<'a> LogWriter<'a> {
+    fn truncate_to(&mut self, offset: Offset, now: Timestamp) -> Result<Offset, LogError> {
         if offset >= self.log_end_offset() {
             let end = self.log_end_offset();
             self.cut_epochs(end)?;
@@ -34,7 +61,7 @@ impl Log {
         }
         let segments = self.segments();
         if offset <= segments[0].base_offset() || offset < self.log_start_offset() {
-            self.restart_at(&mut writer, offset, now)?;
+            self.restart_at(offset, now)?;
             return Ok(offset);
         }
         let floor = floor_segment(&segments, offset);
@@ -48,25 +75,25 @@ impl Log {
         };
         // After a crash nothing on disk would show that the log ended in a gap, so it must end where its records do.
         let end = active.end_before(position)?.map_or(end, |records_end| records_end.min(end));
-        self.settle_swap(&mut writer)?;
+        self.settle_swap()?;
         self.offsets.truncations.fetch_add(1, Ordering::AcqRel);
         self.lower_recovery_point(end)?;
         self.lower_cleaned_offset(end)?;
         self.cut_epochs(end)?;
-        let running = self.flush.exclude();
+        let running = self.exclude_flushes();
         // Update the readers' view first: new reads then see nothing after the truncation point.
         self.lower_offsets(end);
         self.publish_segments(kept.to_vec());
         self.forget_bound_position();
         self.clip_damage(end);
-        self.drop_segments(&mut writer, dropped, now)?;
+        self.drop_segments(dropped, now)?;
         self.cut_segment(active, position, end)?;
         let mut unflushed = self.flush.lock();
         unflushed.sealed.retain(|sealed| sealed.base_offset() < active.base_offset());
         unflushed.snapshots.retain(|(snapshot, _)| *snapshot <= end);
         drop(unflushed);
         drop(running);
-        let reloaded = self.reload_writer(&mut writer, end, now);
+        let reloaded = self.reload_writer(end, now);
         if let Err(LogError::Storage(error) | LogError::Read(ReadError::Storage(error))) = reloaded {
             // The log must not continue without its producer state.
             return Err(self.dir.log_dir.fail(error).into());
@@ -76,26 +103,8 @@ impl Log {
         Ok(end)
     }
 
-    /// Removes everything and starts again, empty, at `offset`: log start, high watermark and log end are there.
-    /// Durable on return.
-    ///
-    /// # Errors
-    /// The disk's errors.
-    pub fn truncate_fully_and_start_at(&self, offset: Offset, now: Timestamp) -> Result<(), LogError> {
-        self.check_present()?;
-        self.restart_at(&mut self.writer(), offset, now)
-    }
-
-    fn check_present(&self) -> Result<(), LogError> {
-        self.dir.log_dir.check()?;
-        match self.dir.is_deleted() {
-            true => Err(LogError::Deleted(self.partition().clone())),
-            false => Ok(()),
-        }
-    }
-
-    fn restart_at(&self, writer: &mut Writer, offset: Offset, now: Timestamp) -> Result<(), LogError> {
-        self.settle_swap(writer)?;
+    fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), LogError> {
+        self.settle_swap()?;
         self.offsets.truncations.fetch_add(1, Ordering::AcqRel);
         let segments = self.segments();
         // Segments are removed one by one, and what a crash leaves must not look like damage.
@@ -104,7 +113,7 @@ impl Log {
         self.lower_cleaned_offset(offset)?;
         let goes_back = offset < self.log_start_offset();
         self.cut_epochs(Offset::ZERO)?;
-        let running = self.flush.exclude();
+        let running = self.exclude_flushes();
         for published in [&self.offsets.flushed_end, &self.offsets.log_start, &self.offsets.high_watermark] {
             Offsets::store(published, offset);
         }
@@ -119,7 +128,7 @@ impl Log {
         self.publish_segments(vec![Segment::create(&self.dir, offset)]);
         self.forget_bound_position();
         self.damage.write().clear();
-        self.drop_segments(writer, &segments, now)?;
+        self.drop_segments(&segments, now)?;
         self.remove_snapshots(|_| true)?;
         let mut unflushed = self.flush.lock();
         unflushed.sealed.clear();
@@ -129,11 +138,18 @@ impl Log {
         self.dir.log_dir.guard(self.active_segment().create_log().map_err(LogError::from))?;
         self.dir.sync()?;
         drop(running);
-        writer.producers.clear();
-        writer.active = ActiveSegment::new(now);
-        writer.stray_snapshot = None;
+        self.state.producers.clear();
+        self.state.active = ActiveSegment::new(now);
+        self.state.stray_snapshot = None;
         self.check_invariants();
         Ok(())
+    }
+
+    /// Keeps flushes out while files are truncated. The next flush syncs the active segment, whose length may change.
+    fn exclude_flushes(&self) -> MutexGuard<'a, ()> {
+        let running = self.flush.exclude();
+        *self.flush.tail.lock() = None;
+        running
     }
 
     /// Durably lowers the recovery point to `end` before any byte after `end` is removed. Otherwise, after a crash in
@@ -164,10 +180,10 @@ impl Log {
 
     /// Syncs the renames of a compaction. Otherwise a crash would restore the old segments, including the records that
     /// are about to be truncated.
-    fn settle_swap(&self, writer: &mut Writer) -> Result<(), LogError> {
-        if writer.has_unsynced_swap {
+    fn settle_swap(&mut self) -> Result<(), LogError> {
+        if self.state.has_unsynced_swap {
             self.dir.sync()?;
-            writer.has_unsynced_swap = false;
+            self.state.has_unsynced_swap = false;
         }
         Ok(())
     }
@@ -206,14 +222,9 @@ impl Log {
     }
 
     /// Renames the files of segments, newest first, so that a crash leaves a log without a hole.
-    pub(crate) fn drop_segments(
-        &self,
-        writer: &mut Writer,
-        dropped: &[Arc<Segment>],
-        now: Timestamp,
-    ) -> Result<(), LogError> {
+    fn drop_segments(&mut self, dropped: &[Arc<Segment>], now: Timestamp) -> Result<(), LogError> {
         for segment in dropped.iter().rev() {
-            writer.delete_segment(segment, now)?;
+            self.delete_segment(segment, now)?;
         }
         if !dropped.is_empty() {
             self.dir.sync()?;
@@ -225,6 +236,7 @@ impl Log {
     fn cut_segment(&self, active: &Segment, position: u64, end: Offset) -> Result<(), LogError> {
         let watch = |result: Result<(), StorageError>| self.dir.log_dir.watch(result);
         active.publish_size(position);
+        watch(self.flush.release_from_journal(active))?;
         watch(truncate_indexes(active, position, end))?;
         if let Some(file) = active.log().open_existing()? {
             let cut = file.set_len(position).describe("truncate", &active.log().path());
@@ -235,31 +247,21 @@ impl Log {
     }
 
     /// Rebuilds the writer's state from the files after a truncation at `end`.
-    fn reload_writer(&self, writer: &mut Writer, end: Offset, now: Timestamp) -> Result<(), LogError> {
+    fn reload_writer(&mut self, end: Offset, now: Timestamp) -> Result<(), LogError> {
         if self.remove_snapshots(|offset| offset > end)? {
             // These snapshots are of removed batches. They must not reappear after new batches were written at these
             // offsets.
             self.dir.sync()?;
         }
-        writer.stray_snapshot = writer.stray_snapshot.filter(|snapshot| *snapshot <= end);
+        self.state.stray_snapshot = self.state.stray_snapshot.filter(|snapshot| *snapshot <= end);
         let segments = self.segments();
         let log_start = self.log_start_offset();
         let snapshots = snapshots(&self.dir)?;
-        rebuild_producers(&self.dir, &segments, &mut writer.producers, snapshots, log_start)?;
-        writer.producers.on_high_watermark(self.high_watermark());
-        writer.active = ActiveSegment::load(&segments[segments.len() - 1], now)?;
-        segments[segments.len() - 1].set_max_timestamp(writer.active.max_timestamp);
-        self.publish_first_unstable(writer);
+        rebuild_producers(&self.reader.dir, &segments, &mut self.state.producers, snapshots, log_start)?;
+        self.state.producers.on_high_watermark(self.reader.high_watermark());
+        self.state.active = ActiveSegment::load(&segments[segments.len() - 1], now)?;
+        segments[segments.len() - 1].set_max_timestamp(self.state.active.max_timestamp);
+        self.publish_first_unstable();
         Ok(())
     }
-}
-
-/// Drops the index entries that point at or past `position`, or to offsets at or past `end`.
-pub(crate) fn truncate_indexes(segment: &Segment, position: u64, end: Offset) -> Result<(), StorageError> {
-    let relative_end = end.0.saturating_sub(segment.base_offset().0);
-    segment.offsets.truncate_where(|e| {
-        u64::from(e.position) < position && i64::from(e.relative_offset) < relative_end
-    })?;
-    segment.times.truncate_where(|e| i64::from(e.relative_offset) < relative_end)?;
-    segment.txns.truncate_where(|txn| txn.last_offset < end)
 }

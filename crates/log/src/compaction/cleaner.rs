@@ -117,7 +117,7 @@ impl Cleaner {
         };
         let extents: Vec<_> = (0..count).map(extent).collect();
         let needed = NeededBatches {
-            producers: pass.log.writer().producers.active_below(pass.end),
+            producers: pass.log.writer().state.producers.active_below(pass.end),
             epoch_starts: pass.log.leader_epochs().entries().iter().map(|entry| entry.start_offset).collect(),
         };
         let Self { map, filter, buffer, replaced } = self;

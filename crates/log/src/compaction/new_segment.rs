@@ -8,9 +8,10 @@ use klamm_types::{Offset, Timestamp};
 
 use super::reader::BatchReader;
 use super::{CleaningError, Throttle};
+use crate::active_segment::ActiveSegment;
 use crate::error::LogError;
 use crate::indexing::index_batch;
-use crate::log::{ActiveSegment, Log};
+use crate::log::Log;
 use crate::recovery::seal_times;
 use crate::segment::Segment;
 

@@ -114,9 +114,9 @@ impl Log {
     pub fn seal_expired_segment(&self, now: Timestamp) -> Result<(), LogError> {
         let mut writer = self.writer();
         self.dir.log_dir.check()?;
-        let is_expired = now.millis_since(writer.active.created) > self.config().segment_ms_max();
+        let is_expired = now.millis_since(writer.state.active.created) > self.config().segment_ms_max();
         if is_expired && !self.dir.is_deleted() && self.active_segment().size() > 0 {
-            self.roll_at(&mut writer, self.log_end_offset(), now).map_err(into_log_error)?;
+            writer.roll_at(self.log_end_offset(), now).map_err(into_log_error)?;
         }
         Ok(())
     }

@@ -41,7 +41,7 @@ impl Log {
         if self.truncations() != truncations || self.dir.is_deleted() {
             return Err(CleaningError::Changed);
         }
-        writer.has_unsynced_swap = true;
+        writer.state.has_unsynced_swap = true;
         let log_error = |error| CleaningError::Log(crate::LogError::Storage(error));
         new.rename(Ending::Swap).map_err(log_error)?;
         for segment in old {
@@ -50,7 +50,7 @@ impl Log {
         new.rename(Ending::None).map_err(log_error)?;
         let mut next = segments.to_vec();
         next.splice(first..first + old.len(), [Arc::clone(new)]);
-        self.publish_segments(next);
+        writer.publish_segments(next);
         self.forget_bound_position();
         drop(writer);
         // Without the writer's lock: appends need not wait for it. If a truncation comes first, it syncs the directory

@@ -18,8 +18,10 @@ use crate::error::{Describe as _, LogError};
 use crate::file_cache::FileCache;
 use crate::flusher::Flusher;
 use crate::fs::LogFs;
+use crate::journal::{Journal, JournalReplay};
 use crate::log::Log;
-use crate::recovery::{FlushPoint, OpenOptions};
+use crate::parallel::in_parallel;
+use crate::recovery::{FlushPoint, OpenOptions, RecoveryReport};
 
 /// The result of a manager's start.
 #[derive(Debug)]
@@ -48,6 +50,8 @@ pub const METADATA_DIR: &str = "metadata";
 pub struct DirContent {
     /// The marker of a clean shutdown, which has been removed now.
     pub clean_shutdown: Option<CleanShutdown>,
+    /// What the journal had after a crash.
+    pub journal: JournalReplay,
     /// The logs, by partition.
     pub logs: Vec<LogStart>,
     /// Directories in it that do not belong to a partition. They are left alone.
@@ -61,6 +65,7 @@ struct PreparedDir {
     properties: MetaProperties,
     siblings: Siblings,
     clean_shutdown: Option<CleanShutdown>,
+    journal: (Arc<Journal>, JournalReplay),
     points_lost: bool,
     partitions: BTreeSet<TopicPartition>,
     strays: Vec<String>,
@@ -126,6 +131,11 @@ impl LogManager {
         let siblings = Siblings::read(fs, path)?;
         let clean_shutdown = CleanShutdown::take(fs, path)?;
         let dir = LogDir::for_partitions(Arc::clone(&self.fs), path, Arc::clone(&self.files));
+        if clean_shutdown.is_some() {
+            // Only a version without journals leaves one here, and that version may have changed the segments.
+            Journal::discard(&dir)?;
+        }
+        let journal = Journal::open(&dir, self.options.journal)?;
         let mut strays = Vec::new();
         let mut partitions = BTreeSet::new();
         for entry in fs.list(path).describe("list", path)?.into_iter().filter(|entry| entry.stat.is_dir) {
@@ -138,7 +148,17 @@ impl LogManager {
             }
         }
         let points_lost = load_checkpoints(&dir, &partitions)?;
-        Ok(PreparedDir { dir, lock, properties, siblings, clean_shutdown, points_lost, partitions, strays })
+        Ok(PreparedDir {
+            dir,
+            lock,
+            properties,
+            siblings,
+            clean_shutdown,
+            journal,
+            points_lost,
+            partitions,
+            strays,
+        })
     }
 
     #[expect(clippy::type_complexity, reason = "used once, taken apart at once")]
@@ -149,34 +169,23 @@ impl LogManager {
         config_of: &(dyn Fn(&TopicPartition) -> Arc<LogConfig> + Sync),
         now: Timestamp,
     ) -> Result<(ManagedDir, BTreeMap<TopicPartition, Arc<Log>>, DirContent), LogError> {
-        let PreparedDir { dir, lock, properties, siblings, clean_shutdown, points_lost, partitions, strays } =
-            prepared;
+        let PreparedDir {
+            dir,
+            lock,
+            properties,
+            siblings,
+            clean_shutdown,
+            journal,
+            points_lost,
+            partitions,
+            strays,
+        } = prepared;
+        let (journal, replayed) = journal;
         let open = |partition: &TopicPartition| {
             places.check_only(partition, &dir)?;
-            let flush_point = match points_lost {
-                true => FlushPoint::Lost,
-                false => FlushPoint::Known(dir.offset_in(OffsetKind::RecoveryPoint, partition)),
-            };
-            let opened = Log::open(OpenOptions {
-                log_dir: Arc::clone(&dir),
-                partition: partition.clone(),
-                topic_id: None,
-                config: config_of(partition),
-                producers: self.options.producers,
-                flush_point,
-                log_start_offset: dir.offset_in(OffsetKind::LogStart, partition),
-                high_watermark: dir.offset_in(OffsetKind::HighWatermark, partition),
-                now,
-            })?;
-            if points_lost {
-                // Store the new recovery point: a log that was recovered without one must not be recovered with an
-                // older one later.
-                match opened.0.checkpoint() {
-                    Err(LogError::Storage(error)) if error.is_full() => {}
-                    checkpointed => _ = checkpointed?,
-                }
-            }
-            Ok(opened)
+            let opened = self.open_log(&dir, partition, config_of(partition), points_lost, now)?;
+            opened.0.use_journal(&journal);
+            Ok::<_, LogError>(opened)
         };
         let mut logs = BTreeMap::new();
         let mut unopened = BTreeSet::new();
@@ -195,15 +204,49 @@ impl LogManager {
         let points_lost = points_lost && !restore_recovery_points(&dir, &logs, &unopened)?;
         dir.check()?;
         let name = "klamm-flush";
-        let flusher = Flusher::start(name, self.options.flush_threads_per_dir)
+        let flusher = Flusher::start(name, self.options.flush_threads_per_dir, Some(&journal))
             .describe("start threads for", dir.path())?;
         let siblings = Mutex::new(siblings);
-        let content = DirContent { clean_shutdown, logs: starts, strays };
+        let content = DirContent { clean_shutdown, journal: replayed, logs: starts, strays };
         Ok((
-            ManagedDir { dir, properties, siblings, flusher, unopened, points_lost, _lock: lock },
+            ManagedDir { dir, properties, siblings, flusher, journal, unopened, points_lost, _lock: lock },
             logs,
             content,
         ))
+    }
+
+    fn open_log(
+        &self,
+        dir: &Arc<LogDir>,
+        partition: &TopicPartition,
+        config: Arc<LogConfig>,
+        points_lost: bool,
+        now: Timestamp,
+    ) -> Result<(Arc<Log>, RecoveryReport), LogError> {
+        let flush_point = match points_lost {
+            true => FlushPoint::Lost,
+            false => FlushPoint::Known(dir.offset_in(OffsetKind::RecoveryPoint, partition)),
+        };
+        let opened = Log::open(OpenOptions {
+            log_dir: Arc::clone(dir),
+            partition: partition.clone(),
+            topic_id: None,
+            config,
+            producers: self.options.producers,
+            flush_point,
+            log_start_offset: dir.offset_in(OffsetKind::LogStart, partition),
+            high_watermark: dir.offset_in(OffsetKind::HighWatermark, partition),
+            now,
+        })?;
+        if points_lost {
+            // Store the new recovery point: a log that was recovered without one must not be recovered with an
+            // older one later.
+            match opened.0.checkpoint() {
+                Err(LogError::Storage(error)) if error.is_full() => {}
+                checkpointed => _ = checkpointed?,
+            }
+        }
+        Ok(opened)
     }
 
     fn lock(&self, path: &Path) -> Result<Lock, LogError> {
@@ -307,30 +350,6 @@ fn restore_recovery_points(
         Err(LogError::Storage(error)) if error.is_full() => Ok(false),
         Err(error) => Err(error),
     }
-}
-
-/// `work` for each of `items` on up to `threads` threads; the results in any order.
-fn in_parallel<T: Send, R: Send>(
-    items: Vec<T>,
-    threads: usize,
-    work: impl Fn(&T) -> R + Sync,
-) -> Vec<(T, R)> {
-    let threads = threads.clamp(1, items.len().max(1));
-    let queue = Mutex::new(items);
-    let results = Mutex::new(Vec::new());
-    std::thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(|| {
-                loop {
-                    let item = queue.lock().pop();
-                    let Some(item) = item else { break };
-                    let result = work(&item);
-                    results.lock().push((item, result));
-                }
-            });
-        }
-    });
-    results.into_inner()
 }
 
 /// Creates a log directory if it does not exist. As long as it has no id, an earlier start may have been interrupted

@@ -8,17 +8,17 @@ use klamm_types::{EpochEntry, LeaderEpoch, LeaderEpochCache, Offset};
 
 use super::names::Listing;
 use super::{FlushPoint, OpenOptions, RecoveryReport};
+use crate::active_segment::ActiveSegment;
 use crate::checkpoint::{LEADER_EPOCH_FILE, read_epochs};
 use crate::dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
 use crate::fs::{LogFile, read_exact_at};
 use crate::index::{AbortedTxn, TimeEntry};
 use crate::indexing::index_batch;
-use crate::log::ActiveSegment;
+use crate::indexing::truncate_indexes;
 use crate::offsets::DamagedRange;
 use crate::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
 use crate::segment::{MaxTimestamp, Place, Segment, floor_segment, is_out_of_reach};
-use crate::truncate::truncate_indexes;
 
 /// Consecutive batches of one leader epoch.
 #[derive(Clone, Copy, Debug)]

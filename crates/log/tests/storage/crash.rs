@@ -239,8 +239,30 @@ fn compacted() -> Vec<Step> {
     steps
 }
 
-fn scripted() -> [(&'static str, Vec<Step>); 4] {
-    [("leader", leader()), ("follower", follower()), ("raft", raft()), ("compacted", compacted())]
+/// Small flushes that use the journal and fill it, and changes to segments that have bytes in it.
+fn journaled() -> Vec<Step> {
+    let append = |value_len| Step::Append { records: 1, value_len, producer: None, transactional: false };
+    let flushed = |value_len, times| [append(value_len), Step::Flush].repeat(times);
+    let mut steps = vec![Step::StartEpoch { by: 1 }];
+    steps.extend(flushed(300, 9));
+    steps.push(Step::Truncate { batches: 1, inside: false });
+    steps.extend(flushed(100, 3));
+    steps.extend([Step::Truncate { batches: 2, inside: false }, append(900), Step::Flush]);
+    steps.extend(flushed(400, 3));
+    steps.extend([Step::AdvanceHighWatermark, Step::Compact]);
+    steps.extend(flushed(50, 2));
+    steps.extend([Step::Restart { ahead: 0 }, append(200), Step::Flush, append(30), Step::Flush]);
+    steps
+}
+
+fn scripted() -> [(&'static str, Vec<Step>); 5] {
+    [
+        ("journaled", journaled()),
+        ("leader", leader()),
+        ("follower", follower()),
+        ("raft", raft()),
+        ("compacted", compacted()),
+    ]
 }
 
 impl Tally {
@@ -267,6 +289,13 @@ fn crash_enumeration_short() {
     }
     tally.print("crash_enumeration_short");
     assert!(tally.states >= 3000, "{} states", tally.states);
+}
+
+/// The mutants of the journal need only this part.
+#[test]
+fn crashes_with_a_journal_lose_and_resurrect_nothing() {
+    let search = Search { effort: Effort::SAMPLE, ..Search::SHORT };
+    search.enumerate("journaled", &journaled(), 2, &mut Tally::default());
 }
 
 /// At least 50,000 states.

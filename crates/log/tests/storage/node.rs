@@ -7,8 +7,8 @@ use std::sync::Arc;
 use klamm_log::checkpoint::OffsetCheckpoint;
 use klamm_log::fs::{LogFs, MemoryFs};
 use klamm_log::{
-    FileCache, FlushPoint, Log, LogConfig, LogDir, LogError, OpenOptions, ProducerLimits, RecoveryReport,
-    StorageError,
+    FileCache, FlushPoint, GroupFlush, Journal, JournalLimits, Log, LogConfig, LogDir, LogError, OpenOptions,
+    ProducerLimits, RecoveryReport, StorageError,
 };
 use klamm_types::{Offset, PartitionId, Timestamp, TopicId, TopicName, TopicPartition};
 
@@ -20,8 +20,13 @@ const TOPIC_ID: TopicId = TopicId([7; 16]);
 /// Fewer than a log has files, so that some are closed and opened again.
 const OPEN_FILES_MAX: usize = 6;
 
+/// Small enough that workloads exceed each limit.
+const JOURNAL_LIMITS: JournalLimits =
+    JournalLimits { file_bytes_max: 2400, flush_bytes_max: 1500, unsynced_bytes_max: 2000 };
+
 pub(crate) struct Node {
     dir: Arc<LogDir>,
+    journal: Arc<Journal>,
     log: Arc<Log>,
     report: RecoveryReport,
 }
@@ -38,9 +43,10 @@ impl Node {
             fs.sync_dir(parent).map_err(|e| storage("sync", parent, e))?;
         }
         let dir = LogDir::new(Arc::new(fs.clone()), path, FileCache::new(OPEN_FILES_MAX));
+        let (journal, replayed) = Journal::open(&dir, JOURNAL_LIMITS)?;
+        assert!(!replayed.is_damaged, "a crash has left a journal that looks damaged");
         let offset = |points: OffsetCheckpoint| points.0.get(&partition()).copied().unwrap_or(Offset::ZERO);
         let flush_point = FlushPoint::Known(offset(dir.load_recovery_points()?));
-        dir.load_cleaned_offsets()?;
         dir.load_cleaned_offsets()?;
         let log_start_offset = offset(OffsetCheckpoint::read(fs, &file(LOG_STARTS))?);
         let high_watermark = offset(OffsetCheckpoint::read(fs, &file(HIGH_WATERMARKS))?);
@@ -55,7 +61,8 @@ impl Node {
             high_watermark,
             now,
         })?;
-        Ok(Self { dir, log, report })
+        log.use_journal(&journal);
+        Ok(Self { dir, journal, log, report })
     }
 
     pub(crate) fn log(&self) -> &Arc<Log> {
@@ -64,6 +71,16 @@ impl Node {
 
     pub(crate) fn report(&self) -> &RecoveryReport {
         &self.report
+    }
+
+    /// Flushes like the threads of a node: through the journal if possible.
+    pub(crate) fn flush(&self) -> Result<Offset, LogError> {
+        self.dir.check()?;
+        let left_over = GroupFlush::new(Arc::clone(&self.journal)).flush(&[Arc::clone(&self.log)])?;
+        if left_over.is_full {
+            self.journal.reset()?;
+        }
+        if left_over.logs.is_empty() { Ok(self.log.flushed_end_offset()) } else { self.log.flush() }
     }
 
     /// Writes all checkpoints, the recovery point first made true.
@@ -81,7 +98,8 @@ impl Node {
 
     pub(crate) fn close(self) -> Result<(), LogError> {
         self.checkpoint()?;
-        self.log.release()
+        self.log.release()?;
+        Ok(self.journal.close()?)
     }
 }
 

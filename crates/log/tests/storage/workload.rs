@@ -262,7 +262,7 @@ impl Run {
                 self.promise.log.assign_epoch(epoch, end);
             }
             Step::Flush => {
-                let end = self.log().flush()?;
+                let end = self.node.as_ref().unwrap().flush()?;
                 self.note_flush(end);
             }
             Step::Checkpoint => {

@@ -105,7 +105,7 @@ const fn markers(id: &'static str, bug: &'static str, names: &'static [&'static 
 }
 
 /// All mutants, by id.
-pub(crate) const MUTANTS: [Mutant; 110] = [
+pub(crate) const MUTANTS: [Mutant; 112] = [
     control("B09", "KIP-841: the controller admits a fenced member to the in-sync set"),
     control("B10-controller", "KIP-903: a member that restarted since is admitted under its old epoch"),
     control("B11", "KAFKA-14154: a controller that knows less calls newer epochs fenced"),
@@ -197,6 +197,18 @@ pub(crate) const MUTANTS: [Mutant; 110] = [
     replica("B47", "the leader's log start hides a divergence below it"),
     replica("B48", "a lowered min.insync.replicas counts for the leader that the same image deposes"),
     replica("B49", "the high watermark counts what a follower has fetched instead of what it has flushed"),
+    Mutant {
+        id: "B50",
+        package: LOG,
+        bug: "the journal is emptied before its segments are synced",
+        tests: on_a_faulty_disk(&["crashes_with_a_journal"]),
+    },
+    Mutant {
+        id: "B51",
+        package: LOG,
+        bug: "a segment is truncated or replaced while the journal has bytes of it",
+        tests: on_a_faulty_disk(&["crashes_with_a_journal"]),
+    },
     coordinator(
         "G01",
         "crabka #521: a partition is assigned before its owner has given it back",

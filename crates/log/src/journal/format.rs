@@ -1,0 +1,209 @@
+//! The bytes of a journal. All numbers are big-endian.
+//!
+//! ```text
+//! file    header (512 bytes), frames
+//! header  magic (8), version (2), salt (8), CRC-32C of these (4), zeros
+//! frame   salt (8), CRC-32C (4), length of the entries (4), entries
+//! entry   length of the name (2), name of the partition's directory, base offset of the segment (8),
+//!         position in the segment (8), length of the bytes (4), bytes
+//! ```
+//!
+//! A frame is one write, and is synced before the next one begins. Its checksum covers its position in the file, its
+//! length and its entries.
+
+use std::io::Write as _;
+
+use klamm_types::{Offset, TopicPartition};
+use uuid::Uuid;
+
+/// A whole sector, so that a torn frame cannot damage the header.
+pub(super) const HEADER_LEN: u64 = 512;
+const MAGIC: &[u8; 8] = b"KLAMMJNL";
+const VERSION: u16 = 1;
+const FRAME_HEADER_LEN: usize = 16;
+
+/// Marks the frames since the last reset. It is random, because older frames contain records, and a producer could
+/// otherwise send a record that looks like a future frame.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Salt([u8; 8]);
+
+impl Salt {
+    pub(super) fn random() -> Self {
+        let (high, low) = Uuid::new_v4().as_u64_pair();
+        Self((high ^ low).to_be_bytes())
+    }
+
+    /// The positions in `file` from `from` on at which a frame may start.
+    pub(super) fn positions_in(self, file: &[u8], from: usize) -> impl Iterator<Item = usize> {
+        let windows = file.windows(self.0.len()).enumerate().skip(from);
+        windows.filter(move |(_, window)| *window == self.0).map(|(position, _)| position)
+    }
+}
+
+/// Why a header cannot be used.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum HeaderError {
+    Invalid,
+    UnknownVersion(u16),
+}
+
+pub(super) fn header(salt: Salt) -> Vec<u8> {
+    let mut bytes = [MAGIC.as_slice(), &VERSION.to_be_bytes(), &salt.0].concat();
+    bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
+    bytes.resize(HEADER_LEN as usize, 0);
+    bytes
+}
+
+pub(super) fn parse_header(file: &[u8]) -> Result<Salt, HeaderError> {
+    let parse = |mut rest: &[u8]| {
+        let (magic, version, salt) = (take::<8>(&mut rest)?, take(&mut rest)?, take(&mut rest)?);
+        let crc = crc32c::crc32c(&file[..file.len() - rest.len()]);
+        (magic == *MAGIC && take(&mut rest)? == crc.to_be_bytes()).then_some((version, Salt(salt)))
+    };
+    match parse(file).map(|(version, salt)| (u16::from_be_bytes(version), salt)) {
+        Some((VERSION, salt)) => Ok(salt),
+        Some((version, _)) => Err(HeaderError::UnknownVersion(version)),
+        None => Err(HeaderError::Invalid),
+    }
+}
+
+/// Where the bytes of an entry belong.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Entry {
+    pub(crate) partition: TopicPartition,
+    pub(crate) base_offset: Offset,
+    pub(crate) position: u64,
+}
+
+/// A frame that is being built. Its buffer can be reused.
+#[derive(Debug, Default)]
+pub(crate) struct Frame(Vec<u8>);
+
+impl Frame {
+    pub(crate) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    pub(crate) fn len(&self) -> u64 {
+        self.0.len() as u64
+    }
+
+    /// Adds an entry of `len` bytes, which `fill` provides. If it fails, the frame is unchanged.
+    pub(crate) fn add<E>(
+        &mut self,
+        entry: &Entry,
+        len: u32,
+        fill: impl FnOnce(&mut [u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let start = self.0.len().max(FRAME_HEADER_LEN);
+        self.0.resize(start + 2, 0);
+        write!(self.0, "{}", entry.partition).expect("a vector accepts all bytes");
+        let name_len = (self.0.len() - start - 2) as u16;
+        self.0[start..start + 2].copy_from_slice(&name_len.to_be_bytes());
+        self.0.extend(entry.base_offset.0.to_be_bytes());
+        self.0.extend(entry.position.to_be_bytes());
+        self.0.extend(len.to_be_bytes());
+        let bytes_start = self.0.len();
+        self.0.resize(bytes_start + len as usize, 0);
+        fill(&mut self.0[bytes_start..]).inspect_err(|_| self.0.truncate(start))
+    }
+
+    /// The bytes to write at `position`. The frame must have an entry.
+    pub(super) fn finish(&mut self, salt: Salt, position: u64) -> &[u8] {
+        let len = (self.0.len() - FRAME_HEADER_LEN) as u32;
+        self.0[..8].copy_from_slice(&salt.0);
+        self.0[12..FRAME_HEADER_LEN].copy_from_slice(&len.to_be_bytes());
+        let crc = frame_crc(position, &self.0[12..]);
+        self.0[8..12].copy_from_slice(&crc.to_be_bytes());
+        &self.0
+    }
+}
+
+fn frame_crc(position: u64, length_and_entries: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(&position.to_be_bytes()), length_and_entries)
+}
+
+/// A frame that was read.
+#[derive(Debug)]
+pub(super) struct ParsedFrame<'a> {
+    pub(super) entries: Vec<(Entry, &'a [u8])>,
+    /// The position of the next frame.
+    pub(super) end: usize,
+}
+
+/// The frame at `position`; `None` if there is no valid one.
+pub(super) fn parse_frame(file: &[u8], position: usize, salt: Salt) -> Option<ParsedFrame<'_>> {
+    let mut rest = file.get(position..)?;
+    let (found, crc, len) = (take(&mut rest)?, take(&mut rest)?, take(&mut rest)?);
+    let mut rest = rest.get(..u32::from_be_bytes(len) as usize).filter(|_| found == salt.0)?;
+    let end = position + FRAME_HEADER_LEN + rest.len();
+    if frame_crc(position as u64, &file[position + 12..end]) != u32::from_be_bytes(crc) {
+        return None;
+    }
+    let mut entries = Vec::new();
+    while !rest.is_empty() {
+        let name_len = usize::from(u16::from_be_bytes(take(&mut rest)?));
+        let partition = TopicPartition::parse_dir_name(str::from_utf8(rest.split_off(..name_len)?).ok()?)?;
+        let base_offset = Offset(i64::from_be_bytes(take(&mut rest)?));
+        let position = u64::from_be_bytes(take(&mut rest)?);
+        let len = u32::from_be_bytes(take(&mut rest)?) as usize;
+        entries.push((Entry { partition, base_offset, position }, rest.split_off(..len)?));
+    }
+    Some(ParsedFrame { entries, end })
+}
+
+fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+    let (taken, rest) = bytes.split_first_chunk()?;
+    *bytes = rest;
+    Some(*taken)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(name: &str, position: u64) -> Entry {
+        Entry { partition: TopicPartition::parse_dir_name(name).unwrap(), base_offset: Offset(7), position }
+    }
+
+    fn add(frame: &mut Frame, entry: &Entry, bytes: &[u8]) {
+        let filled = frame.add(entry, bytes.len() as u32, |room| {
+            room.copy_from_slice(bytes);
+            Ok::<_, ()>(())
+        });
+        filled.unwrap();
+    }
+
+    #[test]
+    fn a_frame_is_valid_only_unchanged_at_its_position_and_with_its_salt() {
+        let (salt, mut frame) = (Salt::random(), Frame::default());
+        add(&mut frame, &entry("a-0", 0), b"first");
+        assert_eq!(frame.add(&entry("failed-1", 0), 9, |_| Err("no")), Err("no"));
+        add(&mut frame, &entry("b.c-12", 900), b"second");
+        let file = [&[0; 3], frame.finish(salt, 3)].concat();
+        let parsed = parse_frame(&file, 3, salt).unwrap();
+        assert_eq!(parsed.entries, [(entry("a-0", 0), &b"first"[..]), (entry("b.c-12", 900), b"second")]);
+        assert_eq!(parsed.end, file.len());
+
+        assert!(parse_frame(&file, 3, Salt::random()).is_none());
+        assert!(parse_frame(&file[1..], 2, salt).is_none());
+        for position in 3..file.len() {
+            assert!(parse_frame(&file[..position], 3, salt).is_none());
+            let mut damaged = file.clone();
+            damaged[position] ^= 4;
+            assert!(parse_frame(&damaged, 3, salt).is_none(), "byte {position}");
+        }
+    }
+
+    #[test]
+    fn a_header_of_a_newer_version_differs_from_a_damaged_one() {
+        let salt = Salt::random();
+        let mut bytes = header(salt);
+        assert_eq!(parse_header(&bytes), Ok(salt));
+        bytes[9] = 2;
+        assert_eq!(parse_header(&bytes), Err(HeaderError::Invalid));
+        let crc = crc32c::crc32c(&bytes[..18]);
+        bytes[18..22].copy_from_slice(&crc.to_be_bytes());
+        assert_eq!(parse_header(&bytes), Err(HeaderError::UnknownVersion(2)));
+    }
+}

@@ -1,0 +1,144 @@
+//! The journal of a log directory, with many logs and the threads that flush them. The crash enumeration of `storage`
+//! covers it with one log.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_log::fs::{CrashPlan, LogFs as _, MemoryFs, Operation, read_file, write_file};
+use klamm_log::{AppendOrigin, JOURNAL_FILE, JournalLimits, JournalReplay, Log, LogManager, ManagerOptions};
+use klamm_record::{BatchBuilder, Compression, NewRecord};
+use klamm_types::{
+    BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName, TopicPartition,
+};
+
+const NOW: Timestamp = Timestamp(1_700_000_000_000);
+const DIR: &str = "/data";
+
+fn open(fs: &MemoryFs, journal: JournalLimits) -> (LogManager, JournalReplay) {
+    let options = ManagerOptions { journal, ..ManagerOptions::new(vec![DIR.into()], BrokerId(1), "cluster") };
+    let (manager, report) =
+        LogManager::open(Arc::new(fs.clone()), options, &|_| Arc::default(), NOW).unwrap();
+    let replayed = report.dirs[0].result.as_ref().unwrap().journal;
+    (manager, replayed)
+}
+
+fn partition(number: i32) -> TopicPartition {
+    TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(number))
+}
+
+/// A log with one record, after its first flush, which never uses the journal.
+fn create(manager: &LogManager, number: i32) -> Arc<Log> {
+    let log = manager.create(&partition(number), TopicId([1; 16]), Arc::default(), NOW).unwrap();
+    append_durably(manager, &[Arc::clone(&log)], 10);
+    log
+}
+
+/// Appends a record of `len` bytes to each log, and waits until the manager's threads have flushed them.
+fn append_durably(manager: &LogManager, logs: &[Arc<Log>], len: usize) {
+    let mut builder = BatchBuilder::new(Compression::NONE);
+    builder.append(&NewRecord::new(NOW, None, Some(&vec![b'v'; len]))).unwrap();
+    let batch = builder.build().unwrap();
+    for log in logs {
+        log.append_as_leader(&batch, LeaderEpoch(0), AppendOrigin::Client, NOW).unwrap();
+        manager.flush_queue(log).unwrap().request(log);
+    }
+    for log in logs {
+        assert!(log.wait_flushed(log.log_end_offset(), Duration::from_secs(60)));
+    }
+}
+
+fn after_power_cut(fs: &MemoryFs) -> MemoryFs {
+    fs.crash_point().power_cut(&CrashPlan::nothing_pending())
+}
+
+fn ends(manager: &LogManager) -> Vec<i64> {
+    manager.logs().iter().map(|log| log.log_end_offset().0).collect()
+}
+
+fn has_journal(fs: &MemoryFs) -> bool {
+    fs.stat(&Path::new(DIR).join(JOURNAL_FILE)).unwrap().is_some()
+}
+
+#[test]
+fn small_flushes_survive_a_power_cut_although_their_segments_were_not_synced() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    let logs: Vec<_> = (0..20).map(|number| create(&manager, number)).collect();
+    (0..5).for_each(|_| append_durably(&manager, &logs, 100));
+
+    let (recovered, replayed) = open(&after_power_cut(&fs), JournalLimits::default());
+    assert_eq!(
+        (ends(&recovered), replayed),
+        (vec![6; 20], JournalReplay { segments: 20, is_damaged: false })
+    );
+
+    let disk = after_power_cut(&fs);
+    disk.remove_file(&Path::new(DIR).join(JOURNAL_FILE)).unwrap();
+    assert_eq!(ends(&open(&disk, JournalLimits::default()).0), [1; 20], "only the journal was synced");
+}
+
+#[test]
+fn large_flushes_are_written_once() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    let logs = [create(&manager, 0)];
+    let syncs = fs.calls(Operation::SyncData);
+    append_durably(&manager, &logs, 100_000);
+    assert_eq!((fs.calls(Operation::SyncData) - syncs, has_journal(&fs)), (1, false));
+}
+
+#[test]
+fn a_full_journal_is_reused_and_nothing_is_lost() {
+    let fs = MemoryFs::new();
+    let limits = JournalLimits { file_bytes_max: 8_000, ..JournalLimits::default() };
+    let (manager, _) = open(&fs, limits);
+    let logs: Vec<_> = (0..8).map(|number| create(&manager, number)).collect();
+    for end in 2..60 {
+        append_durably(&manager, &logs, 150);
+        let (recovered, replayed) = open(&after_power_cut(&fs), limits);
+        assert_eq!((ends(&recovered), replayed.is_damaged), (vec![end; 8], false));
+    }
+    assert!(fs.stat(&Path::new(DIR).join(JOURNAL_FILE)).unwrap().unwrap().len <= limits.file_bytes_max);
+}
+
+#[test]
+fn a_partition_that_is_created_again_gets_no_records_of_the_deleted_one() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    append_durably(&manager, &[create(&manager, 0), create(&manager, 1)], 100);
+    manager.delete(&partition(0), NOW).unwrap();
+    create(&manager, 0);
+    assert_eq!(ends(&open(&after_power_cut(&fs), JournalLimits::default()).0), [1, 2]);
+}
+
+#[test]
+fn a_stopped_node_has_all_records_in_its_segments_and_no_journal() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    append_durably(&manager, &[create(&manager, 0)], 100);
+    assert!(has_journal(&fs));
+    manager.shut_down(BrokerEpoch(1)).unwrap();
+    let disk = after_power_cut(&fs);
+    assert!(!has_journal(&disk));
+    assert_eq!(open(&disk, JournalLimits::default()).0.logs()[0].log_end_offset(), Offset(2));
+}
+
+#[test]
+fn damage_before_the_last_frame_is_reported() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    let logs = [create(&manager, 0)];
+    (0..3).for_each(|_| append_durably(&manager, &logs, 1_000));
+    let path = Path::new(DIR).join(JOURNAL_FILE);
+    // In the header, and in each frame.
+    for (position, is_damaged) in [(12, true), (1_000, true), (2_000, true), (3_000, false)] {
+        let disk = after_power_cut(&fs);
+        let mut bytes = read_file(&disk, &path, u64::MAX).unwrap();
+        bytes[position] ^= 1;
+        write_file(&disk, &path, &bytes).unwrap();
+        assert_eq!(open(&disk, JournalLimits::default()).1.is_damaged, is_damaged, "byte {position}");
+    }
+}
