@@ -28,6 +28,8 @@ const DELETE_DELAY: (&str, &str) = ("log.segment.delete.delay.ms", "100");
 const REBALANCE_DELAY: (&str, &str) = ("group.initial.rebalance.delay.ms", "0");
 /// The same for the new protocol.
 const ASSIGNMENT_INTERVAL: (&str, &str) = ("group.consumer.assignment.interval.ms", "0");
+/// With Kafka's default of 50, some of 100 members that connect at once wait a second for the kernel.
+const LISTEN_BACKLOG: (&str, &str) = ("socket.listen.backlog.size", "4096");
 /// Kafka deletes no files before this delay, which is 30 s by default.
 const FIRST_TASK_DELAY: (&str, &str) = ("log.initial.task.delay.ms", "100");
 /// How long a deleted topic's files may stay.
@@ -72,8 +74,8 @@ pub(crate) struct Side {
 }
 
 impl Bed {
-    /// Starts the clusters with their defaults, except that files are removed soon after they are deleted, and groups
-    /// rebalance without a delay. Every build of Klamm knows these settings.
+    /// Starts the clusters with their defaults, except that files are removed soon after they are deleted, groups
+    /// rebalance without a delay, and the listen backlog is the same. Every build of Klamm knows these settings.
     pub(crate) async fn start(spec: &BedSpec<'_>) -> anyhow::Result<Self> {
         let nodes = spec.nodes;
         // As recommended for Kafka: internal topics on all brokers, up to three.
@@ -83,7 +85,7 @@ impl Bed {
             .with("default.replication.factor", &replicas)
             .with(FIRST_TASK_DELAY.0, FIRST_TASK_DELAY.1);
         let mut ours = ClusterSpec { nodes, ..ClusterSpec::default() };
-        for (name, value) in [REBALANCE_DELAY, ASSIGNMENT_INTERVAL, DELETE_DELAY] {
+        for (name, value) in [REBALANCE_DELAY, ASSIGNMENT_INTERVAL, DELETE_DELAY, LISTEN_BACKLOG] {
             (ours, theirs) = (ours.with(name, value), theirs.with(name, value));
         }
         let secured = spec.security.map(|security| SecuredListener::new(security, nodes)).transpose()?;

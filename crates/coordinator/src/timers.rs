@@ -20,8 +20,9 @@ impl<K> Default for Timers<K> {
 impl<K: Ord + Clone> Timers<K> {
     /// Sets the deadline of `key`, replacing an earlier one.
     pub fn set(&mut self, key: K, at: Timestamp) {
-        self.cancel(&key);
-        self.by_key.insert(key.clone(), at);
+        if let Some(earlier) = self.by_key.insert(key.clone(), at) {
+            self.by_time.remove(&(earlier, key.clone()));
+        }
         self.by_time.insert((at, key), ());
     }
 

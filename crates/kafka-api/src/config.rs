@@ -58,7 +58,7 @@ impl Default for SocketServerConfig {
             connections_max: i32::MAX as usize,
             connections_per_ip_max: i32::MAX as usize,
             queued_request_bytes_max: 512 << 20,
-            listen_backlog: 50,
+            listen_backlog: 4_096,
             requests_in_flight_max: 64,
             responses_queued_bytes_max: 8 << 20,
             request_read_timeout_ms: 30_000,
@@ -147,7 +147,7 @@ mod tests {
         assert_eq!(config.request_bytes_max, 104_857_600);
         assert_eq!(config.connections_idle_max_ms, 600_000);
         assert_eq!((config.connections_max, config.connections_per_ip_max), (2_147_483_647, 2_147_483_647));
-        assert_eq!(config.listen_backlog, 50);
+        assert_eq!(config.listen_backlog, 4_096);
     }
 
     #[test]

@@ -151,7 +151,7 @@ impl FlushState {
         self.running.try_lock()
     }
 
-    /// Must be called before the file of `segment` is truncated, renamed or removed (LOG-6).
+    /// Must be called before the file of `segment` is truncated, renamed or removed (LOG-7).
     pub(crate) fn release_from_journal(&self, segment: &Segment) -> Result<(), StorageError> {
         self.journal.get().map_or(Ok(()), |journal| journal.release(segment.log()))
     }

@@ -133,6 +133,12 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         steps: "config-broker-describe-all",
+        kafka: &[" socket.listen.backlog.size=50 *"],
+        klamm: &[" socket.listen.backlog.size=4096 *"],
+        why: "a connection beyond the backlog waits a second, as when a large group reconnects",
+    },
+    Difference {
+        steps: "config-broker-describe-all",
         kafka: &[" broker.id=1 *"],
         klamm: &[" broker.id=-1 *"],
         why: "`broker.id` is only read where `node.id` is not set; Kafka fills it in",
