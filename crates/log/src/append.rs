@@ -152,10 +152,18 @@ impl Log {
     /// [`AppendError`]; the log is then as it was before.
     pub fn append_as_follower(&self, records: &[u8], now: Timestamp) -> Result<AppendInfo, AppendError> {
         self.check_online()?;
+        Batches::new(records).try_for_each(|batch| batch?.verify_crc())?;
+        self.append_verified(records, now)
+    }
+
+    /// Like [`append_as_follower`](Self::append_as_follower), for batches whose checksums the caller has verified.
+    ///
+    /// # Errors
+    /// As [`append_as_follower`](Self::append_as_follower).
+    pub fn append_verified(&self, records: &[u8], now: Timestamp) -> Result<AppendInfo, AppendError> {
         let mut ready = Vec::new();
         for batch in Batches::new(records) {
             let batch = batch?;
-            batch.verify_crc()?;
             ready.push(Ready { header: *batch.header(), marker: marker_of(&batch)? });
         }
         let (Some(first), Some(last)) = (ready.first(), ready.last()) else { return Err(AppendError::Empty) };

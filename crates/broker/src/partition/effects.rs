@@ -171,7 +171,8 @@ impl PartitionHandle {
         {
             return self.fail("start within a batch", &error);
         }
-        let appended = log.append_as_follower(&records, self.wall());
+        // The checksums were verified before the partition was locked.
+        let appended = log.append_verified(&records, self.wall());
         if within.is_some() {
             let restored = match &appended {
                 Ok(_) => {
