@@ -67,13 +67,13 @@ fn find(table: Table, name: &str) -> Result<&'static Setting, DynamicError> {
 fn check_value(setting: &'static Setting, text: &str) -> Result<(), DynamicError> {
     let value = setting.parse(text)?;
     match setting.treatment {
-        Treatment::Refused(reason) if setting.default_value().as_ref() != Some(&value) => {
+        Treatment::Unsupported(reason) if setting.default_value().as_ref() != Some(&value) => {
             let shown = if setting.is_sensitive() { "[hidden]".to_owned() } else { ValueError::cut(text) };
             let only = setting.default.unwrap_or("unset");
             let allowed = format!("{only}, since {reason}");
             Err(ValueError { name: setting.name, value: shown, allowed }.into())
         }
-        Treatment::Used | Treatment::Ignored(_) | Treatment::Refused(_) => {
+        Treatment::Used | Treatment::Ignored(_) | Treatment::Unsupported(_) => {
             let _: Value = value;
             Ok(())
         }

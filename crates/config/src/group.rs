@@ -91,16 +91,16 @@ pub fn check_group_settings(
 ) -> Result<(), ValueError> {
     for (name, text) in settings {
         let Some(setting) = Table::Group.find(name) else { continue };
-        let refuse = |allowed| Err(ValueError { name: setting.name, value: ValueError::cut(text), allowed });
+        let reject = |allowed| Err(ValueError { name: setting.name, value: ValueError::cut(text), allowed });
         match setting.parse(text)? {
             Value::Integer(number) => {
                 let bounds = Bounds::of(name, layers);
                 if bounds.hold(number) != number {
-                    return refuse(bounds.text());
+                    return reject(bounds.text());
                 }
             }
             Value::List(items) if has_duplicates(&items) => {
-                return refuse("a list without duplicates".to_owned());
+                return reject("a list without duplicates".to_owned());
             }
             _ => {}
         }

@@ -91,7 +91,7 @@ fn row(setting: &Setting, table: Table) -> String {
     let treatment = match setting.treatment {
         Treatment::Used => "used".to_owned(),
         Treatment::Ignored(reason) => format!("no effect: {reason}"),
-        Treatment::Refused(reason) => format!("only the default: {reason}"),
+        Treatment::Unsupported(reason) => format!("only the default: {reason}"),
     };
     let synonyms = match table {
         Table::Topic => topic_synonyms(setting.name),

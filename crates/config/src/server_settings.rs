@@ -42,7 +42,7 @@ pub enum SettingError {
     BadValue(#[from] ValueError),
     /// A setting of Kafka for which only the default is supported.
     #[error("{name} cannot be {value:?}: {reason}; leave it out{}", or_default(*default))]
-    Refused {
+    Unsupported {
         name: &'static str,
         /// The value, cut.
         value: String,
@@ -89,10 +89,10 @@ impl ServerSettings {
         match setting.treatment {
             Treatment::Used => Ok(None),
             Treatment::Ignored(reason) => Ok(Some(Notice::new(name, reason))),
-            Treatment::Refused(_) if is_default(setting, &parsed) => Ok(None),
-            Treatment::Refused(reason) => {
+            Treatment::Unsupported(_) if is_default(setting, &parsed) => Ok(None),
+            Treatment::Unsupported(reason) => {
                 self.given.remove(setting.name);
-                Err(refused(setting, value, reason))
+                Err(unsupported(setting, value, reason))
             }
         }
     }
@@ -110,7 +110,7 @@ impl ServerSettings {
                     Ok(Some(Notice::new(name, reason)))
                 }
                 Treatment::Ignored(reason) => Ok(Some(Notice::new(name, reason))),
-                Treatment::Refused(reason) => Err(refused(setting, value, reason)),
+                Treatment::Unsupported(reason) => Err(unsupported(setting, value, reason)),
             },
             None => match elsewhere(name).or_else(|| misspelled_scram(name)) {
                 Some(Elsewhere::Idle(reason)) => {
@@ -276,9 +276,9 @@ fn is_default(setting: &Setting, value: &Value) -> bool {
     }
 }
 
-fn refused(setting: &'static Setting, value: &str, reason: &'static str) -> SettingError {
+fn unsupported(setting: &'static Setting, value: &str, reason: &'static str) -> SettingError {
     let value = if setting.is_sensitive() { "[hidden]".to_owned() } else { ValueError::cut(value) };
-    SettingError::Refused { name: setting.name, value, reason, default: setting.default }
+    SettingError::Unsupported { name: setting.name, value, reason, default: setting.default }
 }
 
 /// Rejects quotes and similar characters that a shell or another format would remove, but that would be part of the
@@ -287,11 +287,11 @@ fn check_written(setting: &'static Setting, value: &str) -> Result<(), ValueErro
     if setting.is_sensitive() {
         return Ok(());
     }
-    let refuse =
+    let reject =
         |allowed: String| Err(ValueError { name: setting.name, value: ValueError::cut(value), allowed });
     if value.contains("${") {
         let variable = setting.name.to_ascii_uppercase().replace('.', "_");
-        return refuse(format!(
+        return reject(format!(
             "the value itself, as variables are not filled in here; the variable KAFKA_{variable} sets it, too"
         ));
     }
@@ -301,7 +301,7 @@ fn check_written(setting: &'static Setting, value: &str) -> Result<(), ValueErro
     };
     let is_list = setting.kind == Kind::List;
     if is_quoted(value.trim()) || (is_list && value.split(',').any(|item| is_quoted(item.trim()))) {
-        return refuse("written without the quotes, which would be part of it".to_owned());
+        return reject("written without the quotes, which would be part of it".to_owned());
     }
     Ok(())
 }
@@ -381,8 +381,8 @@ mod tests {
         let mut settings = ServerSettings::default();
         let notice = settings.set("num.io.threads", "4").unwrap().unwrap();
         assert_eq!(notice.name, "num.io.threads");
-        let refused = settings.set("sasl.login.class", "a.B").unwrap_err();
-        assert!(matches!(refused, SettingError::Refused { name: "sasl.login.class", .. }), "{refused}");
+        let error = settings.set("sasl.login.class", "a.B").unwrap_err();
+        assert!(matches!(error, SettingError::Unsupported { name: "sasl.login.class", .. }), "{error}");
         assert_eq!(settings.set("sasl.login.class", ""), Ok(None));
         assert_eq!(settings.set("remote.log.storage.system.enable", "false"), Ok(None));
         let name = "sasl.oauthbearer.client.credentials.client.secret";

@@ -57,7 +57,7 @@ pub enum Treatment {
     /// It is accepted without effect. The text has the reason.
     Ignored(&'static str),
     /// Only its default is accepted, because users would miss the effect of other values. The text has the reason.
-    Refused(&'static str),
+    Unsupported(&'static str),
 }
 
 /// The valid values of a setting, in addition to its type.
@@ -118,8 +118,8 @@ impl Setting {
     /// # Errors
     /// [`ValueError`], which lists the valid values.
     pub fn parse(&self, text: &str) -> Result<Value, ValueError> {
-        let value = Value::read(self.kind, text).ok_or_else(|| self.refuse(text))?;
-        if self.allows(&value) { Ok(value) } else { Err(self.refuse(text)) }
+        let value = Value::read(self.kind, text).ok_or_else(|| self.invalid(text))?;
+        if self.allows(&value) { Ok(value) } else { Err(self.invalid(text)) }
     }
 
     /// A value in Kafka's notation, regardless of its case and spaces. An invalid value is returned unchanged.
@@ -134,7 +134,7 @@ impl Setting {
         self.default.and_then(|text| Value::read(self.kind, text))
     }
 
-    fn refuse(&self, text: &str) -> ValueError {
+    fn invalid(&self, text: &str) -> ValueError {
         let value = if self.is_sensitive() { "[hidden]".to_owned() } else { ValueError::cut(text) };
         let mut allowed = self.allowed_text();
         let is_number = matches!(self.kind, Kind::Short | Kind::Int | Kind::Long);

@@ -190,7 +190,7 @@ fn read_treatment(text: &'static str) -> Option<Treatment> {
     let (_, reason) = REASONS.iter().find(|(key, _)| *key == reason)?;
     match word {
         "ignored" => Some(Treatment::Ignored(reason)),
-        "refused" => Some(Treatment::Refused(reason)),
+        "refused" => Some(Treatment::Unsupported(reason)),
         _ => None,
     }
 }

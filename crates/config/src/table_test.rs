@@ -42,7 +42,7 @@ fn rows_are_read_as_they_are_written() {
 }
 
 #[test]
-fn a_refusal_names_what_is_allowed_and_hides_secrets() {
+fn an_error_names_what_is_allowed_and_hides_secrets() {
     let partitions = Table::Server.find("num.partitions").unwrap();
     let error = partitions.parse("0").unwrap_err();
     assert_eq!(error.to_string(), "num.partitions cannot be \"0\": it must be from 1 to 2147483647");
@@ -91,8 +91,9 @@ fn bad_rows_are_not_read() {
 fn every_reason_is_given_somewhere() {
     let given: Vec<_> = TABLES.iter().flat_map(|table| table.settings()).map(|s| s.treatment).collect();
     for (word, reason) in REASONS {
-        let is_given =
-            given.iter().any(|t| matches!(t, Treatment::Ignored(r) | Treatment::Refused(r) if *r == reason));
+        let is_given = given
+            .iter()
+            .any(|t| matches!(t, Treatment::Ignored(r) | Treatment::Unsupported(r) if *r == reason));
         assert!(is_given, "no setting has the reason {word}");
     }
 }

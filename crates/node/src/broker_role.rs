@@ -18,15 +18,13 @@ use klamm_security::sasl::SaslMechanism;
 use tokio::runtime::Handle;
 
 use crate::client_listeners::{BoundSockets, ServedListeners};
-use crate::config_error::ConfigError;
 use crate::derived::{self, DerivedSettings};
 use crate::error::NodeError;
 use crate::first_user::{FirstUser, has_user};
 use crate::handlers::{HandlerDependencies, socket_server};
-use crate::listener_security::ListenerSettings;
+use crate::listener_settings::ListenerSettings;
 use crate::node_config::NodeConfig;
 use crate::node_links::NodeLinks;
-use crate::origin::Origin;
 use crate::sockets::host_name;
 use crate::telemetry::Telemetry;
 
@@ -110,7 +108,7 @@ impl BrokerRole {
         let socket_server =
             socket_server(HandlerDependencies { config, derived, cluster_id, broker: &broker, telemetry })?;
         let first_user =
-            FirstUser::read(config).map_err(|problem| unfit("klamm.bootstrap.scram", problem))?;
+            FirstUser::read(config).map_err(|problem| NodeError::unfit("klamm.bootstrap.scram", problem))?;
         let registration_timeout =
             (!config.roles.controller).then(|| derived::registration_timeout(&config.settings));
         let security = tokio::task::block_in_place(|| security(config, &broker, &known_quorum))?;
@@ -238,8 +236,9 @@ fn security(
         .text(AUDIT_FILE)
         .filter(|path| !path.is_empty())
         .map(|path| AuditLog::open(path.into()));
-    let audit =
-        audit.transpose().map_err(|error| unfit(AUDIT_FILE, format!("cannot be written: {error}")))?;
+    let audit = audit
+        .transpose()
+        .map_err(|error| NodeError::unfit(AUDIT_FILE, format!("cannot be written: {error}")))?;
     let of = |name: &String| {
         let security = ListenerSettings::new(config, name).read(broker.metadata().clone(), quorum.clone())?;
         warn_of_missing_host(config, name, &security);
@@ -263,9 +262,4 @@ fn warn_of_missing_host(config: &NodeConfig, listener: &str, security: &Listener
 fn offers_scram(security: &ListenerSecurity) -> bool {
     let mut mechanisms = security.sasl.iter().flat_map(|sasl| &sasl.config.mechanisms);
     mechanisms.any(|mechanism| matches!(mechanism, SaslMechanism::Scram(_)))
-}
-
-/// A setting whose value a part of the node cannot use.
-pub(crate) fn unfit(name: &'static str, problem: String) -> NodeError {
-    ConfigError::Unfit { name, origin: Origin::Default, problem }.into()
 }

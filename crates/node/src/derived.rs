@@ -50,11 +50,11 @@ impl DerivedSettings {
         let socket_server = socket_server(settings);
         socket_server.validate().map_err(|error| {
             let problem = format!("is {}, it must be from {} to {}", error.value, error.min, error.max);
-            unfit(loaded, socket_server_setting(error.name), problem)
+            loaded.unfit(socket_server_setting(error.name), problem)
         })?;
         let control = control(settings);
         control.validate().map_err(|error| {
-            unfit(loaded, "broker.session.timeout.ms", format!("conflicts with related settings: {error}"))
+            loaded.unfit("broker.session.timeout.ms", format!("conflicts with related settings: {error}"))
         })?;
         check_log_defaults(loaded)?;
         let election_timeout = u32::try_from(settings.unsigned("controller.quorum.election.timeout.ms"));
@@ -93,7 +93,7 @@ fn check_log_defaults(loaded: &LoadedSettings) -> Result<(), ConfigError> {
         // Only names known to the log are accepted.
         Err(LogConfigError::UnknownName { .. }) => return Ok(()),
     };
-    Err(unfit(loaded, name, problem))
+    Err(loaded.unfit(name, problem))
 }
 
 /// Settings with a valid value that cannot be used exactly.
@@ -114,10 +114,6 @@ fn bounded(loaded: &LoadedSettings) -> Vec<(Origin, Notice)> {
         .filter(|(name, least, _)| is_given(name) && loaded.settings.integer(name) < *least)
         .map(|(name, _, reason)| (loaded.origin(name), Notice::new(name, reason)));
     below.collect()
-}
-
-fn unfit(loaded: &LoadedSettings, name: &'static str, problem: String) -> ConfigError {
-    ConfigError::Unfit { name, origin: loaded.origin(name), problem }
 }
 
 /// Converts a setting to another integer type, saturating. The table of settings limits all values.

@@ -8,7 +8,8 @@ use klamm_broker::broker::{BrokerFailure, BrokerStartError};
 use klamm_kafka_api::{ListenerError, TableError};
 
 use crate::config_error::ConfigError;
-use crate::storage::StorageError;
+use crate::origin::Origin;
+use crate::storage_error::StorageError;
 
 /// Why a node does not start, or stops by itself. Each error is one line with a solution, if there is one.
 #[derive(Debug, thiserror::Error)]
@@ -93,6 +94,11 @@ impl NodeError {
     /// Whether an essential component has failed, so that a controlled shutdown is not possible.
     pub(crate) fn is_of_a_dead_part(&self) -> bool {
         matches!(self, Self::ControllerStopped { .. } | Self::TaskEnded { .. })
+    }
+
+    /// A setting whose value a part of the node cannot use.
+    pub(crate) fn unfit(name: &'static str, problem: String) -> Self {
+        ConfigError::Unfit { name, origin: Origin::Default, problem }.into()
     }
 
     pub(crate) fn bind(address: SocketAddr, name: &str, setting: &'static str, source: io::Error) -> Self {

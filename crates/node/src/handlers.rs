@@ -7,8 +7,6 @@ use klamm_kafka_api::{
     ApiDependencies, Cluster, DataDependencies, DataPlane, LogLevelError, LogLevels, SocketServer, api_table,
 };
 
-use crate::broker_role::unfit;
-use crate::config_error::ConfigError;
 use crate::derived::DerivedSettings;
 use crate::error::NodeError;
 use crate::listener_security::authorizer;
@@ -37,7 +35,7 @@ pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<Socket
         controller: Arc::new(broker.controller().clone()),
         settings: config.settings.clone(),
         authorizer: authorizer(&config.settings)
-            .map_err(|problem| unfit("authorizer.class.name", problem))?,
+            .map_err(|problem| NodeError::unfit("authorizer.class.name", problem))?,
     });
     let (replicas, producer_ids) = (broker.replicas().clone(), broker.producer_ids().clone());
     let plane = DataPlane::new(derived.data, replicas, cluster.clone());
@@ -50,17 +48,14 @@ pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<Socket
         transactions: Arc::new(broker.transactions().clone()),
     })?;
     let socket_server = SocketServer::new(derived.socket_server.clone(), table);
-    socket_server.map_err(|error| {
-        ConfigError::Unfit { name: error.name, origin: crate::Origin::Default, problem: error.to_string() }
-            .into()
-    })
+    socket_server.map_err(|error| NodeError::unfit(error.name, error.to_string()))
 }
 
 /// The levels of the node's log, as clients change them (the resource type BROKER_LOGGER).
 struct LevelsOfNode(Arc<Telemetry>);
 
 impl LevelsOfNode {
-    fn refuse(logger: &str, error: &LevelError) -> LogLevelError {
+    fn level_error(logger: &str, error: &LevelError) -> LogLevelError {
         match error {
             LevelError::NoLevel { text } => {
                 LogLevelError::UnknownLevel { logger: logger.to_owned(), level: text.clone() }
@@ -70,7 +65,7 @@ impl LevelsOfNode {
         }
     }
 
-    fn first_refusal(&self, changes: &[(String, Option<String>)]) -> Result<(), LogLevelError> {
+    fn dry_run(&self, changes: &[(String, Option<String>)]) -> Result<(), LogLevelError> {
         let mut levels = self.0.levels();
         for (logger, level) in changes {
             if logger == "root" && level.is_none() {
@@ -79,7 +74,7 @@ impl LevelsOfNode {
             if !levels.knows(logger) {
                 return Err(LogLevelError::UnknownLogger { logger: logger.chars().take(100).collect() });
             }
-            levels.set(logger, level.as_deref()).map_err(|error| Self::refuse(logger, &error))?;
+            levels.set(logger, level.as_deref()).map_err(|error| Self::level_error(logger, &error))?;
         }
         Ok(())
     }
@@ -91,11 +86,11 @@ impl LogLevels for LevelsOfNode {
     }
 
     fn check(&self, changes: &[(String, Option<String>)]) -> Result<(), LogLevelError> {
-        self.first_refusal(changes)
+        self.dry_run(changes)
     }
 
     fn set(&self, changes: &[(String, Option<String>)]) -> Result<(), LogLevelError> {
-        self.first_refusal(changes)?;
-        self.0.change(changes).map_err(|error| Self::refuse("", &error))
+        self.dry_run(changes)?;
+        self.0.change(changes).map_err(|error| Self::level_error("", &error))
     }
 }

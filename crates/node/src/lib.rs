@@ -19,6 +19,7 @@
 
 mod admin_http;
 mod broker_role;
+mod checked_settings;
 mod client_listeners;
 mod config_error;
 mod controller_role;
@@ -28,22 +29,27 @@ mod error;
 mod first_user;
 mod handlers;
 mod listener_security;
+mod listener_settings;
 mod metrics;
 mod node_config;
 mod node_links;
 mod open_listeners;
 mod origin;
+mod refresh;
 mod schema;
 mod server;
 mod signals;
 mod sockets;
 mod sources;
 mod storage;
+mod storage_error;
+mod storage_tool;
 mod telemetry;
 #[cfg(test)]
 mod test_node;
 
 pub use admin_http::{AdminListener, NodeView};
+pub use checked_settings::CheckedSettings;
 pub use config_error::ConfigError;
 pub use derived::DerivedSettings;
 pub use endpoint::{Endpoint, Voter, host_and_port};
@@ -51,11 +57,10 @@ pub use error::{ConfigErrors, ForeignDirectories, NodeError};
 pub use node_config::{AdminAddress, ListenerPlan, LogFormat, NodeConfig, Quorum, Roles};
 pub use origin::Origin;
 pub use schema::TableSchema;
-pub use server::{CheckedSettings, ServerOptions, run};
+pub use server::{ServerOptions, run};
 pub use signals::{EXIT_FORCED, StopReason, stop_reason, stop_requests};
 pub use sources::{LoadedSettings, Sources, environment};
-pub use storage::{
-    StorageError, StorageReport, StoredIdentity, controller_dir, format_directories, format_storage,
-    random_cluster_id,
-};
+pub use storage::{StoredIdentity, controller_dir, format_directories, random_cluster_id};
+pub use storage_error::StorageError;
+pub use storage_tool::{StorageReport, format_storage};
 pub use telemetry::{LevelError, Levels, Telemetry};

@@ -3,6 +3,7 @@
 mod groups;
 mod host;
 mod partitions;
+mod samples;
 mod transactions;
 
 use std::fmt;
@@ -27,6 +28,7 @@ use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
 use self::host::StartTime;
+use self::samples::{Samples, as_gauge};
 use crate::admin_http::NodeView;
 
 /// The sources of a broker's metrics.
@@ -219,23 +221,6 @@ impl Collector for NodeCollector {
     }
 }
 
-/// Writes samples.
-struct Samples<'a, 'b> {
-    encoder: &'a mut DescriptorEncoder<'b>,
-}
-
-impl Samples<'_, '_> {
-    fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
-        let metric = ConstCounter::new(value);
-        metric.encode(self.encoder.encode_descriptor(name, help, None, MetricType::Counter)?)
-    }
-
-    fn gauge(&mut self, name: &str, help: &str, value: i64) -> fmt::Result {
-        let metric = ConstGauge::new(value);
-        metric.encode(self.encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)
-    }
-}
-
 impl Samples<'_, '_> {
     /// The number of requests, like Kafka's `RequestsPerSec`.
     fn requests(&mut self, socket_server: &SocketServer) -> fmt::Result {
@@ -298,11 +283,6 @@ impl Samples<'_, '_> {
         }
         Ok(())
     }
-}
-
-/// Converts a size to the type of a gauge.
-fn as_gauge(size: usize) -> i64 {
-    i64::try_from(size).unwrap_or(i64::MAX)
 }
 
 fn of_controller(status: &ControllerStatus, samples: &mut Samples<'_, '_>) -> fmt::Result {

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_config::ServerSettings;
+use klamm_security::jaas::JaasModule;
+use klamm_security::sasl::SaslMechanism;
 use klamm_types::BrokerId;
 
 use crate::config_error::ConfigError;
@@ -15,20 +17,13 @@ use crate::sources::LoadedSettings;
 mod dirs;
 mod listeners;
 mod logins;
+mod roles;
 
 pub use listeners::ListenerPlan;
+pub use roles::Roles;
 
 /// The maximum length of a cluster id, which is part of many messages.
 const CLUSTER_ID_BYTES_MAX: usize = 200;
-
-/// The roles of a node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Roles {
-    /// Hosts partitions and serves clients.
-    pub broker: bool,
-    /// Votes in the metadata quorum.
-    pub controller: bool,
-}
 
 /// How the metadata quorum is found.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -104,10 +99,22 @@ impl NodeConfig {
         Self::read(loaded).map_err(|error| vec![error])
     }
 
+    /// The login module of a mechanism on a listener.
+    ///
+    /// # Errors
+    /// What is wrong with its setting, as the end of a sentence that starts with the listener.
+    pub(crate) fn login_module(
+        &self,
+        listener: &str,
+        mechanism: SaslMechanism,
+    ) -> Result<Option<JaasModule>, String> {
+        self.jaas_sections.login_module(&self.settings, listener, mechanism)
+    }
+
     fn read(loaded: &LoadedSettings) -> Result<Self, ConfigError> {
         let settings = &loaded.settings;
         let node_id = node_id(loaded)?;
-        let roles = roles(loaded)?;
+        let roles = roles::roles(loaded)?;
         let listeners = ListenerPlan::read(loaded, roles)?;
         let quorum = quorum(loaded, roles, node_id, &listeners)?;
         check_timeouts(loaded)?;
@@ -136,11 +143,6 @@ impl NodeConfig {
     }
 }
 
-/// The problem of one setting, with the place where it was written.
-fn unfit(loaded: &LoadedSettings, name: &'static str, problem: impl Into<String>) -> ConfigError {
-    ConfigError::Unfit { name, origin: loaded.origin(name), problem: problem.into() }
-}
-
 fn missing(loaded: &LoadedSettings) -> Vec<ConfigError> {
     let has_broker_id = loaded.settings.given("broker.id").is_some();
     let is_missing = |name: &&'static str| *name != "node.id" || !has_broker_id;
@@ -161,22 +163,11 @@ fn node_id(loaded: &LoadedSettings) -> Result<BrokerId, ConfigError> {
     let older = settings.given("broker.id").map(|_| settings.integer("broker.id"));
     let id = settings.integer_or_null("node.id").or(older).unwrap_or(-1);
     if older.is_some_and(|older| older != id) {
-        return Err(unfit(loaded, "broker.id", format!("must be the same as node.id, {id}; leave it out")));
+        return Err(loaded.unfit("broker.id", format!("must be the same as node.id, {id}; leave it out")));
     }
     match i32::try_from(id) {
         Ok(id) if id >= 0 => Ok(BrokerId(id)),
-        _ => Err(unfit(loaded, "broker.id", "must be 0 or more")),
-    }
-}
-
-fn roles(loaded: &LoadedSettings) -> Result<Roles, ConfigError> {
-    let names = loaded.settings.list("process.roles");
-    let has = |role: &str| names.iter().any(|name| name == role);
-    let roles = Roles { broker: has("broker"), controller: has("controller") };
-    if roles.broker || roles.controller {
-        Ok(roles)
-    } else {
-        Err(unfit(loaded, "process.roles", "is empty; it must be broker, controller or broker,controller"))
+        _ => Err(loaded.unfit("broker.id", "must be 0 or more")),
     }
 }
 
@@ -186,7 +177,7 @@ fn cluster_id(loaded: &LoadedSettings) -> Result<Option<String>, ConfigError> {
     let id = loaded.settings.text(name).filter(|id| !id.is_empty());
     match id {
         Some(id) if id.chars().any(char::is_control) || id.len() > CLUSTER_ID_BYTES_MAX => {
-            Err(unfit(loaded, name, "must be a text of one line, of at most 200 bytes"))
+            Err(loaded.unfit(name, "must be a text of one line, of at most 200 bytes"))
         }
         id => Ok(id),
     }
@@ -201,7 +192,7 @@ fn admin(loaded: &LoadedSettings) -> Result<Option<AdminAddress>, ConfigError> {
                 let is_default = loaded.settings.given(name).is_none();
                 Ok(Some(AdminAddress { host, port, is_default }))
             }
-            None => Err(unfit(loaded, name, "must be host:port, as in 127.0.0.1:9190, or none")),
+            None => Err(loaded.unfit(name, "must be host:port, as in 127.0.0.1:9190, or none")),
         },
     }
 }
@@ -214,13 +205,13 @@ fn check_timeouts(loaded: &LoadedSettings) -> Result<(), ConfigError> {
     let settings = &loaded.settings;
     let (session, beat) = (settings.integer(SESSION), settings.integer(BEAT));
     if beat >= session && settings.given(BEAT).is_none() {
-        return Err(unfit(loaded, SESSION, format!("must be above {BEAT}, {beat}; lower both")));
+        return Err(loaded.unfit(SESSION, format!("must be above {BEAT}, {beat}; lower both")));
     }
     if beat >= session {
-        return Err(unfit(loaded, BEAT, format!("must be from 1 to below {SESSION}, {session}")));
+        return Err(loaded.unfit(BEAT, format!("must be from 1 to below {SESSION}, {session}")));
     }
     if settings.given(LONGEST).is_some() && settings.integer(LONGEST) < session {
-        return Err(unfit(loaded, LONGEST, format!("must be at least {SESSION}, {session}")));
+        return Err(loaded.unfit(LONGEST, format!("must be at least {SESSION}, {session}")));
     }
     Ok(())
 }
@@ -235,10 +226,10 @@ fn quorum(
     let mut voters = BTreeMap::new();
     for text in loaded.settings.list(VOTERS) {
         let Some(voter) = Voter::read(&text) else {
-            return Err(unfit(loaded, VOTERS, format!("has the item {text:?}, which is not id@host:port")));
+            return Err(loaded.unfit(VOTERS, format!("has the item {text:?}, which is not id@host:port")));
         };
         if let Some(other) = voters.insert(voter.id, voter) {
-            return Err(unfit(loaded, VOTERS, format!("names {} twice", other.id)));
+            return Err(loaded.unfit(VOTERS, format!("names {} twice", other.id)));
         }
     }
     if !voters.is_empty() {
@@ -275,7 +266,7 @@ fn of_voters(
         } else {
             format!("must include this node, {node_id}, since it is a controller")
         };
-        return Err(unfit(loaded, "controller.quorum.voters", problem));
+        return Err(loaded.unfit("controller.quorum.voters", problem));
     }
     let addresses = voters.iter().map(|voter| (voter.host.clone(), voter.port)).collect();
     Ok(Quorum { voters, addresses })
@@ -288,7 +279,7 @@ fn bootstrap_addresses(loaded: &LoadedSettings) -> Result<Vec<(String, u16)>, Co
         match host_and_port(&text).filter(|(host, port)| !host.is_empty() && *port > 0) {
             Some(address) => addresses.push(address),
             None => {
-                return Err(unfit(loaded, SERVERS, format!("has the item {text:?}, which is not host:port")));
+                return Err(loaded.unfit(SERVERS, format!("has the item {text:?}, which is not host:port")));
             }
         }
     }

@@ -18,7 +18,7 @@ fn load(settings: &[&str], more: &[&str]) -> Result<NodeConfig, String> {
     NodeConfig::new(&loaded).map_err(join)
 }
 
-fn refusal(more: &[&str]) -> String {
+fn error_of(more: &[&str]) -> String {
     load(&ALONE, more).unwrap_err()
 }
 
@@ -141,12 +141,12 @@ fn what_does_not_fit_is_refused_with_what_to_do() {
         ("replica.lag.time.max.ms=0", "it must be at least 1"),
         ("replica.high.watermark.checkpoint.interval.ms=-1", "it must be at least 0"),
     ] {
-        let error = refusal(&[more]);
+        let error = error_of(&[more]);
         assert!(error.contains(part), "{more}: {error}");
         let names_place = error.starts_with("--override: ") || error.starts_with("default: ");
         assert!(names_place, "{more}: {error}");
     }
-    let only_broker = refusal(&["process.roles=broker"]);
+    let only_broker = error_of(&["process.roles=broker"]);
     assert!(only_broker.contains("has a listener of controllers"), "{only_broker}");
 }
 
@@ -198,7 +198,7 @@ fn what_is_no_path_here_makes_no_directory() {
         ("file:///data", "without the scheme"),
     ] {
         for name in ["log.dirs", "log.dir", "metadata.log.dir"] {
-            let error = refusal(&[&format!("{name}={path}")]);
+            let error = error_of(&[&format!("{name}={path}")]);
             assert!(error.contains(name) && error.contains(part), "{name}={path}: {error}");
         }
     }

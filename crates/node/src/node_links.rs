@@ -16,7 +16,7 @@ use klamm_security::Secret;
 use tokio::net::TcpStream;
 
 use crate::config_error::ConfigError;
-use crate::listener_security::ListenerSettings;
+use crate::listener_settings::ListenerSettings;
 use crate::node_config::NodeConfig;
 use crate::sources::LoadedSettings;
 use credentials::Stores;
@@ -87,13 +87,12 @@ enum LinkError {
 impl NodeLinks {
     /// Reads the cluster secret and the credentials of listeners. Fails if other nodes could not connect.
     pub(crate) fn read(loaded: &LoadedSettings, config: &NodeConfig) -> Result<Self, ConfigError> {
-        let unfit = |name, problem| ConfigError::Unfit { name, origin: loaded.origin(name), problem };
         let mode = Mode::read(loaded)?;
         let secret = secret_file(loaded).map(|path| {
             let tls = fs::read(&path)
                 .and_then(|secrets| credentials::of_secret(&Secret::new(secrets), config.node_id));
             tls.map_err(|error| {
-                unfit(SECRET_FILE, format!("names {}, which cannot be used: {error}", path.display()))
+                loaded.unfit(SECRET_FILE, format!("names {}, which cannot be used: {error}", path.display()))
             })
         });
         let mut links = Self {
@@ -122,7 +121,7 @@ impl NodeLinks {
                     format!("nodes connect to listener {listener}, which demands TLS or a login, and {lack}");
                 return Err(match mode {
                     Mode::Off => missing_secret(&why),
-                    _ => unfit(MODE, format!("must be preferred or enforced: {why}")),
+                    _ => loaded.unfit(MODE, format!("must be preferred or enforced: {why}")),
                 });
             }
         }

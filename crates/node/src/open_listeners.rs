@@ -6,7 +6,7 @@ use klamm_security::tls::ClientAuth;
 
 use crate::config_error::ConfigError;
 use crate::endpoint::Endpoint;
-use crate::listener_security::ListenerSettings;
+use crate::listener_settings::ListenerSettings;
 use crate::node_config::NodeConfig;
 use crate::node_links::NodeLinks;
 use crate::sources::LoadedSettings;

@@ -160,10 +160,10 @@ mod tests {
     fn what_the_log_would_not_read_is_refused() {
         let schema = TableSchema::new(Arc::default());
         for value in [",", "compact,", "delete,,compact"] {
-            let refused = schema.validate(&topic(), "cleanup.policy", value);
-            assert!(matches!(refused, Err(ConfigValueError::BadValue { .. })), "{value:?}");
-            let refused = schema.validate(&ConfigResource::BrokerDefault, "log.cleanup.policy", value);
-            assert!(matches!(refused, Err(ConfigValueError::BadValue { .. })), "{value:?} for all");
+            let rejected = schema.validate(&topic(), "cleanup.policy", value);
+            assert!(matches!(rejected, Err(ConfigValueError::BadValue { .. })), "{value:?}");
+            let rejected = schema.validate(&ConfigResource::BrokerDefault, "log.cleanup.policy", value);
+            assert!(matches!(rejected, Err(ConfigValueError::BadValue { .. })), "{value:?} for all");
         }
         for value in ["", ",", "0:1,", "*"] {
             assert_eq!(schema.validate(&topic(), "leader.replication.throttled.replicas", value), Ok(()));
@@ -182,10 +182,10 @@ mod tests {
         };
         let (min, max) = ("min.compaction.lag.ms", "max.compaction.lag.ms");
         assert_eq!(check(&topic(), &[(min, "5"), (max, "5"), ("retention.ms", "1")]), Ok(()));
-        let refused = check(&topic(), &[(min, "10"), (max, "5")]);
+        let rejected = check(&topic(), &[(min, "10"), (max, "5")]);
         let allowed = "it must be at most max.compaction.lag.ms (5)".to_owned();
         let bad = ConfigValueError::BadValue { key: min.to_owned(), value: "10".to_owned(), allowed };
-        assert_eq!(refused, Err(bad));
+        assert_eq!(rejected, Err(bad));
         assert!(check(&topic(), &[(min, "101")]).is_err(), "past the default of the node");
         assert_eq!(check(&topic(), &[(min, "100")]), Ok(()));
         let of_broker = "log.cleaner.min.compaction.lag.ms";

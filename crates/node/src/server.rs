@@ -2,7 +2,6 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,11 +18,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admin_http::{AdminListener, NodeView};
 use crate::broker_role::{BrokerRole, BrokerStart, Runtimes};
+use crate::checked_settings::CheckedSettings;
 use crate::controller_role::{ControllerRole, ControllerStart};
 use crate::derived::DerivedSettings;
 use crate::error::{ForeignDirectories, NodeError};
-use crate::first_user::FirstUser;
-use crate::listener_security::{ListenerSettings, authorizer};
 use crate::metrics::{BrokerView, ControllerView, Observed};
 use crate::node_config::{AdminAddress, NodeConfig};
 use crate::node_links::NodeLinks;
@@ -31,8 +29,8 @@ use crate::open_listeners;
 use crate::signals::stop_reason;
 use crate::sockets::{BACKLOG, ListenAt, is_missing};
 use crate::sources::{LoadedSettings, Sources};
-use crate::storage::{StoredIdentity, format_directories, keep_quorum, take_back, was_open_by_default};
-use crate::telemetry::{Levels, Telemetry};
+use crate::storage::{StoredIdentity, format_directories, keep_quorum, keep_to_owner, take_back};
+use crate::telemetry::Telemetry;
 
 /// Threads for the quorum, the broker's session and the admin listener. They have little to do, and must never wait
 /// for those that serve clients.
@@ -54,69 +52,6 @@ const OPEN_FILES_MAX: usize = 8_192;
 pub struct ServerOptions {
     /// The node stops in order when its standard input ends.
     pub follow_stdin: bool,
-}
-
-/// Valid settings, as far as this can be checked without access to disks and sockets.
-#[derive(Clone, Debug)]
-pub struct CheckedSettings {
-    pub loaded: LoadedSettings,
-    pub config: NodeConfig,
-    /// The settings of the node's parts.
-    pub derived: DerivedSettings,
-    levels: Levels,
-}
-
-impl CheckedSettings {
-    /// Reads and checks all settings.
-    ///
-    /// # Errors
-    /// All errors that were found.
-    pub fn read(sources: &Sources) -> Result<Self, NodeError> {
-        let loaded = sources.load()?;
-        let config = NodeConfig::new(&loaded)?;
-        let derived = DerivedSettings::new(&loaded)?;
-        let levels = Levels::read(&config.log_level).map_err(|error| crate::ConfigError::Unfit {
-            name: "klamm.log.level",
-            origin: loaded.origin("klamm.log.level"),
-            problem: format!("cannot be used: {error}"),
-        })?;
-        Ok(Self { loaded, config, derived, levels })
-    }
-
-    /// Also checks key stores, logins and open listeners, which reads files. May bind listeners to loopback.
-    ///
-    /// # Errors
-    /// The first error that was found.
-    pub fn check_security(&mut self) -> Result<(), NodeError> {
-        self.secure().map(drop)
-    }
-
-    fn secure(&mut self) -> Result<NodeLinks, NodeError> {
-        let Self { loaded, config, derived, .. } = self;
-        let unfit = |name, problem| crate::ConfigError::Unfit { name, origin: loaded.origin(name), problem };
-        authorizer(&config.settings).map_err(|problem| unfit("authorizer.class.name", problem))?;
-        FirstUser::read(config).map_err(|problem| unfit("klamm.bootstrap.scram", problem))?;
-        for listener in &config.listeners.clients {
-            ListenerSettings::new(config, &listener.name).check()?;
-        }
-        let links = NodeLinks::read(loaded, config)?;
-        let may_be_open = match config.settings.given(open_listeners::SETTING) {
-            Some(value) => value == "allow",
-            None => was_open_by_default(&RealFs, config),
-        };
-        if !may_be_open {
-            let notices = open_listeners::close(loaded, config, &links)?;
-            derived.notices.extend(notices.into_iter().map(|notice| (loaded.origin("listeners"), notice)));
-        }
-        Ok(links)
-    }
-
-    /// Settings without effect, or with another effect than written, one line each.
-    #[must_use]
-    pub fn notices(&self) -> Vec<String> {
-        let all = self.loaded.unknown.iter().chain(&self.derived.notices).chain(&self.loaded.notices);
-        all.map(|(origin, notice)| format!("{origin}: {}: {}", notice.name, notice.reason)).collect()
-    }
 }
 
 /// Runs a node until it is asked to stop and has stopped in order.
@@ -231,17 +166,6 @@ fn warn_of_temporary_dirs(config: &NodeConfig, loaded: &LoadedSettings) {
                 "log.dirs is not set: records go to a directory for temporary files, which the system may empty"
             );
         }
-    }
-}
-
-/// Records are private to this node, so other users must not have access to a new directory.
-pub(crate) fn keep_to_owner(dir: &Path) {
-    use std::os::unix::fs::PermissionsExt as _;
-    if let Err(error) = std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700)) {
-        tracing::warn!(
-            dir = %dir.display(), %error,
-            "cannot restrict the directory's permissions to its owner"
-        );
     }
 }
 

@@ -184,8 +184,8 @@ mod tests {
     async fn an_address_of_another_machine_is_refused_if_there_is_no_other() {
         // An address of a block reserved for documentation.
         let foreign = IpAddr::from([203, 0, 113, 1]);
-        let refused = at("elsewhere", 0).bind_all(&[foreign], BACKLOG).unwrap_err();
-        assert!(refused.to_string().contains("cannot listen on 203.0.113.1"), "{refused}");
+        let rejected = at("elsewhere", 0).bind_all(&[foreign], BACKLOG).unwrap_err();
+        assert!(rejected.to_string().contains("cannot listen on 203.0.113.1"), "{rejected}");
         let sockets = at("partly", 0).bind_all(&[foreign, Ipv4Addr::LOCALHOST.into()], BACKLOG).unwrap();
         assert_eq!(sockets.len(), 1);
     }

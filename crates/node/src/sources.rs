@@ -142,7 +142,7 @@ fn is_setting(name: &str) -> bool {
     match ServerSettings::default().set(name, "") {
         Err(SettingError::Unknown { nearest, .. }) => nearest.is_some(),
         Err(SettingError::Elsewhere { .. }) => false,
-        Err(SettingError::BadValue(_) | SettingError::Refused { .. }) => true,
+        Err(SettingError::BadValue(_) | SettingError::Unsupported { .. }) => true,
         Ok(_) => is_known(name),
     }
 }
@@ -266,6 +266,11 @@ impl LoadedSettings {
     #[must_use]
     pub fn origin(&self, name: &str) -> Origin {
         self.origins.get(name).cloned().unwrap_or(Origin::Default)
+    }
+
+    /// The problem of one setting, with the place where it was written.
+    pub(crate) fn unfit(&self, name: &'static str, problem: impl Into<String>) -> ConfigError {
+        ConfigError::Unfit { name, origin: self.origin(name), problem: problem.into() }
     }
 }
 

@@ -4,63 +4,16 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use klamm_log::checkpoint::MetaProperties;
-use klamm_log::fs::{LogFs, RealFs};
+use klamm_log::fs::LogFs;
 use klamm_log::{LogError, METADATA_DIR, make_log_dir};
-use klamm_types::{BrokerId, QuorumId};
+use klamm_types::QuorumId;
 use uuid::Uuid;
 
-use crate::error::NodeError;
 use crate::node_config::NodeConfig;
-use crate::server::{CheckedSettings, keep_to_owner};
-use crate::sources::Sources;
+use crate::storage_error::StorageError;
 
 /// The directory of Kafka's metadata, next to the partitions. Klamm never uses it.
 const KAFKA_METADATA_DIR: &str = "__cluster_metadata-0";
-
-/// Directories that this node cannot use.
-#[derive(Debug, thiserror::Error)]
-pub enum StorageError {
-    /// A directory cannot be made or read.
-    #[error("log directory {} cannot be used: {source}", path.display())]
-    Unusable { path: PathBuf, source: LogError },
-    /// A directory belongs to another node.
-    #[error("{path} belongs to node {theirs}, and this is node {ours}; give node {ours} another directory (log.dirs)", path = path.display())]
-    OfAnotherNode {
-        path: PathBuf,
-        /// Its node.
-        theirs: BrokerId,
-        /// This node.
-        ours: BrokerId,
-    },
-    /// Directories of several clusters, or of another one than the settings name.
-    #[error("{path} belongs to cluster {theirs}, and this node to {ours}; use the directory of {ours}, or set CLUSTER_ID={theirs}", path = path.display())]
-    OfAnotherCluster {
-        path: PathBuf,
-        /// Its cluster.
-        theirs: String,
-        /// The cluster of this node.
-        ours: String,
-    },
-    /// A directory contains metadata of Apache Kafka, which has another format.
-    #[error("{path} contains metadata of Apache Kafka; give this node a new directory (log.dirs)", path = path.display())]
-    OfKafka { path: PathBuf },
-    /// The directories belong to different quorums.
-    #[error("{path} belongs to quorum {theirs}, and another directory of this node to {ours}: one of them is from before or after the quorum was created again; remove that one from log.dirs", path = path.display())]
-    OfAnotherQuorum {
-        path: PathBuf,
-        theirs: QuorumId,
-        /// The quorum of the others.
-        ours: QuorumId,
-    },
-    /// The cluster id is missing. The other nodes must have the same one.
-    #[error(
-        "the id of the cluster is missing: set the variable CLUSTER_ID (or klamm.cluster.id) to the same value on every node, for example CLUSTER_ID={example}"
-    )]
-    NoClusterId {
-        /// A new id that could be used.
-        example: String,
-    },
-}
 
 /// The identity of this node in its directories.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -175,51 +128,15 @@ pub fn controller_dir(config: &NodeConfig) -> PathBuf {
     if config.log_dirs.contains(dir) { dir.join(METADATA_DIR) } else { dir.clone() }
 }
 
-/// The content of the directories of a stopped node.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StorageReport {
-    /// Directories that belong to a node.
-    pub formatted: Vec<PathBuf>,
-    /// Directories that are not there, or belong to none yet.
-    pub missing: Vec<PathBuf>,
-    /// The cluster that the first of them belongs to.
-    pub cluster_id: Option<String>,
-    /// The node, by its settings.
-    pub node_id: BrokerId,
-}
-
-impl StorageReport {
-    /// Looks at the directories that the settings name, and changes nothing.
-    ///
-    /// # Errors
-    /// Settings that cannot be used, or a directory that cannot be read.
-    pub fn look(sources: &Sources) -> Result<Self, NodeError> {
-        let config = CheckedSettings::read(sources)?.config;
-        let node_id = config.node_id;
-        let mut report = Self { formatted: Vec::new(), missing: Vec::new(), cluster_id: None, node_id };
-        for dir in directories(&config) {
-            let found = MetaProperties::read(&RealFs, dir);
-            match found.map_err(|source| StorageError::Unusable { path: dir.to_owned(), source })? {
-                Some(properties) => {
-                    report.cluster_id.get_or_insert(properties.cluster_id);
-                    report.formatted.push(dir.to_owned());
-                }
-                None => report.missing.push(dir.to_owned()),
-            }
-        }
-        Ok(report)
+/// Records are private to this node, so other users must not have access to a new directory.
+pub(crate) fn keep_to_owner(dir: &Path) {
+    use std::os::unix::fs::PermissionsExt as _;
+    if let Err(error) = std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700)) {
+        tracing::warn!(
+            dir = %dir.display(), %error,
+            "cannot restrict the directory's permissions to its owner"
+        );
     }
-}
-
-/// Formats the directories of a node without starting it. Returns those that were not formatted before.
-///
-/// # Errors
-/// Settings or directories that cannot be used.
-pub fn format_storage(sources: &Sources) -> Result<Vec<PathBuf>, NodeError> {
-    let config = CheckedSettings::read(sources)?.config;
-    let formatted = format_directories(&RealFs, &config)?.formatted;
-    formatted.iter().for_each(|dir| keep_to_owner(dir));
-    Ok(formatted)
 }
 
 fn read(fs: &dyn LogFs, dir: &Path) -> Result<Option<MetaProperties>, LogError> {
@@ -252,7 +169,7 @@ pub(crate) fn was_open_by_default(fs: &dyn LogFs, config: &NodeConfig) -> bool {
 }
 
 /// All directories of the node, each once.
-fn directories(config: &NodeConfig) -> BTreeSet<&Path> {
+pub(crate) fn directories(config: &NodeConfig) -> BTreeSet<&Path> {
     let dirs = config.log_dirs.iter().map(PathBuf::as_path);
     dirs.chain([config.metadata_dir.as_path()]).collect()
 }

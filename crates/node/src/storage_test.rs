@@ -37,8 +37,8 @@ fn a_node_alone_makes_up_its_cluster_and_remembers_it() {
 #[test]
 fn nodes_that_must_agree_get_an_explanation() {
     let fs = MemoryFs::new();
-    let refused = format_directories(&fs, &config(TWO, &[])).unwrap_err();
-    assert!(matches!(refused, StorageError::NoClusterId { .. }), "{refused}");
+    let rejected = format_directories(&fs, &config(TWO, &[])).unwrap_err();
+    assert!(matches!(rejected, StorageError::NoClusterId { .. }), "{rejected}");
     let id = "4L6g3nShT-eMCtK--X86sw";
     let given = format!("klamm.cluster.id={id}");
     assert_eq!(format_directories(&fs, &config(TWO, &[&given])).unwrap().cluster_id, id);
@@ -56,8 +56,8 @@ fn kafkas_metadata_is_not_taken_for_ours() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join(KAFKA_METADATA_DIR)).unwrap();
     let dirs = format!("log.dirs={}", dir.path().display());
-    let refused = format_directories(&RealFs, &config(ALONE, &[&dirs])).unwrap_err();
-    assert!(matches!(refused, StorageError::OfKafka { .. }), "{refused}");
+    let rejected = format_directories(&RealFs, &config(ALONE, &[&dirs])).unwrap_err();
+    assert!(matches!(rejected, StorageError::OfKafka { .. }), "{rejected}");
 }
 
 #[test]

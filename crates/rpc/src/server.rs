@@ -16,7 +16,7 @@ use tonic::transport::server::Connected;
 
 use crate::channel::{FRAME_BYTES_MAX, HEADER_BYTES_MAX};
 use crate::link::ByteStream;
-use crate::{Link, LinkPeer, RefusedCalls, TrafficClass};
+use crate::{Link, LinkPeer, RejectionLog, TrafficClass};
 
 /// Settings of [`serve`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,7 +57,7 @@ pub struct ServeError(#[from] tonic::transport::Error);
 ///
 /// The caller may have peeked at the first bytes of a connection ([`first_bytes`](crate::first_bytes)), but must not
 /// have read any. A failed connection does not affect the others. Malformed and misdirected calls are logged
-/// ([`RefusedCalls`]).
+/// ([`RejectionLog`]).
 ///
 /// # Errors
 /// [`ServeError`] if the server cannot be set up.
@@ -97,7 +97,7 @@ async fn serve_links(
         shutdown.await;
         stopping.cancel();
     };
-    let mut server = builder(&config).layer(RefusedCalls::new());
+    let mut server = builder(&config).layer(RejectionLog::new());
     let served = server.add_routes(routes).serve_with_incoming_shutdown(incoming, until_shutdown);
     let mut served = std::pin::pin!(served);
     tokio::select! {

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn what_this_side_says_of_its_connection_is_no_refusal() {
+    fn what_this_side_says_of_its_connection_is_no_rejection() {
         for code in [Code::ResourceExhausted, Code::PermissionDenied, Code::Internal, Code::Unknown] {
             let mut status = Status::new(code, "h2 protocol error");
             status.set_source(std::sync::Arc::new(std::io::Error::other("broken")));
@@ -266,9 +266,9 @@ mod tests {
 
     #[test]
     fn statuses_map_to_errors() {
-        let refused = RpcError::from(foreign_cluster("theirs", "ours"));
-        assert!(matches!(&refused, RpcError::ForeignCluster { message } if message.contains("theirs")));
-        assert!(!refused.is_retryable());
+        let rejected = RpcError::from(foreign_cluster("theirs", "ours"));
+        assert!(matches!(&rejected, RpcError::ForeignCluster { message } if message.contains("theirs")));
+        assert!(!rejected.is_retryable());
         assert!(matches!(RpcError::from(wrong_node(4, BrokerId(1))), RpcError::WrongNode { .. }));
         assert!(matches!(RpcError::from(overloaded("queue")), RpcError::Overloaded { .. }));
         let unknown = RpcError::from(Status::internal("x"));

@@ -209,7 +209,7 @@ async fn the_death_of_a_node_ends_the_calls_that_it_has() {
 }
 
 #[tokio::test]
-async fn a_connection_that_is_closed_for_others_fault_does_not_look_like_a_refusal_of_the_call() {
+async fn a_connection_that_is_closed_for_others_fault_does_not_look_like_a_rejection_of_the_call() {
     // RFC 9113, 6.8: the answering side's settings, then GOAWAY with ENHANCE_YOUR_CALM. Stream 1 may have been served.
     const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     const GO_AWAY: [u8; 17] = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0xb];
@@ -252,10 +252,10 @@ async fn a_foreign_cluster_is_refused() {
     let channel = ChannelPool::default().channel(&node.address, TrafficClass::Control).unwrap();
     let mut client = PartitionControlClient::new(channel);
     let request = pb::AlterPartitionRequest { caller: caller("theirs"), ..Default::default() };
-    let refused = soon().run(client.alter_partition(request)).await.unwrap_err();
-    assert!(matches!(refused, RpcError::ForeignCluster { .. }), "{refused:?}");
-    let refused = soon().run(client.alter_partition(pb::AlterPartitionRequest::default())).await;
-    assert!(matches!(refused, Err(RpcError::Invalid { .. })), "{refused:?}");
+    let rejected = soon().run(client.alter_partition(request)).await.unwrap_err();
+    assert!(matches!(rejected, RpcError::ForeignCluster { .. }), "{rejected:?}");
+    let rejected = soon().run(client.alter_partition(pb::AlterPartitionRequest::default())).await;
+    assert!(matches!(rejected, Err(RpcError::Invalid { .. })), "{rejected:?}");
     node.stop().await;
 }
 
@@ -267,8 +267,8 @@ async fn messages_that_are_too_long_are_refused_and_do_not_affect_other_calls() 
     let proposals =
         vec![pb::IsrProposal { topic_id: vec![0; REQUEST_BYTES_MAX].into(), ..Default::default() }];
     let request = pb::AlterPartitionRequest { caller: caller("ours"), proposals, ..Default::default() };
-    let refused = soon().run(client.alter_partition(request)).await.unwrap_err();
-    assert!(matches!(refused, RpcError::TooLong { .. }), "{refused:?}");
+    let rejected = soon().run(client.alter_partition(request)).await.unwrap_err();
+    assert!(matches!(rejected, RpcError::TooLong { .. }), "{rejected:?}");
     assert_eq!(ask(&pool, &node.address, TrafficClass::Control, 5, soon()).await, Ok(5));
     assert_eq!(node.connections(), 1);
     node.stop().await;
@@ -282,9 +282,9 @@ async fn messages_and_calls_that_make_no_sense_are_refused() {
         let mut raw = tonic::client::Grpc::new(channel.clone());
         raw.ready().await.unwrap();
         // Its first field is a number where the request has a message.
-        let refusal = pb::RequestError { code: ErrorCode::InvalidRequest.into(), message: "x".repeat(100) };
+        let message = pb::RequestError { code: ErrorCode::InvalidRequest.into(), message: "x".repeat(100) };
         let codec: ProstCodec<pb::RequestError, pb::AlterPartitionResponse> = ProstCodec::default();
-        let outcome = raw.unary(Request::new(refusal), PathAndQuery::from_static(method), codec).await;
+        let outcome = raw.unary(Request::new(message), PathAndQuery::from_static(method), codec).await;
         RpcError::from(outcome.unwrap_err())
     };
     let malformed = call("/klamm.controller.v1.PartitionControl/AlterPartition").await;

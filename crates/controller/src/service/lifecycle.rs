@@ -14,7 +14,7 @@ use klamm_control::{
 use klamm_metadata::{DirectoryId, IncarnationId, RecordError, endpoint_from_pb, feature_from_pb};
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::stubs::controller::v1::broker_lifecycle_server::BrokerLifecycle;
-use klamm_rpc::{LinkPeer, RefusedCalls};
+use klamm_rpc::{LinkPeer, RejectionLog};
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -37,12 +37,12 @@ pub(super) struct LifecycleService {
     parts: Arc<ServiceDependencies>,
     streams: AtomicU64,
     /// Counts errors within a stream.
-    refused: RefusedCalls,
+    rejections: RejectionLog,
 }
 
 impl LifecycleService {
     pub(super) fn new(parts: Arc<ServiceDependencies>) -> Self {
-        Self { parts, streams: AtomicU64::new(0), refused: RefusedCalls::new() }
+        Self { parts, streams: AtomicU64::new(0), rejections: RejectionLog::new() }
     }
 }
 
@@ -87,7 +87,7 @@ impl BrokerLifecycle for LifecycleService {
             number: self.streams.fetch_add(1, Ordering::Relaxed),
             opened: None,
             peer,
-            refused: self.refused.clone(),
+            rejections: self.rejections.clone(),
         };
         tokio::spawn(session.run(heartbeats, answers));
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
@@ -185,7 +185,7 @@ struct Session {
     /// The broker, once its first heartbeat was accepted.
     opened: Option<(BrokerId, BrokerEpoch)>,
     peer: LinkPeer,
-    refused: RefusedCalls,
+    rejections: RejectionLog,
 }
 
 impl Session {
@@ -227,7 +227,7 @@ impl Session {
         }
         if let Some(failure) = failure {
             let node = self.opened.map(|(broker, _)| broker);
-            self.refused.note("BrokerLifecycle/Session", self.peer.address, node, &failure);
+            self.rejections.note("BrokerLifecycle/Session", self.peer.address, node, &failure);
             let _ = answers.send(Err(failure)).await;
         }
     }

@@ -13,8 +13,9 @@ use tokio::time::Instant;
 use ureq::Agent;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-use super::{ListenerSettings, keep_fresh};
 use crate::error::NodeError;
+use crate::listener_settings::ListenerSettings;
+use crate::refresh::keep_fresh;
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);

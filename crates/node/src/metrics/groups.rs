@@ -10,7 +10,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use tokio::runtime::Handle;
 
-use super::Samples;
+use super::samples::Samples;
 
 /// How many partitions of groups are named at most.
 const LAGS_MAX: usize = 1_000;

@@ -11,7 +11,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use rustix::time::{ClockId, clock_gettime};
 
-use super::{Samples, as_gauge};
+use super::samples::{Samples, as_gauge};
 
 /// Seconds on one of the system's clocks.
 fn seconds(clock: ClockId) -> f64 {

@@ -10,7 +10,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-use super::Samples;
+use super::samples::Samples;
 
 /// The largest number of partitions listed. They are the first by name, so that the selection is stable.
 const NAMED_MAX: usize = 1_000;

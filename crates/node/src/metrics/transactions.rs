@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use super::{Samples, as_gauge};
+use super::samples::{Samples, as_gauge};
 
 /// How late the end of a transaction may be before it counts: a failover of its coordinator takes less.
 const GRACE: Duration = Duration::from_secs(10);

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use super::unfit;
 use crate::config_error::ConfigError;
 use crate::sources::LoadedSettings;
 
@@ -11,11 +10,11 @@ pub(super) fn log_dirs(loaded: &LoadedSettings) -> Result<Vec<PathBuf>, ConfigEr
     let dirs = loaded.settings.list("log.dirs");
     let name = if loaded.settings.given("log.dirs").is_some() { "log.dirs" } else { "log.dir" };
     if dirs.is_empty() {
-        return Err(unfit(loaded, name, "names no directory"));
+        return Err(loaded.unfit(name, "names no directory"));
     }
     let mut seen = BTreeSet::new();
     if let Some(twice) = dirs.iter().find(|dir| !seen.insert(dir.trim_end_matches('/'))) {
-        return Err(unfit(loaded, name, format!("names {twice} twice")));
+        return Err(loaded.unfit(name, format!("names {twice} twice")));
     }
     dirs.into_iter().map(|dir| plain_path(loaded, name, dir)).collect()
 }
@@ -29,7 +28,7 @@ pub(super) fn metadata_dir(loaded: &LoadedSettings) -> Result<Option<PathBuf>, C
 /// A path that is not valid on this system would become a new directory below the current one.
 fn plain_path(loaded: &LoadedSettings, name: &'static str, path: String) -> Result<PathBuf, ConfigError> {
     match reason_of_odd_path(&path) {
-        Some(reason) => Err(unfit(loaded, name, format!("has the directory {path:?}: {reason}"))),
+        Some(reason) => Err(loaded.unfit(name, format!("has the directory {path:?}: {reason}"))),
         None => Ok(PathBuf::from(path)),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_metadata::SecurityProtocol;
 
-use super::{Roles, unfit};
+use super::roles::Roles;
 use crate::config_error::ConfigError;
 use crate::endpoint::Endpoint;
 use crate::sources::LoadedSettings;
@@ -49,7 +49,7 @@ impl ListenerPlan {
         let controller_names: Vec<String> =
             loaded.settings.list(CONTROLLERS).iter().map(|name| name.to_ascii_uppercase()).collect();
         let Some(to_controllers) = controller_names.first().cloned() else {
-            return Err(unfit(loaded, CONTROLLERS, "is empty; name the listener of the controllers"));
+            return Err(loaded.unfit(CONTROLLERS, "is empty; name the listener of the controllers"));
         };
         let protocols = protocols(loaded, &all, &controller_names)?;
         let is_controller = |endpoint: &Endpoint| controller_names.contains(&endpoint.name);
@@ -66,10 +66,10 @@ fn endpoints(loaded: &LoadedSettings, name: &'static str) -> Result<Vec<Endpoint
     let mut endpoints: Vec<Endpoint> = Vec::new();
     for text in loaded.settings.list(name) {
         let Some(endpoint) = Endpoint::read(&text) else {
-            return Err(unfit(loaded, name, format!("has the item {text:?}, which is not NAME://host:port")));
+            return Err(loaded.unfit(name, format!("has the item {text:?}, which is not NAME://host:port")));
         };
         if endpoints.iter().any(|other| other.name == endpoint.name) {
-            return Err(unfit(loaded, name, format!("has two listeners with the name {}", endpoint.name)));
+            return Err(loaded.unfit(name, format!("has two listeners with the name {}", endpoint.name)));
         }
         let same_port = |other: &&Endpoint| {
             let overlap =
@@ -77,11 +77,9 @@ fn endpoints(loaded: &LoadedSettings, name: &'static str) -> Result<Vec<Endpoint
             name == LISTENERS && endpoint.port > 0 && other.port == endpoint.port && overlap
         };
         if let Some(other) = endpoints.iter().find(same_port) {
-            return Err(unfit(
-                loaded,
-                name,
-                format!("gives {} and {} the same port", other.name, endpoint.name),
-            ));
+            return Err(
+                loaded.unfit(name, format!("gives {} and {} the same port", other.name, endpoint.name))
+            );
         }
         endpoints.push(endpoint);
     }
@@ -99,7 +97,7 @@ fn protocols(
     let called = controller_names.first().filter(|name| mapped.contains_key(*name));
     for name in all.iter().map(|endpoint| &endpoint.name).chain(called) {
         let Some(text) = mapped.get(name) else {
-            return Err(unfit(loaded, PROTOCOLS, format!("lacks listener {name}; add {name}:PLAINTEXT")));
+            return Err(loaded.unfit(PROTOCOLS, format!("lacks listener {name}; add {name}:PLAINTEXT")));
         };
         let protocol = match text.as_str() {
             "PLAINTEXT" => SecurityProtocol::Plaintext,
@@ -108,7 +106,7 @@ fn protocols(
             "SASL_SSL" => SecurityProtocol::SaslSsl,
             other => {
                 let problem = format!("gives listener {name} the unknown protocol {other:?}");
-                return Err(unfit(loaded, PROTOCOLS, problem));
+                return Err(loaded.unfit(PROTOCOLS, problem));
             }
         };
         protocols.insert(name.clone(), protocol);
@@ -125,7 +123,7 @@ fn protocol_map(
     for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
         let Some((listener, protocol)) = item.split_once(':') else {
             let problem = format!("has the item {item:?}, which is not NAME:PROTOCOL");
-            return Err(unfit(loaded, PROTOCOLS, problem));
+            return Err(loaded.unfit(PROTOCOLS, problem));
         };
         protocols.insert(listener.trim().to_ascii_uppercase(), protocol.trim().to_ascii_uppercase());
     }
@@ -163,7 +161,7 @@ fn check_roles(
         }
         _ => return Ok(()),
     };
-    Err(unfit(loaded, LISTENERS, problem))
+    Err(loaded.unfit(LISTENERS, problem))
 }
 
 fn advertised(
@@ -176,7 +174,7 @@ fn advertised(
         if let Some(endpoint) = clients.iter().find(explicit) {
             let problem =
                 format!("has {endpoint}, which clients cannot connect to; write {ADVERTISED} as well");
-            return Err(unfit(loaded, LISTENERS, problem));
+            return Err(loaded.unfit(LISTENERS, problem));
         }
         return Ok(clients.to_vec());
     }
@@ -187,19 +185,15 @@ fn advertised(
     let mut advertised = Vec::new();
     for endpoint in listed {
         if !known.contains(endpoint.name.as_str()) {
-            return Err(unfit(loaded, ADVERTISED, format!("has {endpoint}, and there is no such listener")));
+            return Err(loaded.unfit(ADVERTISED, format!("has {endpoint}, and there is no such listener")));
         }
         if endpoint.is_every_address() && !endpoint.host.is_empty() {
-            return Err(unfit(
-                loaded,
-                ADVERTISED,
-                format!("has {endpoint}, which clients cannot connect to"),
-            ));
+            return Err(loaded.unfit(ADVERTISED, format!("has {endpoint}, which clients cannot connect to")));
         }
         advertised.push(endpoint);
     }
     if advertised.is_empty() && !clients.is_empty() {
-        return Err(unfit(loaded, ADVERTISED, "names no listener of clients"));
+        return Err(loaded.unfit(ADVERTISED, "names no listener of clients"));
     }
     Ok(advertised)
 }
@@ -216,24 +210,24 @@ fn inter_broker(
     let named = loaded.settings.text(NAME).filter(|name| !name.is_empty());
     let protocol = loaded.settings.given(PROTOCOL).map(str::trim).filter(|protocol| !protocol.is_empty());
     match (named, protocol) {
-        (Some(_), Some(_)) => Err(unfit(loaded, PROTOCOL, format!("and {NAME} are both set; remove one"))),
+        (Some(_), Some(_)) => Err(loaded.unfit(PROTOCOL, format!("and {NAME} are both set; remove one"))),
         (Some(name), None) if names.contains(&name.to_ascii_uppercase().as_str()) => {
             Ok(name.to_ascii_uppercase())
         }
         (Some(name), None) => {
-            Err(unfit(loaded, NAME, format!("is {name:?}, which is none of {}", names.join(", "))))
+            Err(loaded.unfit(NAME, format!("is {name:?}, which is none of {}", names.join(", "))))
         }
         (None, Some(protocol)) => {
             let speaks =
                 |name: &&&str| protocols.get(**name).is_some_and(|known| name_of(*known) == protocol);
             let found = names.iter().find(|name| **name == protocol).or_else(|| names.iter().find(speaks));
-            let problem = || unfit(loaded, PROTOCOL, format!("is {protocol}, and no listener speaks it"));
+            let problem = || loaded.unfit(PROTOCOL, format!("is {protocol}, and no listener speaks it"));
             found.map(|name| (*name).to_owned()).ok_or_else(problem)
         }
         (None, None) => match names.as_slice() {
             [only] => Ok((*only).to_owned()),
             _ if names.contains(&"PLAINTEXT") => Ok("PLAINTEXT".to_owned()),
-            _ => Err(unfit(loaded, NAME, format!("is missing; it must be one of {}", names.join(", ")))),
+            _ => Err(loaded.unfit(NAME, format!("is missing; it must be one of {}", names.join(", ")))),
         },
     }
 }

@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use klamm_config::ServerSettings;
 use klamm_metadata::SecurityProtocol;
 use klamm_security::jaas::{self, JaasModule};
 use klamm_security::sasl::SaslMechanism;
 
-use super::{ListenerPlan, NodeConfig};
+use super::listeners::ListenerPlan;
 use crate::config_error::ConfigError;
 use crate::sources::LoadedSettings;
 
 const CLASSES: [&str; 3] = ["PlainLoginModule", "ScramLoginModule", "OAuthBearerLoginModule"];
 
 /// The sections of the JAAS file by name.
-pub(super) type JaasSections = BTreeMap<String, Vec<JaasModule>>;
+#[derive(Clone, Debug, Default)]
+pub(super) struct JaasSections(BTreeMap<String, Vec<JaasModule>>);
 
 /// Without a SASL listener the file is not read: the variable may be meant for Kafka's tools.
 pub(super) fn read_jaas_file(
@@ -25,30 +27,33 @@ pub(super) fn read_jaas_file(
         matches!(protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
     };
     let Some(path) = loaded.jaas_file.clone().filter(|_| listeners.protocols.values().any(is_sasl)) else {
-        return Ok(JaasSections::new());
+        return Ok(JaasSections::default());
     };
     match fs::read_to_string(&path) {
-        Ok(text) => jaas::parse_file(&text).map_err(|source| ConfigError::Jaas { path, source }),
+        Ok(text) => {
+            jaas::parse_file(&text).map(JaasSections).map_err(|source| ConfigError::Jaas { path, source })
+        }
         Err(source) => Err(ConfigError::ReadFile { path, source }),
     }
 }
 
-impl NodeConfig {
+impl JaasSections {
     /// The login module of a mechanism on a listener. As in Kafka, the first of these counts: the listener's own
     /// `sasl.jaas.config`, the section `listener.KafkaServer` of the file, the section `KafkaServer`.
     ///
     /// # Errors
     /// What is wrong with the setting, as the end of a sentence that starts with the listener.
-    pub(crate) fn login_module(
+    pub(super) fn login_module(
         &self,
+        settings: &ServerSettings,
         listener: &str,
         mechanism: SaslMechanism,
     ) -> Result<Option<JaasModule>, String> {
         let name = mechanism.name();
-        let Some(setting) = self.settings.of_listener(listener, Some(name), "sasl.jaas.config") else {
+        let Some(setting) = settings.of_listener(listener, Some(name), "sasl.jaas.config") else {
             let own = format!("{listener}.KafkaServer");
-            let own = self.jaas_sections.iter().find(|(section, _)| section.eq_ignore_ascii_case(&own));
-            let modules = own.map(|(_, modules)| modules).or_else(|| self.jaas_sections.get("KafkaServer"));
+            let own = self.0.iter().find(|(section, _)| section.eq_ignore_ascii_case(&own));
+            let modules = own.map(|(_, modules)| modules).or_else(|| self.0.get("KafkaServer"));
             return Ok(modules
                 .into_iter()
                 .flatten()

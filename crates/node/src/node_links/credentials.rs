@@ -15,8 +15,10 @@ use parking_lot::RwLock;
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 
-use crate::listener_security::{ListenerSettings, authorizer, keep_fresh};
+use crate::listener_security::authorizer;
+use crate::listener_settings::ListenerSettings;
 use crate::node_config::NodeConfig;
+use crate::refresh::keep_fresh;
 
 /// Certificates that a node issues itself, with its id.
 #[derive(Debug)]

@@ -25,7 +25,7 @@ const TEXT_LEN_MAX: usize = 200;
 ///
 /// Clones share the limit.
 #[derive(Clone, Debug)]
-pub struct RefusedCalls {
+pub struct RejectionLog {
     budgets: Arc<Budgets>,
 }
 
@@ -35,13 +35,13 @@ struct Budgets {
     misdirected: LogLimiter,
 }
 
-impl Default for RefusedCalls {
+impl Default for RejectionLog {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl RefusedCalls {
+impl RejectionLog {
     #[must_use]
     pub fn new() -> Self {
         let budgets =
@@ -91,11 +91,11 @@ const fn is_malformed(code: Code) -> Option<bool> {
     }
 }
 
-impl<S> Layer<S> for RefusedCalls {
+impl<S> Layer<S> for RejectionLog {
     type Service = Observed<S>;
 
     fn layer(&self, inner: S) -> Observed<S> {
-        Observed { inner, refused: self.clone() }
+        Observed { inner, rejections: self.clone() }
     }
 }
 
@@ -104,7 +104,7 @@ impl<S> Layer<S> for RefusedCalls {
 #[derive(Clone, Debug)]
 pub struct Observed<S> {
     inner: S,
-    refused: RefusedCalls,
+    rejections: RejectionLog,
 }
 
 impl<S, B, T> Service<Request<B>> for Observed<S>
@@ -123,7 +123,7 @@ where
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let peer = request.extensions().get::<LinkPeer>().and_then(|peer| peer.address);
         let call = request.uri().clone();
-        let refused = self.refused.clone();
+        let rejections = self.rejections.clone();
         let answering = self.inner.call(request);
         Box::pin(async move {
             let answer = answering.await?;
@@ -131,7 +131,7 @@ where
             if answer.headers().contains_key("grpc-status")
                 && let Some(status) = Status::from_header_map(answer.headers())
             {
-                refused.note(call.path(), peer, None, &status);
+                rejections.note(call.path(), peer, None, &status);
             }
             Ok(answer)
         })
