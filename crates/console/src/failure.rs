@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use klamm_client::{ApiError, ClientError, ProduceError};
 use klamm_protocol::ErrorCode;
 
-use crate::page::Problem;
+use crate::html::page::Problem;
 use crate::schemas::registry::RegistryError;
 
 /// The error as the page shows it.

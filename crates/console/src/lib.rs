@@ -8,43 +8,17 @@
 //! **Called by:** the program `klamm`. **Calls:** `client`.
 //!
 //! HTML is made here and escaped by its templates; the browser gets one small script that needs no build. Every request
-//! passes [`guard`] first.
+//! passes `auth/guard.rs` first.
 
-mod access;
-mod bounds;
-mod broker;
-mod cached;
-mod cluster;
-mod decode;
+mod app;
+mod auth;
 mod failure;
-mod filter;
-mod group;
-mod group_kinds;
-mod groups;
-mod guard;
-mod health;
-mod lag;
-mod live;
-mod login;
-mod messages;
-mod page;
-mod picture;
-mod produce;
-mod readers;
-mod record;
-mod reset;
-mod sampler;
-mod scan;
+mod html;
+mod pages;
+mod records;
 mod schemas;
-mod search;
 mod server;
-mod sessions;
-mod settings;
-mod snapshot;
-mod subjects;
-mod text;
-mod topic;
-mod topics;
+mod state;
 
 pub use klamm_client::{ClientSecurity, Endpoint, EndpointError};
 pub use schemas::registry::{RegistryAddress, RegistryAddressError};

@@ -4,11 +4,11 @@
 //! and the format that it detects.
 
 mod avro;
+pub(crate) mod id;
 mod protobuf;
 pub(crate) mod registry;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
 use self::avro::AvroDecoder;
+use self::id::SchemaId;
 use self::protobuf::ProtobufDecoder;
 use self::registry::{Registry, RegistryError, Schema};
 
@@ -29,13 +30,6 @@ const KNOWN_MAX: usize = 1_000;
 
 /// The name and the value of a record's header.
 type Header = (Bytes, Option<Bytes>);
-
-/// How a record names its schema.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum SchemaId {
-    Number(u32),
-    Guid([u8; 16]),
-}
 
 /// A value that has a schema, as text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,28 +78,6 @@ struct Framed<'a> {
     indexes: &'a [u8],
     /// The data, if the id is in a header.
     data: Option<&'a [u8]>,
-}
-
-impl fmt::Display for SchemaId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Number(id) => write!(f, "{id}"),
-            Self::Guid(guid) => write!(f, "{}", uuid::Uuid::from_bytes(*guid)),
-        }
-    }
-}
-
-impl SchemaId {
-    /// The wire format of schema registries: 0 and a number, or 1 and a GUID. Returns what follows as well.
-    pub(crate) fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
-        match bytes {
-            // Ids begin at 1, and every small 64-bit number begins with these bytes.
-            [0, 0, 0, 0, 0, ..] => None,
-            [0, a, b, c, d, data @ ..] => Some((Self::Number(u32::from_be_bytes([*a, *b, *c, *d])), data)),
-            [1, rest @ ..] => rest.split_first_chunk::<16>().map(|(guid, data)| (Self::Guid(*guid), data)),
-            _ => None,
-        }
-    }
 }
 
 impl Schemas {

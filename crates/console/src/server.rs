@@ -1,39 +1,30 @@
-//! The listener, the pages' addresses, and what all pages share.
+//! The listener, and the addresses of the pages.
 
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::extract::{DefaultBodyLimit, FromRequestParts};
-use axum::http::request::Parts;
+use axum::extract::DefaultBodyLimit;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{get, post};
 use axum::{Router, middleware};
-use klamm_client::{Admin, ClientOptions, ClientSecurity, Cluster, Endpoint, Producer, ProducerOptions};
+use klamm_client::{ClientSecurity, Endpoint};
 use tokio::net::TcpListener;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::failure::Failure;
-use crate::guard::{self, Token};
-use crate::page::{Frame, Problem, Section};
-use crate::sampler::{INTERVAL as SAMPLE_INTERVAL, Sampler};
+use crate::app::Connecting;
+use crate::auth::sessions::Site;
+use crate::auth::{guard, login};
+use crate::html::page::Problem;
+use crate::html::picture::SAMPLE_INTERVAL;
+use crate::pages::cluster::{access, broker, overview, partitions};
+use crate::pages::groups::{self, group, reset};
+use crate::pages::topics::{self, live, messages, produce, record, settings, topic};
+use crate::pages::{search, subjects};
 use crate::schemas::Schemas;
 use crate::schemas::registry::{Registry, RegistryAddress};
-use crate::sessions::Site;
-use crate::snapshot::Snapshot;
-use crate::topic::Topic;
-use crate::{
-    access, broker, cluster, group, groups, health, live, login, messages, produce, record, reset, search,
-    settings, subjects, topic, topics,
-};
-
-/// How long the console tries before a page says that the cluster does not answer.
-const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a metadata request, with the login before it, waits for one broker.
-const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Which cluster to show, and where.
 #[derive(Clone, Debug)]
@@ -68,14 +59,6 @@ impl ConsoleOptions {
     }
 }
 
-/// The connection settings that all users share.
-#[derive(Debug)]
-pub(crate) struct Connecting {
-    pub(crate) bootstrap: Vec<Endpoint>,
-    pub(crate) security: ClientSecurity,
-    pub(crate) schemas: Arc<Schemas>,
-}
-
 /// Why there is no console.
 #[derive(Debug, thiserror::Error)]
 pub enum ConsoleError {
@@ -103,25 +86,6 @@ pub struct Console {
     listener: TcpListener,
     address: SocketAddr,
     site: Site,
-}
-
-/// The cluster as one user sees it, with what all pages share. Cheap to clone.
-#[derive(Clone, Debug)]
-pub(crate) struct App {
-    /// The same for all sessions of a user.
-    shared: Arc<Shared>,
-    token: Token,
-}
-
-#[derive(Debug)]
-struct Shared {
-    admin: Admin,
-    producer: Producer,
-    snapshot: Snapshot,
-    sampler: Sampler,
-    schemas: Arc<Schemas>,
-    /// Who has logged in.
-    user: Option<String>,
 }
 
 impl ConsoleOptions {
@@ -187,105 +151,11 @@ async fn sample(site: &Site) -> Infallible {
     }
 }
 
-/// [`guard`] has identified the user of the request.
-impl<S: Sync> FromRequestParts<S> for App {
-    type Rejection = StatusCode;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
-        parts.extensions.get::<Self>().cloned().ok_or(StatusCode::UNAUTHORIZED)
-    }
-}
-
-impl App {
-    pub(crate) fn new(connecting: &Connecting, security: ClientSecurity, user: Option<String>) -> Self {
-        let client = ClientOptions {
-            client_id: "klamm-console".to_owned(),
-            operation_timeout: OPERATION_TIMEOUT,
-            metadata_timeout: METADATA_TIMEOUT,
-            security,
-            ..ClientOptions::default()
-        };
-        let cluster = Cluster::new(connecting.bootstrap.clone(), client);
-        let delivery =
-            ProducerOptions { delivery_timeout: 3 * OPERATION_TIMEOUT, ..ProducerOptions::default() };
-        let shared = Shared {
-            producer: Producer::new(cluster.apart(), delivery),
-            snapshot: Snapshot::new(&cluster),
-            admin: Admin::new(cluster),
-            sampler: Sampler::default(),
-            schemas: Arc::clone(&connecting.schemas),
-            user,
-        };
-        Self { shared: Arc::new(shared), token: Token::random() }
-    }
-
-    /// Another session with the same connections and cached data.
-    pub(crate) fn with_new_token(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), token: Token::random() }
-    }
-
-    /// The same for two sessions only if they share their data.
-    pub(crate) fn identity(&self) -> usize {
-        Arc::as_ptr(&self.shared).addr()
-    }
-
-    pub(crate) fn admin(&self) -> &Admin {
-        &self.shared.admin
-    }
-
-    pub(crate) fn cluster(&self) -> &Cluster {
-        self.shared.admin.cluster()
-    }
-
-    pub(crate) fn producer(&self) -> &Producer {
-        &self.shared.producer
-    }
-
-    pub(crate) fn snapshot(&self) -> &Snapshot {
-        &self.shared.snapshot
-    }
-
-    pub(crate) fn sampler(&self) -> &Sampler {
-        &self.shared.sampler
-    }
-
-    pub(crate) fn schemas(&self) -> &Arc<Schemas> {
-        &self.shared.schemas
-    }
-
-    pub(crate) fn token(&self) -> Token {
-        self.token.clone()
-    }
-
-    pub(crate) fn frame(&self, section: Section) -> Frame {
-        let user = self.shared.user.clone().map(|user| (user, self.token()));
-        Frame { section, has_menu: true, has_schemas: self.schemas().registry().is_some(), user }
-    }
-
-    /// The current metadata of a topic.
-    pub(crate) async fn topic(&self, name: &str) -> Result<Topic, Failure> {
-        let found = Topic::describe(self.cluster(), name).await?;
-        found.ok_or_else(|| Failure::no_topic(name))
-    }
-
-    /// A topic that users may change. Internal topics are read-only.
-    pub(crate) async fn changeable(&self, name: &str) -> Result<Topic, Failure> {
-        let topic = self.topic(name).await?;
-        if topic.is_internal {
-            return Err(Failure::form(
-                "Topic",
-                format!("{name} belongs to the cluster itself and cannot be changed here"),
-            ));
-        }
-        Ok(topic)
-    }
-}
-
 fn router(site: Site) -> Router {
     Router::new()
         .route("/", get(|| async { Redirect::to("/topics") }))
-        .route("/topics", get(topics::list))
-        .route("/new-topic", get(topics::ask_create).post(topics::create))
+        .route("/topics", get(topics::list::show))
+        .route("/new-topic", get(topics::list::ask_create).post(topics::list::create))
         .route("/topics/{name}", get(messages::show))
         .route("/topics/{name}/live", get(live::stream))
         .route("/topics/{name}/record", get(record::show))
@@ -295,11 +165,11 @@ fn router(site: Site) -> Router {
         .route("/topics/{name}/groups", get(topic::groups))
         .route("/topics/{name}/settings", get(settings::show).post(settings::change))
         .route("/topics/{name}/delete", get(topic::ask_delete).post(topic::delete))
-        .route("/groups", get(groups::list))
+        .route("/groups", get(groups::list::show))
         .route("/group", get(group::show))
         .route("/group/reset", get(reset::preview).post(reset::apply))
-        .route("/cluster", get(cluster::show))
-        .route("/partitions", get(health::list))
+        .route("/cluster", get(overview::show))
+        .route("/partitions", get(partitions::list))
         .route("/broker", get(broker::show))
         .route("/access", get(access::show))
         .route("/search", get(search::show))

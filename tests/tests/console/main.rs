@@ -321,8 +321,8 @@ async fn others_change_nothing(browser: &Browser) {
         as_other(&|sent| sent.2 = String::new()),
     ];
     for (host, origin, token) in cases {
-        let refused = browser.post_as((&host, &origin, &token), "/new-topic", &[("name", "foreign")]).await;
-        assert_eq!(refused.status, 403, "{host} {origin} {token}");
+        let response = browser.post_as((&host, &origin, &token), "/new-topic", &[("name", "foreign")]).await;
+        assert_eq!(response.status, 403, "{host} {origin} {token}");
     }
     assert!(!browser.get("/topics").await.body.contains("foreign"));
     let page = browser.get("/topics").await.head;

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use ureq::tls::{RootCerts, TlsConfig};
 use ureq::{Agent, Body, http};
 
-use super::SchemaId;
-use crate::text::urlencoded;
+use super::id::SchemaId;
+use crate::html::text::urlencoded;
 
 /// How long a request may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,8 +68,7 @@ impl fmt::Debug for RegistryAddress {
 pub(crate) enum RegistryError {
     #[error("the schema registry at {url} does not answer: {reason}")]
     Unreachable { url: String, reason: String },
-    /// It refused, and said why.
-    #[error("the schema registry refused: {message}")]
+    #[error("the schema registry rejected the request: {message}")]
     Rejected { status: u16, message: String },
 }
 

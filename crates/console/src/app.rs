@@ -1,0 +1,143 @@
+//! The clients and the cached data with which the pages of one user are made.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::FromRequestParts;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use klamm_client::{Admin, ClientOptions, ClientSecurity, Cluster, Endpoint, Producer, ProducerOptions};
+
+use crate::failure::Failure;
+use crate::html::page::{Frame, Section};
+use crate::html::token::Token;
+use crate::schemas::Schemas;
+use crate::state::sampler::Sampler;
+use crate::state::snapshot::Snapshot;
+use crate::state::topic::Topic;
+
+/// How long the console tries before a page says that the cluster does not answer.
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a metadata request, with the login before it, waits for one broker.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The connection settings that all users share.
+#[derive(Debug)]
+pub(crate) struct Connecting {
+    pub(crate) bootstrap: Vec<Endpoint>,
+    pub(crate) security: ClientSecurity,
+    pub(crate) schemas: Arc<Schemas>,
+}
+
+/// The cluster as one user sees it, with what all pages share. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct App {
+    /// The same for all sessions of a user.
+    shared: Arc<Shared>,
+    token: Token,
+}
+
+#[derive(Debug)]
+struct Shared {
+    admin: Admin,
+    producer: Producer,
+    snapshot: Snapshot,
+    sampler: Sampler,
+    schemas: Arc<Schemas>,
+    /// Who has logged in.
+    user: Option<String>,
+}
+
+/// The guard has identified the user of the request.
+impl<S: Sync> FromRequestParts<S> for App {
+    type Rejection = StatusCode;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
+        parts.extensions.get::<Self>().cloned().ok_or(StatusCode::UNAUTHORIZED)
+    }
+}
+
+impl App {
+    pub(crate) fn new(connecting: &Connecting, security: ClientSecurity, user: Option<String>) -> Self {
+        let client = ClientOptions {
+            client_id: "klamm-console".to_owned(),
+            operation_timeout: OPERATION_TIMEOUT,
+            metadata_timeout: METADATA_TIMEOUT,
+            security,
+            ..ClientOptions::default()
+        };
+        let cluster = Cluster::new(connecting.bootstrap.clone(), client);
+        let delivery =
+            ProducerOptions { delivery_timeout: 3 * OPERATION_TIMEOUT, ..ProducerOptions::default() };
+        let shared = Shared {
+            producer: Producer::new(cluster.apart(), delivery),
+            snapshot: Snapshot::new(&cluster),
+            admin: Admin::new(cluster),
+            sampler: Sampler::default(),
+            schemas: Arc::clone(&connecting.schemas),
+            user,
+        };
+        Self { shared: Arc::new(shared), token: Token::random() }
+    }
+
+    /// Another session with the same connections and cached data.
+    pub(crate) fn with_new_token(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), token: Token::random() }
+    }
+
+    /// The same for two sessions only if they share their data.
+    pub(crate) fn identity(&self) -> usize {
+        Arc::as_ptr(&self.shared).addr()
+    }
+
+    pub(crate) fn admin(&self) -> &Admin {
+        &self.shared.admin
+    }
+
+    pub(crate) fn cluster(&self) -> &Cluster {
+        self.shared.admin.cluster()
+    }
+
+    pub(crate) fn producer(&self) -> &Producer {
+        &self.shared.producer
+    }
+
+    pub(crate) fn snapshot(&self) -> &Snapshot {
+        &self.shared.snapshot
+    }
+
+    pub(crate) fn sampler(&self) -> &Sampler {
+        &self.shared.sampler
+    }
+
+    pub(crate) fn schemas(&self) -> &Arc<Schemas> {
+        &self.shared.schemas
+    }
+
+    pub(crate) fn token(&self) -> Token {
+        self.token.clone()
+    }
+
+    pub(crate) fn frame(&self, section: Section) -> Frame {
+        let user = self.shared.user.clone().map(|user| (user, self.token()));
+        Frame { section, has_menu: true, has_schemas: self.schemas().registry().is_some(), user }
+    }
+
+    /// The current metadata of a topic.
+    pub(crate) async fn topic(&self, name: &str) -> Result<Topic, Failure> {
+        let found = Topic::describe(self.cluster(), name).await?;
+        found.ok_or_else(|| Failure::no_topic(name))
+    }
+
+    /// A topic that users may change. Internal topics are read-only.
+    pub(crate) async fn changeable(&self, name: &str) -> Result<Topic, Failure> {
+        let topic = self.topic(name).await?;
+        if topic.is_internal {
+            return Err(Failure::form(
+                "Topic",
+                format!("{name} belongs to the cluster itself and cannot be changed here"),
+            ));
+        }
+        Ok(topic)
+    }
+}

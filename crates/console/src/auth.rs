@@ -1,0 +1,5 @@
+//! Logins, sessions, and the checks of every request.
+
+pub(crate) mod guard;
+pub(crate) mod login;
+pub(crate) mod sessions;

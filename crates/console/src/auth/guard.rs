@@ -1,0 +1,208 @@
+//! The checks that run before every request handler.
+//!
+//! The console acts with its owner's rights, and other pages in the same browser can send requests to it. A change must
+//! therefore come from a page of ours: by its `Origin`, and by a token that only our pages contain. Without a login `Host`
+//! must also name this machine, since a foreign name may point here (DNS rebinding). With one, a foreign name has no cookie.
+
+use std::collections::hash_map::DefaultHasher;
+use std::hash::{Hash as _, Hasher as _};
+use std::net::Ipv4Addr;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Redirect, Response};
+
+use crate::app::App;
+use crate::auth::sessions::Site;
+use crate::html::page::{Frame, Problem, Section};
+use crate::html::text::urlencoded;
+
+/// The longest form that is read: a record and its headers, percent-encoded.
+pub(crate) const FORM_BYTES_MAX: usize = 16 << 20;
+
+const HEADERS: [(HeaderName, &str); 6] = [
+    (
+        header::CONTENT_SECURITY_POLICY,
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+         form-action 'self'; frame-ancestors 'none'; base-uri 'none'",
+    ),
+    (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    (header::X_FRAME_OPTIONS, "DENY"),
+    // `no-referrer` would make browsers hide the origin of our own forms too.
+    (header::REFERRER_POLICY, "same-origin"),
+    (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
+    (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
+];
+
+/// The cookie that names a session.
+pub(crate) const COOKIE: &str = "klamm-session";
+
+/// What is shown before a login.
+const PUBLIC: [&str; 4] = ["/login", "/console.css", "/console.js", "/icon.svg"];
+
+/// Admits requests from the console's own pages and from visitors with a session, and adds the headers.
+pub(crate) async fn check(State(site): State<Site>, request: Request, next: Next) -> Response {
+    let known = request.headers().get(header::IF_NONE_MATCH).cloned();
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+    let mut frame = Frame::anonymous();
+    let mut response = match admit(&site, request).await {
+        Ok(request) => {
+            frame = request.extensions().get::<App>().map_or(frame, |app| app.frame(Section::None));
+            explained(next.run(request).await).await
+        }
+        Err(Rejection::NoLogin { to }) => {
+            Redirect::to(&format!("/login?to={}", urlencoded(&to))).into_response()
+        }
+        Err(Rejection::Foreign(problem)) => {
+            Problem::new(StatusCode::FORBIDDEN, problem, "Nothing was changed.").into_response()
+        }
+    };
+    if let Some(problem) = response.extensions_mut().remove::<Problem>() {
+        response = problem.render(frame, is_read);
+    }
+    if is_read && response.status() == StatusCode::OK && is_html(&response) {
+        response = tagged(response, known.as_ref()).await;
+    }
+    for (name, value) in HEADERS {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    let cached = response.headers().contains_key(header::CACHE_CONTROL);
+    if !cached {
+        response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    }
+    response
+}
+
+/// Turns axum's plain-text rejection of an address or a form into a page.
+async fn explained(response: Response) -> Response {
+    let is_plain =
+        text(response.headers(), &header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/plain"));
+    if !is_plain || !response.status().is_client_error() {
+        return response;
+    }
+    let status = response.status();
+    let reason = to_bytes(response.into_body(), FORM_BYTES_MAX).await.unwrap_or_default();
+    Problem::new(status, String::from_utf8_lossy(&reason), "Correct the address or the form, and try again.")
+        .into_response()
+}
+
+/// Why a request is rejected.
+enum Rejection {
+    NoLogin { to: String },
+    Foreign(&'static str),
+}
+
+impl From<&'static str> for Rejection {
+    fn from(problem: &'static str) -> Self {
+        Self::Foreign(problem)
+    }
+}
+
+async fn admit(site: &Site, mut request: Request) -> Result<Request, Rejection> {
+    let headers = request.headers();
+    let host = text(headers, &header::HOST).filter(|host| !site.is_open() || is_this_machine(host));
+    let host = host.ok_or("This address is not one of the console's: open it as localhost or 127.0.0.1.")?;
+    let host = host.to_owned();
+    let visitor = site.visitor(session_of(headers));
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+    let token = match visitor {
+        Some(app) => {
+            // The login form has the token of the site, also for a visitor who changes to another user.
+            let is_login = request.uri().path() == "/login";
+            let token = if is_login { site.token.clone() } else { app.token() };
+            request.extensions_mut().insert(app);
+            token
+        }
+        None if PUBLIC.contains(&request.uri().path()) => site.token.clone(),
+        None => {
+            let to = request.uri().path_and_query().filter(|_| is_read).map(ToString::to_string);
+            return Err(Rejection::NoLogin { to: to.unwrap_or_default() });
+        }
+    };
+    if is_read {
+        return Ok(request);
+    }
+    let headers = request.headers();
+    let is_ours = text(headers, &header::ORIGIN).is_some_and(|origin| {
+        origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://")) == Some(&host)
+    });
+    if !is_ours {
+        return Err("This form was sent by another page.".into());
+    }
+    let (parts, body) = request.into_parts();
+    let form = to_bytes(body, FORM_BYTES_MAX).await.map_err(|_| "This form is longer than 16 MiB.")?;
+    if !token.begins(&form) {
+        return Err("The console was restarted since this form was opened: load its page again.".into());
+    }
+    Ok(Request::from_parts(parts, Body::from(form)))
+}
+
+/// The session id from the browser's cookie.
+pub(crate) fn session_of(headers: &HeaderMap) -> Option<&str> {
+    cookie(headers, COOKIE)
+}
+
+/// The value of a cookie.
+pub(crate) fn cookie<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
+    let cookies = text(headers, &header::COOKIE)?;
+    let mut pairs = cookies.split(';').filter_map(|pair| pair.trim().split_once('='));
+    pairs.find(|(name, _)| *name == wanted).map(|(_, value)| value)
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
+    // Not `to_str`, which accepts only ASCII: other programs on the same host set cookies too.
+    std::str::from_utf8(headers.get(name)?.as_bytes()).ok()
+}
+
+/// Whether `host`, as browsers send it, can only mean this machine.
+fn is_this_machine(host: &str) -> bool {
+    let name = match host.rsplit_once(':') {
+        Some((name, port)) if port.bytes().all(|digit| digit.is_ascii_digit()) => name,
+        _ => host,
+    };
+    name.eq_ignore_ascii_case("localhost")
+        || name == "[::1]"
+        || name.parse().is_ok_and(|address: Ipv4Addr| address.is_loopback())
+}
+
+fn is_html(response: &Response) -> bool {
+    text(response.headers(), &header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/html"))
+}
+
+/// Adds an `ETag`, and omits the body if the browser already has it: pages reload every few seconds.
+async fn tagged(response: Response, known: Option<&HeaderValue>) -> Response {
+    let (mut parts, body) = response.into_parts();
+    let Ok(bytes) = to_bytes(body, usize::MAX).await else {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    };
+    let mut hasher = DefaultHasher::new();
+    bytes.hash(&mut hasher);
+    let Ok(tag) = HeaderValue::from_str(&format!("\"{:016x}\"", hasher.finish())) else {
+        return Response::from_parts(parts, Body::from(bytes));
+    };
+    if known == Some(&tag) {
+        return StatusCode::NOT_MODIFIED.into_response();
+    }
+    parts.headers.insert(header::ETAG, tag);
+    parts.headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    Response::from_parts(parts, Body::from(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_of_this_machine_pass() {
+        for host in ["localhost", "LocalHost:8080", "127.0.0.1:1", "127.0.0.2", "[::1]:8080", "[::1]"] {
+            assert!(is_this_machine(host), "{host}");
+        }
+        for host in
+            ["", "klamm.example", "localhost.example:8080", "127.0.0.1.example", "::1", "10.0.0.1:8080"]
+        {
+            assert!(!is_this_machine(host), "{host}");
+        }
+    }
+}

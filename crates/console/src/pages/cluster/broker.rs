@@ -1,0 +1,95 @@
+//! One broker: its log directories and its settings.
+
+use askama::Template;
+use axum::extract::Query;
+use axum::response::Response;
+use klamm_client::{BrokerDescription, ConfigEntry, ConfigResource, ConfigSource};
+use klamm_types::BrokerId;
+use serde::Deserialize;
+
+use crate::app::App;
+use crate::failure::Failure;
+use crate::html::page::{self, Cut, Frame, Section};
+use crate::html::text::{bytes, urlencoded};
+use crate::pages::topics::settings::SettingRow;
+use crate::state::cached::age_text;
+use crate::state::snapshot::Disk;
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct BrokerQuery {
+    id: i32,
+    /// A part of the names of settings.
+    name: String,
+    page: usize,
+}
+
+struct DiskRow {
+    path: String,
+    error: Option<String>,
+    logs: String,
+    free: String,
+    total: String,
+    /// In hundredths.
+    full: Option<u64>,
+}
+
+#[derive(Template)]
+#[template(path = "broker.html")]
+struct BrokerPage {
+    frame: Frame,
+    query: BrokerQuery,
+    /// The query string without the page.
+    link: String,
+    broker: BrokerDescription,
+    disks: Vec<DiskRow>,
+    cut: Cut,
+    rows: Vec<SettingRow>,
+    /// Why there are no settings.
+    problem: Option<String>,
+    age: Option<String>,
+}
+
+/// `GET /broker?id=`
+pub(crate) async fn show(app: App, Query(query): Query<BrokerQuery>) -> Result<Response, Failure> {
+    let id = BrokerId(query.id);
+    let brokers = app.admin().describe_cluster().await?.brokers;
+    let broker = brokers.into_iter().find(|broker| broker.id == id);
+    let broker = broker.ok_or_else(|| Failure::NotFound { what: format!("broker {id}") })?;
+    let entries = if broker.is_fenced {
+        Err("The broker is offline.".to_owned())
+    } else {
+        app.admin().describe_configs(&ConfigResource::Broker(id)).await.map_err(|error| error.to_string())
+    };
+    let problem = entries.as_ref().err().cloned();
+    let mut entries = entries.unwrap_or_default();
+    entries.retain(|entry| entry.name.contains(query.name.trim()));
+    entries.sort_by_cached_key(|entry| (entry.source == ConfigSource::Default, entry.name.clone()));
+    let cut = Cut::of(&mut entries, query.page);
+    let row =
+        |entry: ConfigEntry| SettingRow { is_own: entry.source != ConfigSource::Default, ..entry.into() };
+    let disks = app.snapshot().disks().await.filter(|_| !broker.is_fenced);
+    let own = disks.as_ref().and_then(|disks| disks.value.by_broker.get(&id));
+    Ok(page::show(&BrokerPage {
+        frame: app.frame(Section::Cluster),
+        link: format!("id={id}&name={}", urlencoded(&query.name)),
+        query,
+        broker,
+        disks: own.into_iter().flatten().map(disk_row).collect(),
+        cut,
+        rows: entries.into_iter().map(row).collect(),
+        problem,
+        age: disks.as_ref().and_then(|disks| age_text(disks.age)),
+    }))
+}
+
+fn disk_row(disk: &Disk) -> DiskRow {
+    DiskRow {
+        path: disk.path.clone(),
+        error: disk.error.as_ref().map(|error| error.text().to_owned()),
+        logs: bytes(disk.log_bytes),
+        free: disk.usable_bytes.map(bytes).unwrap_or_default(),
+        total: disk.total_bytes.map(bytes).unwrap_or_default(),
+        full: disk.used_part(),
+    }
+}

@@ -1,0 +1,342 @@
+//! The cluster: what is wrong first, then its brokers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::response::Response;
+use klamm_client::{Admin, BrokerDescription, ClientError, TopicView};
+use klamm_types::BrokerId;
+use tokio::time::timeout;
+
+use crate::app::App;
+use crate::failure::{Failure, is_forbidden};
+use crate::html::page::{self, Frame, Section};
+use crate::html::picture::Picture;
+use crate::html::text::{bytes, count};
+use crate::state::cached::age_text;
+use crate::state::health::{self, PartitionState};
+use crate::state::snapshot::{Disk, Topics};
+
+/// A disk is nearly full if its free space is less than its size divided by this.
+const FREE_PART_MIN: u64 = 10;
+/// Partitions that one problem names.
+const NAMED_MAX: usize = 3;
+/// How long the page waits for the quorum. Without a majority, the request is retried until its timeout.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The severity of a problem, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Severity {
+    /// Clients cannot read or write.
+    Failing,
+    /// One more failure would affect clients.
+    Endangered,
+    /// Works, but not as it should.
+    Uneven,
+}
+
+struct Problem {
+    severity: Severity,
+    what: String,
+    /// The page with the details.
+    link: String,
+    /// The first of the affected partitions.
+    examples: String,
+    /// Its cause, or what it means.
+    why: String,
+    /// The command that shows or fixes the problem.
+    command: &'static str,
+}
+
+impl Problem {
+    fn label(&self) -> &'static str {
+        match self.severity {
+            Severity::Failing => "failing",
+            Severity::Endangered => "at risk",
+            Severity::Uneven => "note",
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Controller {
+    Active(i32),
+    Missing,
+    /// The user is not authorized, or the cluster has no quorum to describe.
+    Unknown,
+}
+
+#[derive(Clone, Copy, Default)]
+struct ReplicaCounts {
+    leads: u64,
+    replicas: u64,
+    out_of_sync: u64,
+}
+
+struct BrokerRow {
+    id: i32,
+    state: &'static str,
+    address: String,
+    rack: String,
+    counts: ReplicaCounts,
+    used: String,
+    /// The usage of its fullest disk, in percent.
+    full: Option<u64>,
+}
+
+#[derive(Template)]
+#[template(path = "cluster.html")]
+struct ClusterPage {
+    frame: Frame,
+    id: String,
+    controller: Controller,
+    topics: String,
+    partitions: String,
+    problems: Vec<Problem>,
+    rows: Vec<BrokerRow>,
+    rate: Option<Picture>,
+    age: Option<String>,
+}
+
+impl ClusterPage {
+    fn is_controller(&self, row: &BrokerRow) -> bool {
+        self.controller == Controller::Active(row.id)
+    }
+
+    fn controller_text(&self) -> String {
+        match self.controller {
+            Controller::Active(id) => id.to_string(),
+            Controller::Missing => "no answer".to_owned(),
+            Controller::Unknown => "unknown".to_owned(),
+        }
+    }
+
+    fn has_racks(&self) -> bool {
+        self.rows.iter().any(|row| !row.rack.is_empty())
+    }
+
+    fn brokers_up(&self) -> usize {
+        self.rows.iter().filter(|row| row.state == "up").count()
+    }
+}
+
+/// `GET /cluster`
+pub(crate) async fn show(app: App) -> Result<Response, Failure> {
+    let admin = app.admin();
+    let (cluster, topics, controller) = tokio::join!(
+        admin.describe_cluster(),
+        app.snapshot().topics(),
+        controller(app.snapshot().quorum_admin())
+    );
+    let (cluster, snapshot) = (cluster?, topics?);
+    let topics = &snapshot.value.all;
+    let disks = app.snapshot().disks().await;
+    let counts = replica_counts(topics);
+    // Apache Kafka before 4.0 does not list fenced brokers, but their replicas name them.
+    let mut brokers: BTreeMap<_, Option<&BrokerDescription>> = counts.keys().map(|id| (*id, None)).collect();
+    brokers.extend(cluster.brokers.iter().map(|broker| (broker.id, Some(broker))));
+    let mut problems = Vec::from_iter((controller == Controller::Missing).then(of_missing_controller));
+    let rows = brokers.into_iter().map(|(id, broker)| {
+        let is_up = broker.is_some_and(|broker| !broker.is_fenced);
+        let disks = disks.as_ref().and_then(|disks| disks.value.by_broker.get(&id)).filter(|_| is_up);
+        problems.extend((!is_up).then(|| of_offline_broker(id)));
+        problems.extend(disks.into_iter().flatten().filter_map(|disk| of_disk(id, disk)));
+        BrokerRow {
+            id: id.0,
+            state: if is_up { "up" } else { "offline" },
+            address: broker.map(|broker| format!("{}:{}", broker.host, broker.port)).unwrap_or_default(),
+            rack: broker.and_then(|broker| broker.rack.clone()).unwrap_or_default(),
+            counts: counts.get(&id).copied().unwrap_or_default(),
+            used: disks.map(|disks| bytes(disks.iter().map(|disk| disk.log_bytes).sum())).unwrap_or_default(),
+            full: disks.and_then(|disks| disks.iter().filter_map(Disk::used_part).max()),
+        }
+    });
+    let rows: Vec<_> = rows.collect();
+    // Of problems that are equally bad, the causes come before their effects.
+    problems.extend(of_partitions(&snapshot.value));
+    problems.sort_by_key(|problem| problem.severity);
+    Ok(page::show(&ClusterPage {
+        frame: app.frame(Section::Cluster),
+        id: cluster.cluster_id.clone(),
+        controller,
+        topics: count(topics.len() as u64),
+        partitions: count(topics.iter().map(|topic| topic.partitions.len() as u64).sum::<u64>()),
+        problems,
+        rows,
+        rate: app.sampler().cluster_rate(topics),
+        age: age_text(disks.map_or(snapshot.age, |disks| disks.age.max(snapshot.age))),
+    }))
+}
+
+async fn controller(admin: &Admin) -> Controller {
+    match timeout(QUORUM_TIMEOUT, admin.describe_quorum()).await {
+        Ok(Ok(quorum)) => quorum.leader.map_or(Controller::Missing, |id| Controller::Active(id.0)),
+        Ok(Err(ClientError::Api(error))) if !is_forbidden(error.code) => Controller::Missing,
+        Ok(Err(_)) => Controller::Unknown,
+        Err(_) => Controller::Missing,
+    }
+}
+
+fn of_missing_controller() -> Problem {
+    Problem {
+        severity: Severity::Failing,
+        what: "no active controller answers".to_owned(),
+        link: String::new(),
+        examples: String::new(),
+        why: "A majority of the controllers must run. Until then no leader is elected and no topic is created, and this \
+              page shows the last known state."
+            .to_owned(),
+        command: "klamm cluster quorum",
+    }
+}
+
+fn of_offline_broker(id: BrokerId) -> Problem {
+    Problem {
+        severity: Severity::Endangered,
+        what: format!("broker {id} is offline"),
+        link: format!("/partitions?broker={id}"),
+        examples: String::new(),
+        why: "It is down, cut off, or was just started. Other in-sync replicas lead its partitions."
+            .to_owned(),
+        command: "klamm cluster brokers",
+    }
+}
+
+fn replica_counts(topics: &[Arc<TopicView>]) -> BTreeMap<BrokerId, ReplicaCounts> {
+    let mut all: BTreeMap<BrokerId, ReplicaCounts> = BTreeMap::new();
+    for partition in topics.iter().flat_map(|topic| &topic.partitions) {
+        for broker in &partition.replicas {
+            let counts = all.entry(*broker).or_default();
+            counts.replicas += 1;
+            counts.leads += u64::from(partition.leader == Some(*broker));
+            counts.out_of_sync += u64::from(!partition.in_sync_replicas.contains(broker));
+        }
+    }
+    all
+}
+
+fn of_partitions(topics: &Topics) -> Vec<Problem> {
+    let mut found: BTreeMap<PartitionState, (u64, Vec<String>)> = BTreeMap::new();
+    for one in health::partitions(topics).filter(|one| one.state != PartitionState::InSync) {
+        let (total, examples) = found.entry(one.state).or_default();
+        *total += 1;
+        if examples.len() < NAMED_MAX {
+            examples.push(format!("{}-{}", one.topic.name, one.view.partition));
+        }
+    }
+    let problem = |(state, (total, examples)): (PartitionState, (u64, Vec<String>))| {
+        let (severity, why, command) = explanation(state)?;
+        let noun = if total == 1 { "partition" } else { "partitions" };
+        let more = if total > examples.len() as u64 { ", …" } else { "" };
+        Some(Problem {
+            severity,
+            what: format!("{} {noun} {}", count(total), state.label()),
+            link: format!("/partitions?state={}", state.key()),
+            examples: format!("{}{more}", examples.join(", ")),
+            why: why.to_owned(),
+            command,
+        })
+    };
+    found.into_iter().filter_map(problem).collect()
+}
+
+/// How bad a state is, why it occurs, and the command for it.
+fn explanation(state: PartitionState) -> Option<(Severity, &'static str, &'static str)> {
+    Some(match state {
+        PartitionState::Offline => (
+            Severity::Failing,
+            "No in-sync replica is on a broker that runs. Start the brokers that have them.",
+            "klamm partition list --unavailable",
+        ),
+        PartitionState::BelowMinimum => (
+            Severity::Failing,
+            "Producers with acks=all get errors until enough replicas have caught up.",
+            "klamm topic describe --under-min-isr",
+        ),
+        PartitionState::UnderReplicated => (
+            Severity::Endangered,
+            "A replica is on a broker that is down, or has not caught up yet.",
+            "klamm partition list --under-replicated",
+        ),
+        PartitionState::NotPreferred => (
+            Severity::Uneven,
+            "After a restart leaderships go back by themselves; until then the load is uneven.",
+            "klamm partition elect --all",
+        ),
+        PartitionState::InSync => return None,
+    })
+}
+
+fn of_disk(broker: BrokerId, dir: &Disk) -> Option<Problem> {
+    let path = &dir.path;
+    if let Some(error) = &dir.error {
+        return Some(Problem {
+            severity: Severity::Failing,
+            what: format!("directory {path} of broker {broker} is out of service"),
+            link: format!("/broker?id={broker}"),
+            examples: String::new(),
+            why: error.text().to_owned(),
+            command: "klamm cluster health",
+        });
+    }
+    let (total, free) = (dir.total_bytes?, dir.usable_bytes?);
+    (free < total / FREE_PART_MIN).then(|| Problem {
+        severity: Severity::Endangered,
+        what: format!("the disk of {path} of broker {broker} is nearly full"),
+        link: format!("/broker?id={broker}"),
+        examples: String::new(),
+        why: format!("{} of {} are free. A full disk takes no records.", bytes(free), bytes(total)),
+        command: "klamm topic alter TOPIC --config retention.ms=...",
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use klamm_client::PartitionView;
+    use klamm_types::{LeaderEpoch, PartitionId};
+
+    fn partition(number: i32, leader: Option<i32>, replicas: &[i32], in_sync: &[i32]) -> PartitionView {
+        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
+        PartitionView {
+            partition: PartitionId(number),
+            leader: leader.map(BrokerId),
+            leader_epoch: LeaderEpoch(0),
+            replicas: ids(replicas),
+            in_sync_replicas: ids(in_sync),
+            offline_replicas: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn partitions_are_classified_by_their_effect_on_clients() {
+        let partitions = vec![
+            partition(0, Some(1), &[1, 2, 3], &[1, 2, 3]),
+            partition(1, None, &[1, 2, 3], &[1]),
+            partition(2, Some(1), &[1, 2, 3], &[1]),
+            partition(3, Some(1), &[1, 2, 3], &[1, 2]),
+            partition(4, Some(2), &[1, 2, 3], &[1, 2, 3]),
+        ];
+        let topic = TopicView {
+            name: "t".to_owned(),
+            topic_id: klamm_protocol::Uuid::ZERO,
+            is_internal: false,
+            partitions,
+        };
+        let found =
+            of_partitions(&Topics { all: vec![Arc::new(topic)], minimums: [("t".to_owned(), 2)].into() });
+        let texts: Vec<_> =
+            found.iter().map(|problem| format!("{}: {}", problem.what, problem.examples)).collect();
+        assert_eq!(
+            texts,
+            [
+                "1 partition offline: t-1",
+                "1 partition below min.insync.replicas: t-2",
+                "1 partition under-replicated: t-3",
+                "1 partition not led by the preferred replica: t-4",
+            ]
+        );
+    }
+}

@@ -1,0 +1,102 @@
+//! The list of all partitions, with the worst first.
+
+use askama::Template;
+use axum::extract::Query;
+use axum::response::Response;
+use klamm_client::{FollowerLags, PartitionDescription, TopicDescription};
+use klamm_types::BrokerId;
+use serde::Deserialize;
+
+use crate::app::App;
+use crate::failure::Failure;
+use crate::html::page::{self, Cut, Frame, Section};
+use crate::html::text::{count, urlencoded};
+use crate::state::cached::age_text;
+use crate::state::health::{Partition, PartitionState, broker_list, partitions};
+
+/// What the list shows; an empty field means all.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ListQuery {
+    state: String,
+    broker: String,
+    page: usize,
+}
+
+struct Row<'a> {
+    partition: Partition<'a>,
+    replicas: String,
+    /// The replicas that are not in sync, with their lag.
+    out_of_sync: String,
+}
+
+#[derive(Template)]
+#[template(path = "health.html")]
+struct PartitionsPage<'a> {
+    frame: Frame,
+    query: ListQuery,
+    /// The query string without the page.
+    link: String,
+    cut: Cut,
+    rows: Vec<Row<'a>>,
+    age: Option<String>,
+}
+
+/// `GET /partitions`
+pub(crate) async fn list(app: App, Query(query): Query<ListQuery>) -> Result<Response, Failure> {
+    let broker = match query.broker.trim() {
+        "" => None,
+        id => Some(BrokerId(id.parse().map_err(|_| Failure::form("Broker", "write its id, or nothing"))?)),
+    };
+    let state = PartitionState::ALL.into_iter().find(|state| state.key() == query.state);
+    let snapshot = app.snapshot().topics().await?;
+    let mut shown: Vec<_> = partitions(&snapshot.value).collect();
+    shown.retain(|one| {
+        state.is_none_or(|state| one.state == state)
+            && broker.is_none_or(|id| one.view.replicas.contains(&id))
+    });
+    shown.sort_by_key(|one| one.state);
+    let cut = Cut::of(&mut shown, query.page);
+    let lagging = shown.iter().filter(|one| one.state <= PartitionState::UnderReplicated);
+    let lagging: Vec<_> = lagging.map(description).collect();
+    let lags = app.admin().follower_lags(&lagging).await;
+    let rows = shown.into_iter().map(|partition| Row {
+        replicas: broker_list(&partition.view.replicas),
+        out_of_sync: out_of_sync(&partition, &lags),
+        partition,
+    });
+    Ok(page::show(&PartitionsPage {
+        frame: app.frame(Section::Cluster),
+        link: format!("state={}&broker={}", urlencoded(&query.state), urlencoded(&query.broker)),
+        query,
+        cut,
+        rows: rows.collect(),
+        age: age_text(snapshot.age),
+    }))
+}
+
+fn description(partition: &Partition<'_>) -> TopicDescription {
+    let Partition { topic, view, .. } = *partition;
+    TopicDescription {
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+        is_internal: topic.is_internal,
+        partitions: vec![PartitionDescription {
+            view: view.clone(),
+            eligible_leader_replicas: None,
+            last_known_elr: None,
+        }],
+    }
+}
+
+/// Apache Kafka's leaders do not report the lag, and no leader does for a follower that has not fetched from it.
+fn out_of_sync(partition: &Partition<'_>, lags: &FollowerLags) -> String {
+    let view = partition.view;
+    let lags = lags.get(&(partition.topic.name.clone(), view.partition));
+    let replica = |id: &BrokerId| {
+        let lag = lags.into_iter().flatten().find(|lag| lag.replica == *id).and_then(|lag| lag.records);
+        lag.map_or_else(|| id.to_string(), |records| format!("{id} ({} behind)", count(records)))
+    };
+    let replicas = view.replicas.iter().filter(|id| !view.in_sync_replicas.contains(id));
+    replicas.map(replica).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,5 @@
+//! The list of groups, and the pages of one group.
+
+pub(crate) mod group;
+pub(crate) mod list;
+pub(crate) mod reset;

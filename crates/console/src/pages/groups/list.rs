@@ -1,0 +1,65 @@
+//! The list of groups.
+
+use askama::Template;
+use axum::extract::Query;
+use axum::response::Response;
+use klamm_client::GroupSummary;
+use serde::Deserialize;
+
+use crate::app::App;
+use crate::failure::Failure;
+use crate::html::page::{self, Cut, Frame, Section};
+use crate::state::cached::age_text;
+use crate::state::lag::LagSum;
+
+/// The query parameters of the list.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ListQuery {
+    name: String,
+    page: usize,
+}
+
+struct Row {
+    group: GroupSummary,
+    /// The number of its topics and its lag, once they are loaded.
+    reads: Option<(usize, LagSum)>,
+}
+
+#[derive(Template)]
+#[template(path = "groups.html")]
+struct GroupsPage {
+    frame: Frame,
+    query: ListQuery,
+    cut: Cut,
+    rows: Vec<Row>,
+    bootstrap: String,
+    total: usize,
+    age: Option<String>,
+}
+
+/// `GET /groups`
+pub(crate) async fn show(app: App, Query(query): Query<ListQuery>) -> Result<Response, Failure> {
+    let groups = app.snapshot().group_list().await?;
+    let mut rows: Vec<_> = groups.value.iter().collect();
+    let total = rows.len();
+    let wanted = query.name.trim().to_lowercase();
+    rows.retain(|group| group.group.to_lowercase().contains(&wanted));
+    let cut = Cut::of(&mut rows, query.page);
+    let readers = app.snapshot().readers_if_ready().await;
+    let row = |group: &GroupSummary| Row {
+        group: group.clone(),
+        reads: readers.as_ref().and_then(|readers| readers.value.of_group(&group.group)),
+    };
+    let rows = rows.into_iter().map(row).collect();
+    let age = age_text(readers.map_or(groups.age, |readers| readers.age.max(groups.age)));
+    let bootstrap = app
+        .snapshot()
+        .admin()
+        .cluster()
+        .brokers()
+        .first()
+        .map(|(_, endpoint)| endpoint.to_string())
+        .unwrap_or_default();
+    Ok(page::show(&GroupsPage { frame: app.frame(Section::Groups), query, cut, rows, bootstrap, total, age }))
+}

@@ -1,0 +1,83 @@
+//! The search field of the menu: topics, groups and subjects by a part of their names.
+
+use askama::Template;
+use axum::extract::Query;
+use axum::response::Response;
+use serde::Deserialize;
+
+use crate::app::App;
+use crate::failure::Failure;
+use crate::html::page::{self, Frame, Section};
+
+/// Names of each kind on the page; a link leads to the rest.
+const NAMES_MAX: usize = 10;
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct SearchQuery {
+    q: String,
+}
+
+/// The matches of one kind.
+struct Matches {
+    title: &'static str,
+    /// Addresses that end with the name of one match, and with the text for the list of all.
+    page: &'static str,
+    list: &'static str,
+    names: Vec<String>,
+    total: usize,
+}
+
+#[derive(Template)]
+#[template(path = "search.html")]
+struct SearchPage {
+    frame: Frame,
+    text: String,
+    kinds: Vec<Matches>,
+    /// Lists that could not be searched.
+    notes: Vec<String>,
+}
+
+/// `GET /search?q=`
+pub(crate) async fn show(app: App, Query(query): Query<SearchQuery>) -> Result<Response, Failure> {
+    let (snapshot, registry) = (app.snapshot(), app.schemas().registry());
+    let (topics, groups, subjects) =
+        tokio::join!(snapshot.topics(), snapshot.group_list(), snapshot.subjects(registry));
+    let text = query.q.trim().to_owned();
+    let topics = topics?;
+    let names = topics.value.all.iter().map(|topic| &topic.name);
+    let mut kinds = vec![find(&text, names, ["Topics", "/topics/", "/topics?internal=on&name="])];
+    let mut notes = Vec::new();
+    match groups {
+        Ok(groups) => {
+            let names = groups.value.iter().map(|group| &group.group);
+            kinds.push(find(&text, names, ["Groups", "/group?id=", "/groups?name="]));
+        }
+        Err(error) => notes.push(format!("Groups were not searched: {error}")),
+    }
+    match subjects {
+        Some(subjects) => {
+            kinds.push(find(&text, subjects.value.iter(), ["Schemas", "/schema?subject=", "/schemas?name="]));
+        }
+        None if registry.is_some() => notes.push("The schema registry has not answered yet.".to_owned()),
+        None => {}
+    }
+    kinds.retain(|kind| kind.total > 0);
+    Ok(page::show(&SearchPage { frame: app.frame(Section::None), text, kinds, notes }))
+}
+
+fn find<'a>(
+    text: &str,
+    names: impl Iterator<Item = &'a String>,
+    [title, page, list]: [&'static str; 3],
+) -> Matches {
+    let wanted = text.to_lowercase();
+    let found: Vec<_> = names.filter(|name| name.to_lowercase().contains(&wanted)).collect();
+    Matches {
+        title,
+        page,
+        list,
+        total: found.len(),
+        names: found.into_iter().take(NAMES_MAX).cloned().collect(),
+    }
+}

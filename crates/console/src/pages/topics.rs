@@ -1,0 +1,9 @@
+//! The list of topics, and the pages of one topic.
+
+pub(crate) mod list;
+pub(crate) mod live;
+pub(crate) mod messages;
+pub(crate) mod produce;
+pub(crate) mod record;
+pub(crate) mod settings;
+pub(crate) mod topic;

@@ -1,0 +1,270 @@
+//! The list of topics, and new ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use askama::Template;
+use axum::Form;
+use axum::extract::Query;
+use axum::http::HeaderMap;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use klamm_client::{ConfigEntry, NewTopic, TopicView};
+use klamm_types::TopicName;
+use serde::Deserialize;
+
+use crate::app::App;
+use crate::auth::guard::cookie;
+use crate::failure::Failure;
+use crate::html::page::{self, Cut, Frame, Section};
+use crate::html::picture::Picture;
+use crate::html::text::{bytes, count, span};
+use crate::html::token::Token;
+use crate::state::bounds::{Bounds, partitions_of};
+use crate::state::cached::age_text;
+
+/// The most partitions whose offsets are requested for one page.
+const ASKED_MAX: usize = 2_000;
+
+/// Topics with more partitions are not sampled for the list.
+const SAMPLED_MAX: usize = 100;
+
+/// The query parameters of the list.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ListQuery {
+    name: String,
+    /// `on` to show internal topics.
+    internal: String,
+    /// `on` to show only topics with a star.
+    starred: String,
+    /// `partitions`, `size`, or by name.
+    sort: String,
+    page: usize,
+}
+
+struct Row {
+    name: String,
+    is_internal: bool,
+    partitions: usize,
+    replicas: usize,
+    /// Partitions without a leader, and those that lack replicas.
+    offline: usize,
+    behind: usize,
+    records: Option<String>,
+    /// Records per second.
+    rate: Option<Picture>,
+    /// Of one replica of each partition.
+    size: Option<String>,
+    /// How long records are kept.
+    kept: String,
+    /// The groups that read it, and the largest lag.
+    readers: Option<String>,
+    /// Whether the registry has a subject for its values.
+    has_schema: bool,
+    is_starred: bool,
+}
+
+#[derive(Template)]
+#[template(path = "topics.html")]
+struct TopicsPage {
+    frame: Frame,
+    query: ListQuery,
+    cut: Cut,
+    rows: Vec<Row>,
+    /// How many topics there are, internal ones aside.
+    own: usize,
+    age: Option<String>,
+}
+
+/// `GET /topics`
+pub(crate) async fn show(
+    app: App,
+    headers: HeaderMap,
+    Query(query): Query<ListQuery>,
+) -> Result<Response, Failure> {
+    let snapshot = app.snapshot().topics().await?;
+    let topics = &snapshot.value.all;
+    let stars = stars(&headers);
+    let wanted = query.name.trim().to_lowercase();
+    let is_shown = |topic: &&TopicView| {
+        (!topic.is_internal || !query.internal.is_empty())
+            && (query.starred.is_empty() || stars.contains(topic.name.as_str()))
+            && topic.name.to_lowercase().contains(&wanted)
+    };
+    let mut shown: Vec<&TopicView> = topics.iter().map(Arc::as_ref).filter(is_shown).collect();
+    if query.sort == "partitions" {
+        shown.sort_by_key(|topic| std::cmp::Reverse(topic.partitions.len()));
+    } else if query.sort == "size"
+        && let Some(disks) = app.snapshot().disks().await
+    {
+        shown
+            .sort_by_cached_key(|topic| std::cmp::Reverse(disks.value.topic_bytes.get(&topic.name).copied()));
+    }
+    let cut = Cut::of(&mut shown, query.page);
+    let (records, kept) = tokio::join!(records(&app, &shown), kept(&app, &shown));
+    // Last, so that the loads that these may start do not delay the requests above.
+    let (disks, readers, subjects) = tokio::join!(
+        app.snapshot().disks(),
+        app.snapshot().readers_if_ready(),
+        app.snapshot().subjects(app.schemas().registry())
+    );
+    let ages = [disks.as_ref().map(|disks| disks.age), readers.as_ref().map(|readers| readers.age)];
+    let age = age_text(ages.into_iter().flatten().fold(snapshot.age, Ord::max));
+    let rows = shown.iter().map(|topic| Row {
+        name: topic.name.clone(),
+        is_internal: topic.is_internal,
+        partitions: topic.partitions.len(),
+        replicas: topic.partitions.iter().map(|one| one.replicas.len()).max().unwrap_or(0),
+        offline: topic.partitions.iter().filter(|one| one.leader.is_none()).count(),
+        behind: topic.partitions.iter().filter(|one| one.in_sync_replicas.len() < one.replicas.len()).count(),
+        records: records.get(&topic.name).copied().map(count),
+        rate: (topic.partitions.len() <= SAMPLED_MAX)
+            .then(|| app.sampler().topic_rate(topic))
+            .flatten()
+            .map(Picture::recent),
+        size: disks.as_ref().and_then(|disks| disks.value.topic_bytes.get(&topic.name)).copied().map(bytes),
+        kept: kept.get(&topic.name).cloned().unwrap_or_default(),
+        readers: readers.as_ref().map(|readers| readers.value.summary(&topic.name)),
+        has_schema: subjects.as_ref().is_some_and(|all| all.value.contains(&format!("{}-value", topic.name))),
+        is_starred: stars.contains(topic.name.as_str()),
+    });
+    let own = topics.iter().filter(|topic| !topic.is_internal).count();
+    Ok(page::show(&TopicsPage {
+        frame: app.frame(Section::Topics),
+        rows: rows.collect(),
+        query,
+        cut,
+        own,
+        age,
+    }))
+}
+
+/// The topics with a star. The browser keeps them, and the script changes them.
+fn stars(headers: &HeaderMap) -> BTreeSet<&str> {
+    let found = cookie(headers, "klamm-stars").unwrap_or_default();
+    found.split('/').filter(|name| !name.is_empty()).collect()
+}
+
+/// How long each topic keeps its records, in words.
+async fn kept(app: &App, topics: &[&TopicView]) -> BTreeMap<String, String> {
+    let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+    let settings = ["cleanup.policy", "retention.ms"];
+    let found = ConfigEntry::of_topics(app.admin(), &names, &settings).await.unwrap_or_default();
+    let words = |(topic, entries): (String, Vec<ConfigEntry>)| {
+        let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.clone();
+        let (policy, retention) = (value(settings[0])?, value(settings[1])?);
+        let time = retention.parse().map_or_else(|_| "for ever".to_owned(), span);
+        let words = match (policy.contains("compact"), policy.contains("delete")) {
+            (true, true) => format!("last of each key, {time}"),
+            (true, false) => "last of each key".to_owned(),
+            (false, true) => time,
+            (false, false) => "for ever".to_owned(),
+        };
+        Some((topic, words))
+    };
+    found.into_iter().filter_map(words).collect()
+}
+
+/// How many records topics hold: those whose partitions all answer.
+async fn records(app: &App, topics: &[&TopicView]) -> BTreeMap<String, u64> {
+    let mut partitions = Vec::new();
+    for topic in topics {
+        if partitions.len() + topic.partitions.len() <= ASKED_MAX {
+            partitions.extend(partitions_of(topic));
+        }
+    }
+    let bounds = Bounds::of(app.cluster(), &partitions).await;
+    let mut records: BTreeMap<String, u64> = BTreeMap::new();
+    for (at, (start, end)) in &bounds.found {
+        *records.entry(at.topic.to_string()).or_default() += start.distance_to(*end);
+    }
+    for at in bounds.failed.keys() {
+        records.remove(at.topic.as_str());
+    }
+    records
+}
+
+/// A new topic as the form has it.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct CreateForm {
+    name: String,
+    partitions: String,
+    replicas: String,
+    /// Settings, `name=value` a line.
+    settings: String,
+}
+
+#[derive(Template)]
+#[template(path = "create_topic.html")]
+struct CreatePage {
+    frame: Frame,
+    token: Token,
+    form: CreateForm,
+    brokers: usize,
+    replicas: usize,
+    problem: Option<String>,
+}
+
+/// `GET /new-topic`
+pub(crate) async fn ask_create(app: App, Query(form): Query<CreateForm>) -> Result<Response, Failure> {
+    create_page(&app, form, None).await
+}
+
+async fn create_page(app: &App, form: CreateForm, problem: Option<String>) -> Result<Response, Failure> {
+    let described = app.admin().describe_cluster().await?;
+    let brokers = described.brokers.iter().filter(|broker| !broker.is_fenced).count();
+    let replicas = brokers.clamp(1, 3);
+    Ok(page::show(&CreatePage {
+        frame: app.frame(Section::Topics),
+        token: app.token(),
+        form,
+        brokers,
+        replicas,
+        problem,
+    }))
+}
+
+impl CreateForm {
+    fn topic(&self) -> Result<NewTopic, Failure> {
+        fn number<T: std::str::FromStr>(field: &'static str, text: &str) -> Result<Option<T>, Failure> {
+            let text = text.trim();
+            let read =
+                |text: &str| text.parse().map_err(|_| Failure::form(field, "write a number, or nothing"));
+            (!text.is_empty()).then(|| read(text)).transpose()
+        }
+        let name = self.name.trim();
+        TopicName::new(name).map_err(|error| Failure::form("Name", error.to_string()))?;
+        let lines = self.settings.lines().map(str::trim).filter(|line| !line.is_empty());
+        let pair = |line: &str| {
+            let (name, value) = line.split_once('=')?;
+            Some((name.trim().to_owned(), value.trim().to_owned()))
+        };
+        let configs: Option<Vec<_>> = lines.map(pair).collect();
+        Ok(NewTopic {
+            name: name.to_owned(),
+            partitions: number("Partitions", &self.partitions)?,
+            replication_factor: number("Replicas", &self.replicas)?,
+            assignment: Vec::new(),
+            configs: configs.ok_or_else(|| Failure::form("Settings", "write name=value, one a line"))?,
+        })
+    }
+}
+
+/// `POST /new-topic`
+pub(crate) async fn create(app: App, Form(form): Form<CreateForm>) -> Result<Response, Failure> {
+    let topic = match form.topic() {
+        Ok(topic) => topic,
+        Err(problem) => return create_page(&app, form, Some(problem.to_string())).await,
+    };
+    let name = topic.name.clone();
+    for (_, result) in app.admin().create_topics(&[topic], false).await? {
+        if let Err(error) = result {
+            return create_page(&app, form, Some(error.text().to_owned())).await;
+        }
+    }
+    // The broker that serves the next page may get the new metadata a moment later.
+    let created = app.admin().wait_for_leaders(&name).await;
+    app.snapshot().on_topic_changed(&name, created.ok());
+    Ok(Redirect::to(&format!("/topics/{name}")).into_response())
+}

@@ -1,0 +1,204 @@
+//! The page of one record, and the download of its bytes.
+
+use askama::Template;
+use axum::extract::{Path, Query};
+use axum::http::{HeaderValue, header};
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use klamm_client::{ConsumedRecord, Consumer, ConsumerOptions, Position};
+use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
+use serde::Deserialize;
+use std::time::Duration;
+use tokio::time::Instant;
+
+use crate::app::App;
+use crate::failure::Failure;
+use crate::html::page::{self, Cut, Frame, Section};
+use crate::html::text::time;
+use crate::pages::topics::topic::Head;
+use crate::records::decode::{Form, SHOWN_BYTES_MAX, Shown};
+use crate::schemas::Decoding;
+use crate::state::bounds::Bounds;
+
+/// How long to wait for a record.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+/// How much of the name and of the value of a header is shown in the table.
+const HEADER_BYTES_MAX: usize = 200;
+
+/// Which record, and how to show it.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct RecordQuery {
+    pub(crate) p: i32,
+    pub(crate) o: i64,
+    /// `json`, `text` or `hex`; otherwise what is recognised.
+    r#as: String,
+    /// `key` or `value`: the part that is shown in full, or downloaded.
+    part: String,
+    /// After it was sent from here.
+    sent: bool,
+    /// The page of the headers.
+    page: usize,
+    /// The index of the header that is shown in full.
+    header: Option<usize>,
+    /// Downloads the whole text that the page shows instead of the bytes.
+    decoded: bool,
+}
+
+struct HeaderRow {
+    index: usize,
+    name: Shown,
+    value: Shown,
+}
+
+#[derive(Template)]
+#[template(path = "record.html")]
+struct RecordPage {
+    frame: Frame,
+    head: Head,
+    query: RecordQuery,
+    timestamp: String,
+    leader_epoch: i32,
+    key: Shown,
+    value: Shown,
+    headers: Vec<HeaderRow>,
+    cut: Cut,
+}
+
+impl RecordPage {
+    /// Its own, to which links add how to show it.
+    fn address(&self) -> String {
+        format!("/topics/{}/record?p={}&o={}", self.head.name, self.query.p, self.query.o)
+    }
+}
+
+impl RecordQuery {
+    fn form(&self) -> Option<Form> {
+        match self.r#as.as_str() {
+            "json" => Some(Form::Json),
+            "text" => Some(Form::Text),
+            "hex" => Some(Form::Hex),
+            _ => None,
+        }
+    }
+
+    /// The form for a link: a known word or nothing.
+    fn as_name(&self) -> &'static str {
+        match self.form() {
+            Some(Form::Json) => "json",
+            Some(Form::Text) => "text",
+            Some(Form::Hex) => "hex",
+            None => "",
+        }
+    }
+
+    /// For `aria-current` of a link to a form.
+    fn current(&self, form: &str) -> bool {
+        self.as_name() == form
+    }
+}
+
+/// Reads one record.
+pub(crate) async fn read(
+    app: &App,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+) -> Result<ConsumedRecord, Failure> {
+    let missing =
+        || Failure::NotFound { what: format!("record {offset} in partition {partition} of {topic}") };
+    let name = TopicName::new(topic).map_err(|_| Failure::no_topic(topic))?;
+    let at = TopicPartition::new(name, PartitionId(partition));
+    let known = app.topic(topic).await?;
+    if known.partition(at.partition).is_none() || offset < 0 {
+        return Err(missing());
+    }
+    let mut bounds = Bounds::of(app.cluster(), std::slice::from_ref(&at)).await;
+    if let Some(error) = bounds.failed.remove(&at) {
+        return Err(error.into());
+    }
+    let range = bounds.found.get(&at).copied().unwrap_or_default();
+    if !(range.0.0..range.1.0).contains(&offset) {
+        return Err(missing());
+    }
+    let options = ConsumerOptions { partition_bytes_max: 1, ..ConsumerOptions::default() };
+    let mut consumer = Consumer::new(app.cluster(), options);
+    consumer.assign(at.clone(), Position::Offset(Offset(offset)));
+    let deadline = Instant::now() + FETCH_TIMEOUT;
+    while Instant::now() < deadline {
+        let records = consumer.poll(Duration::from_millis(250)).await?;
+        if let Some(record) = records.into_iter().find(|record| record.offset.0 == offset) {
+            return Ok(record);
+        }
+        // Compaction may have removed it, or it is a transaction marker.
+        if consumer.position(&at).is_some_and(|position| position.0 > offset) {
+            break;
+        }
+    }
+    Err(missing())
+}
+
+/// `GET /topics/{name}/record`
+pub(crate) async fn show(
+    app: App,
+    Path(name): Path<String>,
+    Query(query): Query<RecordQuery>,
+) -> Result<Response, Failure> {
+    let topic = app.topic(&name).await?;
+    let record = read(&app, &name, query.p, query.o).await?;
+    let decodings = app.schemas().of(&record).await;
+    let shown = |part: &str, bytes: Option<&Bytes>, decoding: Option<&Decoding>| {
+        let max = if query.part == part { usize::MAX } else { SHOWN_BYTES_MAX };
+        Shown::of(bytes.map(AsRef::as_ref), decoding, query.form(), max)
+    };
+    let mut headers: Vec<_> = record.headers.iter().enumerate().collect();
+    let cut = Cut::of(&mut headers, query.page);
+    let headers = headers.into_iter().map(|(index, (name, value))| {
+        let max = if query.header == Some(index) { usize::MAX } else { HEADER_BYTES_MAX };
+        HeaderRow {
+            index,
+            name: Shown::of(Some(name), None, None, max),
+            value: Shown::of(value.as_deref(), None, None, max),
+        }
+    });
+    let headers = headers.collect();
+    Ok(page::show(&RecordPage {
+        frame: app.frame(Section::Topics),
+        head: Head::new(&topic, "messages"),
+        timestamp: time(record.timestamp),
+        leader_epoch: record.leader_epoch.0,
+        key: shown("key", record.key.as_ref(), decodings.key.as_ref()),
+        value: shown("value", record.value.as_ref(), decodings.value.as_ref()),
+        headers,
+        cut,
+        query,
+    }))
+}
+
+/// `GET /topics/{name}/download`: the raw bytes, which a browser must not render as a page.
+pub(crate) async fn download(
+    app: App,
+    Path(name): Path<String>,
+    Query(query): Query<RecordQuery>,
+) -> Result<Response, Failure> {
+    let record = read(&app, &name, query.p, query.o).await?;
+    let decodings = if query.decoded { app.schemas().of(&record).await } else { Default::default() };
+    let (part, bytes, decoding) = match query.part.as_str() {
+        "key" => ("key", record.key, decodings.key),
+        _ => ("value", record.value, decodings.value),
+    };
+    let mut bytes =
+        bytes.ok_or_else(|| Failure::NotFound { what: format!("{part} in this record: it is null") })?;
+    if query.decoded {
+        bytes = Shown::of(Some(&bytes), decoding.as_ref(), query.form(), usize::MAX).text.into();
+    }
+    // The letters of topic names need no quoting.
+    let disposition = format!("attachment; filename=\"{name}-{}-{}-{part}.bin\"", query.p, query.o);
+    let mut response = bytes.into_response();
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    if let Ok(disposition) = HeaderValue::from_str(&disposition) {
+        headers.insert(header::CONTENT_DISPOSITION, disposition);
+    }
+    Ok(response)
+}

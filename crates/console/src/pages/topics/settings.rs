@@ -1,0 +1,115 @@
+//! The settings of a topic, and the rows in which all settings are shown.
+
+use askama::Template;
+use axum::Form;
+use axum::extract::{Path, Query};
+use axum::response::{IntoResponse as _, Redirect, Response};
+use klamm_client::{ConfigEntry, ConfigOperation, ConfigResource, ConfigSource};
+use serde::Deserialize;
+
+use crate::app::App;
+use crate::failure::Failure;
+use crate::html::page::{self, Frame, Section};
+use crate::html::text::{bytes, span};
+use crate::html::token::Token;
+use crate::pages::topics::topic::Head;
+
+pub(crate) struct SettingRow {
+    pub(crate) name: String,
+    pub(crate) value: String,
+    /// In words, where the number is hard to read.
+    pub(crate) meaning: String,
+    pub(crate) source: &'static str,
+    /// Whether it is set for the topic itself, or for the broker whose page shows it.
+    pub(crate) is_own: bool,
+}
+
+#[derive(Template)]
+#[template(path = "settings.html")]
+struct SettingsPage {
+    frame: Frame,
+    head: Head,
+    token: Token,
+    rows: Vec<SettingRow>,
+    /// What the form starts with.
+    edited: (String, String),
+}
+
+/// The setting that the form shows.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct EditQuery {
+    edit: String,
+}
+
+/// `GET /topics/{name}/settings`
+pub(crate) async fn show(
+    app: App,
+    Path(name): Path<String>,
+    Query(query): Query<EditQuery>,
+) -> Result<Response, Failure> {
+    let topic = app.topic(&name).await?;
+    let entries = app.admin().describe_configs(&ConfigResource::Topic(name)).await?;
+    let mut rows: Vec<_> = entries.into_iter().map(SettingRow::from).collect();
+    rows.sort_by_key(|row| !row.is_own);
+    let edited = rows.iter().find(|row| row.name == query.edit);
+    let edited = edited.map(|row| (row.name.clone(), row.value.clone())).unwrap_or_default();
+    Ok(page::show(&SettingsPage {
+        frame: app.frame(Section::Topics),
+        head: Head::new(&topic, "settings"),
+        token: app.token(),
+        rows,
+        edited,
+    }))
+}
+
+impl From<ConfigEntry> for SettingRow {
+    fn from(entry: ConfigEntry) -> Self {
+        let value =
+            entry.value.unwrap_or_else(|| if entry.is_sensitive { "(secret)" } else { "" }.to_owned());
+        let number = value.parse::<u64>().ok().filter(|number| *number < i64::MAX as u64);
+        let meaning = match number {
+            Some(number) if entry.name.ends_with(".ms") && number >= 1000 => span(number),
+            Some(number) if entry.name.ends_with("bytes") && number >= 1024 => bytes(number),
+            None if value == "-1" && entry.name.starts_with("retention.") => "no limit".to_owned(),
+            _ => String::new(),
+        };
+        let source = match entry.source {
+            ConfigSource::Topic => "this topic",
+            ConfigSource::DynamicBroker | ConfigSource::StaticBroker => "broker",
+            ConfigSource::DynamicDefaultBroker => "all brokers",
+            ConfigSource::Default => "default",
+            _ => "elsewhere",
+        };
+        Self { is_own: entry.source == ConfigSource::Topic, name: entry.name, value, meaning, source }
+    }
+}
+
+/// One setting to be changed.
+#[derive(Debug, Deserialize)]
+pub(crate) struct SettingForm {
+    name: String,
+    value: String,
+    /// `set`, or `unset` to go back to the default.
+    operation: String,
+}
+
+/// `POST /topics/{name}/settings`
+pub(crate) async fn change(
+    app: App,
+    Path(name): Path<String>,
+    Form(form): Form<SettingForm>,
+) -> Result<Response, Failure> {
+    app.changeable(&name).await?;
+    let setting = form.name.trim();
+    if setting.is_empty() {
+        return Err(Failure::form("Setting", "write its name, as retention.ms"));
+    }
+    let operation = match form.operation.as_str() {
+        "unset" => ConfigOperation::Delete,
+        _ => ConfigOperation::Set(form.value.trim().to_owned()),
+    };
+    let resource = ConfigResource::Topic(name.clone());
+    app.admin().alter_configs(&resource, &[(setting.to_owned(), operation)]).await?;
+    Ok(Redirect::to(&format!("/topics/{name}/settings")).into_response())
+}

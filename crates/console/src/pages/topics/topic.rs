@@ -1,0 +1,228 @@
+//! One topic: its partitions, the groups that read it, and its deletion.
+
+use std::time::Duration;
+
+use askama::Template;
+use axum::Form;
+use axum::extract::{Path, Query};
+use axum::response::{IntoResponse as _, Redirect, Response};
+use klamm_client::{ApiError, Operation};
+use klamm_types::{PartitionId, TopicName, TopicPartition};
+use serde::Deserialize;
+use tokio::time::{Instant, sleep};
+
+use crate::app::App;
+use crate::failure::Failure;
+use crate::html::page::{self, Cut, Frame, Section};
+use crate::html::picture::Picture;
+use crate::html::text::count;
+use crate::html::token::Token;
+use crate::state::bounds::{Bounds, partitions_of};
+use crate::state::cached::age_text;
+use crate::state::health::{PartitionState, broker_list};
+use crate::state::readers::Readers;
+use crate::state::topic::Topic;
+
+/// The head of all pages of a topic.
+#[derive(Clone, Debug)]
+pub(crate) struct Head {
+    pub(crate) name: String,
+    pub(crate) partitions: usize,
+    pub(crate) is_internal: bool,
+    pub(crate) may_write: bool,
+    pub(crate) may_delete: bool,
+    may_grow: bool,
+    pub(crate) may_configure: bool,
+    tab: &'static str,
+}
+
+impl Head {
+    pub(crate) fn new(topic: &Topic, tab: &'static str) -> Self {
+        Self {
+            name: topic.name.clone(),
+            partitions: topic.partitions.len(),
+            is_internal: topic.is_internal,
+            may_write: topic.allows(Operation::Write),
+            may_delete: topic.allows(Operation::Delete),
+            may_grow: topic.allows(Operation::Alter),
+            may_configure: topic.allows(Operation::AlterConfigs),
+            tab,
+        }
+    }
+
+    /// For `aria-current` of a tab.
+    pub(crate) fn current(&self, tab: &str) -> &'static str {
+        if self.tab == tab { "page" } else { "false" }
+    }
+}
+
+/// Waits until the broker shows a change that the controller has accepted, so that the next page shows it too. A
+/// deleted topic has no count.
+async fn wait_for_partition_count(app: &App, name: &str, count: Option<usize>) {
+    let deadline = Instant::now() + app.cluster().options().operation_timeout;
+    while let Ok(topic) = Topic::describe(app.cluster(), name).await {
+        if topic.as_ref().map(|topic| topic.partitions.len()) == count || Instant::now() >= deadline {
+            app.snapshot().on_topic_changed(name, topic.map(|topic| topic.view));
+            return;
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Which part of a long list.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct PageQuery {
+    page: usize,
+}
+
+struct PartitionRow {
+    number: i32,
+    leader: Option<i32>,
+    replicas: String,
+    in_sync: String,
+    state: PartitionState,
+    range: Option<(String, String, String)>,
+}
+
+#[derive(Template)]
+#[template(path = "partitions.html")]
+struct PartitionsPage {
+    frame: Frame,
+    head: Head,
+    token: Token,
+    cut: Cut,
+    rows: Vec<PartitionRow>,
+    rate: Option<Picture>,
+}
+
+/// `GET /topics/{name}/partitions`
+pub(crate) async fn partitions(
+    app: App,
+    Path(name): Path<String>,
+    Query(query): Query<PageQuery>,
+) -> Result<Response, Failure> {
+    let topic = app.topic(&name).await?;
+    let topic_name = TopicName::new(&name).map_err(|_| Failure::no_topic(&name))?;
+    let at = |number: PartitionId| TopicPartition::new(topic_name.clone(), number);
+    let mut views = topic.partitions.iter().collect::<Vec<_>>();
+    let cut = Cut::of(&mut views, query.page);
+    let asked: Vec<_> =
+        views.iter().filter(|one| one.leader.is_some()).map(|one| at(one.partition)).collect();
+    let found = Bounds::of(app.cluster(), &asked).await.found;
+    let rows = views.iter().map(|one| PartitionRow {
+        number: one.partition.0,
+        leader: one.leader.map(|id| id.0),
+        replicas: broker_list(&one.replicas),
+        in_sync: broker_list(&one.in_sync_replicas),
+        state: PartitionState::of(one, None),
+        range: found
+            .get(&at(one.partition))
+            .map(|(start, end)| (count(start.0), count(end.0), count(start.distance_to(*end)))),
+    });
+    Ok(page::show(&PartitionsPage {
+        frame: app.frame(Section::Topics),
+        head: Head::new(&topic, "partitions"),
+        token: app.token(),
+        cut,
+        rows: rows.collect(),
+        rate: app.sampler().topic_rate(&topic),
+    }))
+}
+
+#[derive(Template)]
+#[template(path = "topic_groups.html")]
+struct GroupsPage {
+    frame: Frame,
+    head: Head,
+    readers: Readers,
+    age: Option<String>,
+}
+
+/// `GET /topics/{name}/groups`
+pub(crate) async fn groups(
+    app: App,
+    Path(name): Path<String>,
+    Query(query): Query<PageQuery>,
+) -> Result<Response, Failure> {
+    let topic = app.topic(&name).await?;
+    let readers = app.snapshot().readers().await?;
+    Ok(page::show(&GroupsPage {
+        frame: app.frame(Section::Topics),
+        head: Head::new(&topic, "groups"),
+        readers: readers.value.of_topic(&name, query.page),
+        age: age_text(readers.age),
+    }))
+}
+
+/// The new number of partitions.
+#[derive(Debug, Deserialize)]
+pub(crate) struct GrowForm {
+    partitions: i32,
+}
+
+/// `POST /topics/{name}/partitions`
+pub(crate) async fn grow(
+    app: App,
+    Path(name): Path<String>,
+    Form(form): Form<GrowForm>,
+) -> Result<Response, Failure> {
+    app.changeable(&name).await?;
+    app.admin().create_partitions(&name, form.partitions, &[]).await?;
+    wait_for_partition_count(&app, &name, usize::try_from(form.partitions).ok()).await;
+    Ok(Redirect::to(&format!("/topics/{name}/partitions")).into_response())
+}
+
+#[derive(Template)]
+#[template(path = "delete_topic.html")]
+struct DeletePage {
+    frame: Frame,
+    head: Head,
+    token: Token,
+    records: String,
+    notes: Vec<String>,
+    readers: Readers,
+    age: Option<String>,
+}
+
+/// `GET /topics/{name}/delete`
+pub(crate) async fn ask_delete(app: App, Path(name): Path<String>) -> Result<Response, Failure> {
+    let topic = app.changeable(&name).await?;
+    let bounds = Bounds::of(app.cluster(), &partitions_of(&topic)).await;
+    let readers = app.snapshot().readers().await?;
+    Ok(page::show(&DeletePage {
+        frame: app.frame(Section::Topics),
+        head: Head::new(&topic, "delete"),
+        token: app.token(),
+        records: count(bounds.records()),
+        notes: bounds.notes(),
+        readers: readers.value.of_topic(&name, 1),
+        age: age_text(readers.age),
+    }))
+}
+
+/// The name, typed once more.
+#[derive(Debug, Deserialize)]
+pub(crate) struct DeleteForm {
+    confirm: String,
+}
+
+/// `POST /topics/{name}/delete`
+pub(crate) async fn delete(
+    app: App,
+    Path(name): Path<String>,
+    Form(form): Form<DeleteForm>,
+) -> Result<Response, Failure> {
+    app.changeable(&name).await?;
+    if form.confirm.trim() != name {
+        return Err(Failure::form(
+            "Name",
+            format!("to delete this topic, write {name}; nothing was deleted"),
+        ));
+    }
+    for (_, result) in app.admin().delete_topics(std::slice::from_ref(&name)).await? {
+        result.map_err(|error: ApiError| Failure::from(error))?;
+    }
+    wait_for_partition_count(&app, &name, None).await;
+    Ok(Redirect::to("/topics").into_response())
+}

@@ -1,0 +1,32 @@
+//! The id of a schema, and its wire format.
+
+use std::fmt;
+
+/// How a record names its schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SchemaId {
+    Number(u32),
+    Guid([u8; 16]),
+}
+
+impl fmt::Display for SchemaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(id) => write!(f, "{id}"),
+            Self::Guid(guid) => write!(f, "{}", uuid::Uuid::from_bytes(*guid)),
+        }
+    }
+}
+
+impl SchemaId {
+    /// The wire format of schema registries: 0 and a number, or 1 and a GUID. Returns what follows as well.
+    pub(crate) fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        match bytes {
+            // Ids begin at 1, and every small 64-bit number begins with these bytes.
+            [0, 0, 0, 0, 0, ..] => None,
+            [0, a, b, c, d, data @ ..] => Some((Self::Number(u32::from_be_bytes([*a, *b, *c, *d])), data)),
+            [1, rest @ ..] => rest.split_first_chunk::<16>().map(|(guid, data)| (Self::Guid(*guid), data)),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! Requests the state of the cluster from its brokers, and caches it.
+
+pub(crate) mod bounds;
+pub(crate) mod cached;
+pub(crate) mod group_kinds;
+pub(crate) mod health;
+pub(crate) mod lag;
+pub(crate) mod readers;
+pub(crate) mod sampler;
+pub(crate) mod snapshot;
+pub(crate) mod topic;
