@@ -46,6 +46,9 @@ impl Default for ServerConfig {
 /// How many calls of one connection may be cancelled before this side has accepted them. A process that was paused
 /// finds many of these, and must not treat them as a flood attack.
 const RESET_STREAMS_MAX: usize = 1_024;
+/// How many streams of one connection this side resets for protocol errors before it closes the connection. Each reset
+/// is queued even if the caller reads nothing, and `tonic` turns the limit off unless it is set (RUSTSEC-2024-0003).
+const STREAM_ERRORS_MAX: usize = 1_024;
 
 /// The server could not be set up.
 #[derive(Debug, thiserror::Error)]
@@ -122,6 +125,7 @@ fn builder(config: &ServerConfig) -> Server {
         .http2_max_header_list_size(HEADER_BYTES_MAX)
         .max_concurrent_streams(config.streams_per_connection_max)
         .http2_max_pending_accept_reset_streams(Some(RESET_STREAMS_MAX))
+        .http2_max_local_error_reset_streams(Some(STREAM_ERRORS_MAX))
         .http2_keepalive_interval(Some(config.keep_alive_interval))
         .http2_keepalive_timeout(Some(config.keep_alive_timeout))
 }
