@@ -3,6 +3,7 @@
 //! Each rule is a pure function from texts to [`Finding`]s, in a file of its own. This module gathers the texts
 //! (all files that git tracks), runs the rules and prints what they found, one line each.
 
+mod dependencies;
 mod layers;
 mod manifests;
 mod mutant_ids;
@@ -85,6 +86,7 @@ pub(crate) fn check(workspace: &Workspace) -> anyhow::Result<()> {
     findings.extend(top_level::check(&files));
     findings.extend(manifests::check(workspace, &files));
     findings.extend(mutant_ids::check(&files));
+    findings.extend(dependencies::check(&workspace.root)?);
     findings.sort();
     findings.dedup();
     for finding in &findings {

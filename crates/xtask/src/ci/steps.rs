@@ -19,7 +19,7 @@ pub(super) struct Step {
 pub(super) const STEPS: [Step; 9] = [
     Step { name: "fmt", what: "sources are formatted", run: fmt },
     Step { name: "clippy", what: "no warnings", run: clippy },
-    Step { name: "tidy", what: "layers, purity, sizes, names, texts", run: tidy },
+    Step { name: "tidy", what: "layers, purity, sizes, names, texts, licences", run: tidy },
     Step { name: "test", what: "unit and integration tests", run: test::run },
     Step { name: "doc", what: "documentation tests", run: doc },
     Step { name: "sim", what: "simulated clusters under faults, short form", run: sim },
