@@ -5,7 +5,7 @@ use klamm_rpc::{
     Deadline, LinkPeer, NodeAddress, NodeIdentity, RpcError, ServerConfig, TrafficClass, first_bytes, serve,
 };
 use klamm_types::BrokerId;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};
 use tokio::net::TcpListener;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -67,13 +67,29 @@ impl Authority {
 
     /// The settings of an `SSL` listener with a certificate of this authority, and `more`.
     fn stores(&self, name: &str, host: &str, more: &[&str]) -> Vec<String> {
+        self.stores_with(self.issue(name, host, &[]), more)
+    }
+
+    /// The same, with a certificate that names these node ids.
+    fn stores_of(&self, ids: &[&str], more: &[&str]) -> Vec<String> {
+        self.stores_with(self.issue("node", "127.0.0.1", ids), more)
+    }
+
+    /// A key and its certificate.
+    fn issue(&self, name: &str, host: &str, ids: &[&str]) -> [String; 2] {
         let (key, mut params) =
             (KeyPair::generate().unwrap(), CertificateParams::new([host.to_owned()]).unwrap());
         params.distinguished_name.push(DnType::CommonName, name);
+        let uris = ids.iter().map(|id| SanType::URI(format!("urn:klamm:node:{id}").try_into().unwrap()));
+        params.subject_alt_names.extend(uris);
+        [key.serialize_pem(), params.signed_by(&key, &self.0).unwrap().pem()]
+    }
+
+    fn stores_with(&self, [key, certificate]: [String; 2], more: &[&str]) -> Vec<String> {
         let own = [
             SSL.to_owned(),
-            format!("ssl.keystore.key={}", key.serialize_pem()),
-            format!("ssl.keystore.certificate.chain={}", params.signed_by(&key, &self.0).unwrap().pem()),
+            format!("ssl.keystore.key={key}"),
+            format!("ssl.keystore.certificate.chain={certificate}"),
             format!("ssl.truststore.certificates={}", self.0.pem()),
         ];
         own.into_iter().chain(more.iter().map(ToString::to_string)).collect()
@@ -164,6 +180,60 @@ async fn on_an_ssl_listener_a_client_is_no_node() {
     for (more, expected) in [(&[][..], false), (&["ssl.endpoint.identification.algorithm="], true)] {
         let server = authority.stores("one", "another.example", &[]);
         assert_eq!(connects(authority.stores("two", HOST, more), server).await, expected);
+    }
+}
+
+const ID_REQUIRED: &str = "klamm.node.certificate.id=required";
+
+#[tokio::test]
+async fn a_certificate_that_names_a_node_is_bound_to_it() {
+    let authority = Authority::new();
+    let node = |id, ids: &[&str], more: &[&str]| links(id, Mode::Off, "", &authority.stores_of(ids, more));
+    for more in [&[][..], &[ID_REQUIRED], &["authorizer.class.name=StandardAuthorizer"]] {
+        assert_eq!(call(node(2, &["2"], more), node(1, &["1"], more)).await, Ok(()));
+        let error = call(node(3, &["3"], more), node(1, &["1"], more)).await.unwrap_err();
+        assert!(error.to_string().contains("node 3 cannot call as node 2"), "{error}");
+    }
+    // Nodes get their new certificates one by one.
+    assert_eq!(call(node(2, &[], &[]), node(1, &["1"], &[])).await, Ok(()));
+    assert_eq!(call(node(2, &["2"], &[]), node(1, &[], &[])).await, Ok(()));
+    assert!(call(node(2, &[], &[]), node(1, &["1"], &[ID_REQUIRED])).await.is_err());
+    assert!(call(node(2, &["2"], &[ID_REQUIRED]), node(1, &[], &[])).await.is_err());
+}
+
+#[test]
+fn a_node_does_not_start_with_the_certificate_of_another() {
+    let authority = Authority::new();
+    for (ids, more, problem) in [
+        (&["2"][..], &[][..], "its certificate is that of node 2, and this is node 1"),
+        (&[], &[ID_REQUIRED], "lacks the name URI:urn:klamm:node:1"),
+        (&["1", "2"], &[], "may have one subject alternative name"),
+        (&["-1"], &[], "with a node.id as ID"),
+        (&["one"], &[], "with a node.id as ID"),
+    ] {
+        let voters = "controller.quorum.voters=1@h:2,2@i:2".to_owned();
+        let (loaded, config) = load(authority.stores_of(ids, more).into_iter().chain([voters]));
+        let error = NodeLinks::read(&loaded, &config).unwrap_err().to_string();
+        assert!(error.contains(problem), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_renewed_certificate_is_used_unless_it_names_another_node() {
+    let authority = Authority::new();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let write =
+        |ids: &[&str]| fs::write(file.path(), authority.issue("node", "127.0.0.1", ids).concat()).unwrap();
+    let location = format!("ssl.keystore.location={}", file.path().display());
+    for (renewed, is_used) in [("2", true), ("3", false)] {
+        write(&[]);
+        let caller = links(2, Mode::Off, "", &authority.stores_of(&[], &[&location]));
+        write(&[renewed]);
+        assert_eq!(caller.stores[0].reload().is_ok(), is_used);
+        let called =
+            call(caller, links(1, Mode::Off, "", &authority.stores_of(&["1"], &[ID_REQUIRED]))).await;
+        // The old certificate has no id, so its handshake fails.
+        assert_eq!(called.is_ok(), is_used, "{called:?}");
     }
 }
 

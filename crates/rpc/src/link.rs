@@ -163,7 +163,7 @@ impl From<TcpStream> for Link {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LinkPeer {
     pub address: Option<SocketAddr>,
-    /// The id in its certificate; `None` in plain text, and with the certificate of a listener.
+    /// The id in its certificate; `None` in plain text, and with a listener's certificate that names none.
     pub(crate) node: Option<BrokerId>,
 }
 

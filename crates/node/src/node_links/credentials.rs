@@ -7,7 +7,7 @@ use std::sync::Arc;
 use klamm_rpc::{LinkCredentials, LinkKind, LinkTls};
 use klamm_security::sasl::SaslMechanism;
 use klamm_security::tls::{
-    LinkPassword, NameRules, NodeTls, StoreWatch, TlsSettings, own_subject, subject_of,
+    LinkPassword, NameRules, NodeTls, StoreWatch, TlsSettings, named_node, own_certificate, subject_of,
 };
 use klamm_security::{Principal, Secret};
 use klamm_types::BrokerId;
@@ -19,6 +19,8 @@ use crate::listener_security::authorizer;
 use crate::listener_settings::ListenerSettings;
 use crate::node_config::NodeConfig;
 use crate::refresh::keep_fresh;
+
+const CERTIFICATE_ID: &str = "klamm.node.certificate.id";
 
 /// Certificates that a node issues itself, with its id.
 #[derive(Debug)]
@@ -76,9 +78,11 @@ pub(super) fn of_password(config: &NodeConfig, listener: &str, setting: &str) ->
     Ok(LinkTls { kind: LinkKind::Listener, credentials: Arc::new(credentials) })
 }
 
-/// The key store and trust store of an `SSL` listener. Its certificates have no node id.
+/// The key store and trust store of an `SSL` listener. A certificate that names a node id is bound to it.
 #[derive(Debug)]
 pub(super) struct Stores {
+    node: BrokerId,
+    requires_id: bool,
     settings: TlsSettings,
     verifies_host: bool,
     watch: StoreWatch,
@@ -99,12 +103,16 @@ impl Stores {
             return Err("it has no ssl.truststore.location".to_owned());
         }
         let verifies_host = listener.text("ssl.endpoint.identification.algorithm").is_some();
+        let requires_id = config.settings.given(CERTIFICATE_ID) == Some("required");
+        let own = checked_certificate(&settings, config.node_id, requires_id)?;
         Ok(Self {
+            node: config.node_id,
+            requires_id,
             watch: StoreWatch::new(&settings),
             current: RwLock::new(
                 NodeTls::of_stores(&settings, verifies_host).map_err(|error| error.to_string())?,
             ),
-            own_subject: own_subject(&settings).map_err(|error| error.to_string())?,
+            own_subject: subject_of(&own).ok_or("its certificate is malformed")?,
             names: listener.name_rules().map_err(|error| error.to_string())?,
             super_users: authorizer(&config.settings)?.map(|authorizer| authorizer.super_users),
             settings,
@@ -115,15 +123,39 @@ impl Stores {
     /// Reloads the stores when their files change. Must be called within a runtime.
     pub(super) fn keep_fresh(self: &Arc<Self>) {
         keep_fresh(self, |stores| {
-            if stores.watch.has_changed(&stores.settings) {
-                match NodeTls::of_stores(&stores.settings, stores.verifies_host) {
-                    Ok(tls) => *stores.current.write() = tls,
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot reload the certificates for links between nodes; keeping the old ones");
-                    }
-                }
+            if let Err(error) = stores.reload() {
+                tracing::warn!(%error, "cannot reload the certificates for links between nodes; keeping the old ones");
             }
         });
+    }
+
+    /// Reads the stores again if they have changed, which blocks.
+    pub(super) fn reload(&self) -> Result<(), String> {
+        if self.watch.has_changed(&self.settings) {
+            checked_certificate(&self.settings, self.node, self.requires_id)?;
+            let tls =
+                NodeTls::of_stores(&self.settings, self.verifies_host).map_err(|error| error.to_string())?;
+            *self.current.write() = tls;
+        }
+        Ok(())
+    }
+}
+
+/// The certificate in the key store, if other nodes would accept it as that of `node`.
+fn checked_certificate(
+    settings: &TlsSettings,
+    node: BrokerId,
+    requires_id: bool,
+) -> Result<CertificateDer<'static>, String> {
+    let own = own_certificate(settings).map_err(|error| error.to_string())?;
+    match named_node(&own).map_err(|error| error.to_string())? {
+        Some(other) if other != node => {
+            Err(format!("its certificate is that of node {other}, and this is node {node}"))
+        }
+        None if requires_id => Err(format!(
+            "its certificate lacks the name URI:urn:klamm:node:{node}, which {CERTIFICATE_ID} requires"
+        )),
+        _ => Ok(own),
     }
 }
 
@@ -142,11 +174,17 @@ impl LinkCredentials for Stores {
 
     /// Clients have certificates of the same authority, so trust alone does not make a node.
     fn node_of(&self, certificate: &CertificateDer<'_>) -> io::Result<Option<BrokerId>> {
-        let Some(super_users) = &self.super_users else { return Ok(None) };
+        let node = named_node(certificate).map_err(io::Error::other)?;
+        if node.is_none() && self.requires_id {
+            return Err(io::Error::other(format!(
+                "the certificate has no node id, which {CERTIFICATE_ID} requires"
+            )));
+        }
+        let Some(super_users) = &self.super_users else { return Ok(node) };
         let subject = subject_of(certificate).unwrap_or_default();
         let principal = self.names.apply(&subject).map(|name| Principal::user(&name).to_string());
         if subject == self.own_subject || principal.as_ref().is_some_and(|name| super_users.contains(name)) {
-            return Ok(None);
+            return Ok(node);
         }
         Err(io::Error::other(format!("{} is not in super.users", principal.unwrap_or(subject))))
     }
