@@ -64,7 +64,7 @@ impl Controller {
         let reader = store.reader();
         let (recovery_sender, recovery_state) = voter_recovery::of(&store);
         let lost = store.lost_record()?;
-        let (machine, committed, metrics) = state_machine(&snapshots);
+        let (machine, committed, metrics) = state_machine(&options, &snapshots);
         let identity = identity(&options);
         let dead_leader = Arc::new(DeadLeader::default());
         let transport = transport(&options, &identity, &dead_leader);
@@ -230,10 +230,11 @@ async fn start_raft(
 
 /// The state machine, its recovered image, and its metrics.
 fn state_machine(
+    options: &ControllerOptions,
     snapshots: &Arc<SnapshotStore>,
 ) -> (MetadataStateMachine, watch::Receiver<MetadataImage>, ControllerMetrics) {
     let (sender, committed) = watch::channel(MetadataImage::empty());
-    let elections = Arc::new(ElectionCounter::default());
+    let elections = Arc::new(ElectionCounter::new(options.election_observer.clone()));
     let machine = MetadataStateMachine::new(Arc::clone(snapshots), sender, Arc::clone(&elections));
     (machine, committed.clone(), ControllerMetrics { committed, elections })
 }

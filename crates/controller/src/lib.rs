@@ -43,6 +43,6 @@ mod voter_recovery;
 
 pub use controller::Controller;
 pub use error::{ControllerError, StartError};
-pub use metrics::{ClusterGauges, ControllerMetrics, Elections};
+pub use metrics::{ClusterGauges, ControllerMetrics, ElectionObserver, Elections};
 pub use options::{ControllerOptions, OptionsError, RaftTiming, Voter};
 pub use status::{ControllerStatus, QuorumRole};

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use klamm_metadata::{LeaderRecovery, MetadataImage, MetadataRecord, PartitionChanged};
-use klamm_types::BrokerId;
+use klamm_types::{BrokerId, PartitionId, Timestamp, TopicName};
 use tokio::sync::watch;
+
+use crate::clock::wall_clock;
 
 /// Elections of partition leaders committed since this controller had caught up. Every controller counts them, except
 /// those that it received in a snapshot.
@@ -19,6 +21,11 @@ pub struct Elections {
     pub from_eligible: u64,
     /// Elections of a replica that may lack committed records (`UncleanLeaderElectionsPerSec`).
     pub unclean: u64,
+}
+
+/// Learns of the unclean elections that [`Elections`] counts. Called while metadata is applied, so it must not block.
+pub trait ElectionObserver: fmt::Debug + Send + Sync {
+    fn on_unclean_election(&self, topic: &TopicName, partition: PartitionId, leader: BrokerId, at: Timestamp);
 }
 
 /// Metrics of the cluster according to the committed metadata.
@@ -95,9 +102,14 @@ pub(crate) struct ElectionCounter {
     all: AtomicU64,
     from_eligible: AtomicU64,
     unclean: AtomicU64,
+    observer: Option<Arc<dyn ElectionObserver>>,
 }
 
 impl ElectionCounter {
+    pub(crate) fn new(observer: Option<Arc<dyn ElectionObserver>>) -> Self {
+        Self { observer, ..Self::default() }
+    }
+
     /// Starts counting. Entries before this are old ones that are read again after a start.
     pub(crate) fn begin(&self) {
         self.has_begun.store(true, Ordering::Relaxed);
@@ -122,6 +134,9 @@ impl ElectionCounter {
         // Below `metadata.version` 2, an unclean election shows only in the recovery state.
         if change.last_unclean_epoch.is_some() || change.recovery == Some(LeaderRecovery::Recovering) {
             self.unclean.fetch_add(1, Ordering::Relaxed);
+            if let Some((observer, topic)) = self.observer.as_ref().zip(before.topics.topic(change.topic)) {
+                observer.on_unclean_election(&topic.name, change.partition, leader, wall_clock());
+            }
             return;
         }
         // A partition created by the same change has no eligible replicas out of sync.
@@ -230,11 +245,27 @@ mod tests {
         assert_eq!((gauges.offline_replicas, gauges.active_brokers), (2, 2));
     }
 
+    impl ElectionObserver for std::sync::mpsc::Sender<String> {
+        fn on_unclean_election(
+            &self,
+            topic: &TopicName,
+            partition: PartitionId,
+            leader: BrokerId,
+            _: Timestamp,
+        ) {
+            self.send(format!("{topic}-{partition}: {leader}")).unwrap();
+        }
+    }
+
     #[test]
     fn elections_are_counted_by_kind_from_the_beginning_on() {
+        let (observer, observed) = std::sync::mpsc::channel::<String>();
         let metrics = {
             let (_, committed) = watch::channel(MetadataImage::empty());
-            ControllerMetrics { committed, elections: Arc::default() }
+            ControllerMetrics {
+                committed,
+                elections: Arc::new(ElectionCounter::new(Some(Arc::new(observer)))),
+            }
         };
         let mut image = image();
         let mut commit = |records: &[MetadataRecord]| {
@@ -264,5 +295,6 @@ mod tests {
             partition.last_unclean_epoch = Some(LeaderEpoch(0));
         })]);
         assert_eq!(metrics.elections(), Elections { all: 3, from_eligible: 1, unclean: 1 });
+        assert_eq!(observed.try_iter().collect::<Vec<_>>(), ["t-1: 3"]);
     }
 }

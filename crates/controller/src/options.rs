@@ -10,6 +10,8 @@ use klamm_log::LogDir;
 use klamm_rpc::{ChannelPool, KnownQuorum, NodeAddress};
 use klamm_types::BrokerId;
 
+use crate::metrics::ElectionObserver;
+
 /// An initial voter: one element of `controller.quorum.voters`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Voter {
@@ -100,6 +102,8 @@ pub struct ControllerOptions {
     pub leader_rebalance_interval: Duration,
     /// `unclean.leader.election.interval.ms`: how often leaders are elected for partitions without one. Default 5 s.
     pub leaderless_election_interval: Duration,
+    /// Default none.
+    pub election_observer: Option<Arc<dyn ElectionObserver>>,
 }
 
 impl fmt::Debug for ControllerOptions {
@@ -165,6 +169,7 @@ impl ControllerOptions {
             leader_rebalance_enabled: true,
             leader_rebalance_interval: Duration::from_secs(1),
             leaderless_election_interval: Duration::from_secs(5),
+            election_observer: None,
         }
     }
 

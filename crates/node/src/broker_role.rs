@@ -50,6 +50,7 @@ pub(crate) struct BrokerStart<'a> {
     pub(crate) runtimes: Runtimes,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) links: Arc<NodeLinks>,
+    pub(crate) audit: Option<AuditLog>,
     pub(crate) open_files_max: usize,
 }
 
@@ -84,6 +85,7 @@ impl BrokerRole {
             runtimes,
             telemetry,
             links,
+            audit,
             open_files_max,
         } = start;
         let bound = BoundSockets::bind(config, derived.socket_server.listen_backlog, links.clone()).await?;
@@ -111,7 +113,8 @@ impl BrokerRole {
             FirstUser::read(config).map_err(|problem| NodeError::unfit("klamm.bootstrap.scram", problem))?;
         let registration_timeout =
             (!config.roles.controller).then(|| derived::registration_timeout(&config.settings));
-        let security = tokio::task::block_in_place(|| security(config, &broker, &known_quorum))?;
+        let security =
+            tokio::task::block_in_place(|| security(config, &broker, &known_quorum, audit.as_ref()))?;
         Ok(Self {
             broker,
             socket_server,
@@ -229,20 +232,12 @@ fn security(
     config: &NodeConfig,
     broker: &Broker,
     quorum: &KnownQuorum,
+    audit: Option<&AuditLog>,
 ) -> Result<BTreeMap<String, ListenerSecurity>, NodeError> {
-    const AUDIT_FILE: &str = "klamm.audit.log.file";
-    let audit = config
-        .settings
-        .text(AUDIT_FILE)
-        .filter(|path| !path.is_empty())
-        .map(|path| AuditLog::open(path.into()));
-    let audit = audit
-        .transpose()
-        .map_err(|error| NodeError::unfit(AUDIT_FILE, format!("cannot be written: {error}")))?;
     let of = |name: &String| {
         let security = ListenerSettings::new(config, name).read(broker.metadata().clone(), quorum.clone())?;
         warn_of_missing_host(config, name, &security);
-        Ok((name.clone(), ListenerSecurity { audit: audit.clone(), ..security }))
+        Ok((name.clone(), ListenerSecurity { audit: audit.cloned(), ..security }))
     };
     config.listeners.clients.iter().map(|endpoint| of(&endpoint.name)).collect()
 }

@@ -13,6 +13,7 @@ use klamm_rpc::{
     Deadline, KnownQuorum, Link, LogLimiter, NodeAddress, Protocol, ServerConfig, first_bytes,
     likely_protocol, serve,
 };
+use klamm_security::audit::AuditLog;
 use klamm_types::BrokerId;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
@@ -20,6 +21,7 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use crate::audit::ElectionAudit;
 use crate::derived::DerivedSettings;
 use crate::endpoint::Endpoint;
 use crate::error::NodeError;
@@ -53,6 +55,7 @@ pub(crate) struct ControllerStart<'a> {
     pub(crate) known_quorum: KnownQuorum,
     pub(crate) fs: Arc<dyn LogFs>,
     pub(crate) links: Arc<NodeLinks>,
+    pub(crate) audit: Option<AuditLog>,
 }
 
 /// A controller that runs and is served.
@@ -68,7 +71,7 @@ pub(crate) struct ControllerRole {
 impl ControllerRole {
     /// Binds the controller's listeners and starts it. Must be called on its runtime.
     pub(crate) async fn start(start: ControllerStart<'_>) -> Result<Self, NodeError> {
-        let ControllerStart { config, derived, cluster_id, known_quorum, fs, links } = start;
+        let ControllerStart { config, derived, cluster_id, known_quorum, fs, links, audit } = start;
         let mut sockets = Vec::new();
         for endpoint in &config.listeners.controller {
             let Endpoint { name, host, port } = endpoint;
@@ -90,6 +93,9 @@ impl ControllerRole {
         options.quorum = known_quorum;
         options.inter_broker_listener = Some(config.listeners.inter_broker.clone());
         options.leader_rebalance_enabled = settings.boolean("auto.leader.rebalance.enable");
+        if let Some(audit) = audit {
+            options.election_observer = Some(Arc::new(ElectionAudit(audit)));
+        }
         let controller = Controller::start(options).await?;
         let shutdown = CancellationToken::new();
         let mut serving = Vec::new();

@@ -9,6 +9,7 @@ use klamm_broker::broker::{Broker, BrokerFailure};
 use klamm_broker::controller_client::ControllerError;
 use klamm_log::fs::{LogFs, RealFs};
 use klamm_rpc::{Deadline, KnownQuorum, RpcError};
+use klamm_security::audit::AuditLog;
 use klamm_types::BrokerEpoch;
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
@@ -17,6 +18,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::admin_http::{AdminListener, NodeView};
+use crate::audit;
 use crate::broker_role::{BrokerRole, BrokerStart, Runtimes};
 use crate::checked_settings::CheckedSettings;
 use crate::controller_role::{ControllerRole, ControllerStart};
@@ -372,6 +374,7 @@ impl Node {
     async fn start(&self, started: &mut Started) -> Result<(), NodeError> {
         let cluster_id = &self.identity.cluster_id;
         self.keep_quorum();
+        let audit = audit::open(&self.config)?;
         if self.config.roles.controller {
             let start = ControllerStart {
                 config: &self.config,
@@ -380,6 +383,7 @@ impl Node {
                 known_quorum: self.quorum.clone(),
                 fs: self.fs.clone(),
                 links: self.links.clone(),
+                audit: audit.clone(),
             };
             let controller = ControllerRole::start(start).await?;
             tracing::info!(addresses = ?controller.addresses(), "controller joined the metadata quorum");
@@ -392,7 +396,7 @@ impl Node {
             }
         }
         if self.config.roles.broker {
-            let broker = self.start_broker().await?;
+            let broker = self.start_broker(audit).await?;
             let (inner, socket_server) = (broker.broker().clone(), broker.socket_server().clone());
             self.observed.set_broker(BrokerView { broker: inner, socket_server });
             started.broker = Some(broker);
@@ -427,7 +431,7 @@ impl Node {
     }
 
     /// The parts of a broker spawn their tasks where they are made: on the data runtime.
-    async fn start_broker(&self) -> Result<BrokerRole, NodeError> {
+    async fn start_broker(&self, audit: Option<AuditLog>) -> Result<BrokerRole, NodeError> {
         let (config, derived) = (self.config.clone(), self.derived.clone());
         let (cluster_id, fs) = (self.identity.cluster_id.clone(), self.fs.clone());
         let (known_quorum, links) = (self.quorum.clone(), self.links.clone());
@@ -442,6 +446,7 @@ impl Node {
                 runtimes,
                 telemetry,
                 links,
+                audit,
                 open_files_max: open_files_max(),
             };
             BrokerRole::start(start).await
