@@ -60,6 +60,28 @@ pub struct Resolved {
     pub candidates: Vec<Candidate>,
 }
 
+impl Resolved {
+    /// Removes the values that must not be described: passwords, and what comes from a hidden setting of the broker.
+    /// Returns whether the effective value is one of them.
+    pub fn redact(&mut self, setting: &Setting, started_with: &ServerSettings) -> bool {
+        let is_hidden = |candidate: &Candidate| {
+            candidate.source == Source::StaticBroker && started_with.is_hidden(candidate.name)
+        };
+        // A topic's value that comes from a setting in another unit has no candidate.
+        let is_converted = self.source == Source::Default
+            && topic_synonyms(setting.name).iter().any(|synonym| started_with.is_hidden(synonym.name));
+        let is_secret =
+            setting.is_sensitive() || is_converted || self.candidates.first().is_some_and(is_hidden);
+        for candidate in &mut self.candidates {
+            if setting.is_sensitive() || is_hidden(candidate) {
+                candidate.value = None;
+            }
+        }
+        self.value.take_if(|_| is_secret);
+        is_secret
+    }
+}
+
 /// The values of brokers that everything else falls back to.
 #[derive(Clone, Copy)]
 pub struct BrokerLayers<'a> {

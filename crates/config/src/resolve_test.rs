@@ -106,3 +106,28 @@ fn groups_have_their_own_values_or_the_defaults() {
     assert_eq!(resolved.candidates.len(), 2);
     assert_eq!(resolve_own(setting, &()).source, Source::Default);
 }
+
+#[test]
+fn a_hidden_setting_is_redacted_wherever_it_is_inherited() {
+    for (name, value) in [("log.retention.ms", "7200000"), ("log.retention.hours", "2")] {
+        let mut started_with = ServerSettings::default();
+        started_with.set(name, value).unwrap();
+        started_with.hide(name);
+        let layers = BrokerLayers { own: &(), all: &(), started_with: &started_with };
+        let (of_broker, of_topic) =
+            (Table::Server.find(name).unwrap(), Table::Topic.find("retention.ms").unwrap());
+        let redacted = |setting: &Setting, mut resolved: Resolved| {
+            let is_secret = resolved.redact(setting, &started_with);
+            assert!(
+                resolved.candidates.iter().all(|one| one.value.as_deref() != Some(value)),
+                "{resolved:?}"
+            );
+            (is_secret, resolved.value)
+        };
+        assert_eq!(redacted(of_broker, layers.resolve(of_broker)), (true, None));
+        assert_eq!(redacted(of_topic, resolve_topic(of_topic, &(), layers)), (true, None));
+        let own = values([("retention.ms", "5")]);
+        assert_eq!(redacted(of_topic, resolve_topic(of_topic, &own, layers)), (false, Some("5".to_owned())));
+        assert_eq!(TopicConfig::resolve(&(), layers).get("retention.ms"), Some(Value::Integer(7_200_000)));
+    }
+}

@@ -1,7 +1,7 @@
 //! The settings that a node was started with: checked, and read by name.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::elsewhere::{Elsewhere, elsewhere};
 use crate::nearest::nearest;
@@ -17,6 +17,7 @@ pub struct ServerSettings {
     given: BTreeMap<&'static str, String>,
     /// `listener.name.NAME.SETTING`, in small letters.
     of_listeners: BTreeMap<String, String>,
+    hidden: BTreeSet<String>,
 }
 
 /// Settings that a node cannot start with.
@@ -126,6 +127,16 @@ impl ServerSettings {
                 }),
             },
         }
+    }
+
+    /// Keeps the given value of a setting out of descriptions, like that of a password.
+    pub fn hide(&mut self, name: &str) {
+        self.hidden.insert(name.to_owned());
+    }
+
+    #[must_use]
+    pub fn is_hidden(&self, name: &str) -> bool {
+        self.hidden.contains(name)
     }
 
     /// The names of settings that must be given and are not.
@@ -292,7 +303,8 @@ fn check_written(setting: &'static Setting, value: &str) -> Result<(), ValueErro
     if value.contains("${") {
         let variable = setting.name.to_ascii_uppercase().replace('.', "_");
         return reject(format!(
-            "the value itself, as variables are not filled in here; the variable KAFKA_{variable} sets it, too"
+            "the value itself, as variables are not filled in here unless config.providers names their provider; \
+             the variable KAFKA_{variable} sets it, too"
         ));
     }
     let is_quoted = |item: &str| {

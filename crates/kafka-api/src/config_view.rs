@@ -84,19 +84,22 @@ impl ConfigView {
     pub(crate) fn topic(&self, topic: &TopicName, detail: Detail) -> Vec<DescribeConfigsResourceResult> {
         let own = self.own(&ConfigResource::Topic(topic.clone()));
         self.topic_settings(&own)
-            .map(|(setting, resolved)| describe(setting, resolved, Owner::Topic, detail))
+            .map(|(setting, resolved)| self.describe(setting, resolved, Owner::Topic, detail))
             .collect()
     }
 
     /// The settings of a topic that was created with the values `own`, for the response to CreateTopics.
     pub(crate) fn created_topic(&self, own: &[ConfigEntry]) -> Vec<CreatableTopicConfigs> {
         let own: BTreeMap<_, _> = own.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect();
-        let configs = self.topic_settings(&own).map(|(setting, resolved)| CreatableTopicConfigs {
-            name: setting.name.to_owned(),
-            value: resolved.value.filter(|_| !setting.is_sensitive()),
-            read_only: false,
-            config_source: Owner::Topic.source(resolved.source),
-            is_sensitive: setting.is_sensitive(),
+        let configs = self.topic_settings(&own).map(|(setting, mut resolved)| {
+            let is_sensitive = resolved.redact(setting, &self.settings);
+            CreatableTopicConfigs {
+                name: setting.name.to_owned(),
+                value: resolved.value,
+                read_only: false,
+                config_source: Owner::Topic.source(resolved.source),
+                is_sensitive,
+            }
         });
         configs.collect()
     }
@@ -117,7 +120,7 @@ impl ConfigView {
         let layers = BrokerLayers { own: &own, all: &all, started_with: &self.settings };
         let given = |setting: &Setting| self.settings.given(setting.name).is_some();
         let shown = Table::Server.settings().iter().filter(|setting| !setting.internal || given(setting));
-        shown.map(|setting| describe(setting, layers.resolve(setting), Owner::Broker, detail)).collect()
+        shown.map(|setting| self.describe(setting, layers.resolve(setting), Owner::Broker, detail)).collect()
     }
 
     /// Only the values that are set for all brokers.
@@ -130,7 +133,7 @@ impl ConfigView {
             let source = Source::DynamicDefaultBroker;
             let candidate = Candidate { name: setting.name, value: value.clone(), source };
             let resolved = Resolved { value, source, candidates: vec![candidate] };
-            Some(describe(setting, resolved, Owner::Broker, detail))
+            Some(self.describe(setting, resolved, Owner::Broker, detail))
         });
         entries.collect()
     }
@@ -143,7 +146,7 @@ impl ConfigView {
         let layers = BrokerLayers { own: &broker, all: &all, started_with: &self.settings };
         let shown = Table::Group.settings().iter().filter(|setting| !setting.internal);
         shown
-            .map(|setting| describe(setting, resolve_group(setting, &own, layers), Owner::Group, detail))
+            .map(|setting| self.describe(setting, resolve_group(setting, &own, layers), Owner::Group, detail))
             .collect()
     }
 
@@ -157,9 +160,35 @@ impl ConfigView {
         let resolved = shown.map(|setting| {
             let mut resolved = resolve_own(setting, &own);
             resolved.candidates.retain(|candidate| candidate.source == Source::Resource);
-            describe(setting, resolved, Owner::ClientMetrics, detail)
+            self.describe(setting, resolved, Owner::ClientMetrics, detail)
         });
         resolved.collect()
+    }
+
+    fn describe(
+        &self,
+        setting: &'static Setting,
+        mut resolved: Resolved,
+        owner: Owner,
+        detail: Detail,
+    ) -> DescribeConfigsResourceResult {
+        let is_sensitive = resolved.redact(setting, &self.settings);
+        let synonyms = resolved.candidates.into_iter().filter(|_| detail.synonyms);
+        let synonyms = synonyms.map(|candidate| DescribeConfigsSynonym {
+            name: candidate.name.to_owned(),
+            value: candidate.value,
+            source: owner.source(candidate.source),
+        });
+        DescribeConfigsResourceResult {
+            name: setting.name.to_owned(),
+            value: resolved.value,
+            read_only: owner == Owner::Broker && setting.scope == Scope::ReadOnly,
+            config_source: owner.source(resolved.source),
+            is_sensitive,
+            synonyms: synonyms.collect(),
+            config_type: kind(setting.kind),
+            documentation: detail.documentation.then(|| setting.doc.to_owned()),
+        }
     }
 }
 
@@ -172,32 +201,6 @@ pub(crate) fn log_level(logger: String, level: String) -> DescribeConfigsResourc
         config_type: kind(Kind::String),
         documentation: None,
         ..DescribeConfigsResourceResult::default()
-    }
-}
-
-fn describe(
-    setting: &'static Setting,
-    resolved: Resolved,
-    owner: Owner,
-    detail: Detail,
-) -> DescribeConfigsResourceResult {
-    let is_sensitive = setting.is_sensitive();
-    let shown = |value: Option<String>| value.filter(|_| !is_sensitive);
-    let synonyms = resolved.candidates.into_iter().filter(|_| detail.synonyms);
-    let synonyms = synonyms.map(|candidate| DescribeConfigsSynonym {
-        name: candidate.name.to_owned(),
-        value: shown(candidate.value),
-        source: owner.source(candidate.source),
-    });
-    DescribeConfigsResourceResult {
-        name: setting.name.to_owned(),
-        value: shown(resolved.value),
-        read_only: owner == Owner::Broker && setting.scope == Scope::ReadOnly,
-        config_source: owner.source(resolved.source),
-        is_sensitive,
-        synonyms: synonyms.collect(),
-        config_type: kind(setting.kind),
-        documentation: detail.documentation.then(|| setting.doc.to_owned()),
     }
 }
 

@@ -59,6 +59,9 @@ pub enum ConfigError {
         origin: Origin,
         source: SettingError,
     },
+    /// A provider in `config.providers` cannot be set up, or cannot fill in a reference.
+    #[error("{origin}: {name} {source}")]
+    Provider { origin: Origin, name: String, source: Box<ProviderError> },
     /// A required setting is missing.
     #[error("{name} is missing: {fix}")]
     Missing {
@@ -75,4 +78,28 @@ pub enum ConfigError {
         /// The problem and its solution, as the end of a sentence that starts with the name.
         problem: String,
     },
+}
+
+/// The end of a sentence that starts with the name of a setting. It has no part of a value that a provider has read.
+#[derive(Debug, thiserror::Error)]
+pub enum ProviderError {
+    #[error(
+        "must be FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider of \
+         org.apache.kafka.common.config.provider; there are no plug-in classes"
+    )]
+    Class,
+    #[error("has {}, which is not the absolute path of an existing file or directory", .0.display())]
+    AllowedPath(PathBuf),
+    #[error("is not a regular expression without look-around and back references")]
+    Pattern,
+    #[error("has the reference {reference}, which must be written as {form}")]
+    Form { reference: String, form: &'static str },
+    #[error("has the reference {reference}, which config.providers.{provider}.param.{option} does not allow")]
+    NotAllowed { reference: String, provider: String, option: &'static str },
+    #[error("has the reference {reference}, whose key does not exist")]
+    NoKey { reference: String },
+    #[error("has the reference {reference}: {source}")]
+    File { reference: String, source: Box<ConfigError> },
+    #[error("cannot have the value of its reference: it must be {allowed}")]
+    BadValue { allowed: String },
 }

@@ -18,10 +18,12 @@
 #![forbid(unsafe_code)]
 
 mod admin_http;
+mod audit;
 mod broker_role;
 mod checked_settings;
 mod client_listeners;
 mod config_error;
+mod config_providers;
 mod controller_role;
 mod derived;
 mod endpoint;
@@ -38,6 +40,7 @@ mod origin;
 mod refresh;
 mod schema;
 mod server;
+mod settings_file;
 mod signals;
 mod sockets;
 mod sources;
@@ -50,7 +53,7 @@ mod test_node;
 
 pub use admin_http::{AdminListener, NodeView};
 pub use checked_settings::CheckedSettings;
-pub use config_error::ConfigError;
+pub use config_error::{ConfigError, ProviderError};
 pub use derived::DerivedSettings;
 pub use endpoint::{Endpoint, Voter, host_and_port};
 pub use error::{ConfigErrors, ForeignDirectories, NodeError};

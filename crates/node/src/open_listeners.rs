@@ -68,7 +68,7 @@ pub(crate) fn close(
         "has {}; other machines could read and change all data. Secure it, bind it to 127.0.0.1, or set {SETTING}=allow",
         problems.join(", and ")
     );
-    Err(ConfigError::Unfit { name: "listeners", origin: loaded.origin("listeners"), problem })
+    Err(loaded.unfit("listeners", problem))
 }
 
 /// The advertised address of a listener.

@@ -1,19 +1,16 @@
 //! Reads settings from a file, the environment and the command line.
 
 use std::collections::BTreeMap;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use klamm_config::{
-    Notice, ServerSettings, SettingError, Table, ValueError, Variable, decode_text, read_properties,
-    read_variable, unescape_value,
+    Notice, ServerSettings, Setting, SettingError, Table, ValueError, Variable, read_variable, unescape_value,
 };
 
-use crate::config_error::ConfigError;
+use crate::config_error::{ConfigError, ProviderError};
+use crate::config_providers::ConfigProviders;
 use crate::origin::Origin;
-
-/// The maximum size of a configuration file, in bytes. A larger file is probably not one.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+use crate::settings_file;
 
 /// Variables of the image: each gives the first of its settings a value, if no other source gives any of them one.
 const DEFAULTS: [(&str, &[&str]); 2] =
@@ -32,7 +29,7 @@ pub struct Sources {
     /// The file to read if neither `file` nor a variable has any setting, for container images.
     pub fallback: Option<PathBuf>,
     /// Environment variables. Only `CLUSTER_ID`, `KLAMM_DATA_DIR`, `KLAMM_OPEN_LISTENERS` and those that start with
-    /// `KAFKA_` are used. Empty ones are ignored.
+    /// `KAFKA_` give settings, unless they are empty. A provider in `config.providers` may read any of them.
     pub variables: Vec<(String, String)>,
     /// `name=value` from the command line.
     pub overrides: Vec<String>,
@@ -121,7 +118,7 @@ impl Sources {
                 written.push(Written::in_variable(variable, name, value));
             }
         }
-        errors.extend(loaded.check(written));
+        errors.extend(loaded.check(written, &self.variables));
         if errors.is_empty() { Ok(loaded) } else { Err(errors) }
     }
 
@@ -181,29 +178,7 @@ fn read_override(text: &str) -> Result<Written, ConfigError> {
 }
 
 fn read_file(path: &Path) -> Result<Vec<Written>, ConfigError> {
-    let unreadable = |source| ConfigError::ReadFile { path: path.to_owned(), source };
-    let metadata = std::fs::metadata(path).map_err(unreadable)?;
-    if metadata.is_dir() {
-        return Err(ConfigError::Directory { path: path.to_owned() });
-    }
-    if metadata.len() > FILE_BYTES_MAX {
-        return Err(ConfigError::FileTooLong { path: path.to_owned(), bytes: metadata.len() });
-    }
-    if metadata.is_file() && is_writable_by_all(&metadata) {
-        return Err(ConfigError::WritableByAll { path: path.to_owned() });
-    }
-    // Something other than a regular file might never end.
-    let mut bytes = Vec::new();
-    let mut file = std::fs::File::open(path).map_err(unreadable)?.take(FILE_BYTES_MAX + 1);
-    let length = file.read_to_end(&mut bytes).map_err(unreadable)? as u64;
-    if length > FILE_BYTES_MAX {
-        return Err(ConfigError::FileTooLong { path: path.to_owned(), bytes: length });
-    }
-    let text =
-        decode_text(&bytes).map_err(|source| ConfigError::Encoding { path: path.to_owned(), source })?;
-    let properties =
-        read_properties(&text).map_err(|source| ConfigError::Format { path: path.to_owned(), source })?;
-    let written = properties.into_iter().map(|property| Written {
+    let written = settings_file::properties(path)?.into_iter().map(|property| Written {
         origin: Origin::File { path: path.to_owned(), line: property.line },
         name: property.name,
         value: property.value,
@@ -211,21 +186,9 @@ fn read_file(path: &Path) -> Result<Vec<Written>, ConfigError> {
     Ok(written.collect())
 }
 
-/// Everyone who can write the file can redirect the data of this node.
-#[cfg(unix)]
-fn is_writable_by_all(metadata: &std::fs::Metadata) -> bool {
-    use std::os::unix::fs::PermissionsExt as _;
-    metadata.permissions().mode() & 0o002 != 0
-}
-
-#[cfg(not(unix))]
-fn is_writable_by_all(_metadata: &std::fs::Metadata) -> bool {
-    false
-}
-
 impl LoadedSettings {
     /// Adds the settings. If a name occurs more than once, the last value applies.
-    fn check(&mut self, written: Vec<Written>) -> Vec<ConfigError> {
+    fn check(&mut self, written: Vec<Written>, variables: &[(String, String)]) -> Vec<ConfigError> {
         let lets_unknown_pass = written
             .iter()
             .rfind(|one| one.name == "klamm.unknown.settings")
@@ -236,10 +199,33 @@ impl LoadedSettings {
             last.insert(one.name.clone(), at);
         }
         let holding = written.into_iter().enumerate().filter(|(at, one)| last.get(&one.name) == Some(at));
+        let holding: Vec<Written> = holding.map(|(_, one)| one).collect();
+        let find = |name: &str| holding.iter().find(|one| one.name == name);
+        let providers = match ConfigProviders::new(|name| Some(find(name)?.value.trim()), variables) {
+            Ok(providers) => providers,
+            Err((name, source)) => {
+                let origin = find(&name).or_else(|| find("config.providers")).map(|one| one.origin.clone());
+                return vec![ConfigError::Provider {
+                    origin: origin.unwrap_or(Origin::Default),
+                    name,
+                    source: source.into(),
+                }];
+            }
+        };
         let mut errors = Vec::new();
-        for (_, Written { origin, name, value }) in holding {
+        for Written { origin, name, value } in holding {
+            if providers.is_option(&name) {
+                continue;
+            }
+            let outcome = match self.set(&name, &value, &providers) {
+                Ok(outcome) => outcome,
+                Err(source) => {
+                    errors.push(ConfigError::Provider { origin, name, source: source.into() });
+                    continue;
+                }
+            };
             let is_variable = matches!(origin, Origin::Variable(_));
-            match self.settings.set(&name, &value) {
+            match outcome {
                 Ok(None) => {}
                 Ok(Some(notice)) if is_known(&name) => self.notices.push((origin.clone(), notice)),
                 Ok(Some(notice)) => self.unknown.push((origin.clone(), notice)),
@@ -262,6 +248,29 @@ impl LoadedSettings {
         errors
     }
 
+    /// Fills in the references in a value, and adds the setting. No error has a part of what was filled in.
+    fn set(
+        &mut self,
+        name: &str,
+        value: &str,
+        providers: &ConfigProviders<'_>,
+    ) -> Result<Result<Option<Notice>, SettingError>, ProviderError> {
+        let filled = if is_known(name) { providers.fill(value)? } else { None };
+        let Some(filled) = filled else { return Ok(self.settings.set(name, value)) };
+        self.settings.hide(name);
+        match self.settings.set(name, &filled) {
+            Err(SettingError::BadValue(error)) => {
+                // The text in the error may quote the value in another unit.
+                let allowed = Table::Server.find(error.name).map(Setting::allowed_text).unwrap_or_default();
+                Err(ProviderError::BadValue { allowed })
+            }
+            Err(SettingError::Unsupported { reason, .. }) => {
+                Err(ProviderError::BadValue { allowed: format!("the default, since {reason}") })
+            }
+            outcome => Ok(outcome),
+        }
+    }
+
     /// The source of a setting.
     #[must_use]
     pub fn origin(&self, name: &str) -> Origin {
@@ -270,7 +279,14 @@ impl LoadedSettings {
 
     /// The problem of one setting, with the place where it was written.
     pub(crate) fn unfit(&self, name: &'static str, problem: impl Into<String>) -> ConfigError {
-        ConfigError::Unfit { name, origin: self.origin(name), problem: problem.into() }
+        // The problem may quote the value, unless that is a password.
+        let is_password = Table::Server.find(name).is_some_and(Setting::is_sensitive);
+        let problem = if self.settings.is_hidden(name) && !is_password {
+            "cannot have the value of its reference; write the value itself to see why".to_owned()
+        } else {
+            problem.into()
+        };
+        ConfigError::Unfit { name, origin: self.origin(name), problem }
     }
 }
 
@@ -511,3 +527,7 @@ mod tests {
         assert!(matches!(sources.load().unwrap_err()[..], [ConfigError::WritableByAll { .. }]));
     }
 }
+
+#[cfg(test)]
+#[path = "sources_providers_test.rs"]
+mod provider_tests;
