@@ -6,13 +6,17 @@
 mod authorizer;
 mod clients;
 mod compose;
+mod defaults;
+mod elections;
 mod floods;
 mod hostile;
 mod links;
 mod mistakes;
 mod node;
 mod pki;
+mod providers;
 mod quotas;
+mod stored;
 mod tools;
 
 use std::time::Duration;
