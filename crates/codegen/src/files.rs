@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use crate::error::SchemaError;
 use crate::layout::Layout;
-use crate::schema::{Message, MessageKind};
+use crate::schema::{Field, Message, MessageKind};
 use crate::{emit, import as importer, listing};
 
 /// The paths of the listings and of the generated code.
@@ -82,17 +82,42 @@ fn listing_name(message: &Message) -> String {
     format!("{key:02}_{}.schema", emit::snake_case(api))
 }
 
-/// Reads the listing: every message, ordered by name, without the records of coordinators.
+/// Reads the listing: every message as Kafka defines it, ordered by name, without the records of coordinators.
 ///
 /// # Errors
 /// See [`SchemaError`].
 pub fn layouts(schema: &Path) -> Result<Vec<Layout>, SchemaError> {
-    let mut layouts = Vec::new();
-    for (name, text) in read(schema, "schema")? {
-        layouts.extend(parse(&name, &text)?);
+    messages(schema)?.iter().map(Layout::of).collect()
+}
+
+/// As [`layouts`], with the tagged fields that Klamm adds.
+fn extended_layouts(schema: &Path) -> Result<Vec<Layout>, SchemaError> {
+    let mut all = messages(schema)?;
+    for extension in messages(&schema.join("extensions"))? {
+        for message in all.iter_mut().filter(|message| message.name == extension.name) {
+            extend(&mut message.fields, &extension.fields);
+        }
     }
-    layouts.sort_by(|a, b| a.name().cmp(b.name()));
-    Ok(layouts)
+    all.iter().map(Layout::of).collect()
+}
+
+fn extend(fields: &mut Vec<Field>, extensions: &[Field]) {
+    for extension in extensions {
+        match fields.iter_mut().find(|field| field.name == extension.name) {
+            Some(field) => extend(&mut field.fields, &extension.fields),
+            None => fields.push(extension.clone()),
+        }
+    }
+}
+
+/// The messages of all listings in a directory, ordered by name.
+fn messages(folder: &Path) -> Result<Vec<Message>, SchemaError> {
+    let mut messages = Vec::new();
+    for (name, text) in read(folder, "schema")? {
+        messages.extend(listing::parse(&name, &text)?);
+    }
+    messages.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(messages)
 }
 
 /// Reads the listings of the coordinators' records: for each coordinator, such as `group_coordinator`, its keys
@@ -141,7 +166,7 @@ fn differing(folder: &Path, fresh: &BTreeMap<String, String>) -> Result<Vec<Stri
 }
 
 fn fresh(paths: &Paths) -> Result<BTreeMap<String, String>, SchemaError> {
-    let layouts = layouts(&paths.schema)?;
+    let layouts = extended_layouts(&paths.schema)?;
     modules(emit::index(&layouts)?, layouts.iter())
 }
 

@@ -69,11 +69,15 @@ pub struct TransactionState {
     pub producer_epoch: i16,
     /// `TopicData` list.
     pub topics: Vec<TopicData>,
+    /// Text of at most 32,767 bytes; tag 10000.
+    pub client_id: String,
+    /// Text of at most 32,767 bytes; tag 10001.
+    pub client_address: String,
 }
 
 impl TransactionState {
     fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let value = Self {
+        let mut value = Self {
             error_code: reader.int16()?,
             transactional_id: reader.string(true)?,
             transaction_state: reader.string(true)?,
@@ -82,8 +86,21 @@ impl TransactionState {
             producer_id: reader.int64()?,
             producer_epoch: reader.int16()?,
             topics: reader.array(true, 3, |reader| TopicData::decode(version, reader))?,
+            client_id: String::new(),
+            client_address: String::new(),
         };
-        reader.skip_tagged_fields()?;
+        reader.tagged_fields(|tag, reader| {
+            match tag {
+                10000 => {
+                    value.client_id = reader.string(true)?;
+                }
+                10001 => {
+                    value.client_address = reader.string(true)?;
+                }
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(value)
     }
 
@@ -96,7 +113,19 @@ impl TransactionState {
         writer.int64(self.producer_id);
         writer.int16(self.producer_epoch);
         writer.array(true, &self.topics, |writer, item| item.encode(version, writer))?;
-        writer.no_tags();
+        let tags = writer.begin_tags();
+        if !self.client_id.is_empty() {
+            writer.tag(tags, 10000, |writer| {
+                writer.string(true, &self.client_id)?;
+                Ok(())
+            })?;
+        }
+        if !self.client_address.is_empty() {
+            writer.tag(tags, 10001, |writer| {
+                writer.string(true, &self.client_address)?;
+                Ok(())
+            })?;
+        }
         Ok(())
     }
 }
