@@ -7,7 +7,8 @@
 //! | `partitions` | adds partitions to a transaction, and verifies that they are part of it |
 //! | `ending` | EndTxn, transaction timeouts, and completion once all markers are written |
 //! | `late` | recognises an EndTxn of an older client that arrives during its next transaction |
-//! | `parking` | adds that arrive before the previous transaction is complete |
+//! | `deferred` | adds that arrive before the previous transaction is complete |
+//! | `marker_fence` | lets a partition leader recognise a late copy of a marker of an older client |
 //! | `value`, `codec` | the stored values and their encoding |
 //!
 //! ```text
@@ -23,9 +24,10 @@
 
 mod codec;
 mod config;
+mod deferred;
 mod ending;
 mod late;
-mod parking;
+mod marker_fence;
 mod partitions;
 mod producer;
 mod request;
@@ -35,9 +37,10 @@ mod tests;
 mod value;
 
 pub use config::TransactionConfig;
+pub use marker_fence::{MarkerAttempt, MarkerFence, MarkerGeneration};
 pub use request::{
     ClientConnection, ListedTransaction, Producer, TransactionDescription, TransactionQuery,
     TransactionRequest, TransactionResponse,
 };
 pub use shard::{PendingMarkers, TransactionShard};
-pub use value::{TransactionRecord, TransactionState, TransactionValue, TransactionalId};
+pub use value::{ProducerClient, TransactionRecord, TransactionState, TransactionValue, TransactionalId};

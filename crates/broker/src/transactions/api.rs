@@ -78,6 +78,6 @@ impl TransactionApi for Transactions {
 
     fn write_marker(&self, marker: Marker, at: TopicPartition) -> BoxFuture<'static, MarkerOutcome> {
         let markers = self.markers.clone();
-        Box::pin(async move { markers.write(marker, &at).await })
+        Box::pin(async move { markers.write(marker, &at, None).await })
     }
 }

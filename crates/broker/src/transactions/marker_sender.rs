@@ -1,5 +1,5 @@
 //! Sends the markers of the transactions that this broker has decided to the leaders of their partitions, until each has
-//! one.
+//! one. It keeps the rules of [`MarkerFence`](klamm_coordinator::transaction::MarkerFence) for a sender.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,11 +7,14 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
-use klamm_coordinator::transaction::{PendingMarkers, Producer, TransactionRequest, TransactionalId};
+use klamm_coordinator::transaction::{
+    MarkerAttempt, MarkerGeneration, PendingMarkers, Producer, TransactionRequest, TransactionalId,
+};
+use klamm_metadata::{MetadataImage, PartitionRegistration};
 use klamm_pb::transaction::v1 as pb;
 use klamm_rpc::stubs::transaction::v1::transactions_client::TransactionsClient;
 use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{BrokerId, CoordinatorEpoch, TopicPartition, mutant};
+use klamm_types::{BrokerId, CoordinatorEpoch, LeaderEpoch, TopicPartition, mutant};
 
 use super::{BrokerPeers, Marker, MarkerOutcome, Transactions};
 
@@ -28,20 +31,34 @@ const PARTITIONS_MAX: usize = 10_000;
 /// The most requests in flight per [`MarkerQueue`]. With only one, each marker would wait for earlier ones to commit.
 const REQUESTS_MAX: usize = 4;
 
-/// A decided transaction.
+/// A decided transaction, as one load of its coordinator knows it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Decision {
     id: TransactionalId,
     /// The producer that the markers name.
     producer: Producer,
     started: i64,
+    load_id: u128,
 }
 
 impl Decision {
     fn of(pending: &PendingMarkers) -> Self {
-        Self { id: pending.id.clone(), producer: pending.producer, started: pending.started }
+        Self {
+            id: pending.id.clone(),
+            producer: pending.producer,
+            started: pending.started,
+            load_id: pending.load_id,
+        }
+    }
+
+    /// The same in every load of the coordinator.
+    fn in_flight_key(&self, leader: BrokerId, at: &TopicPartition) -> InFlightKey {
+        (leader, self.id.clone(), self.started, at.clone())
     }
 }
+
+/// A leader, a transactional id, the start of its transaction, and a partition.
+type InFlightKey = (BrokerId, TransactionalId, i64, TopicPartition);
 
 /// Partitions by their transaction.
 type Marked = BTreeMap<Decision, BTreeSet<TopicPartition>>;
@@ -59,7 +76,7 @@ struct WrittenMarkers {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum MarkerStep {
     Send,
-    /// The marker is written, but its report has failed, or the coordinator was reloaded and has forgotten it.
+    /// The marker is written, but its report has failed, or the committed state does not show it yet.
     Report,
     Wait,
 }
@@ -102,9 +119,11 @@ struct MarkerQueue {
 #[derive(Default)]
 struct Attempts {
     /// By leader, so that a new leader gets its marker while the old one does not respond.
-    in_flight: BTreeSet<(BrokerId, Decision, TopicPartition)>,
+    in_flight: BTreeSet<InFlightKey>,
     requests: BTreeMap<MarkerQueue, usize>,
     failed: Marked,
+    /// How many requests to each leader had no response. They may still arrive.
+    lost_requests: BTreeMap<BrokerId, u64>,
 }
 
 impl Attempts {
@@ -113,22 +132,23 @@ impl Attempts {
         let queue =
             MarkerQueue { leader, is_retry: self.failed.get(decision).is_some_and(|all| all.contains(at)) };
         let has_room = self.requests.get(&queue).is_none_or(|count| *count < REQUESTS_MAX);
-        (has_room && !self.in_flight.contains(&(leader, decision.clone(), at.clone()))).then_some(queue)
+        (has_room && !self.in_flight.contains(&decision.in_flight_key(leader, at))).then_some(queue)
     }
 
     fn on_sent(&mut self, queue: MarkerQueue, batches: &[MarkerBatch]) {
         *self.requests.entry(queue).or_default() += 1;
         for MarkerBatch { decision, partitions, .. } in batches {
-            self.in_flight.extend(partitions.iter().map(|at| (queue.leader, decision.clone(), at.clone())));
+            self.in_flight.extend(partitions.iter().map(|(at, _)| decision.in_flight_key(queue.leader, at)));
         }
     }
 
     /// Returns the partitions that need no marker any more.
-    fn on_delivery(&mut self, Delivery { queue, outcomes }: Delivery) -> Marked {
+    fn on_delivery(&mut self, Delivery { queue, outcomes, is_lost }: Delivery) -> Marked {
+        *self.lost_requests.entry(queue.leader).or_default() += u64::from(is_lost);
         self.requests.entry(queue).and_modify(|count| *count -= 1);
         let mut done = Marked::new();
         for (decision, at, outcome) in outcomes {
-            self.in_flight.remove(&(queue.leader, decision.clone(), at.clone()));
+            self.in_flight.remove(&decision.in_flight_key(queue.leader, &at));
             let partitions = match outcome {
                 MarkerOutcome::Done | MarkerOutcome::ProducerFenced => &mut done,
                 // A coordinator that was replaced resigns as soon as it knows, and its successor sends the marker.
@@ -149,13 +169,16 @@ impl Attempts {
 struct MarkerBatch {
     decision: Decision,
     marker: Marker,
-    partitions: Vec<TopicPartition>,
+    /// With their leader epochs.
+    partitions: Vec<(TopicPartition, LeaderEpoch)>,
 }
 
 /// The results of a leader for its batches.
 struct Delivery {
     queue: MarkerQueue,
     outcomes: Vec<(Decision, TopicPartition, MarkerOutcome)>,
+    /// The request had no response.
+    is_lost: bool,
 }
 
 /// The task that sends markers and reports the written ones to the coordinator.
@@ -166,6 +189,8 @@ pub(crate) struct MarkerSender {
     sending: FuturesUnordered<BoxFuture<'static, Delivery>>,
     attempts: Attempts,
     interval: Duration,
+    /// Whether a marker may have to wait for a request in flight.
+    has_waiting_markers: bool,
 }
 
 impl MarkerSender {
@@ -177,6 +202,7 @@ impl MarkerSender {
             sending: FuturesUnordered::new(),
             attempts: Attempts::default(),
             interval: IDLE_INTERVAL,
+            has_waiting_markers: false,
         }
     }
 
@@ -195,6 +221,10 @@ impl MarkerSender {
                 Some(delivery) = self.sending.next(), if !self.sending.is_empty() => {
                     let done = self.attempts.on_delivery(delivery);
                     self.report(done);
+                    // Reading the shards again would delay the report, for which the next transaction waits.
+                    if !self.has_waiting_markers && self.attempts.failed.is_empty() {
+                        continue;
+                    }
                 }
                 () = self.transactions.coordinator.decided() => {}
                 () = tokio::time::sleep(self.interval) => {}
@@ -210,13 +240,18 @@ impl MarkerSender {
         self.interval = if pending.is_empty() { IDLE_INTERVAL } else { CHECK_INTERVAL };
         self.written.retain(&open);
         self.attempts.retain(&open);
+        self.has_waiting_markers = false;
         let mut batches: BTreeMap<MarkerQueue, Vec<MarkerBatch>> = BTreeMap::new();
         for (epoch, pending) in pending {
             self.add_to_batches(epoch, &pending, &mut batches);
         }
         for (queue, batches) in batches {
             self.attempts.on_sent(queue, &batches);
-            self.sending.push(Box::pin(deliver(self.transactions.clone(), queue, batches)));
+            let generation = MarkerGeneration {
+                broker_epoch: self.transactions.markers.replicas.broker_epoch(),
+                lost_requests: self.attempts.lost_requests.get(&queue.leader).copied().unwrap_or(0),
+            };
+            self.sending.push(Box::pin(deliver(self.transactions.clone(), queue, generation, batches)));
         }
     }
 
@@ -229,21 +264,20 @@ impl MarkerSender {
     ) {
         let decision = Decision::of(pending);
         let image = self.transactions.peers.metadata.image();
-        let mut by_queue: BTreeMap<MarkerQueue, Vec<TopicPartition>> = BTreeMap::new();
+        let mut by_queue: BTreeMap<MarkerQueue, Vec<_>> = BTreeMap::new();
         let mut done = BTreeSet::new();
         for at in &pending.partitions {
-            let topic = image.topics.topic_by_name(&at.topic);
-            let partition = topic.and_then(|topic| topic.partition(at.partition));
-            match (self.written.next_step(&decision, at), partition) {
+            match (self.written.next_step(&decision, at), registration(&image, at)) {
                 (MarkerStep::Wait, _) => {}
                 // A deleted partition needs no marker.
                 (MarkerStep::Report, _) | (MarkerStep::Send, None) => _ = done.insert(at.clone()),
                 // Without a leader it waits for one.
                 (MarkerStep::Send, Some(partition)) => {
-                    if let Some(queue) =
-                        partition.leader.and_then(|leader| self.attempts.queue(leader, &decision, at))
-                    {
-                        by_queue.entry(queue).or_default().push(at.clone());
+                    match partition.leader.and_then(|leader| self.attempts.queue(leader, &decision, at)) {
+                        Some(queue) => {
+                            by_queue.entry(queue).or_default().push((at.clone(), partition.leader_epoch));
+                        }
+                        None => self.has_waiting_markers = true,
                     }
                 }
             }
@@ -257,6 +291,7 @@ impl MarkerSender {
         for (queue, mut partitions) in by_queue {
             let batches = batches.entry(queue).or_default();
             let sent: usize = batches.iter().map(|batch| batch.partitions.len()).sum();
+            self.has_waiting_markers |= sent + partitions.len() > PARTITIONS_MAX;
             partitions.truncate(PARTITIONS_MAX.saturating_sub(sent));
             if !partitions.is_empty() {
                 batches.push(MarkerBatch { decision: decision.clone(), marker, partitions });
@@ -272,8 +307,8 @@ impl MarkerSender {
     fn report(&mut self, done: Marked) {
         for (decision, partitions) in done {
             self.written.on_reported(&decision, &partitions);
-            let Decision { id, producer, started } = decision.clone();
-            let request = TransactionRequest::MarkersWritten { id, producer, started, partitions };
+            let Decision { id, producer, started, load_id } = decision.clone();
+            let request = TransactionRequest::MarkersWritten { id, producer, started, load_id, partitions };
             let reply = self.transactions.coordinator.request(&decision.id, request);
             self.reports.push(Box::pin(async move {
                 if let Err(error) = reply.done().await {
@@ -285,31 +320,52 @@ impl MarkerSender {
     }
 }
 
-async fn deliver(transactions: Transactions, queue: MarkerQueue, batches: Vec<MarkerBatch>) -> Delivery {
+fn registration<'a>(image: &'a MetadataImage, at: &TopicPartition) -> Option<&'a PartitionRegistration> {
+    let partition: &PartitionRegistration = image.topics.topic_by_name(&at.topic)?.partition(at.partition)?;
+    Some(partition)
+}
+
+async fn deliver(
+    transactions: Transactions,
+    queue: MarkerQueue,
+    generation: MarkerGeneration,
+    batches: Vec<MarkerBatch>,
+) -> Delivery {
     let MarkerQueue { leader, is_retry } = queue;
     if is_retry {
         tokio::time::sleep(RETRY_PAUSE).await;
     }
-    let is_here = leader == transactions.peers.identity.node_id();
-    let outcomes = if is_here {
-        let writes = batches
-            .iter()
-            .flat_map(|batch| batch.partitions.iter().map(|at| transactions.markers.write(batch.marker, at)));
+    let sender = transactions.peers.identity.node_id();
+    let markers = || batches.iter().flat_map(|batch| batch.partitions.iter().map(move |one| (batch, one)));
+    let results = if leader == sender {
+        let mut writes = Vec::new();
+        for (batch, (at, leader_epoch)) in markers() {
+            let attempt = MarkerAttempt { sender, generation, leader_epoch: *leader_epoch };
+            writes.push(transactions.markers.write(batch.marker, at, Some(attempt)));
+        }
         Some(join_all(writes).await)
     } else {
-        send(&transactions.peers, leader, &batches).await
+        send(&transactions.peers, leader, generation, &batches).await
     };
-    let partitions = batches.into_iter().flat_map(|MarkerBatch { decision, partitions, .. }| {
-        partitions.into_iter().map(move |at| (decision.clone(), at))
+    let is_lost = results.is_none();
+    let results = results.unwrap_or_default().into_iter().chain(std::iter::repeat(MarkerOutcome::Retry));
+    let image = transactions.peers.metadata.image();
+    let outcomes = markers().zip(results).map(|((batch, (at, leader_epoch)), outcome)| {
+        // The marker may be on its way to the next leader too, and must not arrive there after the completion.
+        let is_replaced = registration(&image, at).is_some_and(|now| now.leader_epoch != *leader_epoch);
+        let outcome = if is_replaced && !batch.marker.bumps_epoch { MarkerOutcome::Retry } else { outcome };
+        (batch.decision.clone(), at.clone(), outcome)
     });
-    let outcomes = outcomes.unwrap_or_default().into_iter().chain(std::iter::repeat(MarkerOutcome::Retry));
-    let outcomes: Vec<_> =
-        partitions.zip(outcomes).map(|((decision, at), outcome)| (decision, at, outcome)).collect();
-    Delivery { queue, outcomes }
+    Delivery { queue, outcomes: outcomes.collect(), is_lost }
 }
 
 /// The results in the order of the batches and their partitions; `None` without a response.
-async fn send(peers: &BrokerPeers, leader: BrokerId, batches: &[MarkerBatch]) -> Option<Vec<MarkerOutcome>> {
+async fn send(
+    peers: &BrokerPeers,
+    leader: BrokerId,
+    generation: MarkerGeneration,
+    batches: &[MarkerBatch],
+) -> Option<Vec<MarkerOutcome>> {
     let address = peers.address(leader)?;
     let channel = peers.channels.channel(&address, TrafficClass::Control).ok()?;
     let partition =
@@ -320,11 +376,14 @@ async fn send(peers: &BrokerPeers, leader: BrokerId, batches: &[MarkerBatch]) ->
         coordinator_epoch: batch.marker.coordinator_epoch.0,
         committed: batch.marker.committed,
         bumps_epoch: batch.marker.bumps_epoch,
-        partitions: batch.partitions.iter().map(partition).collect(),
+        partitions: batch.partitions.iter().map(|(at, _)| partition(at)).collect(),
+        leader_epochs: batch.partitions.iter().map(|(_, epoch)| epoch.0).collect(),
     };
     let request = pb::WriteMarkersRequest {
         caller: Some(peers.identity.caller()),
         markers: batches.iter().map(marker).collect(),
+        broker_epoch: generation.broker_epoch.0,
+        lost_requests: generation.lost_requests,
     };
     let deadline = Deadline::after(SEND_TIMEOUT);
     let mut client = TransactionsClient::new(channel);
@@ -351,12 +410,16 @@ mod tests {
     #[test]
     fn a_marker_waits_neither_for_a_failing_partition_nor_for_a_former_leader() {
         let producer = Producer { id: ProducerId(7), epoch: 0 };
-        let decision = Decision { id: "copier".into(), producer, started: 1 };
+        let decision = Decision { id: "copier".into(), producer, started: 1, load_id: 0 };
         let marker =
             Marker { producer, coordinator_epoch: CoordinatorEpoch(0), committed: true, bumps_epoch: true };
         let [failing, healthy] =
             ["orders-0", "orders-1"].map(|name| TopicPartition::parse_dir_name(name).unwrap());
-        let batches = [MarkerBatch { decision: decision.clone(), marker, partitions: vec![failing.clone()] }];
+        let batches = [MarkerBatch {
+            decision: decision.clone(),
+            marker,
+            partitions: vec![(failing.clone(), LeaderEpoch(0))],
+        }];
         let (leader, mut attempts) = (BrokerId(1), Attempts::default());
         let first = attempts.queue(leader, &decision, &failing).unwrap();
         attempts.on_sent(first, &batches);
@@ -364,7 +427,8 @@ mod tests {
         assert_eq!(attempts.queue(leader, &decision, &healthy), Some(first));
         assert!(attempts.queue(BrokerId(2), &decision, &failing).is_some());
         let outcomes = vec![(decision.clone(), failing.clone(), MarkerOutcome::Retry)];
-        assert!(attempts.on_delivery(Delivery { queue: first, outcomes }).is_empty());
+        assert!(attempts.on_delivery(Delivery { queue: first, outcomes, is_lost: true }).is_empty());
+        assert_eq!(attempts.lost_requests[&leader], 1, "the next attempt fences the lost one");
         let retry = attempts.queue(leader, &decision, &failing).unwrap();
         assert!(retry.is_retry);
         for _ in 0..REQUESTS_MAX {
@@ -377,7 +441,7 @@ mod tests {
     #[test]
     fn a_marker_that_the_coordinator_has_forgotten_is_reported_again() {
         let producer = Producer { id: ProducerId(7), epoch: 0 };
-        let decision = Decision { id: "copier".into(), producer, started: 1 };
+        let decision = Decision { id: "copier".into(), producer, started: 1, load_id: 0 };
         let at = TopicPartition::parse_dir_name("orders-0").unwrap();
         let mut written = WrittenMarkers::default();
         assert_eq!(written.next_step(&decision, &at), MarkerStep::Send);

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_coordinator::transaction::Producer;
+use futures_util::future::{BoxFuture, ready};
+use klamm_coordinator::transaction::{MarkerAttempt, MarkerFence, Producer};
 use klamm_log::{FetchIsolation, Log};
 use klamm_record::{BatchHeader, EndTxnMarker, TransactionResult};
-use klamm_types::{CoordinatorEpoch, Offset, ProducerEpoch, TopicPartition, mutant};
+use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, TopicPartition, mutant};
+use parking_lot::RwLock;
 
 use crate::clock::Clock;
 use crate::coordinator::{CoordinatorError, GroupCoordinator, TRANSACTIONS_TOPIC, TransactionEnd};
@@ -45,13 +47,26 @@ pub enum MarkerOutcome {
 #[derive(Clone, Debug)]
 pub struct MarkerWriter {
     pub(crate) replicas: Arc<ReplicaManager>,
-    pub(crate) groups: GroupCoordinator,
-    pub(crate) clock: Clock,
+    groups: GroupCoordinator,
+    clock: Clock,
+    fence: Arc<RwLock<MarkerFence>>,
 }
 
+/// Completes when an appended marker is committed.
+type PendingMarker = BoxFuture<'static, Result<(), CoordinatorError>>;
+
 impl MarkerWriter {
-    /// Writes a marker and waits until it is committed.
-    pub async fn write(&self, marker: Marker, at: &TopicPartition) -> MarkerOutcome {
+    pub(crate) fn new(replicas: Arc<ReplicaManager>, groups: GroupCoordinator, clock: Clock) -> Self {
+        Self { replicas, groups, clock, fence: Arc::default() }
+    }
+
+    /// Writes a marker and waits until it is committed. `attempt` is `None` for the marker of an administrator.
+    pub async fn write(
+        &self,
+        marker: Marker,
+        at: &TopicPartition,
+        attempt: Option<MarkerAttempt>,
+    ) -> MarkerOutcome {
         // It has no records of transactions. Its coordinator must remain the only writer, whatever partitions a client adds.
         if at.topic.as_str() == TRANSACTIONS_TOPIC {
             return MarkerOutcome::Done;
@@ -59,22 +74,35 @@ impl MarkerWriter {
         let Ok(partition) = self.replicas.partition_by_name(&at.topic, at.partition) else {
             return MarkerOutcome::Retry;
         };
-        let written = if at.topic == *self.groups.topic_name() {
-            let end = TransactionEnd {
-                producer: (marker.producer.id, marker.producer.epoch),
-                coordinator_epoch: marker.coordinator_epoch,
-                committed: marker.committed,
-                bumps_epoch: marker.bumps_epoch,
-            };
-            self.groups.verifications.on_marker(at.partition, marker.producer.id);
-            self.groups.runtime().end_transaction(at.partition, end).done().await
-        } else {
-            self.append(marker, &partition).await
+        let Some(pending) = self.append_unless_late(marker, &partition, attempt) else {
+            return MarkerOutcome::Retry;
         };
+        let written = pending.await;
         if written == Err(CoordinatorError::ProducerFenced) {
             self.check_ended(marker, &partition).await;
         }
         written.map_or_else(outcome_of, |()| MarkerOutcome::Done)
+    }
+
+    /// Returns `None` for an attempt that may be a late copy, which could end the producer's next transaction.
+    fn append_unless_late(
+        &self,
+        marker: Marker,
+        partition: &PartitionHandle,
+        attempt: Option<MarkerAttempt>,
+    ) -> Option<PendingMarker> {
+        let epoch = partition.role().leader_epoch;
+        // The log recognises a late marker that bumps the producer's epoch.
+        let Some(attempt) = attempt.filter(|_| !marker.bumps_epoch) else {
+            return Some(self.append(marker, partition, epoch));
+        };
+        let is_behind = self.fence.read().is_behind(&attempt);
+        if is_behind {
+            self.fence.write().advance_to(&attempt);
+        }
+        // Held during the append, so that a newer attempt cannot overtake this one.
+        let fence = self.fence.read();
+        fence.admits(&attempt, epoch).then(|| self.append(marker, partition, epoch))
     }
 
     /// Raises an alarm if a fenced marker was not a late copy, so that its transaction is still open.
@@ -90,17 +118,28 @@ impl MarkerWriter {
         }
     }
 
-    async fn append(&self, marker: Marker, partition: &PartitionHandle) -> Result<(), CoordinatorError> {
+    /// Appends the marker, or queues it for the group coordinator, before it returns.
+    fn append(&self, marker: Marker, partition: &PartitionHandle, epoch: LeaderEpoch) -> PendingMarker {
         let Marker { producer, coordinator_epoch, committed, bumps_epoch } = marker;
+        let at = partition.partition();
+        if at.topic == *self.groups.topic_name() {
+            let end = TransactionEnd {
+                producer: (producer.id, producer.epoch),
+                coordinator_epoch,
+                committed,
+                bumps_epoch,
+            };
+            self.groups.verifications.on_marker(at.partition, producer.id);
+            return Box::pin(self.groups.runtime().end_transaction(at.partition, end).done());
+        }
         let result = if committed { TransactionResult::Commit } else { TransactionResult::Abort };
-        let epoch = partition.role().leader_epoch;
         let batch = EndTxnMarker { result, coordinator_epoch }.batch(
             producer.id,
             ProducerEpoch(producer.epoch),
             self.clock.wall(),
             epoch,
         );
-        let Ok(batch) = batch else { return Err(CoordinatorError::Unstorable) };
+        let Ok(batch) = batch else { return Box::pin(ready(Err(CoordinatorError::Unstorable))) };
         let options = AppendOptions {
             acks: Acks::All,
             timeout: COMMIT_TIMEOUT,
@@ -108,13 +147,13 @@ impl MarkerWriter {
             origin: if bumps_epoch { AppendOrigin::EndOfTransaction } else { AppendOrigin::Internal },
             first_sequence: None,
         };
-        match partition.append(batch.into(), &options).done().await {
-            Ok(_) => Ok(()),
-            Err(failure) => {
-                tracing::debug!(partition = %partition.partition(), error = %failure, "marker not written");
-                Err((&failure).into())
-            }
-        }
+        let (pending, at) = (partition.append(batch.into(), &options), at.clone());
+        Box::pin(async move {
+            pending.done().await.map(drop).map_err(|failure| {
+                tracing::debug!(partition = %at, error = %failure, "marker not written");
+                (&failure).into()
+            })
+        })
     }
 }
 
@@ -148,7 +187,7 @@ mod tests {
     use klamm_log::{LogManager, ManagerOptions};
     use klamm_record::{BatchBuilder, Compression, NewRecord};
     use klamm_replica::AppendError;
-    use klamm_types::{BrokerId, LeaderEpoch, ProducerId, Timestamp, TopicId};
+    use klamm_types::{BrokerId, ProducerId, Timestamp, TopicId};
 
     use super::*;
     use crate::partition::AppendFailure;

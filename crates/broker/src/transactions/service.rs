@@ -1,14 +1,16 @@
 //! The gRPC service through which other brokers reach the coordinator and the partitions of this one.
 
 use futures_util::future::join_all;
-use klamm_coordinator::transaction::Producer;
+use klamm_coordinator::transaction::{MarkerAttempt, MarkerGeneration, Producer};
 use klamm_pb::transaction::v1 as pb;
 use klamm_protocol::ErrorCode;
 use klamm_rpc::stubs::transaction::v1::transactions_server::{
     Transactions as TransactionsRpc, TransactionsServer,
 };
 use klamm_rpc::{LinkPeer, TrafficClass};
-use klamm_types::{CoordinatorEpoch, PartitionId, ProducerId, TopicName, TopicPartition};
+use klamm_types::{
+    BrokerEpoch, BrokerId, CoordinatorEpoch, LeaderEpoch, PartitionId, ProducerId, TopicName, TopicPartition,
+};
 use tonic::{Request, Response, Status};
 
 use super::{Enrolment, EnrolmentKind, Marker, MarkerOutcome, Transactions};
@@ -67,9 +69,17 @@ impl TransactionsRpc for TransactionService {
     ) -> Result<Response<pb::WriteMarkersResponse>, Status> {
         let (peer, request) = LinkPeer::split(request);
         self.transactions.peers.identity.admit(peer, request.caller.as_ref())?;
+        let sender = BrokerId(request.caller.as_ref().map_or(-1, |caller| caller.node_id));
+        let generation = MarkerGeneration {
+            broker_epoch: BrokerEpoch(request.broker_epoch),
+            lost_requests: request.lost_requests,
+        };
+        let attempt = |epoch: &i32| MarkerAttempt { sender, generation, leader_epoch: LeaderEpoch(*epoch) };
         let mut markers = Vec::with_capacity(request.markers.len());
         for marker in &request.markers {
+            let attempts = marker.leader_epochs.iter().map(attempt).map(Some).chain(std::iter::repeat(None));
             let partitions = marker.partitions.iter().map(partition).collect::<Result<Vec<_>, _>>()?;
+            let partitions: Vec<_> = partitions.into_iter().zip(attempts).collect();
             let marker = Marker {
                 producer: producer(marker.producer_id, marker.producer_epoch)?,
                 coordinator_epoch: CoordinatorEpoch(marker.coordinator_epoch),
@@ -80,7 +90,8 @@ impl TransactionsRpc for TransactionService {
         }
         let writer = &self.transactions.markers;
         let outcomes = join_all(markers.iter().map(|(marker, partitions)| async {
-            let written = join_all(partitions.iter().map(|at| writer.write(*marker, at))).await;
+            let written =
+                join_all(partitions.iter().map(|(at, attempt)| writer.write(*marker, at, *attempt))).await;
             pb::MarkerOutcomes { partitions: written.into_iter().map(|one| outcome(one) as i32).collect() }
         }));
         Ok(Response::new(pb::WriteMarkersResponse { markers: outcomes.await }))

@@ -38,6 +38,10 @@ pub struct TransactionDescription {
     pub started: Option<Timestamp>,
     /// The partitions of the transaction. Once it is prepared, only those that still need a marker.
     pub partitions: BTreeSet<TopicPartition>,
+    /// The `client.id` of the producer. Apache Kafka does not report it.
+    pub client_id: Option<String>,
+    /// The IP address and port from which the producer sent InitProducerId. Apache Kafka does not report it.
+    pub client_address: Option<String>,
 }
 
 /// An active producer of a partition.
@@ -115,6 +119,8 @@ impl Admin {
             timeout_ms: found.transaction_timeout_ms,
             started: Some(Timestamp(found.transaction_start_time_ms)).filter(|at| at.0 >= 0),
             partitions: partitions.flatten().collect(),
+            client_id: Some(found.client_id).filter(|id| !id.is_empty()),
+            client_address: Some(found.client_address).filter(|address| !address.is_empty()),
         })
     }
 
@@ -150,7 +156,7 @@ impl Admin {
             WritableTxnMarkerTopic { name: at.topic.to_string(), partition_indexes: vec![at.partition.0] };
         let marker = WritableTxnMarker {
             producer_id: open.producer.0,
-            // The leader refuses a negative epoch.
+            // The leader rejects a negative epoch.
             producer_epoch: i16::try_from(open.producer.1).unwrap_or(-1),
             transaction_result: false,
             topics: vec![topic],

@@ -1,12 +1,13 @@
 //! Encodes and decodes the records of `__transaction_state` in Kafka's format.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use klamm_protocol::{Budget, DecodeError, EncodeError, Reader, Writer};
 use klamm_types::{PartitionId, ProducerId, TopicName, TopicPartition, mutant};
 
-use super::{Producer, TransactionRecord, TransactionState, TransactionValue};
+use super::{Producer, ProducerClient, TransactionRecord, TransactionState, TransactionValue};
 use crate::MalformedRecord;
 
 const KEY_TYPE: i16 = 0;
@@ -19,6 +20,8 @@ const TAG_CLIENT_VERSION: u32 = 2;
 /// Klamm's own tag: the epoch before the last bump, if it cannot be derived from the other fields. Kafka skips
 /// unknown tags.
 const TAG_LAST_EPOCH: u32 = 10_000;
+/// Klamm's own tag: the id and the address of the client.
+const TAG_CLIENT: u32 = 10_001;
 
 /// The `ClientTransactionVersion` of clients that get a new epoch for each transaction.
 const BUMPS_EPOCH: i16 = 2;
@@ -79,6 +82,12 @@ fn write_tags(writer: &mut Writer, value: &TransactionValue) -> Result<(), Encod
         writer.tag(tags, TAG_LAST_EPOCH, |writer| {
             writer.int16(value.last_epoch);
             Ok(())
+        })?;
+    }
+    if let Some(client) = &value.client {
+        writer.tag(tags, TAG_CLIENT, |writer| {
+            writer.string(true, &client.id)?;
+            writer.string(true, &client.address)
         })?;
     }
     Ok(())
@@ -162,6 +171,7 @@ fn read_value(reader: &mut Reader<'_>, version: i16) -> Result<Option<Transactio
         update_time,
         start_time,
         bumps_epoch: false,
+        client: None,
     };
     let mut last_epoch = None;
     if flexible {
@@ -171,6 +181,10 @@ fn read_value(reader: &mut Reader<'_>, version: i16) -> Result<Option<Transactio
                 TAG_NEXT_PRODUCER => value.next_producer = ProducerId(reader.int64()?),
                 TAG_CLIENT_VERSION => value.bumps_epoch = reader.int16()? >= BUMPS_EPOCH,
                 TAG_LAST_EPOCH => last_epoch = Some(reader.int16()?),
+                TAG_CLIENT => {
+                    let client = ProducerClient { id: reader.string(true)?, address: reader.string(true)? };
+                    value.client = Some(Arc::new(client));
+                }
                 _ => return Ok(false),
             }
             Ok(true)

@@ -5,13 +5,17 @@ use std::collections::BTreeSet;
 use klamm_protocol::ErrorCode;
 use klamm_types::{ProducerId, TopicPartition, mutant};
 
-use super::shard::{TransactionEffects, TransactionShard};
+use super::shard::{TimerKey, TransactionEffects, TransactionShard};
 use super::value::EPOCH_LAST;
 use super::{
     ClientConnection, Producer, TransactionRecord, TransactionResponse, TransactionState, TransactionValue,
     TransactionalId,
 };
 use crate::Context;
+
+/// How long the completion of a transaction waits for the producer's next request, to share its append. No client waits
+/// for the completion itself. Java's producer holds the first batch of a transaction back for 5 ms by default.
+pub(super) const COMPLETION_DELAY_MS: i64 = 10;
 
 /// The parameters of an EndTxn request.
 pub(super) struct End {
@@ -188,10 +192,16 @@ impl TransactionShard {
     ) {
         // Ignore a late report about an earlier transaction.
         let is_current = self.value(id).is_some_and(|value| Decided::of(value) == decided) || mutant!("T13");
-        let Some(unmarked) = self.unmarked(id).filter(|_| is_current) else { return };
-        let left = unmarked.difference(partitions).filter(|_| !mutant!("T16")).cloned().collect();
+        let Some(unmarked) = self.unmarked(id).filter(|all| is_current && !all.is_empty()) else { return };
+        let left: BTreeSet<_> =
+            unmarked.difference(partitions).filter(|_| !mutant!("T16")).cloned().collect();
+        let may_wait = left.is_empty() && !self.has_deferred(id);
         self.set_unmarked(id, left);
-        self.complete_if_marked(context, effects, id);
+        if may_wait {
+            self.set_timer(TimerKey::Completion(id.clone()), context.now.plus_millis(COMPLETION_DELAY_MS));
+        } else {
+            self.complete_if_marked(context, effects, id);
+        }
     }
 
     /// Completes a prepared transaction once no marker is missing.
@@ -226,7 +236,8 @@ impl TransactionShard {
             ..TransactionValue::clone(&value)
         };
         self.write(context, effects, TransactionRecord { id: id.clone(), value: Some(value) });
-        self.resume_parked(context, effects, id);
+        self.cancel_timer(&TimerKey::Completion(id.clone()));
+        self.resume_deferred(context, effects, id);
     }
 }
 
@@ -296,8 +307,8 @@ fn validate_plain_end(value: &TransactionValue, end: &End) -> EndAction {
         // A timeout has already aborted the transaction, as the client wants. The client requests its next epoch
         // afterwards.
         let is_aborted = value.state == CompleteAbort && value.is_repeated_by(end.producer);
-        let refused = EndAction::Rejected(ErrorCode::ProducerFenced);
-        return if is_aborted && !end.committed { EndAction::Repeated } else { refused };
+        let rejected = EndAction::Rejected(ErrorCode::ProducerFenced);
+        return if is_aborted && !end.committed { EndAction::Repeated } else { rejected };
     }
     match (value.state, end.committed) {
         (Ongoing, _) => EndAction::Decide,

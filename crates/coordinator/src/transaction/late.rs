@@ -2,11 +2,11 @@
 //!
 //! Older clients keep their epoch, so a delayed copy of an EndTxn looks like one for the open transaction, and would
 //! commit half of it. But a copy comes over a connection that its client has given up, and the adds of the open
-//! transaction came over a newer one. So an EndTxn over another connection than the adds is refused with
+//! transaction came over a newer one. So an EndTxn over another connection than the adds is rejected with
 //! `CONCURRENT_TRANSACTIONS`, and executed only when the client repeats it on the same connection: no client waits
 //! for the response to a copy.
 //!
-//! The connections are not stored. A new coordinator knows none, and refuses the first EndTxn of each open transaction.
+//! The connections are not stored. A new coordinator knows none, and rejects the first EndTxn of each open transaction.
 
 use klamm_types::mutant;
 
@@ -18,8 +18,8 @@ use super::{ClientConnection, TransactionalId};
 pub(super) struct Connections {
     /// The connection of all adds; `None` if there were several, or if it is not known.
     adds: Option<ClientConnection>,
-    /// The connection of the last EndTxn that was refused.
-    refused: Option<ClientConnection>,
+    /// The connection of the last EndTxn that was rejected.
+    rejected: Option<ClientConnection>,
 }
 
 impl TransactionShard {
@@ -31,7 +31,7 @@ impl TransactionShard {
         is_first: bool,
     ) {
         let known =
-            if is_first { Connections { adds: connection, refused: None } } else { self.connections(id) };
+            if is_first { Connections { adds: connection, rejected: None } } else { self.connections(id) };
         let adds = known.adds.filter(|adds| Some(*adds) == connection);
         self.set_connections(id, Connections { adds, ..known });
     }
@@ -39,10 +39,10 @@ impl TransactionShard {
     /// Whether an EndTxn may be a delayed copy of one for an earlier transaction. A repetition is not.
     pub(super) fn may_be_late(&mut self, id: &TransactionalId, connection: Option<ClientConnection>) -> bool {
         let known = self.connections(id);
-        if mutant!("T01") || connection.is_none() || [known.adds, known.refused].contains(&connection) {
+        if mutant!("T01") || connection.is_none() || [known.adds, known.rejected].contains(&connection) {
             return false;
         }
-        self.set_connections(id, Connections { refused: connection, ..known });
+        self.set_connections(id, Connections { rejected: connection, ..known });
         true
     }
 }

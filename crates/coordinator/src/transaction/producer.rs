@@ -1,6 +1,7 @@
 //! InitProducerId: assigns producer ids and epochs, and fences old producers.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use klamm_protocol::ErrorCode;
 use klamm_types::ProducerId;
@@ -8,7 +9,8 @@ use klamm_types::ProducerId;
 use super::shard::{TransactionEffects, TransactionShard};
 use super::value::EPOCH_LAST;
 use super::{
-    Producer, TransactionRecord, TransactionResponse, TransactionState, TransactionValue, TransactionalId,
+    Producer, ProducerClient, TransactionRecord, TransactionResponse, TransactionState, TransactionValue,
+    TransactionalId,
 };
 use crate::Context;
 
@@ -18,6 +20,7 @@ pub(super) struct Init {
     pub(super) timeout_ms: i32,
     pub(super) expected: Option<Producer>,
     pub(super) fresh: Option<ProducerId>,
+    pub(super) client: Option<Arc<ProducerClient>>,
 }
 
 enum InitAction {
@@ -78,6 +81,7 @@ impl TransactionShard {
             update_time: context.wall.0,
             start_time: -1,
             bumps_epoch: false,
+            client: init.client.clone(),
         };
         self.write(context, effects, TransactionRecord { id: init.id.clone(), value: Some(value) });
         TransactionResponse::Producer(Ok(producer))

@@ -1,11 +1,12 @@
 //! Requests to the transaction coordinator, and its responses.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use klamm_protocol::ErrorCode;
 use klamm_types::{ProducerId, TopicPartition};
 
-use super::{TransactionState, TransactionalId};
+use super::{ProducerClient, TransactionState, TransactionalId};
 
 /// A producer id with its epoch. It identifies one producer instance and, since Kafka 4.0, one transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -29,6 +30,7 @@ pub enum TransactionRequest {
         expected: Option<Producer>,
         /// An unused producer id. Required only after [`TransactionResponse::NeedsProducerId`].
         fresh: Option<ProducerId>,
+        client: Option<Arc<ProducerClient>>,
     },
     /// A producer is about to write to these partitions.
     AddPartitions {
@@ -68,8 +70,22 @@ pub enum TransactionRequest {
         producer: Producer,
         /// When the transaction started. With older clients the next transaction has the same producer epoch.
         started: i64,
+        /// As in the [`PendingMarkers`](super::PendingMarkers) for which the markers were sent.
+        load_id: u128,
         partitions: BTreeSet<TopicPartition>,
     },
+}
+
+impl TransactionRequest {
+    pub(super) fn id(&self) -> &TransactionalId {
+        match self {
+            Self::InitProducerId { id, .. }
+            | Self::AddPartitions { id, .. }
+            | Self::VerifyPartitions { id, .. }
+            | Self::End { id, .. }
+            | Self::MarkersWritten { id, .. } => id,
+        }
+    }
 }
 
 /// A read of committed state.
@@ -114,6 +130,7 @@ pub struct TransactionDescription {
     pub start_time: i64,
     /// The transaction's partitions. Once it is prepared, only those that still need a marker.
     pub partitions: BTreeSet<TopicPartition>,
+    pub client: Option<Arc<ProducerClient>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

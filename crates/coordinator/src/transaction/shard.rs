@@ -8,8 +8,8 @@ use klamm_metadata::PersistentMap;
 use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, ProducerId, Timestamp, TopicPartition, mutant};
 
+use super::deferred::DeferredAdd;
 use super::late::Connections;
-use super::parking::ParkedAdd;
 use super::partitions::Addition;
 use super::request::{ListedTransaction, TransactionDescription};
 use super::{
@@ -25,7 +25,9 @@ pub(super) enum TimerKey {
     /// The timeout of an open transaction.
     Timeout(TransactionalId),
     /// Adds have waited too long for the previous transaction.
-    Parked(TransactionalId),
+    Deferred(TransactionalId),
+    /// All markers are written, and no request has come whose append the completion could share.
+    Completion(TransactionalId),
     /// The periodic search for expired transactional ids.
     Expiration,
 }
@@ -38,6 +40,9 @@ pub struct PendingMarkers {
     pub producer: Producer,
     /// When the transaction started. It differs between all transactions of an id.
     pub started: i64,
+    /// Identifies this load of the shard. Only markers that were sent for it count: the coordinator epoch in them
+    /// fences the markers of earlier coordinators that are still on their way.
+    pub load_id: u128,
     /// Whether the markers commit or abort.
     pub committed: bool,
     /// The markers have a higher epoch than the transaction, so partitions apply the stricter epoch check to them.
@@ -56,8 +61,10 @@ pub struct TransactionShard {
     /// The connections of open transactions of older clients. Not stored.
     connections: PersistentMap<TransactionalId, Connections>,
     /// Adds that wait until a prepared transaction is complete. Not stored.
-    parked: PersistentMap<TransactionalId, Arc<Vec<ParkedAdd>>>,
+    deferred: PersistentMap<TransactionalId, Arc<Vec<DeferredAdd>>>,
     timers: Timers<TimerKey>,
+    /// See [`PendingMarkers::load_id`].
+    load_id: u128,
 }
 
 impl TransactionShard {
@@ -68,8 +75,9 @@ impl TransactionShard {
             values: PersistentMap::new(),
             unmarked: PersistentMap::new(),
             connections: PersistentMap::new(),
-            parked: PersistentMap::new(),
+            deferred: PersistentMap::new(),
             timers: Timers::default(),
+            load_id: 0,
         }
     }
 
@@ -87,6 +95,7 @@ impl TransactionShard {
                 id: id.clone(),
                 producer: value.producer,
                 started: value.start_time,
+                load_id: self.load_id,
                 committed: value.state == TransactionState::PrepareCommit,
                 bumps_epoch: value.bumps_epoch,
                 partitions: BTreeSet::clone(partitions),
@@ -121,16 +130,20 @@ impl TransactionShard {
         self.connections.insert(id.clone(), connections);
     }
 
-    /// Removes the parked adds of an id, to change or handle them.
-    pub(super) fn take_parked(&mut self, id: &str) -> Vec<ParkedAdd> {
-        let parked = self.parked.get(id).map(|parked| Vec::clone(parked)).unwrap_or_default();
-        self.parked.remove(id);
-        parked
+    /// Removes the deferred adds of an id, to change or handle them.
+    pub(super) fn take_deferred(&mut self, id: &str) -> Vec<DeferredAdd> {
+        let deferred = self.deferred.get(id).map(|deferred| Vec::clone(deferred)).unwrap_or_default();
+        self.deferred.remove(id);
+        deferred
     }
 
-    pub(super) fn set_parked(&mut self, id: &TransactionalId, parked: Vec<ParkedAdd>) {
-        if !parked.is_empty() {
-            self.parked.insert(id.clone(), Arc::new(parked));
+    pub(super) fn has_deferred(&self, id: &str) -> bool {
+        self.deferred.get(id).is_some()
+    }
+
+    pub(super) fn set_deferred(&mut self, id: &TransactionalId, deferred: Vec<DeferredAdd>) {
+        if !deferred.is_empty() {
+            self.deferred.insert(id.clone(), Arc::new(deferred));
         }
     }
 
@@ -195,6 +208,7 @@ impl TransactionShard {
             timeout_ms: value.timeout_ms,
             start_time: value.start_time,
             partitions: unmarked.unwrap_or_else(|| value.partitions.clone()),
+            client: value.client.clone(),
         })
     }
 }
@@ -218,18 +232,22 @@ impl Shard for TransactionShard {
         request: TransactionRequest,
         effects: &mut TransactionEffects,
     ) {
+        if !matches!(request, TransactionRequest::MarkersWritten { .. }) {
+            self.complete_if_marked(context, effects, request.id());
+        }
         let response = match request {
-            TransactionRequest::InitProducerId { id, timeout_ms, expected, fresh } => self.init_producer(
-                context,
-                effects,
-                &super::producer::Init { id, timeout_ms, expected, fresh },
-            ),
+            TransactionRequest::InitProducerId { id, timeout_ms, expected, fresh, client } => self
+                .init_producer(
+                    context,
+                    effects,
+                    &super::producer::Init { id, timeout_ms, expected, fresh, client },
+                ),
             TransactionRequest::AddPartitions { id, producer, partitions, bumps_epoch, connection } => {
                 let addition = Addition { producer, partitions, bumps_epoch, connection };
                 // Not checked yet: the client may already use the next producer id, which is valid only after completion.
                 let has_to_wait = self.value(&id).is_some_and(|value| value.state.is_prepared());
                 if has_to_wait && !mutant!("T08") {
-                    return self.park(context, effects, &id, ParkedAdd { request_id, addition });
+                    return self.defer(context, effects, &id, DeferredAdd { request_id, addition });
                 }
                 TransactionResponse::Done(self.add_partitions(context, effects, &id, addition))
             }
@@ -240,9 +258,11 @@ impl Shard for TransactionShard {
                 let end = ending::End { id, producer, committed, bumps_epoch, fresh, connection };
                 self.end(context, effects, &end)
             }
-            TransactionRequest::MarkersWritten { id, producer, started, partitions } => {
-                let decided = ending::Decided { producer, started };
-                self.markers_written(context, effects, &id, decided, &partitions);
+            TransactionRequest::MarkersWritten { id, producer, started, load_id, partitions } => {
+                if load_id == self.load_id {
+                    let decided = ending::Decided { producer, started };
+                    self.markers_written(context, effects, &id, decided, &partitions);
+                }
                 TransactionResponse::Done(ErrorCode::None)
             }
         };
@@ -275,7 +295,8 @@ impl Shard for TransactionShard {
         for _ in 0..TIMERS_PER_STEP_MAX {
             match self.timers.take_due(context.now) {
                 Some(TimerKey::Timeout(id)) => self.abort_overdue(context, effects, &id),
-                Some(TimerKey::Parked(id)) => self.refuse_parked(effects, &id),
+                Some(TimerKey::Deferred(id)) => self.reject_deferred(effects, &id),
+                Some(TimerKey::Completion(id)) => self.complete_if_marked(context, effects, &id),
                 Some(TimerKey::Expiration) => return self.expire_ids(context, effects),
                 None => return,
             }
@@ -295,6 +316,7 @@ impl Shard for TransactionShard {
     }
 
     fn on_loaded(&mut self, context: &Context, effects: &mut TransactionEffects) {
+        self.load_id = context.random;
         for id in self.values.keys().cloned().collect::<Vec<_>>() {
             self.set_timeout(context, &id);
             self.complete_if_marked(context, effects, &id);

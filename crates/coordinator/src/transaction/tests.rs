@@ -12,7 +12,8 @@ use klamm_types::{Offset, PartitionId, ProducerId, Timestamp, TopicName, TopicPa
 use proptest::prelude::*;
 
 use super::TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
-use super::parking::WAIT_MS_MAX;
+use super::deferred::WAIT_MS_MAX;
+use super::ending::COMPLETION_DELAY_MS;
 use super::shard::TransactionEffects;
 use super::*;
 use crate::{Context, RecordPosition, RequestId, Shard};
@@ -55,7 +56,7 @@ impl Bed {
         Context {
             now: Timestamp(self.now),
             wall: Timestamp(1_766_000_000_000 + self.now),
-            random: 0,
+            random: self.now.unsigned_abs().into(),
             next_offset: Offset(i64::try_from(self.log.len()).unwrap()),
             image: Arc::new(MetadataImage::empty()),
         }
@@ -77,8 +78,15 @@ impl Bed {
     }
 
     fn init(&mut self, expected: Option<Producer>) -> Result<Producer, ErrorCode> {
-        let request =
-            |fresh| TransactionRequest::InitProducerId { id: ID.into(), timeout_ms: 60_000, expected, fresh };
+        let address = format!("192.0.2.1:{}", self.connection);
+        let client = Arc::new(ProducerClient { id: "billing".to_owned(), address });
+        let request = |fresh| TransactionRequest::InitProducerId {
+            id: ID.into(),
+            timeout_ms: 60_000,
+            expected,
+            fresh,
+            client: Some(client.clone()),
+        };
         let first = self.ask(request(None));
         let response = if first == TransactionResponse::NeedsProducerId {
             let fresh = self.fresh();
@@ -129,12 +137,12 @@ impl Bed {
         producer(response)
     }
 
-    /// Reports all missing markers as written, as the broker does.
+    /// Reports all missing markers as written, as the broker does, and waits for the completion.
     fn mark(&mut self) {
         for pending in self.shard.pending_markers().collect::<Vec<_>>() {
-            let PendingMarkers { id, producer, started, partitions, .. } = pending;
-            self.ask(TransactionRequest::MarkersWritten { id, producer, started, partitions });
+            self.ask(report(pending));
         }
+        self.wait(COMPLETION_DELAY_MS);
     }
 
     /// Lets time pass, and returns the responses to pending requests.
@@ -179,6 +187,11 @@ fn producer(response: TransactionResponse) -> Result<Producer, ErrorCode> {
     }
 }
 
+fn report(pending: PendingMarkers) -> TransactionRequest {
+    let PendingMarkers { id, producer, started, load_id, partitions, .. } = pending;
+    TransactionRequest::MarkersWritten { id, producer, started, load_id, partitions }
+}
+
 fn partition(number: i32) -> TopicPartition {
     TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(number))
 }
@@ -199,8 +212,8 @@ fn a_transaction_is_committed_when_all_markers_are_written() {
     let pending: Vec<_> = bed.shard.pending_markers().collect();
     assert_eq!((pending[0].producer, pending[0].committed, pending[0].partitions.len()), (next, true, 2));
     let one = BTreeSet::from([partition(0)]);
-    let started = pending[0].started;
-    bed.ask(TransactionRequest::MarkersWritten { id: ID.into(), producer: next, started, partitions: one });
+    bed.ask(report(PendingMarkers { partitions: one, ..pending[0].clone() }));
+    bed.wait(COMPLETION_DELAY_MS);
     assert_eq!(bed.state(), PrepareCommit);
     bed.mark();
     assert_eq!(bed.state(), CompleteCommit);
@@ -227,15 +240,62 @@ fn an_add_waits_until_the_previous_transaction_is_complete() {
         bed.shard.on_request(&bed.context(), RequestId(number), add(producer), &mut effects);
     }
     assert!(effects.responses.is_empty() && effects.records.is_empty());
-    let PendingMarkers { id, producer, started, partitions, .. } =
-        bed.shard.pending_markers().next().unwrap();
-    let marked = TransactionRequest::MarkersWritten { id, producer, started, partitions };
+    let marked = report(bed.shard.pending_markers().next().unwrap());
     bed.shard.on_request(&bed.context(), RequestId(3), marked, &mut effects);
     let codes = [(1, ErrorCode::None), (2, ProducerFenced), (3, ErrorCode::None)];
     let expected = codes.map(|(number, code)| (RequestId(number), TransactionResponse::Done(code)));
     assert_eq!(effects.responses, expected);
     assert_eq!(bed.state(), Ongoing);
     assert_eq!(bed.wait(WAIT_MS_MAX), [], "nothing waits any more");
+}
+
+#[test]
+fn the_completion_shares_the_append_of_the_next_add() {
+    let mut bed = Bed::new();
+    let first = bed.init(None).unwrap();
+    bed.add(first, true);
+    let next = bed.end(first, true, true).unwrap();
+    let records = bed.log.len();
+    bed.ask(report(bed.shard.pending_markers().next().unwrap()));
+    bed.wait(COMPLETION_DELAY_MS - 1);
+    assert_eq!(bed.log.len(), records);
+    assert_eq!(bed.add(next, true), ErrorCode::None);
+    bed.wait(COMPLETION_DELAY_MS);
+    let states = bed.log[records..].iter().map(|record| record.value.as_ref().unwrap().state);
+    assert_eq!(states.collect::<Vec<_>>(), [CompleteCommit, Ongoing]);
+}
+
+#[test]
+fn a_new_coordinator_counts_only_its_own_markers() {
+    let mut bed = Bed::new();
+    let producer = bed.init(None).unwrap();
+    bed.add(producer, false);
+    bed.end(producer, true, false).unwrap();
+    let earlier = bed.shard.pending_markers().next().unwrap();
+    bed.fail_over();
+    bed.ask(report(earlier));
+    bed.wait(COMPLETION_DELAY_MS);
+    assert_eq!(bed.state(), PrepareCommit);
+    bed.mark();
+    assert_eq!(bed.state(), CompleteCommit);
+}
+
+#[test]
+fn a_transaction_is_described_with_its_own_client_after_a_failover() {
+    let address = |bed: &Bed| match bed.shard.query(&bed.context(), TransactionQuery::Describe(ID.into())) {
+        TransactionResponse::Described(Some(found)) => found.client.unwrap().address.clone(),
+        other => panic!("{other:?}"),
+    };
+    let mut bed = Bed::new();
+    let producer = bed.init(None).unwrap();
+    bed.add(producer, true);
+    bed.fail_over();
+    bed.connection = 2;
+    assert_eq!(bed.init(None), Err(ConcurrentTransactions));
+    assert_eq!(address(&bed), "192.0.2.1:1", "the aborted transaction is the old instance's");
+    bed.mark();
+    bed.init(None).unwrap();
+    assert_eq!(address(&bed), "192.0.2.1:2");
 }
 
 /// Older clients keep their epoch, so only the start time distinguishes a transaction from the previous one.
@@ -254,8 +314,8 @@ fn a_late_report_of_markers_says_nothing_about_the_next_transaction() {
             bed.mark();
         }
     }
-    let PendingMarkers { id, producer, started, partitions, .. } = late.unwrap();
-    bed.ask(TransactionRequest::MarkersWritten { id, producer, started, partitions });
+    bed.ask(report(late.unwrap()));
+    bed.wait(COMPLETION_DELAY_MS);
     assert_eq!(bed.state(), PrepareCommit);
     bed.mark();
     assert_eq!(bed.state(), CompleteCommit);
@@ -294,7 +354,7 @@ fn the_end_of_a_transaction_follows_the_table() {
             let outcome = bed.end(who, committed, true).map(|producer| producer.epoch);
             assert_eq!(outcome, expected, "{state:?}, column {column}");
             if is_repeated || expected.is_err() {
-                assert_eq!(bed.log.len(), records, "a repeated or refused request changes nothing");
+                assert_eq!(bed.log.len(), records, "a repeated or rejected request changes nothing");
             }
         }
     }
@@ -402,8 +462,13 @@ fn transactions_that_time_out_together_are_aborted_in_one_step() {
     let mut bed = Bed::new();
     for number in 0..50 {
         let (id, fresh) = (TransactionalId::from(format!("{ID}-{number}")), Some(bed.fresh()));
-        let init =
-            TransactionRequest::InitProducerId { id: id.clone(), timeout_ms: 10, expected: None, fresh };
+        let init = TransactionRequest::InitProducerId {
+            id: id.clone(),
+            timeout_ms: 10,
+            expected: None,
+            fresh,
+            client: None,
+        };
         let producer = producer(bed.ask(init)).unwrap();
         let partitions = BTreeSet::from([partition(0)]);
         bed.ask(TransactionRequest::AddPartitions {
@@ -477,14 +542,19 @@ fn a_producer_id_without_epochs_is_replaced() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn what_makes_no_sense_is_rejected() {
     let mut bed = Bed::new();
     let unknown = Producer { id: ProducerId(99), epoch: 0 };
     assert_eq!(bed.add(unknown, true), InvalidProducerIdMapping);
     assert_eq!(bed.end(unknown, true, true), Err(InvalidProducerIdMapping));
     for timeout_ms in [0, -1, 900_001] {
-        let request =
-            TransactionRequest::InitProducerId { id: ID.into(), timeout_ms, expected: None, fresh: None };
+        let request = TransactionRequest::InitProducerId {
+            id: ID.into(),
+            timeout_ms,
+            expected: None,
+            fresh: None,
+            client: None,
+        };
         assert_eq!(producer(bed.ask(request)), Err(InvalidTransactionTimeout));
     }
     bed.init(None).unwrap();

@@ -66,6 +66,15 @@ impl TransactionState {
     }
 }
 
+/// The client that last sent InitProducerId for a transactional id.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ProducerClient {
+    /// Its `client.id`. It is stored with each record, so the caller must shorten it.
+    pub id: String,
+    /// The IP address and port of its connection.
+    pub address: String,
+}
+
 /// The value of a transactional id, or `None` for a tombstone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionRecord {
@@ -93,6 +102,8 @@ pub struct TransactionValue {
     pub start_time: i64,
     /// While the transaction is open: the client gets a new epoch for each. Afterwards: its end has bumped the epoch.
     pub bumps_epoch: bool,
+    /// `None` in records that Kafka wrote.
+    pub client: Option<Arc<ProducerClient>>,
 }
 
 impl TransactionValue {

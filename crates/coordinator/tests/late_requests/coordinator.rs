@@ -43,6 +43,7 @@ impl Coordinator {
             update_time: this.context(0).wall.0,
             start_time: -1,
             bumps_epoch: false,
+            client: None,
         };
         this.log.push(TransactionRecord { id: ID.into(), value: Some(value) });
         this.fail_over(0);
@@ -62,14 +63,28 @@ impl Coordinator {
         Context {
             now: Timestamp(now),
             wall: Timestamp(1_766_000_000_000 + now),
-            random: 0,
+            random: self.epoch.unsigned_abs().into(),
             next_offset: Offset(i64::try_from(self.log.len()).unwrap()),
             image: Arc::new(MetadataImage::empty()),
         }
     }
 
-    /// Handles a request, a second time with a new producer id if it needs one.
-    pub(crate) fn ask(&mut self, now: i64, request_id: RequestId, mut request: TransactionRequest) {
+    /// Handles a request, a second time with a new producer id if it needs one. Returns the value to which the
+    /// request was applied, which includes a completion that has waited for it.
+    pub(crate) fn ask(
+        &mut self,
+        now: i64,
+        request_id: RequestId,
+        request: TransactionRequest,
+    ) -> Option<TransactionValue> {
+        let (before, records) = (self.value(), self.log.len());
+        let is_marked = self.pending().iter().any(|pending| pending.partitions.is_empty());
+        self.handle(now, request_id, request);
+        let completion = self.log.get(records).filter(|_| is_marked).and_then(|record| record.value.clone());
+        completion.or_else(|| before.as_deref().cloned())
+    }
+
+    fn handle(&mut self, now: i64, request_id: RequestId, mut request: TransactionRequest) {
         loop {
             let mut effects = Effects::default();
             self.shard.on_request(&self.context(now), request_id, request.clone(), &mut effects);
@@ -118,17 +133,11 @@ impl Coordinator {
         if let Some(value) = self.shard.value(ID) {
             assert_eq!(shard.value(ID), Some(value), "T-13");
         }
+        self.epoch += 1;
         let mut effects = Effects::default();
         shard.on_loaded(&self.context(now), &mut effects);
         self.log.append(&mut effects.records);
         self.shard = shard;
-        self.epoch += 1;
-    }
-
-    /// Whether the last record has taken a new epoch. For an older client, the coordinator has then aborted by itself.
-    pub(crate) fn has_aborted(&self) -> bool {
-        let producer = |record: &TransactionRecord| record.value.as_ref().map(|value| value.producer);
-        matches!(&self.log[..], [.., before, last] if producer(last) != producer(before))
     }
 
     /// Whether a transaction is open or waits for markers.

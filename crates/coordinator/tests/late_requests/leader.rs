@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use klamm_coordinator::transaction::{PendingMarkers, Producer};
+use klamm_coordinator::transaction::{MarkerAttempt, MarkerFence, PendingMarkers, Producer};
 use klamm_log::fs::{LogFs as _, MemoryFs};
 use klamm_log::{
     AppendError, AppendOrigin, FetchIsolation, FileCache, FlushPoint, Log, LogConfig, LogDir, OpenOptions,
@@ -47,6 +47,7 @@ pub(crate) struct Leader {
     log: Arc<Log>,
     /// The group whose offsets the partition holds.
     group: Option<Group>,
+    fence: MarkerFence,
 }
 
 impl Leader {
@@ -56,17 +57,34 @@ impl Leader {
         let at = TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(number));
         let fs = Arc::new(fs);
         let log = open(&fs, &at, Offset::ZERO);
-        Self { at, life: 0, fs, log, group: (number == 0).then(|| Group::new(NOW)) }
+        Self {
+            at,
+            life: 0,
+            fs,
+            log,
+            group: (number == 0).then(|| Group::new(NOW)),
+            fence: MarkerFence::default(),
+        }
     }
 
     /// The next leader: it knows only what the log says.
     pub(crate) fn restarted(self) -> Self {
-        let Self { at, life, fs, log, group } = self;
+        let Self { at, life, fs, log, group, .. } = self;
         let end = log.log_end_offset();
         drop(log);
         let log = open(&fs, &at, end);
         assert_eq!(log.log_end_offset(), end);
-        Self { at, life: life + 1, fs, log, group }
+        Self { at, life: life + 1, fs, log, group, fence: MarkerFence::default() }
+    }
+
+    /// The leader epoch in the metadata.
+    pub(crate) fn epoch(&self) -> LeaderEpoch {
+        LeaderEpoch(self.life.cast_signed())
+    }
+
+    pub(crate) fn admits(&mut self, attempt: &MarkerAttempt) -> bool {
+        self.fence.advance_to(attempt);
+        self.fence.admits(attempt, self.epoch())
     }
 
     pub(crate) fn end_offset(&self) -> Offset {

@@ -13,10 +13,12 @@ mod coordinator;
 mod group;
 mod invariants;
 mod leader;
+mod marker_sender;
 mod producer;
 mod world;
 
 use producer::run;
+use world::World;
 
 /// The protocol of transactions that a producer knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,10 +34,21 @@ const SEEDS: u64 = 30;
 
 #[test]
 fn a_new_producers_transactions_are_whole() {
-    (0..SEEDS).for_each(|seed| run(seed, Level::New));
+    (0..SEEDS).for_each(|seed| run(World::new(seed, Level::New)));
 }
 
 #[test]
 fn an_old_producers_transactions_are_whole() {
-    (0..SEEDS).for_each(|seed| run(seed, Level::Old));
+    (0..SEEDS).for_each(|seed| run(World::new(seed, Level::Old)));
+}
+
+/// Shows that the simulation has the late markers from which the fence protects.
+#[test]
+#[should_panic(expected = "has ended another transaction")]
+fn without_the_fence_a_late_marker_ends_the_next_transaction() {
+    for seed in 0..SEEDS {
+        let mut world = World::new(seed, Level::Old);
+        world.has_marker_fence = false;
+        run(world);
+    }
 }

@@ -1,16 +1,16 @@
 //! A producer that behaves as Kafka's do, and the check of what it has left behind.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use klamm_coordinator::transaction::{ClientConnection, Producer, TransactionRequest};
+use klamm_coordinator::transaction::{ClientConnection, Producer, ProducerClient, TransactionRequest};
 use klamm_protocol::ErrorCode;
 
 use super::Level;
 use super::coordinator::ID;
 use super::leader::Write;
-use super::world::{Message, Reply, World};
+use super::world::{Message, PARTITIONS, Reply, World};
 
-const PARTITIONS: usize = 2;
 const TRANSACTIONS: u64 = 25;
 const TIMEOUT_MS: i32 = 2_000;
 /// How long a producer waits after CONCURRENT_TRANSACTIONS.
@@ -37,8 +37,8 @@ struct Client {
 
 /// Runs a producer under faults, then lets everything come to rest, and checks that each transaction is visible as a
 /// whole or not at all.
-pub(crate) fn run(seed: u64, level: Level) {
-    let world = World::new(seed, level, i32::try_from(PARTITIONS).unwrap());
+pub(crate) fn run(world: World) {
+    let (seed, level) = (world.seed, world.level);
     let none = Producer { id: klamm_types::ProducerId::NONE, epoch: -1 };
     let mut client = Client { world, level, producer: none, sequences: [0; PARTITIONS] };
     client.init(None);
@@ -80,6 +80,10 @@ impl Client {
                 timeout_ms: TIMEOUT_MS,
                 expected,
                 fresh: None,
+                client: Some(Arc::new(ProducerClient {
+                    id: ID.to_owned(),
+                    address: "192.0.2.1:1".to_owned(),
+                })),
             };
             match self.world.call(|call, _| Message::ToCoordinator(call, request(expected))) {
                 Reply::Producer(Ok(producer)) => {

@@ -6,13 +6,16 @@ use klamm_coordinator::RequestId;
 use klamm_coordinator::transaction::{PendingMarkers, Producer, TransactionRequest, TransactionResponse};
 use klamm_log::TransactionGuard;
 use klamm_protocol::ErrorCode;
+use klamm_types::BrokerId;
 
 use super::Level;
 use super::chance::Chance;
 use super::coordinator::{Coordinator, ID};
 use super::invariants::{Invariants, Step};
 use super::leader::{Leader, Write};
+use super::marker_sender::{MarkerRequest, MarkerSenders};
 
+pub(crate) const PARTITIONS: usize = 2;
 /// How often the coordinator looks for missing markers.
 const MARKER_INTERVAL: i64 = 25;
 /// How long a producer waits for a response before it asks again over a new connection.
@@ -37,8 +40,9 @@ pub(crate) enum Message {
     /// The leader asks the coordinator before the first write.
     Enrol(Call, usize, Question),
     Enrolled(Call, usize, Question, ErrorCode),
-    Marker(usize, PendingMarkers, i32),
-    Marked(usize, PendingMarkers),
+    /// With the coordinator epoch, and with its request unless it bumps the producer's epoch.
+    Marker(usize, PendingMarkers, i32, Option<MarkerRequest>),
+    Marked(usize, PendingMarkers, Option<MarkerRequest>),
     Response(Call, Reply),
     LookForMarkers,
 }
@@ -70,12 +74,15 @@ pub(crate) struct World {
     /// The connection over which the producer sends now.
     pub(crate) connection: u64,
     pub(crate) is_healed: bool,
-    level: Level,
+    pub(crate) has_marker_fence: bool,
+    pub(crate) seed: u64,
+    pub(crate) level: Level,
+    senders: MarkerSenders,
     invariants: Invariants,
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, level: Level, partitions: i32) -> Self {
+    pub(crate) fn new(seed: u64, level: Level) -> Self {
         let mut world = Self {
             now: 0,
             chance: Chance(seed),
@@ -84,7 +91,7 @@ impl World {
             } else {
                 Coordinator::starting_at(32_760)
             },
-            leaders: (0..partitions).map(Leader::new).collect(),
+            leaders: (0..).take(PARTITIONS).map(Leader::new).collect(),
             network: BTreeMap::new(),
             sent: 0,
             calls: 0,
@@ -92,7 +99,10 @@ impl World {
             asked: 0,
             connection: 0,
             is_healed: false,
+            has_marker_fence: true,
+            seed,
             level,
+            senders: MarkerSenders::default(),
             invariants: Invariants::new(seed, level),
         };
         world.arrive_in(MARKER_INTERVAL, Message::LookForMarkers);
@@ -204,10 +214,18 @@ impl World {
                 self.append(call, at, (write, Some(guard)));
             }
             Message::Enrolled(call, _, _, code) => self.send(Message::Response(call, Reply::Code(code))),
-            Message::Marker(at, pending, epoch) => self.mark(at, pending, epoch),
-            Message::Marked(at, PendingMarkers { id, producer, started, .. }) => {
+            Message::Marker(at, pending, epoch, request) => self.mark(at, pending, epoch, request),
+            Message::Marked(at, pending, Some(request)) => {
+                if self.senders.on_response(at, request, self.leaders[at].epoch()) {
+                    // The sender may repeat its report.
+                    self.send(Message::Marked(at, pending.clone(), None));
+                    self.deliver(Message::Marked(at, pending, None));
+                }
+            }
+            Message::Marked(at, PendingMarkers { id, producer, started, load_id, .. }, None) => {
                 let partitions = BTreeSet::from([self.leaders[at].at.clone()]);
-                let report = TransactionRequest::MarkersWritten { id, producer, started, partitions };
+                let report =
+                    TransactionRequest::MarkersWritten { id, producer, started, load_id, partitions };
                 self.ask(None, report);
             }
             // The producer waits for another response by now.
@@ -225,8 +243,17 @@ impl World {
         self.send(Message::Response(call, Reply::Code(code)));
     }
 
-    fn mark(&mut self, at: usize, pending: PendingMarkers, coordinator_epoch: i32) {
+    fn mark(
+        &mut self,
+        at: usize,
+        pending: PendingMarkers,
+        coordinator_epoch: i32,
+        request: Option<MarkerRequest>,
+    ) {
         let leader = &mut self.leaders[at];
+        if request.is_some_and(|request| self.has_marker_fence && !leader.admits(&request.attempt)) {
+            return;
+        }
         let (end, open) = (leader.end_offset(), leader.open_producers());
         let is_done = leader.mark(&pending, coordinator_epoch);
         if leader.end_offset() > end {
@@ -236,7 +263,7 @@ impl World {
             self.invariants.on_transaction_ended(&pending, &self.coordinator.pending());
         }
         if is_done {
-            self.send_copies(Message::Marked(at, pending));
+            self.send_copies(Message::Marked(at, pending, request));
         }
     }
 
@@ -244,10 +271,9 @@ impl World {
         self.asked += 1;
         let id = RequestId(self.asked);
         self.origins.extend(origin.map(|origin| (id, origin)));
-        let before = self.coordinator.value();
-        self.coordinator.ask(self.now, id, request.clone());
+        let before = self.coordinator.ask(self.now, id, request.clone());
         let (response, after) = (self.coordinator.response(id), self.coordinator.value());
-        let (before, after) = (before.as_deref(), after.as_deref());
+        let (before, after) = (before.as_ref(), after.as_deref());
         self.invariants.on_request(&Step { request: &request, response, before, after });
         self.send_responses();
     }
@@ -300,17 +326,22 @@ impl World {
         for pending in self.coordinator.pending() {
             for at in 0..self.leaders.len() {
                 if pending.partitions.contains(&self.leaders[at].at) {
-                    let message = Message::Marker(at, pending.clone(), self.coordinator.epoch);
-                    // Only the epoch separates a late marker from the next transaction's. Without a new epoch, the
-                    // coordinator relies on its marker arriving before the call's deadline, or never.
-                    if self.level == Level::New || self.coordinator.has_aborted() {
-                        self.send_copies(message);
-                    } else {
-                        self.arrive_in(0, message);
-                    }
+                    self.send_marker(at, pending.clone());
                 }
             }
         }
         self.arrive_in(MARKER_INTERVAL, Message::LookForMarkers);
+    }
+
+    fn send_marker(&mut self, at: usize, pending: PendingMarkers) {
+        let epoch = self.coordinator.epoch;
+        if pending.bumps_epoch {
+            return self.send_copies(Message::Marker(at, pending, epoch, None));
+        }
+        // The network does not double a request between brokers: copies come from the sender's retries.
+        let request = self.senders.next_request(self.now, BrokerId(epoch), at, self.leaders[at].epoch());
+        if request.is_some() {
+            self.send(Message::Marker(at, pending, epoch, request));
+        }
     }
 }

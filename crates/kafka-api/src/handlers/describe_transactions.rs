@@ -47,7 +47,7 @@ impl Handler for DescribeTransactionsHandler {
 }
 
 fn state(transactional_id: String, found: Result<TransactionResponse, ErrorCode>) -> TransactionState {
-    let refused = |code: ErrorCode| TransactionState {
+    let rejected = |code: ErrorCode| TransactionState {
         error_code: code.code(),
         transactional_id: transactional_id.clone(),
         ..TransactionState::default()
@@ -64,10 +64,12 @@ fn state(transactional_id: String, found: Result<TransactionResponse, ErrorCode>
                 .into_iter()
                 .map(|(topic, partitions)| TopicData { topic, partitions })
                 .collect(),
+            client_id: found.client.as_ref().map(|client| client.id.clone()).unwrap_or_default(),
+            client_address: found.client.as_ref().map(|client| client.address.clone()).unwrap_or_default(),
             transactional_id,
         },
-        Ok(TransactionResponse::Described(None)) => refused(ErrorCode::TransactionalIdNotFound),
-        Ok(_) => refused(ErrorCode::UnknownServerError),
-        Err(code) => refused(code),
+        Ok(TransactionResponse::Described(None)) => rejected(ErrorCode::TransactionalIdNotFound),
+        Ok(_) => rejected(ErrorCode::UnknownServerError),
+        Err(code) => rejected(code),
     }
 }

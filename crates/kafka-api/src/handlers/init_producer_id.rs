@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use klamm_broker::producer_ids::ProducerIds;
 use klamm_broker::transactions::TransactionApi;
-use klamm_coordinator::transaction::TransactionRequest;
+use klamm_coordinator::transaction::{ProducerClient, TransactionRequest};
 use klamm_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::ProducerId;
@@ -23,8 +23,8 @@ use crate::transaction_apis::{fenced_code, producer};
 const FENCED_SINCE: i16 = 4;
 /// How long a producer waits until this broker gets more ids from the controller.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(5);
-/// How much of a client's names is logged.
-const LOGGED_CHARS_MAX: usize = 200;
+/// How much of a client's names is logged and stored.
+const NAME_CHARS_MAX: usize = 200;
 
 pub trait ProducerIdSource: Send + Sync + fmt::Debug + 'static {
     /// Returns an unused producer id; `None` if none is left and the controller does not respond.
@@ -62,17 +62,20 @@ impl InitProducerIdHandler {
         let (timeout_ms, given) =
             (request.transaction_timeout_ms, producer(request.producer_id, request.producer_epoch));
         PendingResponse::later(async move {
+            let client_id = shortened(context.client_id.as_deref().unwrap_or_default());
+            let client = Arc::new(ProducerClient { id: client_id, address: context.peer.to_string() });
             let init = |fresh| TransactionRequest::InitProducerId {
                 id: id.as_str().into(),
                 timeout_ms,
                 expected: (given.id.0 >= 0).then_some(given),
                 fresh,
+                client: Some(Arc::clone(&client)),
             };
             let outcome = with_fresh_id(&transactions, &ids, &id, init).await;
             if let Ok(producer) = outcome
                 && given.id.0 < 0
             {
-                log_instance(&context, &id, producer.id);
+                log_instance(&client, &id, producer.id);
             }
             Response::Message(match outcome {
                 Ok(producer) => InitProducerIdResponse {
@@ -80,7 +83,7 @@ impl InitProducerIdHandler {
                     producer_epoch: producer.epoch,
                     ..InitProducerIdResponse::default()
                 },
-                Err(code) => refusal(fenced_code(code, context.version >= FENCED_SINCE)),
+                Err(code) => error_response(fenced_code(code, context.version >= FENCED_SINCE)),
             })
         })
     }
@@ -98,7 +101,7 @@ impl Handler for InitProducerIdHandler {
         mut request: InitProducerIdRequest,
     ) -> PendingResponse<InitProducerIdResponse> {
         if let Err(code) = check(&request) {
-            return PendingResponse::ready(Response::Message(refusal(code)));
+            return PendingResponse::ready(Response::Message(error_response(code)));
         }
         if let Some(id) = request.transactional_id.take() {
             return self.coordinate(context, id, &request);
@@ -111,18 +114,21 @@ impl Handler for InitProducerIdHandler {
                     producer_epoch: 0,
                     ..InitProducerIdResponse::default()
                 },
-                None => refusal(ErrorCode::CoordinatorLoadInProgress),
+                None => error_response(ErrorCode::CoordinatorLoadInProgress),
             })
         })
     }
 }
 
-/// No API reports the address of a transactional producer, so it is logged for operators.
-fn log_instance(context: &RequestContext, id: &str, producer: ProducerId) {
-    let shortened = |text: &str| text.chars().take(LOGGED_CHARS_MAX).collect::<String>();
+fn shortened(name: &str) -> String {
+    name.chars().take(NAME_CHARS_MAX).collect()
+}
+
+/// The coordinator knows only the newest instance of a producer, so the log has the earlier ones.
+fn log_instance(client: &ProducerClient, id: &str, producer: ProducerId) {
     tracing::info!(
         transactional_id = ?shortened(id), producer_id = producer.0,
-        client_id = ?shortened(context.client_id.as_deref().unwrap_or_default()), client_address = %context.peer,
+        client_id = ?client.id, client_address = %client.address,
         "transactional producer started"
     );
 }
@@ -139,7 +145,7 @@ fn check(request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
     }
 }
 
-fn refusal(code: ErrorCode) -> InitProducerIdResponse {
+fn error_response(code: ErrorCode) -> InitProducerIdResponse {
     InitProducerIdResponse {
         error_code: code as i16,
         producer_id: -1,
@@ -197,7 +203,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_has_no_coordinator_or_no_sense_is_refused() {
+    async fn what_has_no_coordinator_or_no_sense_is_rejected() {
         let handler = InitProducerIdHandler::new(
             Arc::new(Counting(AtomicI64::new(0))),
             Arc::new(crate::test_transactions::NoTransactions),

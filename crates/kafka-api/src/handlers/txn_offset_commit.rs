@@ -56,7 +56,7 @@ impl Handler for TxnOffsetCommitHandler {
     ) -> PendingResponse<TxnOffsetCommitResponse> {
         let parts = self.parts.clone();
         let image = parts.cluster.metadata.image();
-        let refused = name_topics(&image, context.version, &mut request.topics);
+        let rejected = name_topics(&image, context.version, &mut request.topics);
         let outline: Outline = request
             .topics
             .iter()
@@ -66,7 +66,7 @@ impl Handler for TxnOffsetCommitHandler {
             })
             .collect();
         request.topics.iter_mut().for_each(|topic| {
-            topic.partitions.retain(|one| !refused.contains_key(&(topic.name.clone(), one.partition_index)));
+            topic.partitions.retain(|one| !rejected.contains_key(&(topic.name.clone(), one.partition_index)));
         });
         request.topics.retain(|topic| !topic.partitions.is_empty());
         PendingResponse::later(async move {
@@ -75,14 +75,14 @@ impl Handler for TxnOffsetCommitHandler {
             } else {
                 commit(&parts, &context, request).await
             };
-            Response::Message(respond(outline, &refused, &codes))
+            Response::Message(respond(outline, &rejected, &codes))
         })
     }
 }
 
 /// Sets the name and id of every topic. Returns the error codes of partitions that do not exist.
 fn name_topics(image: &MetadataImage, version: i16, topics: &mut [TxnOffsetCommitRequestTopic]) -> Codes {
-    let mut refused = Codes::new();
+    let mut rejected = Codes::new();
     for topic in topics {
         let (known, code) = if version >= IDS_SINCE {
             (image.topics.topic(TopicId::from(topic.topic_id)), ErrorCode::UnknownTopicId)
@@ -99,11 +99,11 @@ fn name_topics(image: &MetadataImage, version: i16, topics: &mut [TxnOffsetCommi
                 known.is_some_and(|known| known.partition(PartitionId(partition.partition_index)).is_some());
             if !exists {
                 let code = if known.is_some() { ErrorCode::UnknownTopicOrPartition } else { code };
-                refused.insert((topic.name.clone(), partition.partition_index), code);
+                rejected.insert((topic.name.clone(), partition.partition_index), code);
             }
         }
     }
-    refused
+    rejected
 }
 
 /// Adds the group's partition to the transaction or verifies that it was added, then commits the offsets.
@@ -154,9 +154,9 @@ async fn commit(
     Ok(codes.collect())
 }
 
-fn respond(outline: Outline, refused: &Codes, codes: &Result<Codes, ErrorCode>) -> TxnOffsetCommitResponse {
+fn respond(outline: Outline, rejected: &Codes, codes: &Result<Codes, ErrorCode>) -> TxnOffsetCommitResponse {
     let code = |at: &(String, i32)| {
-        let known = refused.get(at).copied();
+        let known = rejected.get(at).copied();
         known.unwrap_or_else(|| match codes {
             Ok(codes) => codes.get(at).copied().unwrap_or(ErrorCode::UnknownServerError),
             Err(code) => *code,

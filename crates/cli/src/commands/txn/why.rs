@@ -1,7 +1,7 @@
 //! `klamm txn why`.
 //!
-//! The Kafka protocol reports neither the client id nor the address of a producer, so its transactional id stands
-//! for the client.
+//! The client id and the address of a producer come from tagged fields that only Klamm sends. Without them, the
+//! transactional id alone names the client.
 
 use std::io::{self, Write};
 
@@ -10,7 +10,7 @@ use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 use serde::Serialize;
 
 use crate::clock::{now, shown};
-use crate::commands::config::resource::refused;
+use crate::commands::config::resource::rejected;
 use crate::commands::group::duration;
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, json};
@@ -60,6 +60,9 @@ struct OpenRow {
     producer_id: i64,
     producer_epoch: i32,
     transactional_id: Option<String>,
+    /// Unknown for a hanging transaction, whose transactional id may have another instance by now.
+    client_id: Option<String>,
+    client_address: Option<String>,
     /// Unknown for a hanging transaction.
     start_timestamp_ms: Option<i64>,
     last_timestamp_ms: i64,
@@ -91,8 +94,11 @@ impl OpenRow {
             Some(same) if same.state.starts_with("Prepare") => (Status::Completing, same.started),
             _ => (Status::Hanging, None),
         };
+        let owner = same.filter(|_| status != Status::Hanging);
         Self {
             status,
+            client_id: owner.and_then(|owner| owner.client_id.clone()),
+            client_address: owner.and_then(|owner| owner.client_address.clone()),
             first_offset: first.0,
             producer_id: open.producer.0,
             producer_epoch: open.producer.1,
@@ -101,6 +107,15 @@ impl OpenRow {
             last_timestamp_ms: open.last_write.0,
             producer: open.clone(),
         }
+    }
+
+    /// All that is known about the client; `None` if no coordinator knows the producer.
+    fn client(&self) -> Option<String> {
+        let mut parts = vec![format!("transactional.id={}", self.transactional_id.as_ref()?)];
+        // A client chooses its id, which must not control the terminal.
+        parts.extend(self.client_id.iter().map(|id| format!("client.id={}", id.escape_debug())));
+        parts.extend(self.client_address.iter().map(|address| format!("from {address}")));
+        Some(parts.join(", "))
     }
 
     fn advice(&self, at: &TopicPartition) -> String {
@@ -128,7 +143,7 @@ pub(super) async fn run(args: &WhyArgs, stdout: &mut impl Write) -> Result<Exit,
     let queries = [(at.clone(), OffsetSpec::Latest)];
     let mut high_watermark = None;
     for (_, found) in admin.cluster().offsets(&queries, Isolation::ReadUncommitted).await {
-        let found = found.map_err(|error| refused(&format!("partition {at}"), error))?;
+        let found = found.map_err(|error| rejected(&format!("partition {at}"), error))?;
         high_watermark = found.offset.map(|offset| offset.0);
     }
     let transaction = oldest_transaction(&admin, at).await?;
@@ -194,8 +209,8 @@ fn print(at: &TopicPartition, row: &WhyRow<'_>, out: &mut impl Write) -> io::Res
     let hidden = row.high_watermark.map_or(0, |end| end.saturating_sub(stable).max(0));
     writeln!(out, "{at}: committed records are read up to offset {stable}; {hidden} offsets wait")?;
     writeln!(out, "  producer    {}, epoch {}", open.producer_id, open.producer_epoch)?;
-    if let Some(id) = &open.transactional_id {
-        writeln!(out, "  client      transactional.id={id}")?;
+    if let Some(client) = open.client() {
+        writeln!(out, "  client      {client}")?;
     }
     if let Some(started) = open.start_timestamp_ms {
         writeln!(out, "  open since  {}", time(started))?;
@@ -208,23 +223,44 @@ fn print(at: &TopicPartition, row: &WhyRow<'_>, out: &mut impl Write) -> io::Res
 mod tests {
     use super::*;
 
-    #[test]
-    fn abort_is_advised_only_if_its_marker_reaches_the_partition() {
-        let at = partition("orders-0").unwrap();
+    fn row(known: Option<TransactionDescription>) -> OpenRow {
         let open = PartitionProducer {
             producer: (7, 0),
             open_since: Some(Offset(5)),
             last_write: Timestamp(20),
             coordinator_epoch: 0,
         };
-        let known = |state: &str, place| TransactionDescription {
+        OpenRow::new(&partition("orders-0").unwrap(), Offset(5), &open, known)
+    }
+
+    fn known(state: &str, place: &str) -> TransactionDescription {
+        TransactionDescription {
             id: "billing".to_owned(),
             state: state.to_owned(),
             producer: (7, 0),
             timeout_ms: 60_000,
             started: Some(Timestamp(10)),
             partitions: [partition(place).unwrap()].into(),
-        };
+            client_id: Some("app\n1".to_owned()),
+            client_address: Some("192.0.2.1:40000".to_owned()),
+        }
+    }
+
+    #[test]
+    fn the_client_is_named_as_far_as_it_is_known() {
+        let client = |known| row(known).client();
+        let open = known("Ongoing", "orders-0");
+        let all = r"transactional.id=billing, client.id=app\n1, from 192.0.2.1:40000";
+        assert_eq!(client(Some(open.clone())).unwrap(), all);
+        let of_kafka = TransactionDescription { client_id: None, client_address: None, ..open };
+        assert_eq!(client(Some(of_kafka)).unwrap(), "transactional.id=billing");
+        assert_eq!(client(Some(known("Empty", "orders-1"))).unwrap(), "transactional.id=billing");
+        assert_eq!(client(None), None);
+    }
+
+    #[test]
+    fn abort_is_advised_only_if_its_marker_reaches_the_partition() {
+        let at = partition("orders-0").unwrap();
         let hanging = "klamm txn abort --hanging orders-0";
         for (known, started, advice) in [
             (Some(known("Ongoing", "orders-0")), Some(10), "klamm txn abort billing"),
@@ -233,7 +269,7 @@ mod tests {
             (Some(known("CompleteCommit", "orders-0")), None, hanging),
             (None, None, hanging),
         ] {
-            let row = OpenRow::new(&at, Offset(5), &open, known);
+            let row = row(known);
             assert_eq!(row.start_timestamp_ms, started);
             assert!(row.advice(&at).contains(advice), "{}", row.advice(&at));
         }

@@ -14,55 +14,55 @@ use crate::{Context, RequestId};
 /// How long an add waits at most. A partition without a leader may keep a transaction from completing for longer.
 pub(super) const WAIT_MS_MAX: i64 = 1_000;
 /// The most waiting adds of one producer. Each leader that it writes to sends its own.
-const PARKED_MAX: usize = 1_000;
+const DEFERRED_MAX: usize = 1_000;
 
 /// A request without a response yet.
 #[derive(Clone, Debug)]
-pub(super) struct ParkedAdd {
+pub(super) struct DeferredAdd {
     pub(super) request_id: RequestId,
     pub(super) addition: Addition,
 }
 
 impl TransactionShard {
     /// Lets an add wait until the transaction is complete.
-    pub(super) fn park(
+    pub(super) fn defer(
         &mut self,
         context: &Context,
         effects: &mut TransactionEffects,
         id: &TransactionalId,
-        add: ParkedAdd,
+        add: DeferredAdd,
     ) {
-        let mut parked = self.take_parked(id);
-        if parked.len() >= PARKED_MAX {
-            let refused = TransactionResponse::Done(ErrorCode::ConcurrentTransactions);
-            effects.responses.push((add.request_id, refused));
+        let mut deferred = self.take_deferred(id);
+        if deferred.len() >= DEFERRED_MAX {
+            let rejected = TransactionResponse::Done(ErrorCode::ConcurrentTransactions);
+            effects.responses.push((add.request_id, rejected));
         } else {
-            parked.push(add);
+            deferred.push(add);
         }
-        if parked.len() == 1 {
-            self.set_timer(TimerKey::Parked(id.clone()), context.now.plus_millis(WAIT_MS_MAX));
+        if deferred.len() == 1 {
+            self.set_timer(TimerKey::Deferred(id.clone()), context.now.plus_millis(WAIT_MS_MAX));
         }
-        self.set_parked(id, parked);
+        self.set_deferred(id, deferred);
     }
 
     /// The transaction is complete: handles the adds that waited for it, in the order of their arrival.
-    pub(super) fn resume_parked(
+    pub(super) fn resume_deferred(
         &mut self,
         context: &Context,
         effects: &mut TransactionEffects,
         id: &TransactionalId,
     ) {
-        self.cancel_timer(&TimerKey::Parked(id.clone()));
-        for ParkedAdd { request_id, addition } in self.take_parked(id) {
+        self.cancel_timer(&TimerKey::Deferred(id.clone()));
+        for DeferredAdd { request_id, addition } in self.take_deferred(id) {
             let code = self.add_partitions(context, effects, id, addition);
             effects.responses.push((request_id, TransactionResponse::Done(code)));
         }
     }
 
     /// The transaction takes too long.
-    pub(super) fn refuse_parked(&mut self, effects: &mut TransactionEffects, id: &TransactionalId) {
-        let refused = TransactionResponse::Done(ErrorCode::ConcurrentTransactions);
-        let parked = self.take_parked(id).into_iter();
-        effects.responses.extend(parked.map(|add| (add.request_id, refused.clone())));
+    pub(super) fn reject_deferred(&mut self, effects: &mut TransactionEffects, id: &TransactionalId) {
+        let rejected = TransactionResponse::Done(ErrorCode::ConcurrentTransactions);
+        let deferred = self.take_deferred(id).into_iter();
+        effects.responses.extend(deferred.map(|add| (add.request_id, rejected.clone())));
     }
 }
