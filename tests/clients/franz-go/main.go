@@ -446,6 +446,10 @@ func (d *driver) keepCopying(work keepCopyingWork) error {
 		return err
 	}
 	defer session.Close()
+	target, err := d.observe(running, work.Target)
+	if err != nil {
+		return err
+	}
 	for transaction := 0; running.Err() == nil; transaction++ {
 		fetched := session.PollRecords(running, work.Batch)
 		fetched.EachError(func(topic string, partition int32, err error) {
@@ -472,6 +476,9 @@ func (d *driver) keepCopying(work keepCopyingWork) error {
 		isCommit := failure == nil && transaction%7 != 1
 		if !isCommit {
 			time.Sleep(abortedOpen)
+		}
+		if err := target.report(d, name); err != nil {
+			return err
 		}
 		committed, err := session.End(context.Background(), kgo.TransactionEndTry(isCommit))
 		if err != nil {

@@ -1,5 +1,6 @@
 """librdkafka, through confluent-kafka."""
 
+import itertools
 import os
 import sys
 import threading
@@ -155,8 +156,19 @@ class Client:
             # for ever: https://github.com/confluentinc/librdkafka/issues/5511.
             "metadata.recovery.strategy": "none",
         })
+        # Reads the job's own output, so that its transactions depend on each other.
+        observer = Consumer({
+            **self.settings, "group.id": "unused", "isolation.level": "read_committed", "enable.auto.commit": False,
+            "reconnect.backoff.max.ms": 500,
+        })
+        observer.assign([TopicPartition(work["target"], number, OFFSET_END) for number in range(work["partitions"])])
         retried(producer.init_transactions)
         batch = []
+
+        def report_reads():
+            read = (message for message in observer.consume(100_000, 0) if not message.error())
+            runs = itertools.groupby((message.partition(), message.key().decode()) for message in read)
+            emit({"transaction": name, "reads": [{"partition": number, "key": key} for (number, key), _ in runs]})
 
         def revoked(_, partitions):
             # Another instance reads them now, or this one will read them again from the committed offset.
@@ -173,17 +185,19 @@ class Client:
                 continue
             name = f"{work['instance']}.{transaction}"
             transaction += 1
-            committed = self.copy_batch(work, (producer, consumer), f"{name}/{len(batch)}", batch, transaction % 7 != 0)
+            clients = (producer, consumer, report_reads)
+            committed = self.copy_batch(work, clients, f"{name}/{len(batch)}", batch, transaction % 7 != 0)
             emit({"transaction": name, "committed": committed})
             if not committed:
                 rewind(consumer, batch)
             batch.clear()
+        observer.close()
         consumer.close()
 
     @staticmethod
     def copy_batch(work, clients, key, batch, commits):
         """Whether the transaction was committed. An error that no abort mends ends the program."""
-        producer, consumer = clients
+        producer, consumer, report_reads = clients
         try:
             producer.begin_transaction()
             ends = {}
@@ -192,6 +206,7 @@ class Client:
                 ends[message.partition()] = message.offset() + 1
             offsets = [TopicPartition(work["source"], partition, end) for partition, end in ends.items()]
             retried(producer.send_offsets_to_transaction, offsets, consumer.consumer_group_metadata())
+            report_reads()
             if commits:
                 retried(producer.commit_transaction)
                 return True

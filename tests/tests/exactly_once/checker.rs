@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use super::dependencies::{self, Reads};
+
 /// The most findings that are quoted.
 const FINDINGS_MAX: usize = 10;
 
@@ -27,6 +29,8 @@ pub(crate) struct Evidence {
     pub(crate) outcomes: BTreeMap<String, bool>,
     /// The offsets that the job's group has committed.
     pub(crate) offsets: BTreeMap<i32, i64>,
+    /// What the transactions have read from the target.
+    pub(crate) reads: Reads,
 }
 
 #[derive(Default, Debug)]
@@ -34,6 +38,8 @@ pub(crate) struct CheckResult {
     /// The first few; empty for a correct copy.
     pub(crate) findings: Vec<String>,
     pub(crate) finding_count: usize,
+    /// How many of the findings are about what transactions have read.
+    pub(crate) read_finding_count: usize,
 }
 
 impl CheckResult {
@@ -45,8 +51,8 @@ impl CheckResult {
     }
 }
 
-/// Checks that each input is in the target exactly once and in order, that transactions are whole, and that the outcomes
-/// are those that were reported to the instances.
+/// Checks that each input is in the target exactly once and in order, that transactions are whole, that the outcomes
+/// are those that were reported to the instances, and that transactions have read only what was committed before.
 pub(crate) fn check(evidence: &Evidence) -> CheckResult {
     let mut result = CheckResult::default();
     for (partition, source) in &evidence.source {
@@ -108,11 +114,16 @@ fn check_transactions(result: &mut CheckResult, evidence: &Evidence) {
             result.find(format!("{name} was committed and is not visible"));
         }
     }
+    for finding in dependencies::findings(&evidence.reads, &visible.into_keys().collect()) {
+        result.read_finding_count += 1;
+        result.find(finding);
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::dependencies::tests::history;
 
     /// Two partitions with two inputs each, copied by two transactions.
     fn good() -> Evidence {
@@ -126,6 +137,7 @@ mod tests {
             ]),
             outcomes: BTreeMap::from([("a.0".to_owned(), true), ("a.1".to_owned(), false)]),
             offsets: BTreeMap::from([(0, 2), (1, 2)]),
+            reads: history(&[("a.2", 0, "a.0")]),
         }
     }
 
@@ -164,5 +176,9 @@ mod tests {
         assert!(behind.contains("the group is at 1"), "{behind}");
         let foreign = findings(|evidence| evidence.target.get_mut(&0).unwrap()[0].value = vec![9]);
         assert!(foreign.contains("does not have"), "{foreign}");
+        let cycle = findings(|evidence| evidence.reads.extend(history(&[("a.0", 1, "a.2")])));
+        assert!(cycle.contains("G1c"), "{cycle}");
+        let own = findings(|evidence| evidence.reads = history(&[("a.2", 1, "a.2")]));
+        assert!(own.contains("a.2 read its own write"), "{own}");
     }
 }

@@ -19,6 +19,8 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
 use super::PATIENCE;
+use super::copy_job::PARTITIONS;
+use super::dependencies::{Read, Reads};
 
 /// How soon the others take over the partitions of an instance that has gone.
 pub(crate) const SESSION: Duration = Duration::from_secs(3);
@@ -71,11 +73,14 @@ impl Copier {
     }
 }
 
-/// The result of a transaction, as reported to its instance.
+/// A line of an instance's output.
 #[derive(Deserialize)]
-struct Outcome {
-    transaction: String,
-    committed: bool,
+#[serde(untagged)]
+enum Report {
+    /// What a transaction has read from the target before its end.
+    Reads { transaction: String, reads: Vec<Read> },
+    /// The result of a transaction, as reported to its instance.
+    Outcome { transaction: String, committed: bool },
 }
 
 /// The outcomes of all transactions of a job.
@@ -90,6 +95,7 @@ pub(crate) struct Job {
     /// Where logs go.
     pub(crate) directory: PathBuf,
     pub(crate) outcomes: Outcomes,
+    pub(crate) reads: Arc<Mutex<Reads>>,
 }
 
 impl Job {
@@ -168,7 +174,7 @@ fn spawn(job: &Job, number: usize, life: usize) -> (Child, JoinHandle<()>) {
     let work = json!({
         "source": job.source, "target": job.target(), "group": job.group(), "batch": BATCH,
         "transactional_id": format!("{}-{number}", job.target()), "instance": format!("{number}-{life}"),
-        "session_ms": SESSION.as_millis(), "transaction_ms": TRANSACTION.as_millis(),
+        "session_ms": SESSION.as_millis(), "transaction_ms": TRANSACTION.as_millis(), "partitions": PARTITIONS,
     });
     let file = job.directory.join(format!("{}-{number}-{life}.jsonl", job.copier.name()));
     write(&file, &work.to_string());
@@ -178,12 +184,17 @@ fn spawn(job: &Job, number: usize, life: usize) -> (Child, JoinHandle<()>) {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).kill_on_drop(true);
     let mut child = command.spawn().unwrap();
     let (output, outcomes) = (child.stdout.take().unwrap(), Arc::clone(&job.outcomes));
+    let all_reads = Arc::clone(&job.reads);
     let reader = tokio::spawn(async move {
         let mut lines = BufReader::new(output).lines();
         while let Ok(Some(line)) = lines.next_line().await {
             // The last line of a killed process may be cut.
-            if let Ok(Outcome { transaction, committed }) = serde_json::from_str(&line) {
-                outcomes.lock().insert(transaction, committed);
+            match serde_json::from_str(&line) {
+                Ok(Report::Reads { transaction, reads }) => drop(all_reads.lock().insert(transaction, reads)),
+                Ok(Report::Outcome { transaction, committed }) => {
+                    _ = outcomes.lock().insert(transaction, committed);
+                }
+                Err(_) => {}
             }
         }
     });

@@ -20,7 +20,7 @@ use super::copier::{Copier, Instance, Job};
 use super::{PATIENCE, bootstrap, create, three};
 
 const SOURCE: &str = "orders";
-const PARTITIONS: i32 = 6;
+pub(super) const PARTITIONS: i32 = 6;
 const INSTANCES: usize = 3;
 /// Between two records of a partition.
 const WRITE_PAUSE: Duration = Duration::from_millis(20);
@@ -91,6 +91,7 @@ async fn the_checker_sees_records_of_aborted_transactions() {
     let results = run(&spec, [franz_go], Vec::new()).await;
     let findings: String = results.iter().map(|(_, result)| result.findings.join("\n")).collect();
     assert!(findings.contains("was copied 2 times"), "{findings}");
+    assert!(results.iter().all(|(_, result)| result.read_finding_count > 0), "{results:#?}");
 }
 
 fn assert_kept(results: &[(&'static str, CheckResult)]) {
@@ -158,6 +159,7 @@ async fn run(
             source: SOURCE.to_owned(),
             directory: cluster.path().to_owned(),
             outcomes: Default::default(),
+            reads: Default::default(),
         };
         create(&cluster, &[&job.target()], PARTITIONS, spec.nodes).await;
         let instances = (0..INSTANCES).map(|number| Instance::start(&job, number)).collect();
@@ -312,7 +314,10 @@ impl Campaign {
             let outcomes = std::mem::take(&mut *job.outcomes.lock());
             let (name, count) = (job.copier.name(), outcomes.len());
             println!("{name}: {count} transactions, {} committed records", read.len());
-            let mut evidence = Evidence { source: source.clone(), target: copies(read), outcomes, offsets };
+            let reads = std::mem::take(&mut *job.reads.lock());
+            assert!(reads.values().any(|all| !all.is_empty()), "{name}: no transaction has read the target");
+            let mut evidence =
+                Evidence { source: source.clone(), target: copies(read), outcomes, offsets, reads };
             results.push((name, check(&evidence)));
             evidence.target = copies(followed);
             results.push((name, check(&evidence)));

@@ -8,6 +8,7 @@ mod committed;
 mod connect;
 mod copier;
 mod copy_job;
+mod dependencies;
 mod kafka_files;
 mod kafka_tools;
 mod timeout;

@@ -37,7 +37,21 @@ async fn a_transaction_is_overdue_until_its_partition_has_a_leader_again() {
     until_overdue(&cluster, 0).await;
 }
 
-#[ignore = "a measurement"]
+#[tokio::test(flavor = "multi_thread")]
+async fn the_client_of_a_transaction_is_known_to_the_next_coordinator() {
+    let mut cluster = Cluster::start(&three()).await.unwrap();
+    create(&cluster, &[TOPIC], 1, 3).await;
+    let admin = cluster.admin();
+    begin(&admin, &init_producer(admin.cluster(), ID, 900_000).await).await;
+    let before = admin.describe_transaction(ID).await.unwrap();
+    assert!(before.client_id.is_some() && before.client_address.is_some(), "{before:?}");
+    let coordinator = admin.list_transactions().await.unwrap()[0].coordinator;
+    cluster.node(u16::try_from(coordinator.0).unwrap()).kill().unwrap();
+    until_state(&admin, ID, "Ongoing").await;
+    assert_eq!(admin.describe_transaction(ID).await.unwrap(), before);
+}
+
+#[ignore = "a measurement, for an idle machine"]
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_are_aborted_soon_after_their_time_out() {
     let cluster = Cluster::start(&three()).await.unwrap();
@@ -48,7 +62,9 @@ async fn transactions_are_aborted_soon_after_their_time_out() {
         let due = Instant::now() + Duration::from_millis(timeout_ms.unsigned_abs().into());
         begin(&admin, &producer).await;
         until_state(&admin, ID, "CompleteAbort").await;
-        delays.add(due.elapsed());
+        let delay = due.elapsed();
+        assert!(delay < Duration::from_secs(1), "aborted {delay:?} after a time-out of {timeout_ms} ms");
+        delays.add(delay);
     }
     println!("time from the time-out of a transaction until its abort is complete: {delays}");
 }
