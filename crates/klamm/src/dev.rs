@@ -4,6 +4,7 @@
 //! holds the other end of the nodes' standard input. A node stops in order when that is closed, so the nodes always
 //! end with this process, even if it crashes.
 
+mod error;
 mod layout;
 mod node;
 mod ports;
@@ -11,7 +12,6 @@ mod saved;
 mod suggestions;
 
 use std::io::{self, Write};
-use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -20,48 +20,18 @@ use klamm_node::StopReason;
 
 use crate::args::DevArgs;
 use crate::{console, probe};
-use layout::{Layout, LayoutError};
+pub(crate) use error::DevError;
+use layout::Layout;
 use node::{Ended, RunningNode};
 
-/// How often the nodes are looked at.
+/// How often the nodes are polled.
 const TICK: Duration = Duration::from_millis(50);
-/// A node that is killed comes back after so long: time enough to see what the others do without it.
+/// A killed node is restarted after this time, which is long enough to watch the others take over.
 const REVIVE_AFTER: Duration = Duration::from_secs(5);
 /// How long nodes may take to become ready before this prints repeatedly what they wait for.
 const PATIENCE: Duration = Duration::from_secs(15);
 /// How long nodes may take to stop before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
-
-/// Why there is no cluster.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DevError {
-    /// The directory or the ports.
-    #[error(transparent)]
-    Layout(#[from] LayoutError),
-    /// A process cannot be started.
-    #[error("node {node} cannot be started: {source}")]
-    Start { node: u16, source: io::Error },
-    /// A node ended before the cluster was ready.
-    #[error("node {node} ended before it was ready ({status}); the end of {}:\n{end}", log.display())]
-    Ended {
-        node: u16,
-        /// How its process ended.
-        status: String,
-        log: PathBuf,
-        /// The last lines of it.
-        end: String,
-    },
-    /// Signals cannot be caught, or standard output cannot be written.
-    #[error("{0}")]
-    System(#[from] io::Error),
-}
-
-impl DevError {
-    /// Whether the command line must change.
-    pub(crate) fn is_configuration(&self) -> bool {
-        matches!(self, Self::Layout(LayoutError::Settings { .. } | LayoutError::OwnSetting { .. }))
-    }
-}
 
 /// Runs the cluster until the user stops it.
 ///

@@ -2,11 +2,8 @@
 
 use std::ops::Deref;
 
-use klamm_types::{LeaderEpoch, Offset, Timestamp};
-
 use crate::error::BatchError;
 use crate::header::{ATTRIBUTES_AT, BatchHeader, HEADER_LEN};
-use crate::patched::PatchedHeader;
 
 /// A complete batch in a slice. Cheap to copy; dereferences to its [`BatchHeader`].
 ///
@@ -19,6 +16,11 @@ pub struct RecordBatch<'a> {
 }
 
 impl<'a> RecordBatch<'a> {
+    /// `bytes` must be the whole batch that `header` was parsed from.
+    pub(crate) fn from_parts(header: BatchHeader, bytes: &'a [u8]) -> Self {
+        Self { header, bytes }
+    }
+
     /// Reads the batch at the start of `bytes`; what follows it is ignored.
     ///
     /// # Errors
@@ -110,64 +112,3 @@ impl<'a> Iterator for Batches<'a> {
 }
 
 impl std::iter::FusedIterator for Batches<'_> {}
-
-/// One batch that is patched in place, as a leader does before it appends it.
-#[derive(Debug)]
-pub struct RecordBatchMut<'a> {
-    patched: PatchedHeader,
-    bytes: &'a mut [u8],
-}
-
-impl<'a> RecordBatchMut<'a> {
-    /// Takes the batch at the start of `bytes`; the bytes after it are ignored.
-    ///
-    /// # Errors
-    /// As for [`RecordBatch::parse`].
-    pub fn parse(bytes: &'a mut [u8]) -> Result<Self, BatchError> {
-        let batch = RecordBatch::parse(bytes)?;
-        let (patched, size) = (PatchedHeader::of(&batch), batch.size());
-        let have = bytes.len();
-        match bytes.get_mut(..size) {
-            Some(bytes) => Ok(Self { patched, bytes }),
-            None => Err(BatchError::Truncated { have, need: size }),
-        }
-    }
-
-    /// The header as patched so far.
-    #[must_use]
-    pub fn header(&self) -> &BatchHeader {
-        self.patched.header()
-    }
-
-    /// The batch as patched so far.
-    #[must_use]
-    pub fn as_batch(&self) -> RecordBatch<'_> {
-        RecordBatch { header: *self.header(), bytes: self.bytes }
-    }
-
-    /// [`PatchedHeader::assign`].
-    ///
-    /// # Errors
-    /// As there.
-    pub fn assign(&mut self, base_offset: Offset, leader_epoch: LeaderEpoch) -> Result<(), BatchError> {
-        self.patched.assign(base_offset, leader_epoch)?;
-        self.put_header();
-        Ok(())
-    }
-
-    /// [`PatchedHeader::set_append_time`].
-    pub fn set_append_time(&mut self, now: Timestamp) {
-        self.patched.set_append_time(now);
-        self.put_header();
-    }
-
-    /// [`PatchedHeader::set_max_timestamp`].
-    pub fn set_max_timestamp(&mut self, max_timestamp: Timestamp) {
-        self.patched.set_max_timestamp(max_timestamp);
-        self.put_header();
-    }
-
-    fn put_header(&mut self) {
-        self.bytes[..HEADER_LEN].copy_from_slice(self.patched.bytes());
-    }
-}

@@ -3,9 +3,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::BatchError;
-use crate::header::Attributes;
-
 /// How the records of a batch are compressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Codec {
@@ -83,27 +80,6 @@ impl Codec {
     }
 }
 
-impl Attributes {
-    /// How the records are compressed.
-    ///
-    /// # Errors
-    /// [`BatchError::UnknownCodec`] for the numbers 5, 6 and 7.
-    pub fn compression(self) -> Result<Codec, BatchError> {
-        match self.0 & Self::CODEC_MASK {
-            0 => Ok(Codec::None),
-            1 => Ok(Codec::Gzip),
-            2 => Ok(Codec::Snappy),
-            3 => Ok(Codec::Lz4),
-            4 => Ok(Codec::Zstd),
-            codec => Err(BatchError::UnknownCodec { codec: codec as u8 }),
-        }
-    }
-
-    pub(crate) fn with_codec(self, codec: Codec) -> Self {
-        Self(self.0 & !Self::CODEC_MASK | codec.bits())
-    }
-}
-
 impl Compression {
     /// No compression.
     pub const NONE: Self = Self { codec: Codec::None, level: 0 };
@@ -161,6 +137,8 @@ impl FromStr for Codec {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::BatchError;
+    use crate::header::Attributes;
 
     #[test]
     fn levels_are_those_of_kafka() {

@@ -9,39 +9,10 @@ use std::io::{ErrorKind, Read};
 use flate2::bufread::MultiGzDecoder;
 
 use crate::compression::Codec;
+use crate::error::CodecError;
 
 /// Size in bytes of the pieces that gzip and zstd are decompressed in.
 const PIECE_LEN: usize = 32 << 10;
-
-/// Why compressed records cannot be decompressed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CodecError {
-    /// The bytes are not of the codec's format, or a checksum of that format is wrong, or they use a feature of it
-    /// that Kafka's clients do not read: linked LZ4 blocks, dictionaries, a zstd window above 128 MiB.
-    #[error("{codec} data is corrupt at byte {position}")]
-    Corrupt {
-        codec: Codec,
-        /// The position of the decoder in the compressed bytes. The error is in the block or frame there.
-        position: usize,
-    },
-    /// The bytes end before the end of the stream.
-    #[error("{codec} data is truncated")]
-    Truncated { codec: Codec },
-    /// Bytes follow the end that the format has marked. (gzip and zstd data may consist of several frames.)
-    #[error("{codec} data is followed by {count} stray bytes")]
-    Trailing {
-        codec: Codec,
-        /// How many bytes follow.
-        count: usize,
-    },
-    /// More comes out than allowed.
-    #[error("{codec} data decompresses to more than {limit} bytes")]
-    OutputLimit {
-        codec: Codec,
-        /// The limit in bytes.
-        limit: u64,
-    },
-}
 
 /// Memory that one decompression leaves to the next: tables and buffers that are costly to set up.
 ///

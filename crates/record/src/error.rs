@@ -2,8 +2,7 @@
 
 use klamm_types::Offset;
 
-use crate::decompress::CodecError;
-use crate::scan::Fault;
+use crate::compression::Codec;
 
 /// Why bytes are not a valid batch. Reading the same bytes again never helps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -11,7 +10,7 @@ pub enum BatchError {
     /// The slice ends within the batch.
     #[error("record batch is truncated: {have} bytes of {need}")]
     Truncated {
-        /// Bytes there are.
+        /// The bytes that are present.
         have: usize,
         /// Bytes the batch needs, as far as is known: [`HEADER_LEN`](crate::HEADER_LEN), or the whole batch.
         need: usize,
@@ -147,4 +146,53 @@ pub enum RecordError {
         /// The timestamp delta field.
         timestamp_delta: i64,
     },
+}
+
+/// Why compressed records cannot be decompressed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CodecError {
+    /// The bytes are not of the codec's format, or a checksum of that format is wrong, or they use a feature of it
+    /// that Kafka's clients do not read: linked LZ4 blocks, dictionaries, a zstd window above 128 MiB.
+    #[error("{codec} data is corrupt at byte {position}")]
+    Corrupt {
+        codec: Codec,
+        /// The position of the decoder in the compressed bytes. The error is in the block or frame there.
+        position: usize,
+    },
+    /// The bytes end before the end of the stream.
+    #[error("{codec} data is truncated")]
+    Truncated { codec: Codec },
+    /// Bytes follow the end that the format has marked. (gzip and zstd data may consist of several frames.)
+    #[error("{codec} data is followed by {count} stray bytes")]
+    Trailing {
+        codec: Codec,
+        /// How many bytes follow.
+        count: usize,
+    },
+    /// The output exceeds the limit.
+    #[error("{codec} data decompresses to more than {limit} bytes")]
+    OutputLimit {
+        codec: Codec,
+        /// The limit in bytes.
+        limit: u64,
+    },
+}
+
+/// Why a scan cannot continue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    Record(RecordError),
+    Codec(CodecError),
+}
+
+impl From<RecordError> for Fault {
+    fn from(error: RecordError) -> Self {
+        Self::Record(error)
+    }
+}
+
+impl From<CodecError> for Fault {
+    fn from(error: CodecError) -> Self {
+        Self::Codec(error)
+    }
 }

@@ -11,13 +11,13 @@ use crate::builder::{self, BuildError};
 use crate::compress::Compressor;
 use crate::compression::{Codec, Compression};
 use crate::decompress::{CodecMemory, Decompressor};
-use crate::error::{BatchError, RecordError};
+use crate::error::{BatchError, Fault, RecordError};
 use crate::header::{
     ATTRIBUTES_AT, Attributes, BASE_SEQUENCE_AT, BASE_TIMESTAMP_AT, BatchHeader, HEADER_LEN,
     MAX_TIMESTAMP_AT, PRODUCER_EPOCH_AT, PRODUCER_ID_AT, RECORD_COUNT_AT, TimestampType,
 };
 use crate::recompress::RecompressError;
-use crate::scan::{self, Fault, Limited, Source, Stream};
+use crate::scan::{self, Limited, Source, Stream};
 use crate::varint::{put_varlong, varlong_len};
 
 /// Records are collected up to this size, then compressed.

@@ -2,6 +2,7 @@
 
 use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
+use crate::compression::Codec;
 use crate::error::BatchError;
 
 /// Length in bytes of the header of a batch, the [`LOG_OVERHEAD`] included.
@@ -53,6 +54,25 @@ impl Attributes {
     pub(crate) const CONTROL: i16 = 0x20;
     pub(crate) const DELETE_HORIZON: i16 = 0x40;
     pub(crate) const UNUSED_MASK: i16 = !0x7f;
+
+    /// How the records are compressed.
+    ///
+    /// # Errors
+    /// [`BatchError::UnknownCodec`] for the numbers 5, 6 and 7.
+    pub fn compression(self) -> Result<Codec, BatchError> {
+        match self.0 & Self::CODEC_MASK {
+            0 => Ok(Codec::None),
+            1 => Ok(Codec::Gzip),
+            2 => Ok(Codec::Snappy),
+            3 => Ok(Codec::Lz4),
+            4 => Ok(Codec::Zstd),
+            codec => Err(BatchError::UnknownCodec { codec: codec as u8 }),
+        }
+    }
+
+    pub(crate) fn with_codec(self, codec: Codec) -> Self {
+        Self(self.0 & !Self::CODEC_MASK | codec.bits())
+    }
 
     /// Whether timestamps are from the producer or the broker.
     #[must_use]

@@ -39,16 +39,16 @@ mod scan;
 mod validate;
 mod varint;
 
-pub use batch::{Batches, RecordBatch, RecordBatchMut};
+pub use batch::{Batches, RecordBatch};
 pub use builder::{BatchBuilder, BuildError, NewRecord};
 pub use compress::{CompressError, Compressor};
 pub use compression::{Codec, Compression, CompressionError};
 pub use control::{ControlError, ControlRecord, EndTxnMarker, TransactionResult};
-pub use decompress::{CodecError, CodecMemory, Decompressor};
-pub use error::{BatchError, RecordError};
+pub use decompress::{CodecMemory, Decompressor};
+pub use error::{BatchError, CodecError, RecordError};
 pub use filter::{BatchFilter, RecordOutline, RecordVisitor, empty_batch};
 pub use header::{Attributes, BatchHeader, HEADER_LEN, LOG_OVERHEAD, TimestampType};
-pub use patched::PatchedHeader;
+pub use patched::{PatchedHeader, RecordBatchMut};
 pub use recompress::{RecompressError, recompress};
 pub use record::{Headers, Record, Records};
 pub use validate::{

@@ -90,3 +90,64 @@ impl PatchedHeader {
         self.bytes[at..at + N].copy_from_slice(&field);
     }
 }
+
+/// One batch that is patched in place, as a leader does before it appends it.
+#[derive(Debug)]
+pub struct RecordBatchMut<'a> {
+    patched: PatchedHeader,
+    bytes: &'a mut [u8],
+}
+
+impl<'a> RecordBatchMut<'a> {
+    /// Takes the batch at the start of `bytes`; the bytes after it are ignored.
+    ///
+    /// # Errors
+    /// As for [`RecordBatch::parse`].
+    pub fn parse(bytes: &'a mut [u8]) -> Result<Self, BatchError> {
+        let batch = RecordBatch::parse(bytes)?;
+        let (patched, size) = (PatchedHeader::of(&batch), batch.size());
+        let have = bytes.len();
+        match bytes.get_mut(..size) {
+            Some(bytes) => Ok(Self { patched, bytes }),
+            None => Err(BatchError::Truncated { have, need: size }),
+        }
+    }
+
+    /// The header as patched so far.
+    #[must_use]
+    pub fn header(&self) -> &BatchHeader {
+        self.patched.header()
+    }
+
+    /// The batch as patched so far.
+    #[must_use]
+    pub fn as_batch(&self) -> RecordBatch<'_> {
+        RecordBatch::from_parts(*self.header(), self.bytes)
+    }
+
+    /// [`PatchedHeader::assign`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn assign(&mut self, base_offset: Offset, leader_epoch: LeaderEpoch) -> Result<(), BatchError> {
+        self.patched.assign(base_offset, leader_epoch)?;
+        self.put_header();
+        Ok(())
+    }
+
+    /// [`PatchedHeader::set_append_time`].
+    pub fn set_append_time(&mut self, now: Timestamp) {
+        self.patched.set_append_time(now);
+        self.put_header();
+    }
+
+    /// [`PatchedHeader::set_max_timestamp`].
+    pub fn set_max_timestamp(&mut self, max_timestamp: Timestamp) {
+        self.patched.set_max_timestamp(max_timestamp);
+        self.put_header();
+    }
+
+    fn put_header(&mut self) {
+        self.bytes[..HEADER_LEN].copy_from_slice(self.patched.bytes());
+    }
+}

@@ -4,8 +4,8 @@ use crate::batch::RecordBatch;
 use crate::builder::{self, BuildError};
 use crate::compress::{CompressError, Compressor};
 use crate::compression::Compression;
-use crate::decompress::{CodecError, Decompressor};
-use crate::error::BatchError;
+use crate::decompress::Decompressor;
+use crate::error::{BatchError, CodecError};
 use crate::header::{ATTRIBUTES_AT, HEADER_LEN};
 
 /// Why a batch cannot be given another codec.

@@ -5,9 +5,9 @@ use klamm_types::{Offset, Timestamp};
 use crate::batch::RecordBatch;
 use crate::compression::Codec;
 use crate::decompress::Decompressor;
-use crate::error::{BatchError, RecordError};
+use crate::error::{BatchError, Fault, RecordError};
 use crate::header::{BatchHeader, TimestampType};
-use crate::scan::{self, Fault, Limited, Source, Stream};
+use crate::scan::{self, Limited, Source, Stream};
 
 /// One record, borrowed from its batch or from the piece of it that was decompressed last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

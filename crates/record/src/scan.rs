@@ -8,28 +8,9 @@
 
 mod quick;
 
-use crate::decompress::{CodecError, CodecMemory, Decompressor};
-use crate::error::RecordError;
+use crate::decompress::{CodecMemory, Decompressor};
+use crate::error::{Fault, RecordError};
 use crate::varint::{self, Decoded, VARLONG_LEN_MAX};
-
-/// Why a scan cannot continue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
-    Record(RecordError),
-    Codec(CodecError),
-}
-
-impl From<RecordError> for Fault {
-    fn from(error: RecordError) -> Self {
-        Self::Record(error)
-    }
-}
-
-impl From<CodecError> for Fault {
-    fn from(error: CodecError) -> Self {
-        Self::Codec(error)
-    }
-}
 
 /// Bytes to read, of which a part is available.
 pub(crate) trait Source {

@@ -4,8 +4,8 @@ use klamm_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use crate::batch::RecordBatch;
 use crate::compression::Codec;
-use crate::decompress::{CodecError, CodecMemory, Decompressor};
-use crate::error::{BatchError, RecordError};
+use crate::decompress::{CodecMemory, Decompressor};
+use crate::error::{BatchError, CodecError, RecordError};
 use crate::header::{Attributes, BatchHeader, MAGIC_AT, TimestampType};
 use crate::scan::{self, Shape, Source, Stream};
 
@@ -155,7 +155,7 @@ impl ValidationError {
     #[must_use]
     pub fn error_code(&self) -> ErrorCode {
         match self {
-            Self::Batch(error) => batch_refusal(error),
+            Self::Batch(error) => error_code_of(error),
             Self::NestedBatch => ErrorCode::CorruptMessage,
             Self::AppendTimeFromClient | Self::Timestamp { .. } => ErrorCode::InvalidTimestamp,
             Self::Empty
@@ -193,7 +193,7 @@ impl ValidationError {
     }
 }
 
-fn batch_refusal(error: &BatchError) -> ErrorCode {
+fn error_code_of(error: &BatchError) -> ErrorCode {
     match error {
         BatchError::Truncated { .. }
         | BatchError::Length { .. }

@@ -2,11 +2,12 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use klamm_node::{CheckedSettings, Sources};
 
+use super::error::{LayoutError, failed};
 use super::ports::Ports;
 use super::saved::Saved;
 use crate::args::DevArgs;
@@ -27,43 +28,6 @@ const OWN_SETTINGS: [&str; 10] = [
     "klamm.console.listener",
 ];
 
-/// Why the directory or the ports of the cluster cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum LayoutError {
-    /// A file or directory.
-    #[error("cannot {verb} {}: {source}", path.display())]
-    File { verb: &'static str, path: PathBuf, source: io::Error },
-    /// The directory has a cluster of another size.
-    #[error("{dir} has a cluster of {has} nodes; leave --brokers out, or give another --data directory", dir = dir.display())]
-    OtherSize {
-        dir: PathBuf,
-        /// Its nodes.
-        has: u16,
-    },
-    /// The file of the cluster cannot be understood.
-    #[error("{path} does not say {what}; remove {dir} to start with a new cluster", path = path.display(), dir = dir.display())]
-    Damaged { path: PathBuf, what: String, dir: PathBuf },
-    /// Nodes find each other by these ports, which the cluster has written down.
-    #[error(
-        "port {port} of node {node} is in use, perhaps by another run of this cluster; stop that, or give another --data directory"
-    )]
-    PortTaken { node: u16, port: u16 },
-    /// A node could not start with its settings, or would put its records elsewhere.
-    #[error("{problem}")]
-    Settings {
-        /// The errors, one line each.
-        problem: String,
-    },
-    /// A setting that this program gives each node.
-    #[error(
-        "--set {name}: `klamm dev` gives each node its own; `klamm server` starts single nodes with any settings"
-    )]
-    OwnSetting { name: String },
-    /// No free ports.
-    #[error("no free port can be found: {0}")]
-    NoPort(#[source] io::Error),
-}
-
 #[derive(Clone, Debug)]
 pub(super) struct NodePlan {
     pub(super) id: u16,
@@ -83,10 +47,6 @@ pub(super) struct Layout {
     first_port: u16,
     /// For all nodes, as `name=value`.
     more_settings: Vec<String>,
-}
-
-pub(super) fn failed(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> LayoutError {
-    move |source| LayoutError::File { verb, path: path.to_owned(), source }
 }
 
 impl Layout {
@@ -122,7 +82,12 @@ impl Layout {
         for (id, (controller_port, admin_port)) in (1..).zip(places) {
             client_port = ports.free_from(client_port)?;
             let node_dir = layout.dir.join(format!("node-{id}"));
-            fs::create_dir_all(&node_dir).map_err(failed("make", &node_dir))?;
+            // The settings may contain passwords.
+            fs::DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(&node_dir)
+                .map_err(failed("make", &node_dir))?;
             layout.nodes.push(NodePlan {
                 id,
                 client_port,
@@ -270,16 +235,16 @@ mod tests {
         let layout = Layout::plan(&args(dir.path(), Some(1), 28_200)).unwrap();
         let port = layout.nodes[0].controller_port;
         let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
-        let refused = Layout::plan(&args(dir.path(), None, 28_200)).unwrap_err();
-        assert!(matches!(refused, LayoutError::PortTaken { node: 1, .. }), "{refused}");
+        let rejected = Layout::plan(&args(dir.path(), None, 28_200)).unwrap_err();
+        assert!(matches!(rejected, LayoutError::PortTaken { node: 1, .. }), "{rejected}");
     }
 
     #[test]
     fn a_damaged_file_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(CLUSTER_FILE), "cluster.id=x\ncontroller.ports=1,a\n").unwrap();
-        let refused = Layout::plan(&args(dir.path(), None, 28_200)).unwrap_err();
-        assert!(matches!(refused, LayoutError::Damaged { .. }), "{refused}");
+        let rejected = Layout::plan(&args(dir.path(), None, 28_200)).unwrap_err();
+        assert!(matches!(rejected, LayoutError::Damaged { .. }), "{rejected}");
     }
 
     #[test]
@@ -309,9 +274,9 @@ mod tests {
             Layout::plan(&args(&data, Some(1), 28_500)).unwrap_or_else(|error| panic!("{name}: {error}"));
         }
         for name in ["a,b", "a, b"] {
-            let refused = Layout::plan(&args(&dir.path().join(name), Some(1), 28_500)).unwrap_err();
-            assert!(matches!(&refused, LayoutError::Settings { .. }), "{refused}");
-            assert!(refused.to_string().contains("give another --data"), "{refused}");
+            let rejected = Layout::plan(&args(&dir.path().join(name), Some(1), 28_500)).unwrap_err();
+            assert!(matches!(&rejected, LayoutError::Settings { .. }), "{rejected}");
+            assert!(rejected.to_string().contains("give another --data"), "{rejected}");
         }
     }
 

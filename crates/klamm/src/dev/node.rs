@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
-use super::DevError;
+use super::error::DevError;
 use super::layout::NodePlan;
 
 /// How much of a log is shown when its node fails, in bytes.

@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 
-use super::layout::LayoutError;
+use super::error::LayoutError;
 
 /// Finds free ports. They remain reserved until all are chosen.
 #[derive(Default)]

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use super::layout::{LayoutError, failed};
+use super::error::{LayoutError, failed};
 use super::ports::Ports;
 
 /// The file in the cluster's directory that is kept between runs.

@@ -109,7 +109,7 @@ impl<'a> Decoder<'a> {
             buffer.resize(block_room.min(room), 0);
         }
         let Some(output) = buffer.get_mut(..block_room.min(room)) else { return Err(Fault::OutputLimit) };
-        // Too small an output is the fault of the limit only if the limit has made it small.
+        // If the output does not fit, the block is corrupt, unless the output limit has shortened the buffer.
         let too_long = if room < block_room { Fault::OutputLimit } else { Fault::Corrupt(position) };
         match lz4_flex::block::decompress_into(block, output) {
             Ok(len) => {

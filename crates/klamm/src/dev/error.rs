@@ -1,0 +1,72 @@
+//! Errors of `klamm dev`.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Why the cluster cannot run.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DevError {
+    #[error(transparent)]
+    Layout(#[from] LayoutError),
+    #[error("node {node} cannot be started: {source}")]
+    Start { node: u16, source: io::Error },
+    /// A node ended before the cluster was ready.
+    #[error("node {node} ended before it was ready ({status}); the end of {}:\n{end}", log.display())]
+    Ended {
+        node: u16,
+        /// How its process ended.
+        status: String,
+        log: PathBuf,
+        /// The last lines of the log.
+        end: String,
+    },
+    /// Signals cannot be caught, or standard output cannot be written.
+    #[error("{0}")]
+    System(#[from] io::Error),
+}
+
+impl DevError {
+    /// Whether the cause is an invalid option or setting.
+    pub(crate) fn is_configuration(&self) -> bool {
+        matches!(self, Self::Layout(LayoutError::Settings { .. } | LayoutError::OwnSetting { .. }))
+    }
+}
+
+/// Why the directory or the ports of the cluster cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LayoutError {
+    #[error("cannot {verb} {}: {source}", path.display())]
+    File { verb: &'static str, path: PathBuf, source: io::Error },
+    /// The directory has a cluster of another size.
+    #[error("{dir} has a cluster of {has} nodes; leave --brokers out, or give another --data directory", dir = dir.display())]
+    OtherSize {
+        dir: PathBuf,
+        /// The number of nodes.
+        has: u16,
+    },
+    /// The file that describes the cluster cannot be parsed.
+    #[error("{path} does not say {what}; remove {dir} to start with a new cluster", path = path.display(), dir = dir.display())]
+    Damaged { path: PathBuf, what: String, dir: PathBuf },
+    /// A saved port is in use. It cannot change, because the other nodes connect to it.
+    #[error(
+        "port {port} of node {node} is in use, perhaps by another run of this cluster; stop that, or give another --data directory"
+    )]
+    PortTaken { node: u16, port: u16 },
+    /// A node could not start with its settings, or would put its records elsewhere.
+    #[error("{problem}")]
+    Settings {
+        /// The errors, one line each.
+        problem: String,
+    },
+    /// `--set` names a setting that differs from node to node.
+    #[error(
+        "--set {name}: `klamm dev` gives each node its own; `klamm server` starts single nodes with any settings"
+    )]
+    OwnSetting { name: String },
+    #[error("no free port can be found: {0}")]
+    NoPort(#[source] io::Error),
+}
+
+pub(super) fn failed(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> LayoutError {
+    move |source| LayoutError::File { verb, path: path.to_owned(), source }
+}
