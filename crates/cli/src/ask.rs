@@ -7,7 +7,7 @@ use crate::exit::Failure;
 /// Lets a command continue without asking for confirmation.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct ConfirmArgs {
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
 }
@@ -21,14 +21,14 @@ impl ConfirmArgs {
         if self.yes {
             return Ok(());
         }
-        let refuse = |message: &str| Failure::Usage { message: message.to_owned(), hint };
+        let reject = |message: &str| Failure::Usage { message: message.to_owned(), hint };
         if !io::stdin().is_terminal() {
-            return Err(refuse("this needs a confirmation, and there is no terminal"));
+            return Err(reject("this needs a confirmation, and there is no terminal"));
         }
         // A prompt that cannot be shown is answered with no.
         let _ = write!(io::stderr(), "{question} [y/N] ");
         let mut answer = String::new();
         io::stdin().lock().read_line(&mut answer)?;
-        if matches!(answer.trim(), "y" | "Y" | "yes") { Ok(()) } else { Err(refuse("nothing was changed")) }
+        if matches!(answer.trim(), "y" | "Y" | "yes") { Ok(()) } else { Err(reject("nothing was changed")) }
     }
 }

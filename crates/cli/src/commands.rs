@@ -26,13 +26,13 @@ pub enum AdminCommand {
     /// Create, change and delete topics, and send and read their records.
     #[command(subcommand)]
     Topic(topic::TopicCommand),
-    /// Look at groups and how far they are behind; reset and delete their offsets.
+    /// Show groups and their lag; reset and delete their offsets.
     #[command(subcommand)]
     Group(group::GroupCommand),
-    /// Look at transactions, and abort them.
+    /// Show and abort transactions.
     #[command(subcommand)]
     Txn(txn::TxnCommand),
-    /// Look at partitions, move them, and have their leaders elected.
+    /// List and reassign partitions, and elect their leaders.
     #[command(subcommand)]
     Partition(partition::PartitionCommand),
     /// Look up offsets, also by time.
@@ -44,22 +44,22 @@ pub enum AdminCommand {
     /// List and change the users that log in with a password.
     #[command(subcommand)]
     User(user::UserCommand),
-    /// List and change who may do what.
+    /// List and change access control lists (ACLs).
     #[command(subcommand)]
     Acl(acl::AclCommand),
     /// List and change the quotas of users, client ids and addresses.
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
-    /// Look at the health of the cluster, at its brokers and its metadata quorum; drain a broker.
+    /// Show the cluster's health, brokers and metadata quorum; drain a broker.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Give clusters names, so that no command needs --bootstrap-server.
+    /// Save clusters under names, so that commands do not need --bootstrap-server.
     #[command(subcommand)]
     Context(context::ContextCommand),
-    /// Measure a cluster of Klamm or of any other Kafka: throughput and latency.
+    /// Measure the throughput and latency of Klamm or any other Kafka cluster.
     #[command(subcommand)]
     Perf(perf::PerfCommand),
-    /// Look at the files of a log, without a broker.
+    /// Inspect the files of a log, without a broker.
     #[command(subcommand)]
     Log(log::LogCommand),
 }

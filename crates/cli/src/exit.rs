@@ -178,7 +178,7 @@ impl Failure {
             Self::Output(_) => "check that the output can be written, and that its disk is not full",
             Self::Runtime(_) => "check the limits of this user's processes and files",
             Self::Client(error) => hints::for_client(error),
-            Self::Rejected { subject, error } => hints::for_refusal(subject, error.code),
+            Self::Rejected { subject, error } => hints::for_error_code(subject, error.code),
             Self::Partition { error, .. } => hints::for_client(error),
             Self::NoPlace { .. } => "add a broker, or keep fewer replicas (`klamm partition move`)",
             Self::Line { .. } => "--format, --fields and --separator say what a line is",

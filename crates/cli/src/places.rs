@@ -62,7 +62,7 @@ pub(crate) fn place(text: &str) -> Result<Place, String> {
         Ok(number) if number < 0 => Ok(Place::Last(number.saturating_neg())),
         Ok(number) => Ok(Place::Offset(Offset(number))),
         Err(_) => time(text).map(Place::Time).map_err(|_| {
-            "one of beginning, end, an offset, -N (the last N), or a time as 2026-01-31T12:00:00Z and 15m (ago)".to_owned()
+            "one of beginning, end, an offset, -N (the last N), or a time such as 2026-01-31T12:00:00Z or 15m (ago)".to_owned()
         }),
     }
 }

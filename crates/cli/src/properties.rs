@@ -37,7 +37,7 @@ mod tests {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(b"\xef\xbb\xbfa = b\\u00df\r\n# x\r\nsecurity.protocol: nope\r\n").unwrap();
         assert_eq!(read_file(file.path()).unwrap()[0], ("a".to_owned(), "b\u{df}".to_owned()));
-        let refused = security_of(file.path(), false).unwrap_err().message();
-        assert!(refused.contains("security.protocol is NOPE"), "{refused}");
+        let rejected = security_of(file.path(), false).unwrap_err().message();
+        assert!(rejected.contains("security.protocol is NOPE"), "{rejected}");
     }
 }

@@ -49,7 +49,7 @@ enum LineFormat {
     /// Fields with a separator between them.
     #[default]
     Text,
-    /// An object, with the names that `klamm log dump` has.
+    /// A JSON object with the same field names as `klamm log dump`.
     Json,
 }
 

@@ -19,15 +19,15 @@ use crate::properties;
 /// Which cluster, and how to log in.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ClusterArgs {
-    /// Addresses of brokers, separated by commas; one reachable broker is enough. Default: those of
-    /// KLAMM_BOOTSTRAP_SERVER or of the selected context, else 127.0.0.1:9092.
+    /// Addresses of brokers, separated by commas; one reachable broker is enough. Default: KLAMM_BOOTSTRAP_SERVER or
+    /// the selected context, else 127.0.0.1:9092.
     #[arg(long, visible_alias = "bootstrap", value_name = "HOST:PORT")]
     bootstrap_server: Option<Servers>,
     /// Use the brokers of this context; `klamm context list` shows them.
     #[arg(long, value_name = "NAME", conflicts_with = "bootstrap_server")]
     context: Option<String>,
-    /// A file with the properties of Kafka's clients for TLS and the login: security.protocol, sasl.* and ssl.*. Default:
-    /// that of KLAMM_COMMAND_CONFIG.
+    /// A Kafka client properties file for TLS and authentication: security.protocol, sasl.* and ssl.*. Default:
+    /// KLAMM_COMMAND_CONFIG.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 }
@@ -45,7 +45,7 @@ pub(crate) struct ConnectArgs {
 /// How to print.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct FormatArgs {
-    /// How to print. JSON is one object per line, with stable names.
+    /// The output format. JSON is one object per line, with stable names.
     #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     output: Format,
     /// Short for --output json.

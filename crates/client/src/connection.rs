@@ -74,21 +74,22 @@ impl Connection {
     /// [`ClientError::Connect`] if the broker cannot be reached in time, or the error of the version request.
     pub async fn open(endpoint: Endpoint, options: &ClientOptions) -> Result<Self, ClientError> {
         let deadline = Instant::now() + options.connect_timeout;
-        let refused =
+        let rejected =
             |source: io::Error| ClientError::Connect { endpoint: endpoint.clone(), source: Arc::new(source) };
         let dial = TcpStream::connect((endpoint.host.as_str(), endpoint.port));
         let stream = match timeout_at(deadline, dial).await {
-            Ok(stream) => stream.map_err(refused)?,
-            Err(_) => return Err(refused(io::ErrorKind::TimedOut.into())),
+            Ok(stream) => stream.map_err(rejected)?,
+            Err(_) => return Err(rejected(io::ErrorKind::TimedOut.into())),
         };
-        stream.set_nodelay(true).map_err(refused)?;
+        stream.set_nodelay(true).map_err(rejected)?;
         let queue = match &options.security.tls {
             None => tasks::spawn(stream.into_split(), endpoint.clone(), options),
             Some(config) => {
                 let name = ServerName::try_from(endpoint.host.clone()).map_err(io::Error::other);
-                let handshake = TlsConnector::from(config.clone()).connect(name.map_err(refused)?, stream);
+                let handshake = TlsConnector::from(config.clone()).connect(name.map_err(rejected)?, stream);
                 let stream = timeout_at(deadline, handshake).await;
-                let stream = stream.map_err(|_| refused(io::ErrorKind::TimedOut.into()))?.map_err(refused)?;
+                let stream =
+                    stream.map_err(|_| rejected(io::ErrorKind::TimedOut.into()))?.map_err(rejected)?;
                 tasks::spawn(tokio::io::split(stream), endpoint.clone(), options)
             }
         };
@@ -318,8 +319,8 @@ impl PendingResponse<ApiVersionsResponse> {
         let frame = self.frame().await?;
         // In every version, the response starts with the correlation id and the error code.
         let code = frame.get(4..6).and_then(|bytes| bytes.first_chunk::<2>()).copied();
-        let refused = code.map(i16::from_be_bytes) == Some(ErrorCode::UnsupportedVersion.code());
-        let version = if refused { 0 } else { version };
+        let rejected = code.map(i16::from_be_bytes) == Some(ErrorCode::UnsupportedVersion.code());
+        let version = if rejected { 0 } else { version };
         decode(&frame, api, version).map_err(|source| ClientError::Decode { endpoint, api, source })
     }
 }

@@ -87,8 +87,8 @@ async fn the_newest_common_version_is_used() {
 #[tokio::test]
 async fn an_api_that_is_not_served_is_refused_here() {
     let (connection, _peer) = pair().await;
-    let refused = connection.call(&ListOffsetsRequest::default()).await;
-    assert!(matches!(refused, Err(ClientError::Unsupported { api: ApiKey::ListOffsets, .. })));
+    let rejected = connection.call(&ListOffsetsRequest::default()).await;
+    assert!(matches!(rejected, Err(ClientError::Unsupported { api: ApiKey::ListOffsets, .. })));
 }
 
 #[tokio::test]
@@ -100,11 +100,11 @@ async fn a_broker_that_knows_only_old_versions_is_asked_again() {
         let mut peer = Peer { stream: listener.accept().await.unwrap().0 };
         let (head, _) = peer.read().await;
         assert_eq!(head.version, ApiKey::ApiVersions.versions().max());
-        let mut refusal = served();
-        refusal.error_code = ErrorCode::UnsupportedVersion.code();
-        refusal.api_keys.retain(|row| row.api_key == ApiKey::ApiVersions.code());
-        refusal.api_keys.iter_mut().for_each(|row| row.max_version = 2);
-        peer.answer(&head, 0, &refusal).await;
+        let mut rejection = served();
+        rejection.error_code = ErrorCode::UnsupportedVersion.code();
+        rejection.api_keys.retain(|row| row.api_key == ApiKey::ApiVersions.code());
+        rejection.api_keys.iter_mut().for_each(|row| row.max_version = 2);
+        peer.answer(&head, 0, &rejection).await;
         let (head, _) = peer.read().await;
         assert_eq!(head.version, 2);
         peer.answer(&head, 2, &served()).await;

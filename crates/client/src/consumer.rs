@@ -309,7 +309,7 @@ impl Consumer {
         records: &mut Vec<ConsumedRecord>,
     ) -> Result<(), ClientError> {
         if let Err(error) = ApiError::check(partition.error_code, None) {
-            return self.on_refusal(at, error, partition, answer);
+            return self.on_rejection(at, error, partition, answer);
         }
         // The partition may have been reassigned or removed since the fetch was sent.
         let Some(assigned) = self.partitions.get_mut(at).filter(|p| p.next == Some(from)) else {
@@ -323,7 +323,7 @@ impl Consumer {
         Ok(())
     }
 
-    fn on_refusal(
+    fn on_rejection(
         &mut self,
         at: &TopicPartition,
         error: ApiError,

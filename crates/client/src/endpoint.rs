@@ -92,8 +92,8 @@ mod tests {
     fn addresses_may_name_their_listener() {
         let list = Endpoint::parse_list("PLAINTEXT://a:1,INTERNAL://[::1]:2").unwrap();
         assert_eq!(list.iter().map(Endpoint::to_string).collect::<Vec<_>>(), ["a:1", "[::1]:2"]);
-        let refused = Endpoint::parse_list("SASL_SSL://a:1").unwrap_err();
-        assert!(matches!(refused, EndpointError::Protocol { .. }), "{refused}");
+        let rejected = Endpoint::parse_list("SASL_SSL://a:1").unwrap_err();
+        assert!(matches!(rejected, EndpointError::Protocol { .. }), "{rejected}");
     }
 
     #[test]

@@ -153,7 +153,7 @@ impl ProduceError {
 #[derive(Debug)]
 #[must_use]
 pub struct Delivery {
-    fate: oneshot::Receiver<Result<Delivered, ProduceError>>,
+    outcome: oneshot::Receiver<Result<Delivered, ProduceError>>,
 }
 
 impl Delivery {
@@ -162,7 +162,7 @@ impl Delivery {
     /// # Errors
     /// [`ProduceError`] if the record was not, or may not have been, written.
     pub async fn wait(self) -> Result<Delivered, ProduceError> {
-        self.fate.await.unwrap_or(Err(ProduceError::Closed))
+        self.outcome.await.unwrap_or(Err(ProduceError::Closed))
     }
 }
 
@@ -201,10 +201,10 @@ impl Producer {
         let permits = u32::try_from(size).unwrap_or(u32::MAX);
         let room = Arc::clone(&self.shared.room).acquire_many_owned(permits).await;
         let room = room.map_err(|_| ProduceError::Closed)?;
-        let (done, fate) = oneshot::channel();
+        let (done, outcome) = oneshot::channel();
         let item = Item { record, done, room };
         self.partition_sender(at).send(item).await.map_err(|_| ProduceError::Closed)?;
-        Ok(Delivery { fate })
+        Ok(Delivery { outcome })
     }
 
     fn partition_sender(&self, at: &TopicPartition) -> mpsc::Sender<Item> {

@@ -32,11 +32,11 @@ async fn send(broker: &Broker, options: ProducerOptions, count: u64) -> Vec<Fate
         let record = OwnedRecord::of_value(Timestamp(1), value);
         deliveries.push(producer.send(&partition(), record).await.unwrap());
     }
-    let mut fates = Vec::new();
+    let mut outcomes = Vec::new();
     for delivery in deliveries {
-        fates.push(delivery.wait().await);
+        outcomes.push(delivery.wait().await);
     }
-    fates
+    outcomes
 }
 
 /// The numbers in the log, by ascending offset.
@@ -57,9 +57,9 @@ async fn numbers(broker: &Broker, count: usize) -> Vec<u64> {
 
 async fn all_arrive_in_order(faults: &[Fault]) {
     let broker = Broker::start(faults).await;
-    let fates = send(&broker, small(), 100).await;
-    for (offset, fate) in (0..).zip(&fates) {
-        assert_eq!(fate.as_ref().unwrap().offset, Some(Offset(offset)), "{faults:?}");
+    let outcomes = send(&broker, small(), 100).await;
+    for (offset, outcome) in (0..).zip(&outcomes) {
+        assert_eq!(outcome.as_ref().unwrap().offset, Some(Offset(offset)), "{faults:?}");
     }
     assert_eq!(numbers(&broker, 100).await, (0..100).collect::<Vec<_>>(), "{faults:?}");
     assert!(broker.requests() > faults.len());
@@ -72,10 +72,10 @@ async fn nothing_is_lost_doubled_or_reordered_whatever_passes() {
     all_arrive_in_order(&[HangUpBefore]).await;
     all_arrive_in_order(&[HangUpAfter]).await;
     all_arrive_in_order(&[None, None, HangUpAfter, HangUpBefore, HangUpAfter]).await;
-    all_arrive_in_order(&[Refuse(ErrorCode::NotLeaderOrFollower)]).await;
-    all_arrive_in_order(&[None, Refuse(ErrorCode::NotEnoughReplicas), None, None]).await;
-    all_arrive_in_order(&[WriteAndRefuse(ErrorCode::NotEnoughReplicasAfterAppend)]).await;
-    all_arrive_in_order(&[None, WriteAndRefuse(ErrorCode::RequestTimedOut), HangUpAfter]).await;
+    all_arrive_in_order(&[Reject(ErrorCode::NotLeaderOrFollower)]).await;
+    all_arrive_in_order(&[None, Reject(ErrorCode::NotEnoughReplicas), None, None]).await;
+    all_arrive_in_order(&[WriteAndReject(ErrorCode::NotEnoughReplicasAfterAppend)]).await;
+    all_arrive_in_order(&[None, WriteAndReject(ErrorCode::RequestTimedOut), HangUpAfter]).await;
 }
 
 /// Random plans; each seed is a plan of its own.
@@ -86,8 +86,8 @@ async fn nothing_is_lost_doubled_or_reordered_under_many_faults() {
         Fault::None,
         Fault::HangUpBefore,
         Fault::HangUpAfter,
-        Fault::Refuse(ErrorCode::NotLeaderOrFollower),
-        Fault::WriteAndRefuse(ErrorCode::RequestTimedOut),
+        Fault::Reject(ErrorCode::NotLeaderOrFollower),
+        Fault::WriteAndReject(ErrorCode::RequestTimedOut),
     ];
     for seed in 1..=20_u64 {
         let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -105,29 +105,31 @@ async fn nothing_is_lost_doubled_or_reordered_under_many_faults() {
 
 #[tokio::test]
 async fn a_permanent_error_fails_its_batch_and_says_which_others_may_be_lost() {
-    let broker = Broker::start(&[Fault::None, Fault::Refuse(ErrorCode::MessageTooLarge)]).await;
-    let fates = send(&broker, small(), 100).await;
-    let refused: Vec<_> = fates.iter().filter_map(|fate| fate.as_ref().err()).collect();
-    assert!(refused.iter().any(|error| error.is_definite() && !error.is_retryable()), "{refused:?}");
+    let broker = Broker::start(&[Fault::None, Fault::Reject(ErrorCode::MessageTooLarge)]).await;
+    let outcomes = send(&broker, small(), 100).await;
+    let rejected: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).collect();
+    assert!(rejected.iter().any(|error| error.is_definite() && !error.is_retryable()), "{rejected:?}");
     // Every acknowledged record is at its acknowledged offset, and there are no others.
-    let acknowledged: Vec<_> =
-        (0..).zip(&fates).filter_map(|(number, fate)| Some((number, fate.as_ref().ok()?.offset?))).collect();
+    let acknowledged: Vec<_> = (0..)
+        .zip(&outcomes)
+        .filter_map(|(number, outcome)| Some((number, outcome.as_ref().ok()?.offset?)))
+        .collect();
     let found = numbers(&broker, acknowledged.len()).await;
     for (number, offset) in &acknowledged {
         assert_eq!(found[offset.0 as usize], *number);
     }
     assert_eq!(found.len(), acknowledged.len());
-    assert!(acknowledged.len() + refused.len() == 100 && !acknowledged.is_empty());
-    assert!(fates.last().unwrap().is_ok(), "later records go on under a new producer id");
+    assert!(acknowledged.len() + rejected.len() == 100 && !acknowledged.is_empty());
+    assert!(outcomes.last().unwrap().is_ok(), "later records go on under a new producer id");
 }
 
 #[tokio::test]
 async fn an_expired_delivery_timeout_is_reported_as_such() {
-    let always = [Fault::Refuse(ErrorCode::NotEnoughReplicas); 10_000];
+    let always = [Fault::Reject(ErrorCode::NotEnoughReplicas); 10_000];
     let broker = Broker::start(&always).await;
     let options = ProducerOptions { delivery_timeout: Duration::from_millis(50), ..small() };
-    let fates = send(&broker, options, 1).await;
-    let error = fates[0].as_ref().unwrap_err();
+    let outcomes = send(&broker, options, 1).await;
+    let error = outcomes[0].as_ref().unwrap_err();
     assert!(matches!(error, ProduceError::TimedOut { .. }) && !error.is_definite(), "{error}");
 }
 
@@ -135,8 +137,12 @@ async fn an_expired_delivery_timeout_is_reported_as_such() {
 async fn without_acknowledgements_records_still_arrive() {
     for acks in [Acks::None, Acks::Leader] {
         let broker = Broker::start(&[]).await;
-        let fates = send(&broker, ProducerOptions { acks, ..small() }, 50).await;
-        assert!(fates.iter().all(|fate| fate.as_ref().unwrap().offset.is_some() == (acks == Acks::Leader)));
+        let outcomes = send(&broker, ProducerOptions { acks, ..small() }, 50).await;
+        assert!(
+            outcomes
+                .iter()
+                .all(|outcome| outcome.as_ref().unwrap().offset.is_some() == (acks == Acks::Leader))
+        );
         assert_eq!(numbers(&broker, 50).await.len(), 50);
     }
 }

@@ -24,13 +24,13 @@ pub(crate) enum Command {
     Dev(DevArgs),
     /// Check whether a node on this machine is ready: exit code 0 if it is, 1 if not, 3 if it does not respond.
     Health(HealthArgs),
-    /// Serve the web console of a cluster, of Klamm or Apache Kafka, to browsers on this machine.
+    /// Serve the web console for a Klamm or Apache Kafka cluster to browsers on this machine.
     Console(ConsoleArgs),
     #[command(flatten)]
     Admin(AdminCommand),
     /// Print completions for a shell: klamm completion bash > /etc/bash_completion.d/klamm.
     Completion(CompletionArgs),
-    /// Print the manual page, or write those of all commands into a directory.
+    /// Print the manual page, or write the pages of all commands into a directory.
     Man(ManArgs),
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct CompletionArgs {
 /// The directory for the manual.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ManArgs {
-    /// The directory, as /usr/local/share/man/man1.
+    /// The directory, such as /usr/local/share/man/man1.
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
 }
@@ -56,13 +56,13 @@ pub(crate) struct ServerArgs {
     /// A file in the format of Kafka's server.properties.
     #[arg(value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
-    /// The same, by a name.
+    /// The same file, given as an option.
     #[arg(long, short, value_name = "FILE", conflicts_with = "file")]
     pub(crate) config: Option<PathBuf>,
-    /// The file to use if there is neither another one nor a KAFKA_* variable; for container images.
+    /// The file to use if no other file and no KAFKA_* variable is given; for container images.
     #[arg(long, value_name = "FILE")]
     pub(crate) fallback_config: Option<PathBuf>,
-    /// Only read the settings and say whether a node can start with them.
+    /// Check the settings and exit without starting the node.
     #[arg(long)]
     pub(crate) check: bool,
     /// A setting, as name=value; may be given more than once.
@@ -104,13 +104,13 @@ pub(crate) struct HealthArgs {
 pub(crate) struct ConsoleArgs {
     #[command(flatten)]
     pub(crate) cluster: klamm_cli::ClusterArgs,
-    /// Have people log in, each as a user of the cluster. The cluster then decides what they may see and do.
+    /// Require a login as a user of the cluster. The cluster's ACLs then decide what each user may see and do.
     #[arg(long)]
     pub(crate) login: bool,
-    /// A schema registry, by which keys and values are decoded: http://[USER:PASSWORD@]HOST:PORT.
+    /// A schema registry for decoding keys and values: http://[USER:PASSWORD@]HOST:PORT.
     #[arg(long, value_name = "URL")]
     pub(crate) schema_registry: Option<RegistryAddress>,
-    /// Where to listen.
+    /// The address to listen on.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8080")]
     pub(crate) listen: SocketAddr,
     /// Listen on an address that other machines can reach, without a login: for a container whose port is published on
@@ -122,13 +122,13 @@ pub(crate) struct ConsoleArgs {
 /// A cluster of nodes that are broker and controller at once.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DevArgs {
-    /// How many nodes, from 1 to 9. Default 3, or as many as the data directory has.
+    /// The number of nodes, from 1 to 9. Default 3, or as many as the data directory has.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=9))]
     pub(crate) brokers: Option<u16>,
     /// The directory for the data of all nodes.
     #[arg(long, value_name = "DIR", default_value = "klamm-data")]
     pub(crate) data: PathBuf,
-    /// The port of the first node; the others take those after it. Ports that are in use are skipped.
+    /// The port of the first node; the other nodes use the following ports. Ports that are in use are skipped.
     #[arg(long, value_name = "P", default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..=60_000))]
     pub(crate) port: u16,
     /// A setting for all nodes, as in --set num.partitions=3; may be given more than once.

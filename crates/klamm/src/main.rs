@@ -109,7 +109,7 @@ fn check(sources: &Sources) -> Result<(), NodeError> {
 fn health(args: &HealthArgs) -> ExitCode {
     const USUAL: [&str; 2] = ["127.0.0.1:9190", "[::1]:9190"];
     let addresses = args.admin.as_deref().map_or(USUAL.to_vec(), |address| vec![address]);
-    let mut refused = None;
+    let mut rejected = None;
     for address in addresses {
         match probe::readiness(address) {
             Ok(readiness) => {
@@ -117,10 +117,10 @@ fn health(args: &HealthArgs) -> ExitCode {
                 let _ = writeln!(io::stdout().lock(), "{}", readiness.text);
                 return ExitCode::from(if readiness.is_ready { 0 } else { EXIT_FAILED });
             }
-            Err(error) => refused = refused.or(Some((address, error))),
+            Err(error) => rejected = rejected.or(Some((address, error))),
         }
     }
-    if let Some((address, error)) = refused {
+    if let Some((address, error)) = rejected {
         complain(&format!("{address} does not answer: {error}; is the node running?"));
     }
     ExitCode::from(EXIT_UNREACHABLE)

@@ -21,14 +21,14 @@ pub(crate) struct Readiness {
 /// # Errors
 /// It does not respond.
 pub(crate) fn readiness(address: &str) -> io::Result<Readiness> {
-    let mut refused = io::ErrorKind::NotFound.into();
+    let mut rejected = io::ErrorKind::NotFound.into();
     for address in address.to_socket_addrs()? {
         match ask(address) {
             Ok(answer) => return Ok(read(&answer)),
-            Err(error) => refused = error,
+            Err(error) => rejected = error,
         }
     }
-    Err(refused)
+    Err(rejected)
 }
 
 fn ask(address: SocketAddr) -> io::Result<String> {

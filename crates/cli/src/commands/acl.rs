@@ -20,20 +20,20 @@ use pattern::{PatternArg, operation, principal};
 /// every topic.
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
-    /// List who may do what.
+    /// List the ACLs.
     List(ListArgs),
-    /// Allow a user to do something.
+    /// Allow a user to perform operations.
     Allow(ChangeArgs),
-    /// Forbid a user to do something. This wins over whatever allows it.
+    /// Deny operations to a user. This takes precedence over ACLs that allow them.
     Deny(ChangeArgs),
-    /// Take lines of the lists away, whether they allow or forbid.
+    /// Remove ACLs, whether they allow or deny.
     Remove(RemoveArgs),
 }
 
 /// Which lines to list.
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
-    /// Only those of this user.
+    /// Only the ACLs of this user.
     #[arg(long, value_name = "USER", value_parser = principal)]
     user: Option<String>,
     #[command(flatten)]
@@ -48,16 +48,16 @@ pub struct ChangeArgs {
     /// The user, or * for everyone.
     #[arg(value_name = "USER", value_parser = principal)]
     user: String,
-    /// What: read, write, create, delete, alter, describe, describe-configs, alter-configs, all and the like.
+    /// The operations: read, write, create, delete, alter, describe, describe-configs, alter-configs, all, and others.
     #[arg(required = true, value_name = "OPERATION", value_parser = operation)]
     operations: Vec<Operation>,
-    /// With which resource; may be given several times.
+    /// The resource; may be given several times.
     #[arg(long, required = true, value_name = "RESOURCE")]
     on: Vec<PatternArg>,
     /// Only from this IP address.
     #[arg(long, value_name = "ADDRESS", default_value = "*")]
     host: String,
-    /// Only show the lines.
+    /// Only show the ACLs; change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -69,16 +69,16 @@ pub struct ChangeArgs {
 /// Which lines to take away.
 #[derive(Debug, clap::Args)]
 pub struct RemoveArgs {
-    /// The user, or * for lines that are for everyone.
+    /// The user, or * for the ACLs that apply to everyone.
     #[arg(value_name = "USER", value_parser = principal)]
     user: String,
     /// Only these operations; all if none is given.
     #[arg(value_name = "OPERATION", value_parser = operation)]
     operations: Vec<Operation>,
-    /// Only those of this resource, as `klamm acl list` shows it; may be given several times.
+    /// Only the ACLs of this resource, as `klamm acl list` shows it; may be given several times.
     #[arg(long, value_name = "RESOURCE")]
     on: Vec<PatternArg>,
-    /// Only show the lines.
+    /// Only show the ACLs; change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -134,7 +134,7 @@ async fn known(admin: &Admin) -> Result<Vec<AclBinding>, Failure> {
     SecurityAdmin::new(admin)
         .list_acls()
         .await
-        .map_err(|error| super::config::resource::refused("acls", error))
+        .map_err(|error| super::config::resource::rejected("acls", error))
 }
 
 async fn list(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
@@ -160,7 +160,7 @@ async fn change(args: &ChangeArgs, permission: Permission, stdout: &mut impl Wri
     if !args.dry_run {
         let admin = args.connect.admin().await?;
         let answer = SecurityAdmin::new(&admin).create_acls(&acls).await;
-        answer.map_err(|error| super::config::resource::refused("acls", error))?;
+        answer.map_err(|error| super::config::resource::rejected("acls", error))?;
     }
     print(stdout, args.format.format(), &acls)?;
     Ok(Exit::Done)
@@ -182,7 +182,7 @@ async fn remove(args: &RemoveArgs, stdout: &mut impl Write) -> Result<Exit, Fail
     }
     if !args.dry_run {
         let answer = SecurityAdmin::new(&admin).delete_acls(&acls).await;
-        answer.map_err(|error| super::config::resource::refused("acls", error))?;
+        answer.map_err(|error| super::config::resource::rejected("acls", error))?;
     }
     print(stdout, args.format.format(), &acls)?;
     Ok(Exit::Done)

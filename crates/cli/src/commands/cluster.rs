@@ -18,11 +18,11 @@ mod quorum;
 pub enum ClusterCommand {
     /// Check the cluster, and list problems.
     Health(health::HealthArgs),
-    /// Show the metadata quorum: the active controller, the voters, and how far each has come.
+    /// Show the metadata quorum: the active controller, the voters, and their log offsets.
     Quorum(quorum::QuorumArgs),
     /// Show the brokers: where they listen, and whether they are fenced.
     Brokers(brokers::BrokersArgs),
-    /// Move all partitions off a broker, so that it can be taken away.
+    /// Move all partitions off a broker, so that it can be removed.
     Drain(drain::DrainArgs),
 }
 

@@ -20,13 +20,13 @@ mod unset;
 /// loggers), group/NAME or client-metrics/NAME.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Show settings, with the place that each value comes from.
+    /// Show settings with the source of each value.
     Get(get::GetArgs),
-    /// Give settings a value.
+    /// Change settings.
     Set(set::SetArgs),
-    /// Take values back, so that the defaults count again.
+    /// Reset settings to their defaults.
     Unset(unset::UnsetArgs),
-    /// Show in what a resource differs from the defaults, or from another one.
+    /// Show how a resource's settings differ from the defaults or from another resource.
     Diff(diff::DiffArgs),
 }
 

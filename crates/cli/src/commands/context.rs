@@ -20,11 +20,11 @@ mod set;
 pub enum ContextCommand {
     /// List the contexts.
     List(list::ListArgs),
-    /// Give a cluster a name.
+    /// Save a cluster's brokers under a name.
     Set(set::SetArgs),
-    /// Use a context from now on.
+    /// Select the context that later commands use.
     Use(select::UseArgs),
-    /// Forget a context.
+    /// Remove a context.
     Remove(remove::RemoveArgs),
 }
 

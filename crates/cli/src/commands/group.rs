@@ -24,7 +24,7 @@ pub(crate) use describe::duration;
 pub enum GroupCommand {
     /// List the groups with their state.
     List(list::ListArgs),
-    /// Show how far a group is behind in each partition, and which member owns it.
+    /// Show a group's lag in each partition, and the member that owns the partition.
     Describe(describe::DescribeArgs),
     /// Set the committed offsets of a group. Only shows the change, unless --execute is given.
     ResetOffsets(reset_offsets::ResetArgs),

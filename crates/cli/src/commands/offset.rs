@@ -12,7 +12,7 @@ mod list;
 /// Show offsets of partitions.
 #[derive(Debug, Subcommand)]
 pub enum OffsetCommand {
-    /// Show the offset of a place in each partition: the end, the beginning, or a time.
+    /// Show each partition's offset at its end, at its beginning, or at a time.
     List(list::ListArgs),
 }
 

@@ -17,15 +17,15 @@ mod relocate;
 /// List partitions, elect leaders and move replicas.
 #[derive(Debug, Subcommand)]
 pub enum PartitionCommand {
-    /// List partitions, all or those that something is true of.
+    /// List all partitions, or those that match filters.
     List(list::ListArgs),
-    /// Give partitions other replicas.
+    /// Reassign partitions to other brokers.
     Move(relocate::MoveArgs),
-    /// Show the moves that are under way, and how far each is.
+    /// Show the progress of running reassignments.
     Progress(progress::ProgressArgs),
-    /// Stop moves, and leave the replicas as they were.
+    /// Cancel reassignments and restore the previous replicas.
     Cancel(cancel::CancelArgs),
-    /// Let the preferred replicas lead again.
+    /// Elect the preferred replicas as leaders.
     Elect(elect::ElectArgs),
 }
 

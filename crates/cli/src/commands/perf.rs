@@ -21,13 +21,13 @@ mod target;
 /// Measure the performance of a cluster.
 #[derive(Debug, Subcommand)]
 pub enum PerfCommand {
-    /// How fast records are taken, and how long the acknowledgements take.
+    /// Measure producer throughput and acknowledgement latency.
     Produce(produce::ProduceArgs),
-    /// How fast records are handed out.
+    /// Measure consumer throughput.
     Consume(consume::ConsumeArgs),
-    /// Many producers that send small batches at a fixed rate, to partitions chosen by keys.
+    /// Measure many producers that send small batches at a fixed rate, partitioned by key.
     Keyed(keyed::KeyedArgs),
-    /// The time until a record is acknowledged, and until a waiting consumer has read it.
+    /// Measure the time until a record is acknowledged, and until a waiting consumer has read it.
     Latency(latency::LatencyArgs),
 }
 

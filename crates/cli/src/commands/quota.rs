@@ -7,7 +7,7 @@ use clap::Subcommand;
 use klamm_client::{EntityType, QuotaEntity, SecurityAdmin};
 use serde::Serialize;
 
-use super::config::resource::refused;
+use super::config::resource::rejected;
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, json, rows};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
@@ -49,7 +49,7 @@ pub struct SetArgs {
 /// The quotas to remove.
 #[derive(Debug, clap::Args)]
 pub struct UnsetArgs {
-    /// Their names.
+    /// The user names.
     #[arg(required = true, value_name = "QUOTA")]
     quotas: Vec<String>,
     #[command(flatten)]
@@ -76,7 +76,7 @@ struct EntityArgs {
     /// A user; * is the default for each user.
     #[arg(long, value_name = "USER")]
     user: Option<String>,
-    /// A client id, alone or of --user; * is the default for each client id.
+    /// A client id, alone or combined with --user; * is the default for each client id.
     #[arg(long, value_name = "ID")]
     client: Option<String>,
     /// An IP address; * is the default for each address.
@@ -183,7 +183,7 @@ async fn alter(
     } else {
         admin.alter_quotas(&entity, quotas).await
     };
-    answer.map_err(|error| refused(&entity.to_string(), error))?;
+    answer.map_err(|error| rejected(&entity.to_string(), error))?;
     match args.format.format() {
         Format::Json => {
             for (quota, value) in quotas {

@@ -25,9 +25,9 @@ pub(crate) use create::setting;
 pub enum TopicCommand {
     /// Create topics.
     Create(create::CreateArgs),
-    /// List the topics, with how many partitions and replicas they have.
+    /// List the topics with their partition counts and replication factors.
     List(list::ListArgs),
-    /// Show leader, replicas and in-sync replicas of every partition, and what is wrong with it.
+    /// Show leader, replicas and in-sync replicas of every partition, and any problems.
     Describe(describe::DescribeArgs),
     /// Change settings of topics.
     Alter(alter::AlterArgs),
@@ -37,7 +37,7 @@ pub enum TopicCommand {
     Delete(delete::DeleteArgs),
     /// Delete the oldest records of a topic.
     Trim(trim::TrimArgs),
-    /// Send records: the lines of standard input, or texts.
+    /// Send records from standard input, one per line, or from --value.
     Produce(produce::ProduceArgs),
     /// Print records.
     Consume(consume::ConsumeArgs),

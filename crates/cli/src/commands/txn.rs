@@ -18,11 +18,11 @@ mod why;
 pub enum TxnCommand {
     /// List the transactional ids with their state.
     List(list::ListArgs),
-    /// Show the open transaction of an id: since when, until when, and in which partitions.
+    /// Show the open transaction of an id: its start, its timeout and its partitions.
     Describe(describe::DescribeArgs),
     /// Abort the open transaction of an id, and fence its producer; or abort a hanging transaction.
     Abort(abort::AbortArgs),
-    /// Show which producer keeps committed records of a partition from being read, and what to do.
+    /// Show which producer's open transaction blocks read_committed consumers of a partition, and how to resolve it.
     Why(why::WhyArgs),
 }
 

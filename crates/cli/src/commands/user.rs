@@ -19,7 +19,7 @@ use crate::text_file;
 pub enum UserCommand {
     /// List the users that have a password in the metadata.
     List(ListArgs),
-    /// Create a user, or change the password of one.
+    /// Create a user, or change a user's password.
     Set(SetArgs),
     /// Delete users. Their open connections are no longer served.
     Delete(DeleteArgs),
@@ -55,7 +55,7 @@ pub struct SetArgs {
 /// The users to delete.
 #[derive(Debug, clap::Args)]
 pub struct DeleteArgs {
-    /// Their names.
+    /// The user names.
     #[arg(required = true, value_name = "USER")]
     users: Vec<String>,
     /// Only check that they exist.
@@ -151,7 +151,7 @@ async fn set(args: &SetArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
         Some(password) => {
             let answer = admin.set_password(&args.user, &password).await;
             answer
-                .map_err(|error| super::config::resource::refused(&format!("user {}", args.user), error))?;
+                .map_err(|error| super::config::resource::rejected(&format!("user {}", args.user), error))?;
             "can log in"
         }
         None if exists(admin, &args.user).await? => "would get a new password",

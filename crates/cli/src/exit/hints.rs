@@ -38,7 +38,7 @@ pub(super) fn for_produce(error: &ProduceError) -> &'static str {
 }
 
 /// Suggestions if the cluster rejects one item of several.
-pub(super) fn for_refusal(subject: &str, code: ErrorCode) -> &'static str {
+pub(super) fn for_error_code(subject: &str, code: ErrorCode) -> &'static str {
     // Kafka returns this error as well if a client creates this topic.
     if code == ErrorCode::TopicAuthorizationFailed && subject.ends_with("__cluster_metadata") {
         return "this name is reserved for the metadata log; choose another name";
@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn the_name_of_the_metadata_topic_is_reserved() {
         let code = ErrorCode::TopicAuthorizationFailed;
-        assert!(for_refusal("topic __cluster_metadata", code).contains("choose another name"));
-        assert_eq!(for_refusal("topic orders", code), for_code(code));
+        assert!(for_error_code("topic __cluster_metadata", code).contains("choose another name"));
+        assert_eq!(for_error_code("topic orders", code), for_code(code));
     }
 }

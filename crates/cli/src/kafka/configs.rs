@@ -172,11 +172,11 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
     let parts = args.selection.parts(arguments)?;
     // The arguments are not repeated in an error, since they may hold a password.
     let repeated = if parts.iter().any(|(kind, _)| *kind == "users") { &[] } else { arguments };
-    let refused = |stopped| refused(repeated, stopped);
+    let rejected = |stopped| rejected(repeated, stopped);
     block_on(async {
         let admin = args.connect.admin().await?;
         if args.alter {
-            alter(&admin, &parts, &args.changes()?, refused).await?;
+            alter(&admin, &parts, &args.changes()?, rejected).await?;
             match parts.first() {
                 Some((kind, Name::Given(name))) => {
                     writeln!(stdout, "Completed updating config for {} {name}.", kind.trim_end_matches('s'))?;
@@ -191,16 +191,16 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
         match parts[..] {
             [part @ (kind, _)] if quotas::entity_type(kind).is_none() => {
                 for entity in &entities(&admin, part).await? {
-                    describe(&args, &admin, entity, stdout).await.map_err(refused)?;
+                    describe(&args, &admin, entity, stdout).await.map_err(rejected)?;
                 }
             }
-            _ => quotas::describe(&admin, &parts, stdout).await.map_err(refused)?,
+            _ => quotas::describe(&admin, &parts, stdout).await.map_err(rejected)?,
         }
         match parts[..] {
             [("users", Name::Given(name))] => {
-                users::describe(&admin, Some(name), stdout).await.map_err(refused)?;
+                users::describe(&admin, Some(name), stdout).await.map_err(rejected)?;
             }
-            [("users", Name::All)] => users::describe(&admin, None, stdout).await.map_err(refused)?,
+            [("users", Name::All)] => users::describe(&admin, None, stdout).await.map_err(rejected)?,
             _ => {}
         }
         Ok(Exit::Done)
@@ -211,7 +211,7 @@ async fn alter(
     admin: &Admin,
     parts: &[Part<'_>],
     changes: &[(String, ConfigOperation)],
-    refused: impl Fn(Stopped) -> Ended,
+    rejected: impl Fn(Stopped) -> Ended,
 ) -> Result<(), Ended> {
     if parts.iter().any(|(_, name)| *name == Name::All) {
         return Err(Ended::err("An entity-name or default entity must be specified with --alter"));
@@ -222,14 +222,14 @@ async fn alter(
                 admin
                     .alter_configs(&entity.resource, changes)
                     .await
-                    .map_err(|error| refused(error.into()))?;
+                    .map_err(|error| rejected(error.into()))?;
             }
             Ok(())
         }
         [("users", Name::Given(user))] if users::Change::is_meant(changes) => {
-            users::Change::new(user, changes)?.apply(admin).await.map_err(refused)
+            users::Change::new(user, changes)?.apply(admin).await.map_err(rejected)
         }
-        _ => quotas::Change::new(parts, changes)?.apply(admin).await.map_err(refused),
+        _ => quotas::Change::new(parts, changes)?.apply(admin).await.map_err(rejected),
     }
 }
 
@@ -252,7 +252,7 @@ impl From<std::io::Error> for Stopped {
 }
 
 /// The message of Kafka's tool for a rejected request: with the arguments, and as a nested exception.
-fn refused(arguments: &[OsString], stopped: Stopped) -> Ended {
+fn rejected(arguments: &[OsString], stopped: Stopped) -> Ended {
     let error = match stopped {
         Stopped::Client(error) => error,
         Stopped::Output(error) => return error.into(),

@@ -286,8 +286,8 @@ mod tests {
         let keyed = ["parse.key=true", "key.separator=:", "null.marker=NULL"];
         let record = read(&keyed, "k:NULL").unwrap();
         assert_eq!((record.key.as_deref(), record.value), (Some(&b"k"[..]), None));
-        let refused = read(&keyed, "no separator").unwrap_err();
-        assert_eq!(refused, "No key separator found on line number 1: 'no separator'");
+        let rejected = read(&keyed, "no separator").unwrap_err();
+        assert_eq!(rejected, "No key separator found on line number 1: 'no separator'");
         let headed = read(&["parse.headers=true", "parse.key=true"], "trace:1,empty:\tk\tv").unwrap();
         assert_eq!(headed.headers, [("trace".into(), Some("1".into())), ("empty".into(), Some("".into()))]);
         assert_eq!(headed.value.as_deref(), Some(&b"v"[..]));

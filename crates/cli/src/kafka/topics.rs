@@ -91,7 +91,7 @@ fn failed(message: &str) -> Ended {
     Ended::out(format!("Error while executing topic command : {message}"))
 }
 
-fn refused(error: &ClientError) -> Ended {
+fn rejected(error: &ClientError) -> Ended {
     match error {
         ClientError::Api(error) => failed(error.text()),
         error => failed(&error.to_string()),
@@ -122,7 +122,7 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
             self::alter(&args, &admin, &found).await?;
         } else {
             let names: Vec<String> = found.into_iter().map(|topic| topic.view.name).collect();
-            for (_, result) in admin.delete_topics(&names).await.map_err(|error| refused(&error))? {
+            for (_, result) in admin.delete_topics(&names).await.map_err(|error| rejected(&error))? {
                 result.map_err(|error| failed(error.text()))?;
             }
         }
@@ -132,7 +132,7 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
 
 /// The topics that the command is about.
 async fn matching(args: &Args, admin: &Admin) -> Result<Vec<TopicSummary>, Ended> {
-    let mut topics = admin.list_topics().await.map_err(|error| refused(&error))?;
+    let mut topics = admin.list_topics().await.map_err(|error| rejected(&error))?;
     topics.retain(|topic| !(args.exclude_internal && topic.view.is_internal));
     if let Some(id) = &args.topic_id {
         topics.retain(|topic| topic.view.topic_id.to_string() == *id);
@@ -184,7 +184,7 @@ async fn create(args: &Args, admin: &Admin, stdout: &mut impl Write) -> Result<E
         assignment: assigned.to_vec(),
         configs: args.config.clone(),
     };
-    for (_, result) in admin.create_topics(&[topic], false).await.map_err(|error| refused(&error))? {
+    for (_, result) in admin.create_topics(&[topic], false).await.map_err(|error| rejected(&error))? {
         match result {
             Ok(_) => writeln!(stdout, "Created topic {name}.")?,
             Err(ApiError { code: ErrorCode::TopicAlreadyExists, .. }) if args.if_not_exists => {}
@@ -202,7 +202,7 @@ async fn alter(args: &Args, admin: &Admin, topics: &[TopicSummary]) -> Result<()
         // The assignment covers all partitions, but only that of the new ones is sent.
         let all = args.replica_assignment.as_ref().map_or(&[][..], |assignment| &assignment.0);
         let new = all.get(topic.view.partitions.len()..).unwrap_or_default();
-        admin.create_partitions(&topic.view.name, count, new).await.map_err(|error| refused(&error))?;
+        admin.create_partitions(&topic.view.name, count, new).await.map_err(|error| rejected(&error))?;
     }
     Ok(())
 }

@@ -48,9 +48,9 @@ pub(crate) enum Fault {
     /// Writes the batch, but closes the connection without a response.
     HangUpAfter,
     /// The batch is not written.
-    Refuse(ErrorCode),
+    Reject(ErrorCode),
     /// Writes the batch, but returns an error.
-    WriteAndRefuse(ErrorCode),
+    WriteAndReject(ErrorCode),
 }
 
 #[derive(Debug, Default)]
@@ -190,18 +190,18 @@ impl State {
     fn produce(&mut self, bytes: &Bytes) -> Option<PartitionProduceResponse> {
         self.produced += 1;
         let fault = self.faults.pop_front().unwrap_or(Fault::None);
-        let refuse = |code: ErrorCode| {
+        let reject = |code: ErrorCode| {
             Some(PartitionProduceResponse { error_code: code.code(), base_offset: -1, ..Default::default() })
         };
         match fault {
             Fault::HangUpBefore => return None,
-            Fault::Refuse(code) => return refuse(code),
-            Fault::None | Fault::HangUpAfter | Fault::WriteAndRefuse(_) => {}
+            Fault::Reject(code) => return reject(code),
+            Fault::None | Fault::HangUpAfter | Fault::WriteAndReject(_) => {}
         }
         let written = self.append(bytes);
         match (fault, written) {
             (Fault::HangUpAfter, _) => None,
-            (Fault::WriteAndRefuse(code), _) | (_, Err(code)) => refuse(code),
+            (Fault::WriteAndReject(code), _) | (_, Err(code)) => reject(code),
             (_, Ok(base_offset)) => {
                 Some(PartitionProduceResponse { base_offset, ..PartitionProduceResponse::default() })
             }

@@ -19,7 +19,7 @@ use crate::session::{ConnectArgs, FormatArgs, block_on};
 /// placed on the broker until it is stopped.
 #[derive(Debug, clap::Args)]
 pub struct DrainArgs {
-    /// The broker's number.
+    /// The broker id.
     #[arg(value_name = "BROKER", value_parser = clap::value_parser!(i32).range(0..))]
     broker: i32,
     /// Only show which replicas would move, and where to.

@@ -33,7 +33,7 @@ pub struct HealthArgs {
     /// Wait up to this many seconds until there are no problems.
     #[arg(long, value_name = "SECONDS", conflicts_with = "watch")]
     wait: Option<u32>,
-    /// How many brokers there must be at least.
+    /// The minimum number of brokers.
     #[arg(long, value_name = "N")]
     brokers: Option<usize>,
     #[command(flatten)]

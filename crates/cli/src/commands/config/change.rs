@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use klamm_client::{Admin, ConfigOperation, ConfigResource};
 use serde::Serialize;
 
-use super::resource::refused;
+use super::resource::rejected;
 use crate::exit::Failure;
 use crate::output::{Format, json};
 
@@ -50,7 +50,7 @@ pub(crate) async fn apply(
         ConfigResource::Group(name) => format!("group {name}"),
         ConfigResource::ClientMetrics(name) => format!("client metrics {name}"),
     };
-    answer.map_err(|error| refused(&subject, error))
+    answer.map_err(|error| rejected(&subject, error))
 }
 
 /// A change, in JSON.

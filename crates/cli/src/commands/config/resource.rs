@@ -50,12 +50,12 @@ impl fmt::Display for ResourceArg {
 impl ResourceArg {
     /// All of its settings, by name.
     pub(crate) async fn describe(&self, admin: &Admin) -> Result<Vec<ConfigEntry>, Failure> {
-        admin.describe_configs(&self.resource).await.map_err(|error| refused(&self.text, error))
+        admin.describe_configs(&self.resource).await.map_err(|error| rejected(&self.text, error))
     }
 }
 
 /// An error of the cluster, with the resource.
-pub(crate) fn refused(subject: &str, error: ClientError) -> Failure {
+pub(crate) fn rejected(subject: &str, error: ClientError) -> Failure {
     match error {
         ClientError::Api(error) => Failure::Rejected { subject: subject.to_owned(), error },
         error => error.into(),

@@ -13,10 +13,10 @@ pub struct SetArgs {
     /// The resource: topic/NAME, broker/ID, brokers, loggers/ID, group/NAME or client-metrics/NAME.
     #[arg(value_name = "RESOURCE")]
     resource: ResourceArg,
-    /// The new values; of a list, += and -= change single items.
+    /// The new values; += and -= add and remove items of a list.
     #[arg(required = true, value_name = "NAME=VALUE", value_parser = operation)]
     changes: Vec<Operation>,
-    /// Only check whether it could be done.
+    /// Only validate the request; change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

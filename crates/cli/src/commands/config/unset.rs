@@ -18,7 +18,7 @@ pub struct UnsetArgs {
     /// Names of the settings.
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
-    /// Only check whether it could be done.
+    /// Only validate the request; change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

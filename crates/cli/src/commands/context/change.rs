@@ -10,7 +10,7 @@ use crate::session::FormatArgs;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ChangeArgs {
-    /// Only list the contexts as they would be.
+    /// Only show the resulting contexts; change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

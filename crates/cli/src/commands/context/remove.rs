@@ -9,7 +9,7 @@ use crate::exit::{Exit, Failure};
 /// The context to remove.
 #[derive(Debug, clap::Args)]
 pub struct RemoveArgs {
-    /// Its name.
+    /// The name of the context.
     #[arg(value_name = "NAME")]
     name: String,
     #[command(flatten)]

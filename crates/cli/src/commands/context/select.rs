@@ -9,7 +9,7 @@ use crate::exit::{Exit, Failure};
 /// The context to select.
 #[derive(Debug, clap::Args)]
 pub struct UseArgs {
-    /// Its name.
+    /// The name of the context.
     #[arg(value_name = "NAME")]
     name: String,
     #[command(flatten)]

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::target::{self, TargetArgs};
 use super::{TopicSelection, complain, say};
-use crate::commands::config::resource::refused;
+use crate::commands::config::resource::rejected;
 use crate::exit::{Exit, Failure};
 use crate::output::columns::Columns;
 use crate::output::{Format, json};
@@ -35,7 +35,7 @@ pub struct ResetArgs {
     /// Make the change. Otherwise it is only shown.
     #[arg(long)]
     execute: bool,
-    /// Only show the change, as is the default.
+    /// Only show the change (the default).
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
     #[command(flatten)]
@@ -61,12 +61,12 @@ pub(super) async fn run(args: &ResetArgs, stdout: &mut impl Write) -> Result<Exi
     let partitions = partitions(args, &admin, &committed).await?;
     let targets = target::offsets(&args.target, &admin, &partitions, &committed, wall_clock()).await?;
     let mut exit = Exit::Done;
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     if args.execute {
         for (at, outcome) in admin.alter_committed_offsets(&args.group, &targets).await? {
             if let Err(error) = outcome {
                 exit = exit.max(complain(&Failure::Rejected { subject: at.to_string(), error }));
-                refused.push(at);
+                rejected.push(at);
             }
         }
     }
@@ -76,7 +76,7 @@ pub(super) async fn run(args: &ResetArgs, stdout: &mut impl Write) -> Result<Exi
         partition: at.partition.0,
         committed_offset: committed.get(at).map(|committed| committed.offset.0),
         new_offset: target.0,
-        changed: args.execute && !refused.contains(at),
+        changed: args.execute && !rejected.contains(at),
     });
     match args.format.format() {
         Format::Json => {
@@ -115,7 +115,7 @@ async fn partitions(
     let mut partitions = Vec::new();
     for selection in &args.topics {
         let found = selection.partitions_in(admin).await;
-        partitions.extend(found.map_err(|error| refused(&format!("topic {}", selection.topic), error))?);
+        partitions.extend(found.map_err(|error| rejected(&format!("topic {}", selection.topic), error))?);
     }
     partitions.sort_unstable();
     partitions.dedup();

@@ -11,22 +11,23 @@ use crate::exit::Failure;
 #[derive(Clone, Debug, clap::Args)]
 #[group(multiple = false)]
 pub(crate) struct TargetArgs {
-    /// To the first record that is kept.
+    /// To the log start offset.
     #[arg(long)]
     to_earliest: bool,
-    /// Behind the last record.
+    /// To the log end offset.
     #[arg(long)]
     to_latest: bool,
-    /// To what is committed now, for partitions that have a commit; behind the last record for others.
+    /// To the committed offset, or to the log end offset if the partition has none.
     #[arg(long)]
     to_current: bool,
     /// To this offset.
     #[arg(long, value_name = "OFFSET")]
     to_offset: Option<i64>,
-    /// To the first record at or after this time, as 2026-05-31T13:00:00.000 (UTC), or with Z or an offset as +02:00.
+    /// To the first record at or after this time, such as 2026-05-31T13:00:00.000. It is in UTC unless it ends with an
+    /// offset such as +02:00.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     to_datetime: Option<Timestamp>,
-    /// To the first record that is at most this old, as PT1H30M or P1D.
+    /// To the first record that is at most this old, such as PT1H30M or P1D.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     by_duration: Option<i64>,
     /// Move forward by this many records, or back if negative.

@@ -24,7 +24,7 @@ pub struct DumpArgs {
     /// Show the records of batches (the default).
     #[arg(long, overrides_with = "no_records")]
     records: bool,
-    /// Show batches only: their records are not even decompressed.
+    /// Show batches only, without decompressing their records.
     #[arg(long)]
     no_records: bool,
     /// The output format. JSON is one object per line; the field `type` is its kind.

@@ -16,7 +16,7 @@ pub struct VerifyArgs {
     /// The directory of one partition, such as `data/orders-0`, or a log directory with many.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// How to print the report. JSON is one object in one line.
+    /// The output format. JSON is one object on one line.
     #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     output: Format,
     /// Short for --output json.

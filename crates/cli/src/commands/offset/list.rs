@@ -18,8 +18,8 @@ pub struct ListArgs {
     /// The topics.
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<TopicArg>,
-    /// The place: end, beginning, newest (the record with the greatest timestamp), or a time as 2026-01-31T12:00:00Z and
-    /// 15m (ago), for the first record at or after it.
+    /// The position: end, beginning, newest (the record with the greatest timestamp), or a time such as
+    /// 2026-01-31T12:00:00Z or 15m (ago), for the first record at or after it.
     #[arg(long, default_value = "end", value_name = "PLACE", value_parser = spec)]
     at: OffsetSpec,
     /// Only these partitions.

@@ -11,13 +11,13 @@ use crate::session::{ConnectArgs, FormatArgs};
 /// The moves to cancel.
 #[derive(Debug, clap::Args)]
 pub struct CancelArgs {
-    /// The partitions, as orders-0.
+    /// The partitions, such as orders-0.
     #[arg(value_name = "PARTITION", required_unless_present = "all")]
     partitions: Vec<PartitionArg>,
-    /// All moves that are under way.
+    /// All running reassignments.
     #[arg(long, conflicts_with = "partitions")]
     all: bool,
-    /// Only show which moves would be cancelled.
+    /// Only show which reassignments would be cancelled.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

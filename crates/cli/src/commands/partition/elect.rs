@@ -15,16 +15,16 @@ use crate::session::{ConnectArgs, FormatArgs, block_on};
 /// The partitions that should get another leader.
 #[derive(Debug, clap::Args)]
 pub struct ElectArgs {
-    /// The partitions, as orders-0.
+    /// The partitions, such as orders-0.
     #[arg(value_name = "PARTITION", required_unless_present = "all")]
     partitions: Vec<PartitionArg>,
-    /// All partitions that need it.
+    /// All partitions that need an election.
     #[arg(long, conflicts_with = "partitions")]
     all: bool,
-    /// Let a replica lead that is out of sync, where no other can: records that only others have are lost.
+    /// Elect an out-of-sync replica if no in-sync replica is available. Records that it lacks are lost.
     #[arg(long)]
     unclean: bool,
-    /// Only show which partitions need it.
+    /// Only show which partitions need an election.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

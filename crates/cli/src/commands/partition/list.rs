@@ -14,7 +14,7 @@ use crate::session::{ConnectArgs, FormatArgs};
 /// Filters for partitions. A partition must match all of them.
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
-    /// Partitions of these topics; of all if none is given.
+    /// Only partitions of these topics. Default: all topics.
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
     /// Partitions that have a replica on this broker.
@@ -29,7 +29,7 @@ pub struct ListArgs {
     /// Partitions without a leader.
     #[arg(long)]
     unavailable: bool,
-    /// Partitions that another than their first replica leads.
+    /// Partitions whose leader is not the preferred replica.
     #[arg(long)]
     not_preferred: bool,
     #[command(flatten)]

@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// How to look.
 #[derive(Debug, clap::Args)]
 pub struct ProgressArgs {
-    /// Look again and again until nothing moves.
+    /// Keep showing the progress until all reassignments are complete.
     #[arg(long)]
     watch: bool,
     #[command(flatten)]

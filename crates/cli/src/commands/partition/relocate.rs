@@ -19,16 +19,16 @@ use crate::text_file;
 /// Records are copied first; the old replicas are removed when the new ones are in sync.
 #[derive(Debug, clap::Args)]
 pub struct MoveArgs {
-    /// A partition and its brokers, the preferred leader first, as orders-0=2,3,1; may be repeated.
+    /// A partition and its brokers, the preferred leader first, such as orders-0=2,3,1; may be repeated.
     #[arg(value_name = "PARTITION=BROKER,...", value_parser = assignment, required_unless_present = "file")]
     moves: Vec<Assignment>,
-    /// A file with the moves, in the form of kafka-reassign-partitions.
+    /// A reassignment file in the JSON format of kafka-reassign-partitions.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// Only show what would move.
     #[arg(long)]
     dry_run: bool,
-    /// Wait until all are done.
+    /// Wait until all reassignments are complete.
     #[arg(long)]
     wait: bool,
     #[command(flatten)]

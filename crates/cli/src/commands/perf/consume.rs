@@ -32,13 +32,13 @@ pub struct ConsumeArgs {
     /// The maximum size of a response in bytes.
     #[arg(long, default_value_t = 1 << 20, value_name = "BYTES", value_parser = clap::value_parser!(i32).range(1..))]
     fetch_size: i32,
-    /// How many records to read; to the end of what there is at the start if not given.
+    /// How many records to read; by default, all that exist when the command starts.
     #[arg(long, value_name = "N")]
     records: Option<u64>,
     /// How many seconds to read at most.
     #[arg(long, default_value_t = 60, value_name = "SECONDS")]
     duration: u64,
-    /// Check the checksum of every batch.
+    /// Verify the checksum of every batch.
     #[arg(long)]
     check: bool,
     #[command(flatten)]

@@ -27,22 +27,22 @@ const KEYS: u64 = 1 << 40;
 pub struct KeyedArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// How many producers, each with connections of its own.
+    /// The number of producers; each has its own connections.
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     producers: u16,
-    /// Bytes of the largest value; the least is an eighth of it, and all between are as frequent.
+    /// The largest value size in bytes. Sizes are uniformly distributed between an eighth of this and this size.
     #[arg(long, default_value_t = 1024, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(8..))]
     record_size_max: u32,
-    /// Records of the largest batch, which is one request; the least has one, and all between are as frequent.
+    /// The most records in a batch; one batch is one request. Counts are uniformly distributed from 1 to this number.
     #[arg(long, default_value_t = 16, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     batch_records_max: u16,
     /// The required acknowledgements: all, 1 (only the leader) or 0.
     #[arg(long, default_value = "all", value_name = "ACKS", value_parser = acks)]
     acks: i16,
-    /// How many requests each producer may have under way.
+    /// How many requests each producer may have in flight.
     #[arg(long, default_value_t = 5, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     in_flight: u16,
-    /// Records per second of all producers together, by the clock.
+    /// Records per second of all producers together, sent on a fixed schedule.
     #[arg(long, value_name = "N")]
     rate: f64,
     /// How many seconds to send.

@@ -34,7 +34,7 @@ const UNNUMBERED: u64 = u64::MAX;
 pub struct LatencyArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// Bytes of each record's value.
+    /// The size of each record's value in bytes.
     #[arg(long, default_value_t = 100, value_name = "BYTES")]
     record_size: usize,
     /// The size of each batch in bytes; at least one record. A batch is one request.
@@ -43,10 +43,10 @@ pub struct LatencyArgs {
     /// The required acknowledgements: all or 1 (only the leader).
     #[arg(long, default_value = "all", value_name = "ACKS", value_parser = acks)]
     acks: i16,
-    /// Records per second, by the clock.
+    /// Records per second, sent on a fixed schedule.
     #[arg(long, default_value_t = 100.0, value_name = "N")]
     rate: f64,
-    /// How many records to send; as many as are due in the time if not given.
+    /// How many records to send; by default, as many as --rate and --duration give.
     #[arg(long, value_name = "N")]
     records: Option<u64>,
     /// How many seconds to send.

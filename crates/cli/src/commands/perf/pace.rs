@@ -1,11 +1,12 @@
 //! When the requests of a run are due.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// How far the timer may run ahead of the senders. Beyond that it waits, which hides no latency, since a request's due
 /// time follows from its number.
@@ -30,7 +31,7 @@ struct Shared {
     next: AtomicU64,
     count: u64,
     end: Instant,
-    stopped: AtomicBool,
+    stopped: CancellationToken,
     /// The ticks of an open loop.
     ticks: Option<Mutex<mpsc::Receiver<Due>>>,
 }
@@ -57,7 +58,7 @@ impl Pace {
             next: AtomicU64::new(0),
             count: count.unwrap_or(u64::MAX),
             end,
-            stopped: AtomicBool::new(false),
+            stopped: CancellationToken::new(),
             ticks: ticks.map(Mutex::new),
         };
         Self { shared: Arc::new(shared) }
@@ -91,11 +92,11 @@ impl Pace {
 
     /// Ends the run before its time.
     pub(super) fn stop(&self) {
-        self.shared.stopped.store(true, Ordering::Relaxed);
+        self.shared.stopped.cancel();
     }
 
     pub(super) fn is_stopped(&self) -> bool {
-        self.shared.stopped.load(Ordering::Relaxed)
+        self.shared.stopped.is_cancelled()
     }
 }
 

@@ -29,10 +29,10 @@ const PAUSE: Duration = Duration::from_millis(10);
 pub struct ProduceArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// Bytes of each record's value.
+    /// The size of each record's value in bytes.
     #[arg(long, default_value_t = 1024, value_name = "BYTES")]
     record_size: usize,
-    /// Bytes of each batch before compression; one batch is one request.
+    /// The size of each batch in bytes before compression; one batch is one request.
     #[arg(long, default_value_t = 64 << 10, value_name = "BYTES")]
     batch_size: usize,
     /// none, gzip, snappy, lz4 or zstd.
@@ -41,13 +41,13 @@ pub struct ProduceArgs {
     /// The required acknowledgements: all, 1 (only the leader) or 0.
     #[arg(long, default_value = "all", value_name = "ACKS", value_parser = acks)]
     acks: i16,
-    /// How many requests are under way to each partition, on each connection.
+    /// The number of requests in flight per partition and connection.
     #[arg(long, default_value_t = 5, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     in_flight: u16,
-    /// The number of connections to each broker, each like that of a separate producer.
+    /// The number of connections to each broker, each acting as a separate producer.
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     connections: u16,
-    /// How many records to send; as many as fit into the time if not given.
+    /// How many records to send; by default, as many as possible within --duration.
     #[arg(long, value_name = "N")]
     records: Option<u64>,
     /// How many seconds to send.

@@ -16,7 +16,7 @@ pub(super) struct TargetArgs {
     /// Create the topic first, with this many partitions, unless it exists.
     #[arg(long, value_name = "PARTITIONS", value_parser = clap::value_parser!(i32).range(1..))]
     create: Option<i32>,
-    /// On how many brokers a created topic is kept; the brokers' default if not given.
+    /// The replication factor for --create; the brokers' default if not given.
     #[arg(long, value_name = "N", requires = "create", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// How many threads this program uses.

@@ -24,7 +24,7 @@ pub struct AddPartitionsArgs {
     /// The total number of partitions afterwards, instead of the number to add.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..), conflicts_with = "add")]
     to: Option<i32>,
-    /// Only check whether it could be done.
+    /// Only validate the request; change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

@@ -15,13 +15,13 @@ pub struct AlterArgs {
     /// Names of the topics.
     #[arg(required = true, value_name = "TOPIC")]
     names: Vec<String>,
-    /// A setting, as retention.ms=60000; of a list, += and -= change single items. May be repeated.
+    /// A setting, such as retention.ms=60000; += and -= add and remove items of a list. May be repeated.
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = operation)]
     config: Vec<Operation>,
     /// A setting to reset to its default; may be repeated.
     #[arg(long, value_name = "NAME", required_unless_present = "config")]
     unset: Vec<String>,
-    /// Only check whether it could be done.
+    /// Only validate the request; change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

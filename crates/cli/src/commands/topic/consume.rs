@@ -35,7 +35,7 @@ pub struct ConsumeArgs {
     /// Wait for new records, also in partitions that are added.
     #[arg(long, short)]
     follow: bool,
-    /// End after this many records.
+    /// Stop after this many records.
     #[arg(long, short = 'n', value_name = "N")]
     count: Option<u64>,
     /// Leave out records of transactions that were aborted or are not committed yet.

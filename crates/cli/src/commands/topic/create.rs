@@ -17,19 +17,19 @@ pub struct CreateArgs {
     /// Names of the topics.
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
-    /// How many partitions each gets; the brokers' num.partitions if not given.
+    /// The number of partitions of each topic; the brokers' num.partitions if not given.
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// On how many brokers each partition is kept; the brokers' default.replication.factor if not given.
+    /// The number of replicas of each partition; the brokers' default.replication.factor if not given.
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// A setting of the topics, as retention.ms=60000; may be repeated.
+    /// A topic setting, such as retention.ms=60000; may be repeated.
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = setting)]
     config: Vec<(String, String)>,
-    /// Take a topic that exists already for done.
+    /// Do not fail if a topic already exists.
     #[arg(long)]
     if_not_exists: bool,
-    /// Only check whether it could be done.
+    /// Only validate the request; change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

@@ -19,7 +19,7 @@ pub struct DeleteArgs {
     names: Vec<String>,
     #[command(flatten)]
     confirm: ConfirmArgs,
-    /// Take a topic that does not exist for done.
+    /// Do not fail if a topic does not exist.
     #[arg(long)]
     if_exists: bool,
     /// Only show which of them exist.

@@ -24,7 +24,7 @@ pub struct DescribeArgs {
     names: Vec<String>,
     #[command(flatten)]
     ailing: AilingArgs,
-    /// Show all settings of the topics, too, with the place that each value comes from.
+    /// Also show all settings of the topics, with the source of each value.
     #[arg(long)]
     settings: bool,
     #[command(flatten)]

@@ -12,7 +12,7 @@ use crate::session::{ConnectArgs, FormatArgs};
 /// The topics to list.
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
-    /// Leave out the topics that the cluster made for itself.
+    /// Leave out internal topics.
     #[arg(long)]
     exclude_internal: bool,
     #[command(flatten)]

@@ -38,13 +38,13 @@ pub struct ProduceArgs {
     /// A value to send, instead of the lines of standard input; may be repeated.
     #[arg(long, short, value_name = "TEXT")]
     value: Vec<String>,
-    /// The key of records that bring none.
+    /// The key for records that have none.
     #[arg(long, short, value_name = "TEXT")]
     key: Option<String>,
     /// A header for every record; may be repeated.
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = super::setting)]
     header: Vec<(String, String)>,
-    /// The partition of records that name none; otherwise the key chooses it, as in Kafka.
+    /// The partition for records that do not specify one. By default the key determines it, as in Kafka.
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
     /// The required acknowledgements: all, 1 (only the leader) or 0.

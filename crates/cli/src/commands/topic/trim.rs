@@ -19,8 +19,8 @@ pub struct TrimArgs {
     /// The topic.
     #[arg(value_name = "TOPIC")]
     topic: TopicArg,
-    /// The first record that stays in each partition: end for none, an offset, -N for the last N records, or a time as
-    /// 2026-01-31T12:00:00Z and 7d (ago).
+    /// The first record to keep in each partition: end to keep none, an offset, -N for the last N records, or a time
+    /// such as 2026-01-31T12:00:00Z or 7d (ago).
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = place)]
     before: Place,
     /// Only these partitions.

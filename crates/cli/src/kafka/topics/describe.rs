@@ -7,7 +7,7 @@ use klamm_client::{
 };
 use klamm_types::BrokerId;
 
-use super::{failed, refused};
+use super::{failed, rejected};
 use crate::kafka::{Ended, java_order};
 
 /// Filters for partitions: shows those that match any of them, without the lines of their topics.
@@ -60,11 +60,11 @@ pub(super) async fn run(
     if names.is_empty() {
         return Ok(());
     }
-    let moves = admin.list_reassignments().await.map_err(|error| refused(&error))?;
-    for (name, result) in admin.describe_topics(&names).await.map_err(|error| refused(&error))? {
+    let moves = admin.list_reassignments().await.map_err(|error| rejected(&error))?;
+    for (name, result) in admin.describe_topics(&names).await.map_err(|error| rejected(&error))? {
         let topic = result.map_err(|error| failed(error.text()))?;
         let configs = admin.describe_configs(&ConfigResource::Topic(name.clone())).await;
-        let configs = configs.map_err(|error| refused(&error))?;
+        let configs = configs.map_err(|error| rejected(&error))?;
         let own = own_settings(&configs);
         if filter.topics_with_overrides && own.is_empty() {
             continue;
