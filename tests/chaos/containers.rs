@@ -185,8 +185,8 @@ fn is_confined(deployment: &Deployment) {
         }
         assert_eq!(field("NoNewPrivs"), ["1"]);
         for place in ["/", "/etc", "/tmp", "/usr/local/bin"] {
-            let refused = deployment.exec(id, &["touch", &format!("{place}/file")]).unwrap_err();
-            assert!(refused.to_string().contains("Read-only file system"), "{place}: {refused}");
+            let rejected = deployment.exec(id, &["touch", &format!("{place}/file")]).unwrap_err();
+            assert!(rejected.to_string().contains("Read-only file system"), "{place}: {rejected}");
         }
         deployment.exec(id, &["touch", "/var/lib/klamm/file"]).unwrap();
         deployment.exec(id, &["rm", "/var/lib/klamm/file"]).unwrap();

@@ -45,7 +45,7 @@ async fn each_in_turn(kind: Kind) -> usize {
     rig.arrange(&BTreeSet::new()).await;
     let ledger = writers.stop().await;
     let verification = verify(&rig.server.client(), &ledger).await.unwrap();
-    assert_eq!((verification.finding_count, verification.refused), (0, 0), "{verification:#?}");
+    assert_eq!((verification.finding_count, verification.rejected), (0, 0), "{verification:#?}");
     assert!(verification.acknowledged > 500, "{verification:?}");
     verification.unknown
 }

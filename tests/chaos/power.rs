@@ -138,7 +138,7 @@ async fn what_was_acknowledged_survives_a_power_cut_unless_writes_are_cached() {
         cluster.admin().wait_for_leaders(name).await.unwrap();
     }
     let kept: Verification = verify(&cluster.client(), &flushed).await.unwrap();
-    assert_eq!((kept.finding_count, kept.refused, kept.unknown), (0, 0, 0), "{kept:#?}");
+    assert_eq!((kept.finding_count, kept.rejected, kept.unknown), (0, 0, 0), "{kept:#?}");
     assert!(kept.acknowledged >= PARTITIONS * RECORDS_MIN as usize, "{kept:?}");
     // Were these there, the cut would take nothing, and no test here could fail.
     let lost = verify(&cluster.client(), &cached).await.unwrap();

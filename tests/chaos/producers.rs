@@ -91,7 +91,7 @@ pub(crate) struct ProducerResults {
     /// By partition, in the order of arrival.
     pub(crate) acked: [Vec<Ack>; PARTITIONS],
     /// Rejected numbers, with the errors.
-    pub(crate) refused: Vec<(u64, String)>,
+    pub(crate) rejected: Vec<(u64, String)>,
     /// The number of sent records, reported at the end.
     pub(crate) sent: Option<u64>,
     /// Lines that make no sense.
@@ -129,7 +129,7 @@ impl ProducerResults {
                 self.acked.get_mut(partition)?.push(ack);
             }
             Line::ProducerSendError { value, exception, message } => {
-                self.refused.push((number(&value)?, format!("{exception}: {message}")));
+                self.rejected.push((number(&value)?, format!("{exception}: {message}")));
             }
             Line::ToolData { sent } => self.sent = Some(sent),
         }
@@ -263,10 +263,10 @@ mod tests {
         results.note(acked, 2);
         results.note(r#"{"timestamp":5,"name":"tool_data","sent":8,"acked":1}"#, 2);
         assert_eq!((results.acked[1][0].number, results.acked[1][0].offset, results.sent), (7, 9, Some(8)));
-        let refused =
+        let rejected =
             r#"{"timestamp":5,"name":"producer_send_error","value":"2.8","exception":"E","message":"m"}"#;
-        results.note(refused, 2);
-        assert_eq!(results.refused, [(8, "E: m".to_owned())]);
+        results.note(rejected, 2);
+        assert_eq!(results.rejected, [(8, "E: m".to_owned())]);
         // Another's value, and what is no line.
         results.note(acked, 1);
         results.note("Exception in thread", 2);

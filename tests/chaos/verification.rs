@@ -120,7 +120,7 @@ impl Verification {
         for line in &results.strange {
             self.find(|| format!("{client}: unexpected output: {line}"));
         }
-        for (number, reason) in &results.refused {
+        for (number, reason) in &results.rejected {
             self.find(|| format!("{client}: number {number} was refused: {reason}"));
         }
         let answered: Vec<u64> = results.acked.iter().flatten().map(|ack| ack.number).collect();
@@ -131,8 +131,8 @@ impl Verification {
         let Some(sent) = results.sent else {
             return self.find(|| format!("{client} did not report how many records it sent"));
         };
-        let refused: BTreeSet<u64> = results.refused.iter().map(|(number, _)| *number).collect();
-        let silent = (0..sent).filter(|number| !distinct.contains(number) && !refused.contains(number));
+        let rejected: BTreeSet<u64> = results.rejected.iter().map(|(number, _)| *number).collect();
+        let silent = (0..sent).filter(|number| !distinct.contains(number) && !rejected.contains(number));
         for number in silent {
             self.find(|| format!("{client}: number {number} of {sent} was never answered"));
         }
@@ -169,11 +169,11 @@ impl Verification {
 mod tests {
     use super::*;
 
-    fn results_of(acked: &[Found], refused: &[u64], sent: u64) -> ProducerResults {
+    fn results_of(acked: &[Found], rejected: &[u64], sent: u64) -> ProducerResults {
         let mut results = ProducerResults { sent: Some(sent), ..ProducerResults::default() };
         results.acked[0] =
             acked.iter().map(|(number, offset)| Ack { number: *number, offset: *offset, at: 0.0 }).collect();
-        results.refused = refused.iter().map(|number| (*number, "why".to_owned())).collect();
+        results.rejected = rejected.iter().map(|number| (*number, "why".to_owned())).collect();
         results
     }
 

@@ -43,7 +43,7 @@ pub struct Engine {
 pub fn available() -> Result<(), ToolError> {
     if !rustix::process::geteuid().is_root() {
         let what = "root, for containers".to_owned();
-        return Err(ToolError::Refused { what, reason: "another user runs this".to_owned() });
+        return Err(ToolError::Unavailable { what, reason: "another user runs this".to_owned() });
     }
     for tool in ["git", "docker", "docker-compose"] {
         on_path(tool)?;

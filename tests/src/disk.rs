@@ -129,14 +129,14 @@ pub fn cut<'a>(
 /// [`ToolError`] with the missing tool, or the system's error.
 pub fn available() -> Result<(), ToolError> {
     python3()?;
-    let refused = |reason: String| ToolError::Refused {
+    let unavailable = |reason: String| ToolError::Unavailable {
         what: "root, ext4 and loop devices, for disks from which the power can be cut".to_owned(),
         reason,
     };
-    let dir = tempfile::tempdir().map_err(|error| refused(error.to_string()))?;
+    let dir = tempfile::tempdir().map_err(|error| unavailable(error.to_string()))?;
     let tried = Disk::make(dir.path().join("image"), dir.path().join("disk"))
         .and_then(|disk| cut([&disk], []).and_then(|()| disk.mount_again()));
-    tried.map_err(|error| refused(error.to_string()))
+    tried.map_err(|error| unavailable(error.to_string()))
 }
 
 /// An administration program. If it does not exist, running it fails.

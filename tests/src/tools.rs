@@ -57,9 +57,9 @@ pub enum ToolError {
         /// The error of the installer.
         reason: String,
     },
-    /// The machine has it not, or does not let this user have it.
+    /// The machine lacks the feature, or this user may not use it.
     #[error("{what} ({reason})")]
-    Refused {
+    Unavailable {
         what: String,
         /// The error of the system.
         reason: String,

@@ -4,8 +4,6 @@
 //! then has strictly ascending numbers, and every acknowledged number at its acknowledged offset.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +15,7 @@ use klamm_types::{Offset, Timestamp, TopicPartition};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use crate::cluster::HarnessError;
 
@@ -48,7 +47,7 @@ pub type Ledger = BTreeMap<TopicPartition, Vec<Fate>>;
 
 /// Writers at work.
 pub struct Writers {
-    stop: Arc<AtomicBool>,
+    stop: CancellationToken,
     tasks: Vec<(TopicPartition, JoinHandle<Vec<Fate>>)>,
 }
 
@@ -76,13 +75,13 @@ impl Writers {
     ) -> Self {
         let padding = vec![0; len.saturating_sub(NUMBER_LEN)];
         let producer = Producer::new(cluster.clone(), options.clone());
-        let stop = Arc::new(AtomicBool::new(false));
+        let stop = CancellationToken::new();
         let tasks = partitions.iter().map(|at| {
             let writer = Writer {
                 producer: producer.clone(),
                 at: at.clone(),
                 padding: padding.clone(),
-                stop: Arc::clone(&stop),
+                stop: stop.clone(),
                 pause,
             };
             (at.clone(), tokio::spawn(writer.run()))
@@ -96,7 +95,7 @@ impl Writers {
     /// # Panics
     /// If a writer did.
     pub async fn stop(self) -> Ledger {
-        self.stop.store(true, Ordering::Relaxed);
+        self.stop.cancel();
         let mut ledger = Ledger::new();
         for (at, task) in self.tasks {
             let fates = task.await.unwrap_or_else(|error| panic!("the writer of {at}: {error}"));
@@ -111,7 +110,7 @@ struct Writer {
     at: TopicPartition,
     /// The bytes after the number.
     padding: Vec<u8>,
-    stop: Arc<AtomicBool>,
+    stop: CancellationToken,
     pause: Duration,
 }
 
@@ -130,7 +129,7 @@ impl Writer {
             fates
         });
         for number in 0_u64.. {
-            if self.stop.load(Ordering::Relaxed) {
+            if self.stop.is_cancelled() {
                 break;
             }
             // The number is the time, too: a test needs no clock.
@@ -156,7 +155,7 @@ pub struct Verification {
     /// How many records were acknowledged.
     pub acknowledged: usize,
     /// The number of rejected records.
-    pub refused: usize,
+    pub rejected: usize,
     /// How many have an unknown fate.
     pub unknown: usize,
     /// How many records the logs hold.
@@ -205,7 +204,7 @@ impl Verification {
                     }
                 }
                 (Fate::Rejected(error), place) => {
-                    self.refused += 1;
+                    self.rejected += 1;
                     if let Some(found) = place {
                         self.find(|| format!("{at}: number {number}, refused ({error}), is at {found}"));
                     }

@@ -1,4 +1,5 @@
-//! The rows, and how they are run.
+//! The benchmarks, and how they are run. Each is a *row* of the report with an id such as `P1` or `L1`;
+//! `cargo xtask bench -- list` explains the ids.
 
 mod compaction;
 mod consume;

@@ -305,7 +305,7 @@ impl Broker {
     /// Waits for a fatal failure. A failed log directory is not fatal as long as another one is online.
     pub async fn failed(&self) -> BrokerFailure {
         tokio::select! {
-            refusal = self.lifecycle.refusal() => BrokerFailure::Rejected(refusal),
+            rejection = self.lifecycle.rejection() => BrokerFailure::Rejected(rejection),
             failure = self.loader_failed() => failure,
             failure = self.log_dirs_failed() => failure,
         }
@@ -415,7 +415,7 @@ impl Links {
         let config = options.transactions.clone();
         let transactions = Transactions {
             coordinator: TransactionCoordinator::new(config, replicas(), self.clock, metadata),
-            markers: MarkerWriter { replicas: replicas(), groups: groups.clone(), clock: self.clock },
+            markers: MarkerWriter::new(replicas(), groups.clone(), self.clock),
             peers,
         };
         tasks.spawn_on(transactions.coordinator.maintain_topic(), &options.control);

@@ -104,8 +104,8 @@ async fn nodes_that_name_each_other_are_asked_with_pauses() {
 
 #[tokio::test]
 async fn a_refusal_of_the_whole_is_an_error_and_final() {
-    let refusal = Some(ErrorCode::PolicyViolation);
-    let active = FakeController::start(Script { refusal, ..Script::default() }).await;
+    let rejection = Some(ErrorCode::PolicyViolation);
+    let active = FakeController::start(Script { rejection, ..Script::default() }).await;
     let client = client_of(&[&active]);
     let error = client.submit(change(), PATIENCE).await.unwrap_err();
     let code = ErrorCode::PolicyViolation;

@@ -171,10 +171,10 @@ async fn bring(client: &ControllerClient, broker_epoch: BrokerEpoch, batch: Batc
 fn undecided(error: &ControllerError) -> IsrResponse {
     match error {
         ControllerError::Rejected { code, .. } => match certain_error(*code) {
-            Some(refusal) => IsrResponse::Refused(refusal),
+            Some(rejection) => IsrResponse::Rejected(rejection),
             None => IsrResponse::Lost,
         },
-        error if error.is_without_effect() => IsrResponse::Refused(IsrError::NotController),
+        error if error.is_without_effect() => IsrResponse::Rejected(IsrError::NotController),
         _ => IsrResponse::Lost,
     }
 }
@@ -199,7 +199,7 @@ fn to_pb(proposed: &Proposed) -> pb::IsrProposal {
 fn from_pb(answer: pb::IsrResponse) -> Option<IsrResponse> {
     let code = answer.refusal.map_or(ErrorCode::None, |error| ErrorCode::from_peer(error.code));
     if code != ErrorCode::None {
-        return certain_error(code).map(IsrResponse::Refused);
+        return certain_error(code).map(IsrResponse::Rejected);
     }
     let state = answer.state?;
     Some(IsrResponse::Accepted {

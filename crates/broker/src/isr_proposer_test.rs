@@ -109,8 +109,8 @@ async fn each_proposal_gets_its_own_answer_whatever_their_order() {
     };
     let expected = [
         (0, accepted),
-        (1, IsrResponse::Refused(IsrError::IneligibleReplica)),
-        (2, IsrResponse::Refused(IsrError::FencedLeaderEpoch)),
+        (1, IsrResponse::Rejected(IsrError::IneligibleReplica)),
+        (2, IsrResponse::Rejected(IsrError::FencedLeaderEpoch)),
         // The controller's response does not include it.
         (3, IsrResponse::Lost),
     ];
@@ -165,18 +165,18 @@ async fn without_a_controller_proposals_are_refused_and_not_lost() {
             answer => break answer,
         }
     };
-    assert_eq!(answer, IsrResponse::Refused(IsrError::NotController));
+    assert_eq!(answer, IsrResponse::Rejected(IsrError::NotController));
 }
 
 #[tokio::test]
 async fn a_refusal_of_the_request_is_one_of_each_proposal() {
-    let refusal = Some(ErrorCode::StaleBrokerEpoch);
-    let controller = FakeController::start(Script { refusal, ..Script::default() }).await;
+    let rejection = Some(ErrorCode::StaleBrokerEpoch);
+    let controller = FakeController::start(Script { rejection, ..Script::default() }).await;
     let mut running = Running::start(&[&controller]);
     running.propose(0, 11);
-    assert_eq!(running.answer().await, (0, IsrResponse::Refused(IsrError::StaleBrokerEpoch)));
+    assert_eq!(running.answer().await, (0, IsrResponse::Rejected(IsrError::StaleBrokerEpoch)));
     // An error that leaves the result open must not count as a rejection.
-    controller.update(|script| script.refusal = Some(ErrorCode::UnknownServerError));
+    controller.update(|script| script.rejection = Some(ErrorCode::UnknownServerError));
     running.propose(1, 11);
     assert_eq!(running.answer().await, (1, IsrResponse::Lost));
 }

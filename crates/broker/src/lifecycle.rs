@@ -51,7 +51,7 @@ pub enum BrokerPhase {
     ShuttingDown,
     /// It may flush, write its clean-shutdown marker and exit.
     Released,
-    /// The controller has rejected it permanently, see [`BrokerLifecycle::refusal`].
+    /// The controller has rejected it permanently, see [`BrokerLifecycle::rejection`].
     Rejected,
 }
 
@@ -116,7 +116,7 @@ struct Shared {
     state: watch::Sender<BrokerState>,
     requested: watch::Sender<RequestedTransitions>,
     contact: watch::Sender<ControllerContact>,
-    refusal: std::sync::OnceLock<ControllerError>,
+    rejection: std::sync::OnceLock<ControllerError>,
     task: parking_lot::Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -148,7 +148,7 @@ impl BrokerLifecycle {
                 at: Instant::now(),
                 session_timeout: SESSION_TIMEOUT_DEFAULT,
             }),
-            refusal: std::sync::OnceLock::new(),
+            rejection: std::sync::OnceLock::new(),
             task: parking_lot::Mutex::new(None),
         });
         let requested = shared.requested.subscribe();
@@ -176,11 +176,11 @@ impl BrokerLifecycle {
 
     /// Waits until the controller has rejected the broker permanently, and returns the reason. The node must stop
     /// then.
-    pub async fn refusal(&self) -> ControllerError {
+    pub async fn rejection(&self) -> ControllerError {
         let mut state = self.shared.state.subscribe();
         loop {
-            if let Some(refusal) = self.shared.refusal.get() {
-                return refusal.clone();
+            if let Some(rejection) = self.shared.rejection.get() {
+                return rejection.clone();
             }
             if state.changed().await.is_err() {
                 // The sender lives as long as `self`.
@@ -282,11 +282,11 @@ impl LifecycleTask {
             let registered = match self.register(&mut registrar).await {
                 Ok(Some(registered)) => registered,
                 Ok(None) => return self.shared.set(BrokerPhase::Released, previous),
-                Err(refusal) => {
-                    let cause = refusal.source().map(ToString::to_string).unwrap_or_default();
-                    warn!(error = %refusal, cause, "the controller rejected the registration of this broker");
+                Err(rejection) => {
+                    let cause = rejection.source().map(ToString::to_string).unwrap_or_default();
+                    warn!(error = %rejection, cause, "the controller rejected the registration of this broker");
                     // Set once: the task ends here.
-                    let _ = self.shared.refusal.set(refusal);
+                    let _ = self.shared.rejection.set(rejection);
                     return self.shared.set(BrokerPhase::Rejected, previous);
                 }
             };

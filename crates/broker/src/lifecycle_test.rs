@@ -184,16 +184,16 @@ async fn a_refused_epoch_ends_the_lease_and_is_replaced_by_a_new_registration() 
     let broker = Broker::start(&[&controller]);
     broker.until_epoch(100).await;
     controller.update(|script| {
-        script.heartbeat_refusal = Some(ErrorCode::StaleBrokerEpoch);
-        script.refusal = Some(ErrorCode::DuplicateBrokerRegistration);
+        script.heartbeat_rejection = Some(ErrorCode::StaleBrokerEpoch);
+        script.rejection = Some(ErrorCode::DuplicateBrokerRegistration);
     });
     broker.until(BrokerPhase::Starting).await;
     assert_eq!(broker.lease.until(), Timestamp(i64::MIN));
     // The previous process may still have a session, so the broker retries.
     controller.wait_for(|script| script.registrations().count() > 2).await;
     controller.update(|script| {
-        script.heartbeat_refusal = None;
-        script.refusal = None;
+        script.heartbeat_rejection = None;
+        script.rejection = None;
         script.broker_epoch = 200;
     });
     broker.until_epoch(200).await;
@@ -206,12 +206,12 @@ async fn a_refused_epoch_ends_the_lease_and_is_replaced_by_a_new_registration() 
 
 #[tokio::test]
 async fn a_broker_that_is_never_taken_says_why() {
-    let refusal = Some(ErrorCode::UnsupportedVersion);
-    let controller = FakeController::start(Script { refusal, ..Script::default() }).await;
+    let rejection = Some(ErrorCode::UnsupportedVersion);
+    let controller = FakeController::start(Script { rejection, ..Script::default() }).await;
     let broker = Broker::start(&[&controller]);
-    let refusal = tokio::time::timeout(PATIENCE, broker.lifecycle.refusal()).await.unwrap();
+    let rejection = tokio::time::timeout(PATIENCE, broker.lifecycle.rejection()).await.unwrap();
     let code = ErrorCode::UnsupportedVersion;
-    assert_eq!(refusal, ControllerError::Rejected { code, message: "as scripted".to_owned() });
+    assert_eq!(rejection, ControllerError::Rejected { code, message: "as scripted".to_owned() });
     broker.until(BrokerPhase::Rejected).await;
 }
 

@@ -128,14 +128,14 @@ async fn a_directory_that_fails_is_reported_until_that_is_answered_and_the_broke
     until_hosted(&broker, 6).await;
     let (lost, kept) = (partitions_in(&broker, "/two"), partitions_in(&broker, "/one"));
     assert_eq!((lost.len(), kept.len()), (3, 3));
-    controller.update(|script| script.refusal = Some(ErrorCode::UnknownServerError));
+    controller.update(|script| script.rejection = Some(ErrorCode::UnknownServerError));
     fail(&broker, "/two");
-    let refused = controller.wait_for(|script| script.offline_reports().count() >= 3).await;
-    for report in refused.offline_reports() {
+    let rejected = controller.wait_for(|script| script.offline_reports().count() >= 3).await;
+    for report in rejected.offline_reports() {
         assert_eq!((reported(report), report.broker_epoch), (lost.clone(), 0));
         assert!(report.replicas.iter().all(|replica| replica.leader_epoch == 0));
     }
-    controller.update(|script| script.refusal = None);
+    controller.update(|script| script.rejection = None);
     until_marked(&broker, 3).await;
     let last = controller.script().heartbeats().next_back().unwrap().sequence;
     let script = controller.wait_for(|script| script.heartbeats().any(|sent| sent.sequence > last)).await;
@@ -207,19 +207,19 @@ async fn offline_replicas_are_reported_again_after_a_new_registration() {
     until_marked(&broker, 2).await;
     controller.update(|script| {
         script.calls.clear();
-        script.heartbeat_refusal = Some(ErrorCode::StaleBrokerEpoch);
+        script.heartbeat_rejection = Some(ErrorCode::StaleBrokerEpoch);
     });
     controller.wait_for(|script| script.registrations().count() > 0).await;
     let next = controller.script().entries.last().unwrap().offset + 1;
     controller.update(|script| {
         script.calls.clear();
-        script.heartbeat_refusal = None;
+        script.heartbeat_rejection = None;
         script.commit(&[registered(next)]);
         script.broker_epoch = next;
-        script.heartbeat_refusal = Some(ErrorCode::StaleBrokerEpoch);
+        script.heartbeat_rejection = Some(ErrorCode::StaleBrokerEpoch);
     });
     controller.wait_for(|script| script.registrations().count() > 0).await;
-    controller.update(|script| script.heartbeat_refusal = None);
+    controller.update(|script| script.heartbeat_rejection = None);
     let is_new = |report: &pb::ReportOfflineReplicasRequest| report.broker_epoch == next;
     let script = controller.wait_for(|script| script.offline_reports().any(is_new)).await;
     assert_eq!(reported(script.offline_reports().find(|report| is_new(report)).unwrap()), lost);

@@ -148,21 +148,21 @@ mod tests {
     async fn blocks_that_cannot_be_are_refused() {
         for (first, length) in [(-1, 10), (5, 0), (5, -1), (i64::MAX, 1)] {
             let ids = ProducerIds::new(Arc::new(Same(Ok(ProducerIdBlock { first, length }))));
-            let refused = ids.next(Duration::from_secs(20)).await.unwrap_err();
-            assert_eq!(refused, ProducerIdError::BadBlock { first, length });
+            let rejected = ids.next(Duration::from_secs(20)).await.unwrap_err();
+            assert_eq!(rejected, ProducerIdError::BadBlock { first, length });
         }
         // The same block twice would give ids out twice.
         let ids = ProducerIds::new(Arc::new(Same(Ok(ProducerIdBlock { first: 7, length: 1 }))));
         assert_eq!(ids.next(Duration::from_secs(20)).await.unwrap(), ProducerId(7));
-        let refused = ids.next(Duration::from_secs(20)).await.unwrap_err();
-        assert_eq!(refused, ProducerIdError::BadBlock { first: 7, length: 1 });
+        let rejected = ids.next(Duration::from_secs(20)).await.unwrap_err();
+        assert_eq!(rejected, ProducerIdError::BadBlock { first: 7, length: 1 });
     }
 
     #[tokio::test]
     async fn an_error_of_the_controller_is_passed_on() {
         let error = ControllerError::MissingField("result");
         let ids = ProducerIds::new(Arc::new(Same(Err(error.clone()))));
-        let refused = ids.next(Duration::from_secs(20)).await.unwrap_err();
-        assert_eq!(refused, ProducerIdError::Controller(error));
+        let rejected = ids.next(Duration::from_secs(20)).await.unwrap_err();
+        assert_eq!(rejected, ProducerIdError::Controller(error));
     }
 }

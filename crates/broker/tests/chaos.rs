@@ -6,7 +6,6 @@ mod cluster;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cluster::{Cluster, TOPIC, ZERO, batch, options, until};
@@ -15,6 +14,7 @@ use klamm_broker::partition::{Acks, AppendOptions};
 use klamm_types::{BrokerId, Offset};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 const NODES: [i32; 3] = [1, 2, 3];
 const ROUNDS: usize = 12;
@@ -22,7 +22,7 @@ const ROUNDS: usize = 12;
 /// Acknowledged values by offset.
 type Acknowledged = Arc<Mutex<BTreeMap<i64, String>>>;
 
-/// A sequence of numbers that a seed decides.
+/// A seeded xorshift generator.
 struct Random(u64);
 
 impl Random {
@@ -39,10 +39,10 @@ async fn produce(
     name: usize,
     network: Arc<cluster::Network>,
     acknowledged: Acknowledged,
-    stop: Arc<AtomicBool>,
+    stop: CancellationToken,
 ) {
     let mut count = 0;
-    while !stop.load(Ordering::Relaxed) {
+    while !stop.is_cancelled() {
         let managers: Vec<Arc<ReplicaManager>> = network.reachable();
         let partitions = managers.iter().filter_map(|manager| manager.partition(TOPIC, ZERO).ok());
         let Some(leader) = partitions.into_iter().find(|partition| partition.role().is_leader) else {
@@ -64,7 +64,7 @@ async fn produce(
     }
 }
 
-/// Takes the broker out of the in-sync set and gives the lead to a member that is up, as the controller does.
+/// Takes the broker out of the in-sync set and elects another member as leader, as the controller does.
 async fn fail_over(cluster: &Cluster, down: i32) {
     cluster.fence(down, true).await;
     cluster
@@ -82,7 +82,7 @@ async fn fail_over(cluster: &Cluster, down: i32) {
 }
 
 /// Elects a member of the ISR if there is no leader.
-async fn fill_the_lead(cluster: &Cluster) {
+async fn elect_if_leaderless(cluster: &Cluster) {
     cluster
         .change_if(|partition| {
             if partition.leader.is_none() {
@@ -98,18 +98,18 @@ async fn power_cut(cluster: &mut Cluster, id: i32) {
     fail_over(cluster, id).await;
     tokio::time::sleep(Duration::from_millis(50)).await;
     cluster.start(id).await;
-    fill_the_lead(cluster).await;
+    elect_if_leaderless(cluster).await;
 }
 
 async fn run(seed: u64) {
     let mut random = Random(seed);
     let mut cluster = Cluster::of(&NODES).await;
     cluster.create_topic(&NODES, &[("min.insync.replicas", "2")]).await;
-    let (acknowledged, stop) = (Acknowledged::default(), Arc::new(AtomicBool::new(false)));
+    let (acknowledged, stop) = (Acknowledged::default(), CancellationToken::new());
     let mut producers = JoinSet::new();
     for name in 0..4 {
         let network = Arc::clone(&cluster.network);
-        producers.spawn(produce(name, network, Arc::clone(&acknowledged), Arc::clone(&stop)));
+        producers.spawn(produce(name, network, Arc::clone(&acknowledged), stop.clone()));
     }
     for _ in 0..ROUNDS {
         // After all faults, records must be accepted again.
@@ -131,7 +131,7 @@ async fn run(seed: u64) {
                 cluster.network.heal(id);
             }
             _ => {
-                // The lead moves to another member, while all are well.
+                // Elect another ISR member, without any fault.
                 cluster
                     .change_if(|partition| {
                         let other = partition.isr.iter().copied().find(|m| Some(*m) != partition.leader);
@@ -143,10 +143,10 @@ async fn run(seed: u64) {
                     .await;
             }
         }
-        fill_the_lead(&cluster).await;
+        elect_if_leaderless(&cluster).await;
     }
     cluster.until_isr(&NODES).await;
-    stop.store(true, Ordering::Relaxed);
+    stop.cancel();
     while let Some(ended) = producers.join_next().await {
         ended.unwrap();
     }

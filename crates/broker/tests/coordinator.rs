@@ -283,10 +283,10 @@ async fn nothing_remains_of_a_refused_append() {
     // A fenced broker does not come back into the in-sync set.
     all.cluster.fence(2, true).await;
     all.cluster.change(|partition| partition.isr.retain(|member| member.0 == 1)).await;
-    let refused = all.ask(1, Request::Put("a".to_owned(), "2".to_owned())).done().await;
-    assert_eq!(refused, Err(CoordinatorError::NotAvailable));
-    let refused = all.ask(1, Request::Put("b".to_owned(), "2".to_owned())).done().await;
-    assert_eq!(refused, Err(CoordinatorError::NotAvailable));
+    let rejected = all.ask(1, Request::Put("a".to_owned(), "2".to_owned())).done().await;
+    assert_eq!(rejected, Err(CoordinatorError::NotAvailable));
+    let rejected = all.ask(1, Request::Put("b".to_owned(), "2".to_owned())).done().await;
+    assert_eq!(rejected, Err(CoordinatorError::NotAvailable));
     assert_eq!(all.value(1, "a").await, some("1"));
     all.cluster.fence(2, false).await;
     all.cluster.until_isr(&[1, 2]).await;
@@ -331,10 +331,10 @@ async fn timers_fire_once_and_are_tried_again_after_a_refusal() {
     all.put(1, "a", "1").await;
     all.cluster.fence(2, true).await;
     all.cluster.change(|partition| partition.isr.retain(|member| member.0 == 1)).await;
-    let refused = || all.runtimes[&1].metrics().counts().refused_appends;
-    let before = refused();
+    let rejected = || all.runtimes[&1].metrics().counts().refused_appends;
+    let before = rejected();
     all.ask(1, Request::DeleteAfter("a".to_owned(), 5)).done().await.unwrap();
-    until("the timer's record is refused", || (refused() > before).then_some(())).await;
+    until("the timer's record is refused", || (rejected() > before).then_some(())).await;
     assert_eq!(all.value(1, "a").await, some("1"));
     all.cluster.fence(2, false).await;
     let started = tokio::time::Instant::now();
@@ -366,8 +366,8 @@ async fn records_of_a_transaction_count_once_it_is_committed() {
     all.runtimes[&2].end_transaction(ZERO, end(true)).done().await.unwrap();
     assert_eq!(all.value(2, "b").await, some("2"));
     let late = TransactionEnd { coordinator_epoch: CoordinatorEpoch(0), ..end(true) };
-    let refused = all.runtimes[&2].end_transaction(ZERO, late).done().await;
-    assert_eq!(refused, Err(CoordinatorError::TransactionCoordinatorFenced));
+    let rejected = all.runtimes[&2].end_transaction(ZERO, late).done().await;
+    assert_eq!(rejected, Err(CoordinatorError::TransactionCoordinatorFenced));
     all.put(2, "c", "3").await;
     all.cluster.elect(1, &[1, 2]).await;
     assert_eq!((all.value(1, "a").await, all.value(1, "b").await), (some("1"), some("2")));

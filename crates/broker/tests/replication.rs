@@ -69,8 +69,8 @@ async fn a_new_leader_has_all_that_was_acknowledged_and_the_old_one_falls_into_l
     for id in [1, 2, 3] {
         assert_eq!(cluster.read_all(id), ["a", "b", "c"], "broker {id}");
     }
-    let refused = cluster.append(1, Acks::Leader, &["d"]).await.unwrap_err();
-    assert!(matches!(refused, AppendFailure::Replica(AppendError::NotLeader { .. })), "{refused}");
+    let rejected = cluster.append(1, Acks::Leader, &["d"]).await.unwrap_err();
+    assert!(matches!(rejected, AppendFailure::Replica(AppendError::NotLeader { .. })), "{rejected}");
     cluster.crash(2).await;
     cluster.elect(1, &[1, 3]).await;
     cluster.append(1, Acks::All, &["d"]).await.unwrap();

@@ -6,7 +6,7 @@ mod cluster;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use cluster::{Cluster, TOPIC, ZERO, batch, options, read_request, setting, topic, until};
@@ -15,6 +15,7 @@ use klamm_broker::{BrokerConfig, LogDirs, PartitionUnavailable, RecoveryVerdict,
 use klamm_log::fs::{FaultKind, FaultRule, MemoryFs, Operation};
 use klamm_metadata::{MetadataDelta, MetadataImage, MetadataRecord, PartitionRegistration};
 use klamm_types::{BrokerId, Offset, PartitionId, TopicId, TopicName};
+use tokio_util::sync::CancellationToken;
 
 fn open_dirs(disk: &MemoryFs, dirs: &[&str]) -> LogDirs {
     let dirs = dirs.iter().map(Into::into).collect();
@@ -106,7 +107,7 @@ async fn a_disk_that_fails_takes_its_partitions_along_and_no_others() {
 struct Writer {
     managers: BTreeMap<i32, Arc<ReplicaManager>>,
     partition: PartitionId,
-    stop: Arc<AtomicBool>,
+    stop: CancellationToken,
     acknowledged: Arc<AtomicUsize>,
 }
 
@@ -114,7 +115,7 @@ impl Writer {
     async fn run(self) -> Vec<String> {
         let mut kept = Vec::new();
         for number in 0.. {
-            if self.stop.load(Ordering::Relaxed) {
+            if self.stop.is_cancelled() {
                 break;
             }
             let value = format!("{}-{number}", self.partition);
@@ -178,13 +179,13 @@ async fn a_broker_that_loses_a_directory_leads_and_follows_on_in_the_other() {
     let all = create_six(&cluster).await;
     let managers: BTreeMap<_, _> =
         cluster.nodes.iter().map(|(id, node)| (*id, Arc::clone(&node.manager))).collect();
-    let stop = Arc::new(AtomicBool::new(false));
+    let stop = CancellationToken::new();
     let writers: Vec<_> = all
         .iter()
         .map(|partition| Writer {
             managers: managers.clone(),
             partition: *partition,
-            stop: Arc::clone(&stop),
+            stop: stop.clone(),
             acknowledged: Arc::default(),
         })
         .collect();
@@ -212,7 +213,7 @@ async fn a_broker_that_loses_a_directory_leads_and_follows_on_in_the_other() {
     for partition in state_of(&cluster, &lost) {
         assert_eq!((partition.leader, &partition.isr[..]), (Some(BrokerId(2)), &[BrokerId(2)][..]));
     }
-    stop.store(true, Ordering::Relaxed);
+    stop.cancel();
     let mut acknowledged = Vec::new();
     for writing in writing {
         acknowledged.push(writing.await.unwrap());
@@ -252,13 +253,13 @@ async fn a_follower_that_is_known_to_have_lost_its_replica_is_not_proposed() {
     cluster
         .publish(vec![MetadataRecord::PartitionChanged(change), MetadataRecord::ReplicasOffline(offline)])
         .await;
-    let refused = cluster.network.refused_proposals();
+    let rejected = cluster.network.rejected_proposals();
     for i in 0..20 {
         let end = cluster.append(2, Acks::All, &["b"]).await.unwrap().base_offset;
         assert_eq!(end, Offset(1 + i));
     }
     assert_eq!(cluster.registration(), new);
-    assert_eq!(cluster.network.refused_proposals(), refused, "no invalid change was proposed");
+    assert_eq!(cluster.network.rejected_proposals(), rejected, "no invalid change was proposed");
     assert_eq!(cluster.partition(2).role().in_sync_replicas, [BrokerId(2)]);
 }
 
@@ -349,8 +350,8 @@ async fn a_new_registration_ends_what_the_old_one_led() {
     let epoch = cluster.register_again(1).await;
     let error = waiting.done().await.unwrap_err();
     assert!(matches!(error, AppendFailure::Replica(AppendError::LeadershipLost { .. })), "{error}");
-    let refused = cluster.append(1, Acks::Leader, &["b"]).await.unwrap_err();
-    assert!(matches!(refused, AppendFailure::Replica(AppendError::NotLeader { .. })), "{refused}");
+    let rejected = cluster.append(1, Acks::Leader, &["b"]).await.unwrap_err();
+    assert!(matches!(rejected, AppendFailure::Replica(AppendError::NotLeader { .. })), "{rejected}");
     cluster.network.heal(2);
     cluster.elect(1, &[1, 2]).await;
     cluster.append(1, Acks::All, &["b"]).await.unwrap();

@@ -279,7 +279,7 @@ async fn strangers_are_refused() {
     let cluster = three().await;
     let wire = cluster.wire.as_ref().unwrap();
     let mut client = wire.client(1).await;
-    let mut refusal = async |cluster_id: &str, to_broker: i32, from_broker: i32| {
+    let mut rejection = async |cluster_id: &str, to_broker: i32, from_broker: i32| {
         let opening = pb::FetchSessionOpening {
             cluster_id: cluster_id.to_owned(),
             from_broker,
@@ -289,11 +289,11 @@ async fn strangers_are_refused() {
         let request = pb::FetchRequest { opening: Some(opening), ..pb::FetchRequest::default() };
         client.fetch(tokio_stream::once(request)).await.err().map(RpcError::from)
     };
-    assert!(matches!(refusal("another", 1, 2).await, Some(RpcError::ForeignCluster { .. })));
-    assert!(matches!(refusal("test-cluster", 3, 2).await, Some(RpcError::WrongNode { .. })));
-    assert!(matches!(refusal("test-cluster", -1, 2).await, Some(RpcError::Invalid { .. })));
-    assert!(matches!(refusal("test-cluster", 1, -2).await, Some(RpcError::Invalid { .. })));
-    assert_eq!(refusal("test-cluster", 1, 2).await, None);
+    assert!(matches!(rejection("another", 1, 2).await, Some(RpcError::ForeignCluster { .. })));
+    assert!(matches!(rejection("test-cluster", 3, 2).await, Some(RpcError::WrongNode { .. })));
+    assert!(matches!(rejection("test-cluster", -1, 2).await, Some(RpcError::Invalid { .. })));
+    assert!(matches!(rejection("test-cluster", 1, -2).await, Some(RpcError::Invalid { .. })));
+    assert_eq!(rejection("test-cluster", 1, 2).await, None);
     let unopened = client.fetch(tokio_stream::once(pb::FetchRequest::default())).await.err();
     assert!(matches!(unopened.map(RpcError::from), Some(RpcError::Invalid { .. })));
 }

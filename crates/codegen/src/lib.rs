@@ -1,7 +1,7 @@
 //! The generator of `klamm-protocol`'s message code.
 //!
 //! **For:** `cargo xtask codegen` (listing to Rust), `cargo xtask codegen --import JAR` (published schemas to
-//! listing), the check that committed code equals a fresh generation, and the sampler by which tests build
+//! listing), the check that committed code equals a fresh generation, and the sampler with which tests build
 //! valid messages of every version. **Not for:** anything at run time; no product crate depends on it.
 //!
 //! **Called by:** xtask, and tests of `klamm-protocol`. **Calls:** rustfmt, as a child process.

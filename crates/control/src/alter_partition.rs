@@ -52,7 +52,7 @@ pub enum IsrResponse {
     /// The proposal completed a reassignment, and that moved the leader (`NEW_LEADER_ELECTED`, with a state).
     NewLeaderElected(PartitionState),
     /// Nothing changed.
-    Refused(IsrError),
+    Rejected(IsrError),
 }
 
 /// A partition after a decision.
@@ -179,7 +179,7 @@ impl ReplicationControl<'_> {
         let control = ReplicationControl::new(&image, self.config);
         let (topic, registration) = match control.validate(sender, proposal) {
             Ok(found) => found,
-            Err(refusal) => return IsrResponse::Refused(refusal),
+            Err(rejection) => return IsrResponse::Rejected(rejection),
         };
         let partition = proposal.partition;
         let min_isr = min_insync_replicas(&image, self.config, &topic.name);

@@ -21,8 +21,8 @@ impl Draft {
     ///
     /// If the record does not apply to the image: the decision was wrong and must not reach the log.
     pub(crate) fn push(&mut self, record: MetadataRecord) {
-        if let Err(refusal) = self.delta.replay(&record) {
-            panic!("decided on {record:?}, which cannot be: {refusal}");
+        if let Err(rejection) = self.delta.replay(&record) {
+            panic!("decided on {record:?}, which cannot be: {rejection}");
         }
         self.records.push(record);
     }

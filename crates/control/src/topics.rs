@@ -235,8 +235,8 @@ impl ReplicationControl<'_> {
             let factor = topic.replication_factor;
             let factor = factor.unwrap_or_else(|| i32::from(self.config.default_replication_factor));
             // If both are wrong, Kafka reports the replication factor.
-            let refused = TopicError::InvalidReplicationFactor { replication_factor: factor };
-            let factor = usize::try_from(factor).ok().filter(|factor| *factor > 0).ok_or(refused)?;
+            let rejected = TopicError::InvalidReplicationFactor { replication_factor: factor };
+            let factor = usize::try_from(factor).ok().filter(|factor| *factor > 0).ok_or(rejected)?;
             let count = usize::try_from(partitions).ok().filter(|count| *count > 0);
             let count = count.ok_or(TopicError::InvalidPartitions { partitions, current: 0 })?;
             return self.place(placer, count, factor, room);
@@ -342,9 +342,9 @@ impl ReplicationControl<'_> {
     fn grow_topic(&self, draft: &mut Draft, wanted: &GrowTopic, placer: &mut ReplicaPlacer) -> Outcome<()> {
         let topic = self.image.topics.topic_by_name(&wanted.name).ok_or(TopicError::UnknownName)?;
         let current = topic.partition_count();
-        let refused = TopicError::InvalidPartitions { partitions: wanted.partitions, current };
+        let rejected = TopicError::InvalidPartitions { partitions: wanted.partitions, current };
         let count = usize::try_from(wanted.partitions).ok().and_then(|count| count.checked_sub(current));
-        let count = count.filter(|count| *count > 0).ok_or(refused)?;
+        let count = count.filter(|count| *count > 0).ok_or(rejected)?;
         let room = RECORDS_PER_REQUEST_MAX.saturating_sub(draft.records.len());
         let factor = replication_factor(topic);
         let partitions = if wanted.assignments.is_empty() {

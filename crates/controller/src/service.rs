@@ -77,32 +77,34 @@ pub(crate) struct ServiceDependencies {
 }
 
 /// The services, each with the limits of its traffic class.
-pub(crate) fn routes(parts: ServiceDependencies) -> Routes {
-    let parts = Arc::new(parts);
+pub(crate) fn routes(dependencies: ServiceDependencies) -> Routes {
+    let dependencies = Arc::new(dependencies);
     let control = TrafficClass::Control.limits().message_bytes_max;
     let raft = TrafficClass::Raft.limits().message_bytes_max;
     let mut routes = tonic::service::RoutesBuilder::default();
     routes
         .add_service(
-            RaftServer::new(raft::RaftService::new(Arc::clone(&parts))).max_decoding_message_size(raft),
+            RaftServer::new(raft::RaftService::new(Arc::clone(&dependencies)))
+                .max_decoding_message_size(raft),
         )
         .add_service(
-            BrokerLifecycleServer::new(lifecycle::LifecycleService::new(Arc::clone(&parts)))
+            BrokerLifecycleServer::new(lifecycle::LifecycleService::new(Arc::clone(&dependencies)))
                 .max_decoding_message_size(control),
         )
         .add_service(
-            PartitionControlServer::new(partition::PartitionService::new(Arc::clone(&parts)))
+            PartitionControlServer::new(partition::PartitionService::new(Arc::clone(&dependencies)))
                 .max_decoding_message_size(control),
         )
         .add_service(
-            AdminServer::new(admin::AdminService::new(Arc::clone(&parts))).max_decoding_message_size(control),
-        )
-        .add_service(
-            QuorumServer::new(quorum::QuorumService::new(Arc::clone(&parts)))
+            AdminServer::new(admin::AdminService::new(Arc::clone(&dependencies)))
                 .max_decoding_message_size(control),
         )
         .add_service(
-            MetadataFeedServer::new(feed::FeedService::new(parts)).max_decoding_message_size(control),
+            QuorumServer::new(quorum::QuorumService::new(Arc::clone(&dependencies)))
+                .max_decoding_message_size(control),
+        )
+        .add_service(
+            MetadataFeedServer::new(feed::FeedService::new(dependencies)).max_decoding_message_size(control),
         );
     routes.routes()
 }

@@ -13,7 +13,7 @@
 //! ```text
 //!   request ──▶ on_request(context, id, request, effects)
 //!                  │ durable state changes only through records: written to `effects` and replayed at once
-//!                  │ soft state (parked requests, deadlines) changes directly
+//!                  │ soft state (deferred requests, deadlines) changes directly
 //!                  ▼
 //!   runtime: appends effects.records as one batch ──▶ high watermark covers it ──▶ sends effects.responses
 //!            append failed ──▶ the request fails, and the shard is reset to the copy made before it

@@ -55,8 +55,9 @@ pub struct ApiDependencies {
 ///
 /// # Errors
 /// [`TableError`] if an API has two handlers, or a handler has versions that do not exist.
-pub fn api_table(parts: ApiDependencies) -> Result<ApiTable, TableError> {
-    let ApiDependencies { cluster, log_levels, supported_features, data, groups, transactions } = parts;
+pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> {
+    let ApiDependencies { cluster, log_levels, supported_features, data, groups, transactions } =
+        dependencies;
     let changes = Arc::new(ConfigChanges::new(cluster.clone(), log_levels.clone()));
     let features = ClusterFeatures::new(cluster.clone(), supported_features);
     let plane = data.plane.clone();

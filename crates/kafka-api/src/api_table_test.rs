@@ -47,7 +47,7 @@ impl Whole {
 
     fn on(test: TestBroker) -> Self {
         let groups = TestGroups::new();
-        let parts = ApiDependencies {
+        let dependencies = ApiDependencies {
             cluster: test.test.cluster(),
             log_levels: test.test.loggers(),
             supported_features: supported_features(),
@@ -55,7 +55,7 @@ impl Whole {
             groups: groups.clone(),
             transactions: Arc::new(crate::test_transactions::NoTransactions),
         };
-        Self { table: api_table(parts).unwrap(), test, groups }
+        Self { table: api_table(dependencies).unwrap(), test, groups }
     }
 
     /// Sends the request in every supported version, with the fields that the version has, and decodes the responses.
@@ -320,32 +320,32 @@ async fn the_cluster_is_administered_in_every_version() {
 #[tokio::test]
 async fn refusals_of_the_group_coordinator_fit_every_version() {
     let whole = Whole::new().await;
-    let refused = 16;
+    let rejected = 16;
     let request = |_| JoinGroupRequest::default();
-    whole.sweep(request, |_, response: JoinGroupResponse| assert_eq!(response.error_code, refused)).await;
+    whole.sweep(request, |_, response: JoinGroupResponse| assert_eq!(response.error_code, rejected)).await;
     let request = |_| SyncGroupRequest::default();
-    whole.sweep(request, |_, response: SyncGroupResponse| assert_eq!(response.error_code, refused)).await;
+    whole.sweep(request, |_, response: SyncGroupResponse| assert_eq!(response.error_code, rejected)).await;
     let request = |_| HeartbeatRequest::default();
-    whole.sweep(request, |_, response: HeartbeatResponse| assert_eq!(response.error_code, refused)).await;
+    whole.sweep(request, |_, response: HeartbeatResponse| assert_eq!(response.error_code, rejected)).await;
     let request = |_| LeaveGroupRequest::default();
-    whole.sweep(request, |_, response: LeaveGroupResponse| assert_eq!(response.error_code, refused)).await;
+    whole.sweep(request, |_, response: LeaveGroupResponse| assert_eq!(response.error_code, rejected)).await;
     let request = |_| ConsumerGroupHeartbeatRequest::default();
-    let check = |_, response: ConsumerGroupHeartbeatResponse| assert_eq!(response.error_code, refused);
+    let check = |_, response: ConsumerGroupHeartbeatResponse| assert_eq!(response.error_code, rejected);
     whole.sweep(request, check).await;
     let request = |_| OffsetDeleteRequest::default();
-    whole.sweep(request, |_, response: OffsetDeleteResponse| assert_eq!(response.error_code, refused)).await;
+    whole.sweep(request, |_, response: OffsetDeleteResponse| assert_eq!(response.error_code, rejected)).await;
 
     let names = || vec!["g".to_owned()];
     let request = |_| DescribeGroupsRequest { groups: names(), ..DescribeGroupsRequest::default() };
-    let check = |_, response: DescribeGroupsResponse| assert_eq!(response.groups[0].error_code, refused);
+    let check = |_, response: DescribeGroupsResponse| assert_eq!(response.groups[0].error_code, rejected);
     whole.sweep(request, check).await;
     let request =
         |_| ConsumerGroupDescribeRequest { group_ids: names(), ..ConsumerGroupDescribeRequest::default() };
     let check =
-        |_, response: ConsumerGroupDescribeResponse| assert_eq!(response.groups[0].error_code, refused);
+        |_, response: ConsumerGroupDescribeResponse| assert_eq!(response.groups[0].error_code, rejected);
     whole.sweep(request, check).await;
     let request = |_| DeleteGroupsRequest { groups_names: names() };
-    let check = |_, response: DeleteGroupsResponse| assert_eq!(response.results[0].error_code, refused);
+    let check = |_, response: DeleteGroupsResponse| assert_eq!(response.results[0].error_code, rejected);
     whole.sweep(request, check).await;
     *whole.groups.listed.lock().unwrap() = Err(klamm_broker::CoordinatorError::Loading);
     let request = |_| ListGroupsRequest::default();
@@ -355,7 +355,7 @@ async fn refusals_of_the_group_coordinator_fit_every_version() {
 #[tokio::test]
 async fn refused_offsets_fit_every_version() {
     let whole = Whole::new().await;
-    let refused = 16;
+    let rejected = 16;
     let id = whole.test.partition(0).topic_id().into();
     let topic = |version| offset_commit_request::OffsetCommitRequestTopic {
         name: if version < 10 { "t".to_owned() } else { String::new() },
@@ -365,7 +365,7 @@ async fn refused_offsets_fit_every_version() {
     let request =
         |version| OffsetCommitRequest { topics: vec![topic(version)], ..OffsetCommitRequest::default() };
     let check = |_, response: OffsetCommitResponse| {
-        assert_eq!(response.topics[0].partitions[0].error_code, refused);
+        assert_eq!(response.topics[0].partitions[0].error_code, rejected);
     };
     whole.sweep(request, check).await;
     let single =
@@ -384,7 +384,7 @@ async fn refused_offsets_fit_every_version() {
             2..8 => response.error_code,
             _ => response.groups[0].error_code,
         };
-        assert_eq!(code, refused, "version {version}");
+        assert_eq!(code, rejected, "version {version}");
     };
     whole.sweep(request, check).await;
 }

@@ -85,7 +85,7 @@ impl ConfigChanges {
                     Ok(())
                 }
                 Ok(None) => Ok(()),
-                Err(refused) => Err(refused),
+                Err(rejected) => Err(rejected),
             };
             outcomes.push((kind, name, result));
         }
@@ -171,10 +171,11 @@ impl ConfigChanges {
             _ => Err(ApiError::unexpected_outcome()),
         });
         match outcome {
-            Ok(resources) => {
-                resources.into_iter().map(|AlteredResource { refusal, .. }| item_result(refusal)).collect()
-            }
-            Err(refused) => vec![Err(refused); count],
+            Ok(resources) => resources
+                .into_iter()
+                .map(|AlteredResource { refusal: rejection, .. }| item_result(rejection))
+                .collect(),
+            Err(rejected) => vec![Err(rejected); count],
         }
     }
 }

@@ -45,9 +45,9 @@ impl ResourceKind {
 /// # Errors
 /// INVALID_REQUEST if the name is not a number.
 pub(crate) fn broker_of(name: &str) -> Result<BrokerId, ApiError> {
-    let refused = || {
+    let rejected = || {
         let name: String = name.chars().take(64).collect();
         ApiError::new(ErrorCode::InvalidRequest, format!("Node id must be an integer, but it is: {name}"))
     };
-    name.parse().map(BrokerId).map_err(|_| refused())
+    name.parse().map(BrokerId).map_err(|_| rejected())
 }

@@ -72,8 +72,8 @@ impl From<ControllerError> for ApiError {
 }
 
 /// The controller's result for one item of a request. Code 0 also means success.
-pub(crate) fn item_result(refusal: Option<RequestError>) -> Result<(), ApiError> {
-    match refusal {
+pub(crate) fn item_result(rejection: Option<RequestError>) -> Result<(), ApiError> {
+    match rejection {
         None => Ok(()),
         Some(RequestError { code: 0, .. }) => Ok(()),
         Some(RequestError { code, message }) => {

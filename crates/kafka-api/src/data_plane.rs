@@ -12,7 +12,7 @@ use klamm_types::{LeaderEpoch, PartitionId, TopicName};
 use crate::closest_replica::ReplicaSelector;
 use crate::cluster::Cluster;
 use crate::fetch_session::{FetchSessions, SessionLimits, TopicKey};
-use crate::refused_sequences::RefusedSequences;
+use crate::rejected_sequences::RejectedSequences;
 
 /// How long a fetch session is protected from eviction. This is Kafka's value.
 const SESSION_PROTECTED_FOR: Duration = Duration::from_secs(120);
@@ -41,7 +41,7 @@ pub struct DataPlane {
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) sessions: FetchSessions,
     /// Rejected batches that their producers will resend.
-    pub(crate) refused: RefusedSequences,
+    pub(crate) rejected: RejectedSequences,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) selector: ReplicaSelector,
 }
@@ -61,7 +61,14 @@ impl DataPlane {
             protected_for: SESSION_PROTECTED_FOR,
         });
         let selector = ReplicaSelector::of(&cluster.settings);
-        Arc::new(Self { config, replicas, sessions, refused: RefusedSequences::default(), cluster, selector })
+        Arc::new(Self {
+            config,
+            replicas,
+            sessions,
+            rejected: RejectedSequences::default(),
+            cluster,
+            selector,
+        })
     }
 
     pub(crate) fn image(&self) -> Arc<MetadataImage> {

@@ -104,12 +104,12 @@ fn epochs_and_ids_that_do_not_fit_are_refused() {
     let sessions = sessions(10);
     let now = Instant::now();
     let id = open(&sessions, "t", 1, now);
-    let refusal = |request| sessions.begin(request, Vec::new(), &[], now).unwrap_err();
-    assert_eq!(refusal(request(id ^ 1, 1)), ErrorCode::FetchSessionIdNotFound);
-    assert_eq!(refusal(request(id, 2)), ErrorCode::InvalidFetchSessionEpoch);
-    assert_eq!(refusal(request(id, i32::MIN)), ErrorCode::InvalidFetchSessionEpoch);
+    let rejection = |request| sessions.begin(request, Vec::new(), &[], now).unwrap_err();
+    assert_eq!(rejection(request(id ^ 1, 1)), ErrorCode::FetchSessionIdNotFound);
+    assert_eq!(rejection(request(id, 2)), ErrorCode::InvalidFetchSessionEpoch);
+    assert_eq!(rejection(request(id, i32::MIN)), ErrorCode::InvalidFetchSessionEpoch);
     let by_id = SessionRequest { id, epoch: 1, by_id: true };
-    assert_eq!(refusal(by_id), ErrorCode::FetchSessionTopicIdError);
+    assert_eq!(rejection(by_id), ErrorCode::FetchSessionTopicIdError);
     // None of these requests has advanced the session.
     assert_eq!(step(&sessions, id, 1, Vec::new()), NONE);
 }
@@ -178,8 +178,8 @@ fn a_session_that_grows_without_bound_ends() {
     let now = Instant::now();
     let id = open(&sessions, "t", 1, now);
     let many = (0..10_000).map(|i| (key("t", i), wish(0))).collect();
-    let refusal = sessions.begin(request(id, 1), many, &[], now).unwrap_err();
-    assert_eq!(refusal, ErrorCode::FetchSessionIdNotFound);
+    let rejection = sessions.begin(request(id, 1), many, &[], now).unwrap_err();
+    assert_eq!(rejection, ErrorCode::FetchSessionIdNotFound);
     assert_eq!((sessions.len(), sessions.bytes.load(Ordering::Relaxed)), (0, 0));
 }
 

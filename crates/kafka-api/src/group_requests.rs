@@ -58,7 +58,7 @@ impl Asked {
     }
 
     /// For a request whose response may have to wait for other members.
-    pub(crate) fn parked(
+    pub(crate) fn deferred(
         groups: &Arc<dyn Groups>,
         group: &str,
         request: GroupRequest,

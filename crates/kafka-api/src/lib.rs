@@ -10,7 +10,7 @@
 //! - A declared length allocates nothing: memory grows with the bytes that arrive. It is charged to one budget before
 //!   it is allocated.
 //! - A client that holds resources must make progress: send its request, read its responses, or be idle between
-//!   requests for no longer than the idle time. A parked request (a long poll) holds its connection open and little
+//!   requests for no longer than the idle time. A deferred request (a long poll) holds its connection open and little
 //!   else.
 //! - The ApiVersions response is derived from the registered handlers.
 //! - Bytes that are not a valid request close the connection, after the requests before them were answered. A handler
@@ -35,6 +35,7 @@ mod acl_filter;
 mod api_table;
 mod audit;
 mod authorization;
+mod blocking;
 mod closest_replica;
 mod cluster;
 mod config;
@@ -60,16 +61,18 @@ mod handshake;
 mod leader_hints;
 mod listener;
 mod log_levels;
+mod login_limits;
 #[cfg(test)]
 mod malformed;
 mod memory;
 mod metrics;
+mod open_connections;
 mod partition_errors;
 mod pending_connections;
 #[cfg(test)]
 mod protocol_page;
 mod quotas;
-mod refused_sequences;
+mod rejected_sequences;
 mod replica_states;
 mod request_reader;
 mod response_writer;
@@ -93,6 +96,7 @@ mod transport;
 
 pub use api_table::{ApiDependencies, api_table};
 pub use authorization::{AccessCheck, Authorize, Decision};
+pub use blocking::CLIENT_BLOCKING_THREADS_MAX;
 pub use cluster::Cluster;
 pub use config::{ConfigError, SocketServerConfig};
 pub use context::{ConnectionId, RequestContext, RequestMemory};

@@ -12,6 +12,7 @@ use bytes::{Buf, Bytes};
 use klamm_protocol::Payload;
 use tokio::task::JoinHandle;
 
+use crate::blocking::spawn_for_client;
 use crate::errors::{CloseCause, ResponseError};
 use crate::file_payload::FileRange;
 use crate::table::EncodedResponse;
@@ -255,7 +256,7 @@ impl ResponseWriter {
     fn load(&mut self) {
         if let Some(Piece::File(range)) = self.pieces.front() {
             let range = range.clone();
-            self.loading = Some(tokio::task::spawn_blocking(move || range.load(LOAD_LEN)));
+            self.loading = Some(spawn_for_client(move || range.load(LOAD_LEN)));
         }
     }
 
@@ -316,8 +317,8 @@ mod tests {
     #[test]
     fn a_payload_that_is_not_in_memory_is_refused() {
         let mut writer = ResponseWriter::default();
-        let refused = writer.push(outgoing(&Records::external(5, 10)));
-        assert_eq!(refused, Err(ResponseError::PayloadElsewhere { token: 5 }));
+        let rejected = writer.push(outgoing(&Records::external(5, 10)));
+        assert_eq!(rejected, Err(ResponseError::PayloadElsewhere { token: 5 }));
         assert!(writer.is_empty() && writer.pieces.is_empty());
     }
 }

@@ -52,8 +52,8 @@ struct Live {
 impl Live {
     async fn start() -> Self {
         let test = TestBroker::new().await;
-        let parts = DataDependencies { plane: test.plane.clone(), producer_ids: Arc::new(Nothing) };
-        let table = parts
+        let dependencies = DataDependencies { plane: test.plane.clone(), producer_ids: Arc::new(Nothing) };
+        let table = dependencies
             .add_rows(ApiTable::builder(), &(Arc::new(crate::test_transactions::NoTransactions) as _))
             .build(Arc::new(Nothing))
             .unwrap();

@@ -130,8 +130,8 @@ impl TestCluster {
 
     fn change_voters(&self, change: VoterChange) -> BoxFuture<Result<(), ControllerError>> {
         self.voters.lock().push(change);
-        let refused = self.voters_refused.lock().clone();
-        Box::pin(async move { refused.map_or(Ok(()), Err) })
+        let rejected = self.voters_refused.lock().clone();
+        Box::pin(async move { rejected.map_or(Ok(()), Err) })
     }
 
     /// Sets a setting of the node at startup.

@@ -88,7 +88,7 @@ fn json_lines(output: &Output) -> Vec<Value> {
 }
 
 /// Checks that the exit code is `code`, stdout is empty, and stderr is one line with all `words`.
-fn assert_refused(output: &Output, code: i32, words: &[&str]) {
+fn assert_rejected(output: &Output, code: i32, words: &[&str]) {
     let error = stderr(output);
     assert_eq!((output.status.code(), stdout(output).as_str()), (Some(code), ""), "{error}");
     assert_eq!(error.lines().count(), 1, "{error}");
@@ -205,23 +205,23 @@ fn every_other_kind_of_file_is_dumped() {
 fn what_cannot_be_done_is_said_in_one_line_with_what_to_do() {
     let data = Data::with(1);
     let dir = data.path();
-    assert_refused(
+    assert_rejected(
         &log("dump", &dir.join("absent.log"), &[]),
         1,
         &["absent.log", "does not exist", "check the path"],
     );
-    assert_refused(&log("verify", &dir.join("absent"), &[]), 1, &["does not exist", "check the path"]);
-    assert_refused(&log("dump", dir, &[]), 2, &["is a directory", "klamm log verify"]);
+    assert_rejected(&log("verify", &dir.join("absent"), &[]), 1, &["does not exist", "check the path"]);
+    assert_rejected(&log("dump", dir, &[]), 2, &["is a directory", "klamm log verify"]);
     let notes = dir.join("notes.txt");
     fs::write(&notes, "x").unwrap();
-    assert_refused(&log("dump", &notes, &[]), 2, &["notes.txt", "*.timeindex"]);
-    assert_refused(&log("verify", &notes, &[]), 2, &["is not a directory", "klamm log dump"]);
+    assert_rejected(&log("dump", &notes, &[]), 2, &["notes.txt", "*.timeindex"]);
+    assert_rejected(&log("verify", &notes, &[]), 2, &["is not a directory", "klamm log dump"]);
     let empty = TempDir::new().unwrap();
-    assert_refused(&log("verify", empty.path(), &[]), 2, &["is empty", "orders-0"]);
+    assert_rejected(&log("verify", empty.path(), &[]), 2, &["is empty", "orders-0"]);
     fs::write(empty.path().join("x"), "x").unwrap();
-    assert_refused(&log("verify", empty.path(), &[]), 2, &["contains no log", "log.dirs"]);
+    assert_rejected(&log("verify", empty.path(), &[]), 2, &["contains no log", "log.dirs"]);
     fs::write(data.file("partition.metadata"), "x").unwrap();
-    assert_refused(
+    assert_rejected(
         &log("dump", &data.file("partition.metadata"), &[]),
         1,
         &["version: 0", "klamm log verify"],
@@ -239,7 +239,7 @@ fn a_file_that_may_not_be_read_says_so() {
         // For root there are no permissions: then the file is as any other.
         assert_eq!((dump.status.code(), verify.status.code()), (Some(0), Some(0)));
     } else {
-        assert_refused(&dump, 1, &["permission denied", "run as the user"]);
+        assert_rejected(&dump, 1, &["permission denied", "run as the user"]);
         assert_eq!(verify.status.code(), Some(1));
         assert!(stdout(&verify).contains("[unreadable]"));
     }

@@ -188,8 +188,8 @@ fn what_does_not_read_is_refused() {
     let bytes = build(&records, Codec::Zstd, false);
     let batch = RecordBatch::parse(&bytes).unwrap();
     let mut filter = BatchFilter::default();
-    let refused = filter.select(&batch, 20_000, &mut Chooser::default());
-    assert!(matches!(refused, Err(BatchError::Codec(CodecError::OutputLimit { .. }))), "{refused:?}");
+    let rejected = filter.select(&batch, 20_000, &mut Chooser::default());
+    assert!(matches!(rejected, Err(BatchError::Codec(CodecError::OutputLimit { .. }))), "{rejected:?}");
     let mut bytes = build(&records, Codec::None, false);
     // The count of records.
     for (count, error) in

@@ -344,8 +344,8 @@ fn a_batch_at_the_end_of_all_offsets_is_refused() {
     let before = bytes.clone();
     let mut batch = RecordBatchMut::parse(&mut bytes).unwrap();
     for base_offset in [Offset(i64::MAX - 1), Offset(-1)] {
-        let refused = Err(BatchError::OffsetRange { base_offset, last_offset_delta: 1 });
-        assert_eq!(batch.assign(base_offset, LeaderEpoch(1)), refused);
+        let rejected = Err(BatchError::OffsetRange { base_offset, last_offset_delta: 1 });
+        assert_eq!(batch.assign(base_offset, LeaderEpoch(1)), rejected);
     }
     assert_eq!(batch.as_batch().bytes(), before);
     batch.assign(Offset(i64::MAX - 2), LeaderEpoch(1)).unwrap();

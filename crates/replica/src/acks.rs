@@ -45,7 +45,7 @@ pub(crate) struct Released {
 
 impl PendingAcks {
     /// Adds the append of `base_offset..end_offset`.
-    pub(crate) fn park(&mut self, id: AppendId, range: std::ops::Range<Offset>, deadline: Timestamp) {
+    pub(crate) fn defer(&mut self, id: AppendId, range: std::ops::Range<Offset>, deadline: Timestamp) {
         let own_deadline = deadline.plus_millis(OWN_SYNC_MS_MAX);
         let pending = PendingAppend { base_offset: range.start, deadline, own_deadline };
         let earlier = self.by_end.insert((range.end, id), pending);
@@ -132,7 +132,7 @@ pub(crate) struct PendingDeletions {
 }
 
 impl PendingDeletions {
-    pub(crate) fn park(&mut self, id: DeletionId, offset: Offset, deadline: Timestamp) {
+    pub(crate) fn defer(&mut self, id: DeletionId, offset: Offset, deadline: Timestamp) {
         self.by_offset.insert((offset, id), deadline);
     }
 

@@ -127,7 +127,7 @@ pub enum Effect {
     /// new bounds from [`Replica::check_fetch`](crate::Replica::check_fetch) when that changes.
     RespondToFetch { id: FollowerFetchId, bounds: FetchBounds },
     /// Respond to the follower with an error.
-    RejectFetch { id: FollowerFetchId, refusal: FetchError },
+    RejectFetch { id: FollowerFetchId, rejection: FetchError },
     /// Send the proposal to the controller. At most one is in flight, and each attempt is delivered at most once.
     ProposeIsr(IsrProposal),
     /// Log an error for the operator.

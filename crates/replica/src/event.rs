@@ -145,7 +145,7 @@ pub enum FetchResponse {
     /// Records; none if there were none in time.
     Records(FetchedRecords),
     /// The leader returned an error.
-    Refused(FetchError),
+    Rejected(FetchError),
     /// No response: the connection was lost, or the request timed out.
     Unreachable,
 }
@@ -184,7 +184,7 @@ pub enum IsrResponse {
         /// not know yet that it was raised, so this value applies until the metadata of this partition epoch arrives.
         min_in_sync_replicas: usize,
     },
-    Refused(IsrError),
+    Rejected(IsrError),
     /// No response: the proposal may have been applied, may still be applied, or neither.
     Lost,
 }
@@ -241,9 +241,9 @@ pub enum Event {
     /// A follower repeated its fetch with a higher flushed offset. This gets no response.
     FollowerFlushed(FollowerFetch),
     /// A fetch of this replica got a result.
-    FetchAnswered { fetch: FetchId, answer: FetchResponse },
+    FetchCompleted { fetch: FetchId, answer: FetchResponse },
     /// A proposal of this replica got a result.
-    IsrProposalAnswered { proposal: ProposalId, answer: IsrResponse },
+    IsrProposalCompleted { proposal: ProposalId, answer: IsrResponse },
     /// A request to delete records before an offset.
     DeletionRequested(DeletionRequest),
     /// Time passed; see [`Replica::next_wakeup`](crate::Replica::next_wakeup).

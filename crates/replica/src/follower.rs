@@ -207,7 +207,7 @@ impl Follower {
         self.fetch = FetchState::Ready;
         match answer {
             FetchResponse::Records(records) => self.on_records(id, records, partition, step),
-            FetchResponse::Refused(refusal) => self.on_refused(refusal, partition, step),
+            FetchResponse::Rejected(rejection) => self.on_rejected(rejection, partition, step),
             FetchResponse::Unreachable => self.back_off(step),
         }
         self.maybe_fetch(partition, step);
@@ -296,8 +296,8 @@ impl Follower {
         }
     }
 
-    fn on_refused(&mut self, refusal: FetchError, partition: &mut Partition, step: &mut Step<'_>) {
-        match refusal {
+    fn on_rejected(&mut self, rejection: FetchError, partition: &mut Partition, step: &mut Step<'_>) {
+        match rejection {
             FetchError::Diverging { epoch, end_offset, high_watermark } => {
                 // KAFKA-14704: the logs diverge, so the records below the leader's high watermark may differ here.
                 if mutant!("B19") {

@@ -145,8 +145,8 @@ impl PendingIsr {
     }
 
     /// What to do after the controller rejected this proposal.
-    pub(crate) fn classify(&self, refusal: IsrError) -> ProposalOutcome {
-        match refusal {
+    pub(crate) fn classify(&self, rejection: IsrError) -> ProposalOutcome {
+        match rejection {
             // An ineligible member of the committed set must have been removed from it since.
             IsrError::IneligibleReplica if self.change == IsrChange::Withdraw => {
                 ProposalOutcome::AwaitMetadata

@@ -135,7 +135,7 @@ impl Leader {
             Acks::None | Acks::Leader => {
                 step.push(acknowledgement(request.id, records.start, partition));
             }
-            Acks::All => self.acks.park(request.id, records, request.deadline),
+            Acks::All => self.acks.defer(request.id, records, request.deadline),
         }
         self.maybe_advance_high_watermark(partition, step);
         // A retried batch may already be committed.
@@ -185,7 +185,7 @@ impl Leader {
             step.push(Effect::AdvanceLogStart(offset));
         }
         if let Some(id) = id {
-            self.deletions.park(id, offset, deadline);
+            self.deletions.defer(id, offset, deadline);
         }
         self.complete_deletions(partition, step);
     }

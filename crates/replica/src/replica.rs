@@ -35,8 +35,8 @@ pub(crate) enum Role {
 /// | `AppendRequested` | refuses | refuses | `Append`, or refuses | refuses |
 /// | `FollowerFetched` | refuses | refuses | answers or refuses | refuses |
 /// | `FollowerFlushed` | ignores | ignores | notes, may advance | ignores |
-/// | `FetchAnswered` | ignores | appends, truncates or waits | ignores | ignores |
-/// | `IsrProposalAnswered` | ignores | ignores | settles, keeps or resends | ignores |
+/// | `FetchCompleted` | ignores | appends, truncates or waits | ignores | ignores |
+/// | `IsrProposalCompleted` | ignores | ignores | settles, keeps or resends | ignores |
 /// | `Flushed` | notes | notes, fetches or reports | notes, may advance | ignores |
 /// | `Tick` | - | asks again | expires, resends, shrinks | - |
 /// | `LogFailed` | failed | failed | answers `LogFailed`, failed | - |
@@ -109,12 +109,12 @@ impl Replica {
             Event::Flushed(token) => self.on_flushed(token, step),
             Event::FollowerFetched { id, fetch } => self.on_follower_fetched(id, &fetch, step),
             Event::FollowerFlushed(fetch) => self.on_follower_flushed(&fetch, step),
-            Event::FetchAnswered { fetch, answer } => {
+            Event::FetchCompleted { fetch, answer } => {
                 if let Role::Follower(follower) = &mut self.role {
                     follower.on_fetch_answered(fetch, answer, &mut self.partition, step);
                 }
             }
-            Event::IsrProposalAnswered { proposal, answer } => {
+            Event::IsrProposalCompleted { proposal, answer } => {
                 if let Role::Leader(leader) = &mut self.role {
                     leader.on_proposal_answered(proposal, answer, &mut self.partition, step);
                 }
@@ -246,8 +246,8 @@ impl Replica {
         self.expect_no_operation();
         match self.try_admit(&request, step.now) {
             Ok(()) => leader::begin_append(request, &mut self.partition, step),
-            Err(refusal) => {
-                step.push(Effect::CompleteAppend { id: request.id, outcome: Err(refusal) });
+            Err(rejection) => {
+                step.push(Effect::CompleteAppend { id: request.id, outcome: Err(rejection) });
             }
         }
     }
@@ -357,7 +357,7 @@ impl Replica {
         }
         match checked {
             Ok(_) => leader::answer_fetch(id, fetch.offset, &self.partition, step),
-            Err(refusal) => step.push(Effect::RejectFetch { id, refusal }),
+            Err(rejection) => step.push(Effect::RejectFetch { id, rejection }),
         }
     }
 
@@ -408,7 +408,7 @@ impl Replica {
 
     fn on_deletion_requested(&mut self, request: DeletionRequest, step: &mut Step<'_>) {
         self.expect_no_operation();
-        let refusal = match &mut self.role {
+        let rejection = match &mut self.role {
             Role::Leader(leader) => {
                 return leader.on_deletion_requested(request, &mut self.partition, step);
             }
@@ -416,7 +416,7 @@ impl Replica {
             Role::Unassigned | Role::Follower(_) => DeletionError::NotLeader,
         };
         if let Some(id) = request.id {
-            step.push(Effect::CompleteDeletion { id, outcome: Err(refusal) });
+            step.push(Effect::CompleteDeletion { id, outcome: Err(rejection) });
         }
     }
 

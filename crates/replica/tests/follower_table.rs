@@ -28,11 +28,11 @@ fn fetches(id: u64, leader: i32, fetch: FollowerFetch) -> Effect {
 }
 
 fn answered(id: u64, answer: FetchResponse) -> Event {
-    Event::FetchAnswered { fetch: FetchId(id), answer }
+    Event::FetchCompleted { fetch: FetchId(id), answer }
 }
 
-fn refused(id: u64, refusal: FetchError) -> Event {
-    answered(id, FetchResponse::Refused(refusal))
+fn rejected(id: u64, rejection: FetchError) -> Event {
+    answered(id, FetchResponse::Rejected(rejection))
 }
 
 fn records(end: i64, epoch_starts: &[(i32, i64)], high_watermark: i64, log_start: i64) -> FetchedRecords {
@@ -183,7 +183,7 @@ fn a_new_epoch_replaces_the_fetch_even_of_the_same_leader() {
     assert_eq!(effects, [Effect::CancelFetch(FetchId(1)), fetches(2, 2, fetch(6, 10, 4, 0, 2))]);
     for stale in [
         FetchResponse::Records(records(12, &[(5, 10)], 12, 0)),
-        FetchResponse::Refused(diverging(1, 4, 4)),
+        FetchResponse::Rejected(diverging(1, 4, 4)),
         FetchResponse::Unreachable,
     ] {
         assert_eq!(solo.step(answered(1, stale)), []);
@@ -207,7 +207,7 @@ fn no_broker_is_fetched_from_while_there_is_no_leader() {
 #[test]
 fn a_diverging_log_is_cut_where_both_agree() {
     let mut solo = Solo::following(three_epochs());
-    assert_eq!(solo.step(refused(1, diverging(3, 6, 9))), [Effect::TruncateTo { offset: Offset(6) }]);
+    assert_eq!(solo.step(rejected(1, diverging(3, 6, 9))), [Effect::TruncateTo { offset: Offset(6) }]);
     assert_eq!(solo.high_watermark(), 2, "the leader's high watermark is of another history");
     let effects = solo.step(truncated(6));
     assert_eq!(effects, [Effect::AdvanceLogEnd(Offset(6)), fetches(2, 2, fetch(5, 6, 3, 0, 2))]);
@@ -218,16 +218,16 @@ fn a_diverging_log_is_cut_where_both_agree() {
 fn an_epoch_that_only_the_leader_has_takes_another_round() {
     let mut solo = Solo::following(three_epochs());
     // The leader had epoch 2 from 3 to 8. Here epoch 1 ends at 4, but only because epoch 3 began there.
-    assert_eq!(solo.step(refused(1, diverging(2, 8, 8))), [Effect::TruncateTo { offset: Offset(4) }]);
+    assert_eq!(solo.step(rejected(1, diverging(2, 8, 8))), [Effect::TruncateTo { offset: Offset(4) }]);
     assert_eq!(solo.step(truncated(4))[1], fetches(2, 2, fetch(5, 4, 1, 0, 2)));
-    assert_eq!(solo.step(refused(2, diverging(1, 3, 8))), [Effect::TruncateTo { offset: Offset(3) }]);
+    assert_eq!(solo.step(rejected(2, diverging(1, 3, 8))), [Effect::TruncateTo { offset: Offset(3) }]);
     assert_eq!(solo.step(truncated(3))[1], fetches(3, 2, fetch(5, 3, 1, 0, 2)));
 }
 
 #[test]
 fn a_truncation_that_ends_at_a_batch_boundary_below_is_fine() {
     let mut solo = Solo::following(three_epochs());
-    solo.step(refused(1, diverging(3, 6, 9)));
+    solo.step(rejected(1, diverging(3, 6, 9)));
     assert_eq!(solo.step(truncated(5))[1], fetches(2, 2, fetch(5, 5, 3, 0, 2)));
 }
 
@@ -240,7 +240,7 @@ fn a_flush_from_before_a_truncation_is_not_believed() {
     let stale = FlushToken { end_offset: Offset(12), ..before };
     solo.step(image(registration(3, &[1, 3], 6, 6)));
     solo.step(Event::Flushed(stale));
-    solo.step(refused(2, diverging(4, 9, 2)));
+    solo.step(rejected(2, diverging(4, 9, 2)));
     solo.step(truncated(9));
     solo.step(answered(3, FetchResponse::Records(records(13, &[(6, 9)], 2, 0))));
     assert!(
@@ -256,7 +256,7 @@ fn a_flush_from_before_a_truncation_is_not_believed() {
 fn committed_records_are_not_dropped_without_an_unclean_election() {
     let mut solo = Solo::following(log(0, 6, 10, &[(1, 0), (3, 4), (4, 7)]));
     let alarm = Alarm::CommittedTruncation { target: Offset(4), high_watermark: Offset(6) };
-    assert_eq!(solo.step(refused(1, diverging(1, 5, 5))), [Effect::RaiseAlarm(alarm)]);
+    assert_eq!(solo.step(rejected(1, diverging(1, 5, 5))), [Effect::RaiseAlarm(alarm)]);
     assert_eq!((solo.log_end(), solo.high_watermark()), (10, 6));
     solo.now += 60_000;
     assert_eq!(solo.step(Event::Tick), []);
@@ -274,7 +274,7 @@ fn an_unclean_election_explains_the_loss_of_older_records_only() {
     for (last_unclean, explained) in [(5, true), (4, true), (3, false), (2, false)] {
         let mut solo = Solo::new(config(), log(0, 6, 10, &[(1, 0), (3, 4), (4, 7)]));
         solo.step(image(unclean(5, last_unclean)));
-        let effects = solo.step(refused(1, diverging(1, 5, 5)));
+        let effects = solo.step(rejected(1, diverging(1, 5, 5)));
         let truncates = effects == [Effect::TruncateTo { offset: Offset(4) }];
         assert_eq!(truncates, explained, "the record at 5 is of epoch 3; {effects:?}");
         if explained {
@@ -289,7 +289,7 @@ fn an_unclean_election_explains_the_loss_of_older_records_only() {
 fn a_log_that_starts_past_the_agreement_starts_anew() {
     let mut solo = Solo::new(config(), log(5, 6, 10, &[(3, 5)]));
     solo.step(image(unclean(5, 5)));
-    let effects = solo.step(refused(1, diverging(1, 3, 3)));
+    let effects = solo.step(rejected(1, diverging(1, 3, 3)));
     assert_eq!(effects, [Effect::TruncateFullyAndStartAt { offset: Offset(3) }]);
     let effects = solo.step(truncated(3));
     assert_eq!(effects[1..], [Effect::LowerHighWatermark(Offset(3)), fetches(2, 2, fetch(5, 3, -1, 3, 3))]);
@@ -298,7 +298,7 @@ fn a_log_that_starts_past_the_agreement_starts_anew() {
 #[test]
 fn what_the_leader_has_deleted_is_skipped() {
     let mut solo = Solo::following(three_epochs());
-    let effects = solo.step(refused(1, out_of_range(15, 20)));
+    let effects = solo.step(rejected(1, out_of_range(15, 20)));
     assert_eq!(effects, [Effect::TruncateFullyAndStartAt { offset: Offset(15) }]);
     assert_eq!(
         solo.step(truncated(15)),
@@ -311,32 +311,32 @@ fn what_the_leader_has_deleted_is_skipped() {
 #[test]
 fn a_log_that_ends_where_the_leaders_starts_is_dropped_if_the_leader_cannot_vouch_for_it() {
     let mut solo = Solo::following(three_epochs());
-    let effects = solo.step(refused(1, out_of_range(10, 20)));
+    let effects = solo.step(rejected(1, out_of_range(10, 20)));
     assert_eq!(effects, [Effect::TruncateFullyAndStartAt { offset: Offset(10) }]);
     assert_eq!(solo.step(truncated(10)).last(), Some(&fetches(2, 2, fetch(5, 10, -1, 10, 10))));
-    assert_eq!(solo.step(refused(2, out_of_range(10, 20))), [], "once is enough");
+    assert_eq!(solo.step(rejected(2, out_of_range(10, 20))), [], "once is enough");
 }
 
 #[test]
 fn a_log_past_the_leaders_end_is_cut() {
     let mut solo = Solo::following(three_epochs());
-    assert_eq!(solo.step(refused(1, out_of_range(0, 8))), [Effect::TruncateTo { offset: Offset(8) }]);
+    assert_eq!(solo.step(rejected(1, out_of_range(0, 8))), [Effect::TruncateTo { offset: Offset(8) }]);
     assert_eq!(solo.step(truncated(8))[1], fetches(2, 2, fetch(5, 8, 4, 0, 2)));
     let alarm = Alarm::CommittedTruncation { target: Offset(1), high_watermark: Offset(2) };
-    assert_eq!(solo.step(refused(2, out_of_range(0, 1))), [Effect::RaiseAlarm(alarm)]);
+    assert_eq!(solo.step(rejected(2, out_of_range(0, 1))), [Effect::RaiseAlarm(alarm)]);
 }
 
 #[test]
 fn an_offset_that_came_into_range_is_asked_for_again() {
     let mut solo = Solo::following(three_epochs());
-    assert_eq!(solo.step(refused(1, out_of_range(0, 10))), []);
+    assert_eq!(solo.step(rejected(1, out_of_range(0, 10))), []);
     solo.now += 5;
     assert_eq!(solo.step(Event::Tick).len(), 1);
 }
 
 #[test]
 fn a_refusal_that_time_heals_backs_off() {
-    for refusal in [
+    for rejection in [
         FetchError::UnknownLeaderEpoch { current: LeaderEpoch(4) },
         FetchError::NotLeader,
         FetchError::NotReplica,
@@ -345,7 +345,7 @@ fn a_refusal_that_time_heals_backs_off() {
     ] {
         let mut solo = Solo::following(three_epochs());
         for (id, wait_ms) in (1..).zip([5, 10, 20, 40, 80, 160, 200, 200]) {
-            assert_eq!(solo.step(refused(id, refusal)), [], "{refusal:?}");
+            assert_eq!(solo.step(rejected(id, rejection)), [], "{rejection:?}");
             assert_eq!(solo.replica.next_wakeup(Timestamp(0)), Some(Timestamp(solo.now + wait_ms)));
             solo.now += wait_ms - 1;
             assert_eq!(solo.step(Event::Tick), []);
@@ -374,7 +374,7 @@ fn news_of_the_metadata_end_a_back_off() {
 fn a_fenced_follower_waits_for_its_next_epoch() {
     let mut solo = Solo::following(three_epochs());
     let current = LeaderEpoch(6);
-    assert_eq!(solo.step(refused(1, FetchError::FencedLeaderEpoch { current })), []);
+    assert_eq!(solo.step(rejected(1, FetchError::FencedLeaderEpoch { current })), []);
     solo.now += 60_000;
     assert_eq!(solo.step(Event::Tick), []);
     assert_eq!(solo.step(image(registration(2, &[1, 2, 3], 5, 6))), []);
@@ -393,9 +393,9 @@ fn an_answer_that_makes_no_sense_is_not_taken() {
         ("an epoch before", FetchResponse::Records(records(11, &[(5, 9)], 2, 0))),
         ("epochs out of order", FetchResponse::Records(records(13, &[(5, 10), (4, 12)], 2, 0))),
         ("starts past what is committed", FetchResponse::Records(records(11, &[(5, 10)], 2, 3))),
-        ("diverges past our end", FetchResponse::Refused(diverging(4, 10, 2))),
-        ("diverges in an epoch past ours", FetchResponse::Refused(diverging(5, 10, 2))),
-        ("a range upside down", FetchResponse::Refused(out_of_range(20, 15))),
+        ("diverges past our end", FetchResponse::Rejected(diverging(4, 10, 2))),
+        ("diverges in an epoch past ours", FetchResponse::Rejected(diverging(5, 10, 2))),
+        ("a range upside down", FetchResponse::Rejected(out_of_range(20, 15))),
     ] {
         let mut solo = Solo::following(three_epochs());
         let alarm = Effect::RaiseAlarm(Alarm::MalformedFetchResponse { offset: Offset(10) });

@@ -18,11 +18,11 @@ fn expanding() -> (Solo, klamm_replica::IsrProposal) {
 }
 
 fn answer(id: ProposalId, answer: IsrResponse) -> Event {
-    Event::IsrProposalAnswered { proposal: id, answer }
+    Event::IsrProposalCompleted { proposal: id, answer }
 }
 
-fn refuse(id: ProposalId, refusal: IsrError) -> Event {
-    answer(id, IsrResponse::Refused(refusal))
+fn reject(id: ProposalId, rejection: IsrError) -> Event {
+    answer(id, IsrResponse::Rejected(rejection))
 }
 
 fn accept(id: ProposalId, leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -> Event {
@@ -133,18 +133,18 @@ fn a_lost_proposal_is_sent_again_as_it_was() {
 
 #[test]
 fn a_node_that_cannot_decide_is_asked_again() {
-    for refusal in [IsrError::NotController, IsrError::StaleBrokerEpoch] {
+    for rejection in [IsrError::NotController, IsrError::StaleBrokerEpoch] {
         let (mut solo, proposed) = expanding();
-        assert_eq!(solo.step(refuse(proposed.id, refusal)), []);
+        assert_eq!(solo.step(reject(proposed.id, rejection)), []);
         solo.now += 5;
-        assert_eq!(solo.step(Event::Tick), [Effect::ProposeIsr(proposed)], "{refusal:?}");
+        assert_eq!(solo.step(Event::Tick), [Effect::ProposeIsr(proposed)], "{rejection:?}");
     }
 }
 
 #[test]
 fn a_refusal_for_ineligibility_takes_the_only_attempt_back() {
     let (mut solo, proposed) = expanding();
-    assert_eq!(solo.step(refuse(proposed.id, IsrError::IneligibleReplica)), []);
+    assert_eq!(solo.step(reject(proposed.id, IsrError::IneligibleReplica)), []);
     assert_eq!((is_pending(&solo), solo.maximal_isr()), (None, set(&[1, 2])));
 }
 
@@ -156,7 +156,7 @@ fn taking_a_proposal_back_sets_the_high_watermark_free() {
     solo.fetch(2, 1, 1);
     solo.now += 20_000;
     solo.fetch(2, 1, 1);
-    let effects = solo.step(refuse(proposed.id, IsrError::IneligibleReplica));
+    let effects = solo.step(reject(proposed.id, IsrError::IneligibleReplica));
     assert_eq!(effects, [advances(1), acknowledged(1, 0)]);
 }
 
@@ -166,7 +166,7 @@ fn a_refusal_after_a_lost_attempt_takes_a_change_to_take_back() {
     solo.step(answer(proposed.id, IsrResponse::Lost));
     solo.now += 5;
     solo.step(Event::Tick);
-    let withdrawal = proposal(&solo.step(refuse(proposed.id, IsrError::IneligibleReplica)));
+    let withdrawal = proposal(&solo.step(reject(proposed.id, IsrError::IneligibleReplica)));
     assert_eq!(members(&withdrawal), [(1, 11), (2, 12)]);
     assert_eq!(withdrawal.partition_epoch, proposed.partition_epoch, "only one of the two can be applied");
     assert!(withdrawal.id > proposed.id);
@@ -190,15 +190,15 @@ fn a_withdrawal_that_is_refused_waits_for_the_metadata() {
     solo.step(answer(proposed.id, IsrResponse::Lost));
     solo.now += 5;
     solo.step(Event::Tick);
-    let withdrawal = proposal(&solo.step(refuse(proposed.id, IsrError::IneligibleReplica)));
-    solo.step(refuse(withdrawal.id, IsrError::IneligibleReplica));
+    let withdrawal = proposal(&solo.step(reject(proposed.id, IsrError::IneligibleReplica)));
+    solo.step(reject(withdrawal.id, IsrError::IneligibleReplica));
     assert_eq!(is_pending(&solo), Some((IsrChange::Withdraw, Delivery::AwaitingMetadata)));
     assert_eq!(solo.maximal_isr(), set(&[1, 2, 3]));
 }
 
 #[test]
 fn a_decision_that_the_leader_cannot_know_waits_for_the_metadata() {
-    for refusal in [
+    for rejection in [
         IsrError::FencedLeaderEpoch,
         IsrError::InvalidUpdateVersion,
         IsrError::UnknownTopicOrPartition,
@@ -206,11 +206,11 @@ fn a_decision_that_the_leader_cannot_know_waits_for_the_metadata() {
         IsrError::InvalidRequest,
     ] {
         let (mut solo, proposed) = expanding();
-        let effects = solo.step(refuse(proposed.id, refusal));
+        let effects = solo.step(reject(proposed.id, rejection));
         let alarmed = effects.contains(&Effect::RaiseAlarm(Alarm::InvalidProposal));
-        assert_eq!(alarmed, refusal == IsrError::InvalidRequest, "{refusal:?}");
+        assert_eq!(alarmed, rejection == IsrError::InvalidRequest, "{rejection:?}");
         assert_eq!(is_pending(&solo), Some((IsrChange::Expand, Delivery::AwaitingMetadata)));
-        assert_eq!(solo.maximal_isr(), set(&[1, 2, 3]), "{refusal:?}");
+        assert_eq!(solo.maximal_isr(), set(&[1, 2, 3]), "{rejection:?}");
         solo.now += 60_000;
         assert!(!solo.step(Event::Tick).iter().any(|effect| matches!(effect, Effect::ProposeIsr(_))));
         solo.step(image(registration(1, &[1, 2], 1, 2)));
@@ -262,7 +262,7 @@ fn a_newer_image_settles_the_proposal_either_way() {
         solo.step(Event::RegistrationChanged { config: None, registration, brokers: states });
         let expected = set(isr);
         assert_eq!(solo.committed_isr(), expected);
-        assert_eq!(solo.step(refuse(proposed.id, IsrError::InvalidUpdateVersion)), []);
+        assert_eq!(solo.step(reject(proposed.id, IsrError::InvalidUpdateVersion)), []);
         assert_eq!(solo.committed_isr(), expected);
     }
 }

@@ -11,8 +11,8 @@ use solo::{
     FOREVER, Solo, acknowledged, advances, brokers, config, configured, entry, image, log, registration, set,
 };
 
-fn refused(id: u64, refusal: AppendError) -> Vec<Effect> {
-    vec![Effect::CompleteAppend { id: AppendId(id), outcome: Err(refusal) }]
+fn rejected(id: u64, rejection: AppendError) -> Vec<Effect> {
+    vec![Effect::CompleteAppend { id: AppendId(id), outcome: Err(rejection) }]
 }
 
 #[test]
@@ -79,26 +79,26 @@ fn an_append_is_refused_before_anything_is_written() {
         leader: leader.map(BrokerId),
         leader_epoch: LeaderEpoch(epoch),
     };
-    assert_eq!(solo.step(Event::AppendRequested(request)), refused(1, not_leader(None, -1)));
+    assert_eq!(solo.step(Event::AppendRequested(request)), rejected(1, not_leader(None, -1)));
     solo.step(image(registration(2, &[1, 2, 3], 1, 1)));
-    assert_eq!(solo.step(Event::AppendRequested(request)), refused(1, not_leader(Some(2), 1)));
+    assert_eq!(solo.step(Event::AppendRequested(request)), rejected(1, not_leader(Some(2), 1)));
     solo.step(image(registration(1, &[1], 2, 2)));
     let too_few = AppendError::NotEnoughReplicas { in_sync: 1, required: 2 };
-    assert_eq!(solo.step(Event::AppendRequested(request)), refused(1, too_few));
+    assert_eq!(solo.step(Event::AppendRequested(request)), rejected(1, too_few));
     solo.step(image(registration(1, &[1, 2], 2, 3)));
     let mut of_epoch = |epoch: i32| {
         let request = klamm_replica::AppendRequest { leader_epoch: Some(LeaderEpoch(epoch)), ..request };
         solo.step(Event::AppendRequested(request))
     };
     let (requested, current) = (LeaderEpoch(1), LeaderEpoch(2));
-    assert_eq!(of_epoch(1), refused(1, AppendError::FencedLeaderEpoch { requested, current }));
+    assert_eq!(of_epoch(1), rejected(1, AppendError::FencedLeaderEpoch { requested, current }));
     let requested = LeaderEpoch(3);
-    assert_eq!(of_epoch(3), refused(1, AppendError::UnknownLeaderEpoch { requested, current }));
+    assert_eq!(of_epoch(3), rejected(1, AppendError::UnknownLeaderEpoch { requested, current }));
     let expired = klamm_replica::AppendRequest { lease_until: Timestamp(solo.now), ..request };
-    assert_eq!(solo.step(Event::AppendRequested(expired)), refused(1, AppendError::LeaseExpired));
+    assert_eq!(solo.step(Event::AppendRequested(expired)), rejected(1, AppendError::LeaseExpired));
     solo.step(Event::LogFailed);
     let failed = AppendError::LogFailed { appended: false };
-    assert_eq!(solo.step(Event::AppendRequested(request)), refused(1, failed));
+    assert_eq!(solo.step(Event::AppendRequested(request)), rejected(1, failed));
     assert!(failed.is_definite() && !AppendError::LogFailed { appended: true }.is_definite());
     assert_eq!(solo.log_end(), 0);
 }
@@ -132,14 +132,14 @@ fn too_few_left_in_sync_ends_the_wait() {
     let mut solo = Solo::leading(&[1, 2]);
     solo.append(1, 1);
     let effects = solo.step(image(registration(1, &[1], 1, 2)));
-    assert_eq!(effects, refused(1, AppendError::NotEnoughReplicasAfterAppend { in_sync: 1, required: 2 }));
+    assert_eq!(effects, rejected(1, AppendError::NotEnoughReplicasAfterAppend { in_sync: 1, required: 2 }));
     solo.flush();
     assert_eq!(solo.high_watermark(), 0, "the high watermark does not move");
     solo.step(image(registration(1, &[1, 2], 1, 3)));
     solo.append(2, 1);
     let stricter = ReplicaConfig { min_in_sync_replicas: 3, ..config() };
     let effects = solo.step(configured(stricter, registration(1, &[1, 2], 1, 3)));
-    assert_eq!(effects, refused(2, AppendError::NotEnoughReplicasAfterAppend { in_sync: 2, required: 3 }));
+    assert_eq!(effects, rejected(2, AppendError::NotEnoughReplicasAfterAppend { in_sync: 2, required: 3 }));
 }
 
 /// The minimum may have been lowered long after another leader was elected. A replica that learns both from one image
@@ -184,7 +184,7 @@ fn a_wait_ends_at_its_deadline() {
     solo.now += 30_000;
     solo.fetch(2, 0, -1);
     let effects = solo.step(Event::Tick);
-    assert!(effects.contains(&refused(1, AppendError::TimedOut)[0]), "{effects:?}");
+    assert!(effects.contains(&rejected(1, AppendError::TimedOut)[0]), "{effects:?}");
     assert_eq!(solo.replica.pending_append_count(), 0);
 }
 
@@ -207,7 +207,7 @@ fn a_deadline_is_for_the_followers_alone() {
     solo.now += 34_999;
     assert_eq!(solo.step(Event::Tick), []);
     solo.now += 1;
-    assert_eq!(solo.step(Event::Tick), refused(2, AppendError::TimedOut), "but not for ever");
+    assert_eq!(solo.step(Event::Tick), rejected(2, AppendError::TimedOut), "but not for ever");
 
     let mut solo = Solo::leading(&[1, 2]);
     solo.append(1, 1);
@@ -215,7 +215,7 @@ fn a_deadline_is_for_the_followers_alone() {
     solo.fetch(2, 0, -1);
     assert_eq!(solo.step(Event::Tick), []);
     solo.flush();
-    assert!(solo.step(Event::Tick).contains(&refused(1, AppendError::TimedOut)[0]));
+    assert!(solo.step(Event::Tick).contains(&rejected(1, AppendError::TimedOut)[0]));
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn pending_appends_fail_when_leadership_is_lost() {
     solo.append(1, 1);
     let effects = solo.step(image(registration(2, &[1, 2], 2, 2)));
     let lost = AppendError::LeadershipLost { leader: Some(BrokerId(2)), leader_epoch: LeaderEpoch(2) };
-    assert_eq!(effects, refused(1, lost));
+    assert_eq!(effects, rejected(1, lost));
     assert!(!lost.is_definite());
     assert!(!solo.replica.is_leader());
 }
@@ -249,14 +249,14 @@ fn a_failed_log_ends_everything() {
     let request = solo.request(2, Acks::All);
     solo.step(Event::AppendRequested(request));
     let failed = AppendError::LogFailed { appended: true };
-    assert_eq!(solo.step(Event::LogFailed), [refused(2, failed), refused(1, failed)].concat());
+    assert_eq!(solo.step(Event::LogFailed), [rejected(2, failed), rejected(1, failed)].concat());
     assert!(solo.replica.is_failed());
     assert_eq!(solo.step(image(registration(1, &[1, 2], 2, 2))), []);
-    let refusal = FetchError::LogFailed;
+    let rejection = FetchError::LogFailed;
     let fetch = klamm_replica::FollowerFetch { leader_epoch: LeaderEpoch(1), ..solo.fetch_of(2, 0, -1) };
     let id = FollowerFetchId(7);
     let effects = solo.step(Event::FollowerFetched { id, fetch });
-    assert_eq!(effects, [Effect::RejectFetch { id, refusal }]);
+    assert_eq!(effects, [Effect::RejectFetch { id, rejection }]);
     assert_eq!(solo.replica.read_bounds(Timestamp(0), FOREVER), Err(ReadDenied::LogFailed));
     assert_eq!(solo.replica.next_wakeup(Timestamp(0)), None);
 }
@@ -293,7 +293,7 @@ fn a_fetch_is_checked_in_order_and_a_refused_one_says_nothing() {
         high_watermark: Offset(30),
     };
     let current = LeaderEpoch(6);
-    for (what, (leader_epoch, broker, broker_epoch), (offset, last_epoch), refusal) in [
+    for (what, (leader_epoch, broker, broker_epoch), (offset, last_epoch), rejection) in [
         ("an old epoch", (5, 2, 12), (10, 3), FetchError::FencedLeaderEpoch { current }),
         ("a new epoch", (7, 9, 12), (10, 3), FetchError::UnknownLeaderEpoch { current }),
         ("a stranger", (6, 9, 19), (10, 3), FetchError::NotReplica),
@@ -322,7 +322,7 @@ fn a_fetch_is_checked_in_order_and_a_refused_one_says_nothing() {
         };
         let id = FollowerFetchId(1);
         let effects = solo.step(Event::FollowerFetched { id, fetch });
-        assert_eq!(effects, [Effect::RejectFetch { id, refusal }], "{what}");
+        assert_eq!(effects, [Effect::RejectFetch { id, rejection }], "{what}");
         assert_eq!(solo.replica.follower(BrokerId(2)).and_then(|f| f.fetched()), None, "{what}");
         assert_eq!(solo.high_watermark(), 30, "{what}");
     }
@@ -332,7 +332,7 @@ fn a_fetch_is_checked_in_order_and_a_refused_one_says_nothing() {
 fn only_a_leader_answers_fetches() {
     let mut solo = Solo::following(LogPosition::empty());
     let effects = solo.fetch(3, 0, -1);
-    assert_eq!(effects, [Effect::RejectFetch { id: FollowerFetchId(7), refusal: FetchError::NotLeader }]);
+    assert_eq!(effects, [Effect::RejectFetch { id: FollowerFetchId(7), rejection: FetchError::NotLeader }]);
 }
 
 #[test]

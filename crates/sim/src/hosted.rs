@@ -178,7 +178,7 @@ impl Hosted {
                 out.push(Request::Send(Address::Broker(leader), message));
             }
             Effect::RespondToFetch { id, bounds } => self.answer_fetch(now, id, bounds, out),
-            Effect::RejectFetch { id, refusal } => self.refuse_fetch(id, refusal, out),
+            Effect::RejectFetch { id, rejection } => self.reject_fetch(id, rejection, out),
             Effect::ProposeIsr(proposal) => out.push(Request::Propose(self.partition, self.post, proposal)),
             Effect::RaiseAlarm(alarm) => panic!("{} raises an alarm: {alarm}", self.name()),
         }
@@ -267,7 +267,7 @@ impl Hosted {
         out: &mut Vec<Request>,
     ) {
         self.arriving = records;
-        self.feed(now, Event::FetchAnswered { fetch, answer }, out);
+        self.feed(now, Event::FetchCompleted { fetch, answer }, out);
         self.arriving = Bytes::new();
     }
 
@@ -373,8 +373,8 @@ impl Hosted {
         }
     }
 
-    fn refuse_fetch(&mut self, id: FollowerFetchId, refusal: FetchError, out: &mut Vec<Request>) {
-        self.send_answer(id, FetchResponse::Refused(refusal), Bytes::new(), out);
+    fn reject_fetch(&mut self, id: FollowerFetchId, rejection: FetchError, out: &mut Vec<Request>) {
+        self.send_answer(id, FetchResponse::Rejected(rejection), Bytes::new(), out);
     }
 
     fn send_answer(
@@ -395,7 +395,7 @@ impl Hosted {
         for (id, fetch) in waiting {
             match self.replica.check_fetch(&fetch) {
                 Ok(bounds) => self.answer_fetch(now, id, bounds, out),
-                Err(refusal) => self.refuse_fetch(id, refusal, out),
+                Err(rejection) => self.reject_fetch(id, rejection, out),
             }
         }
     }

@@ -1,5 +1,5 @@
-//! The metadata quorum, modelled as one ordered log that the real `control` decides upon. Raft itself is tested where
-//! it runs; here an entry is committed some time after it was appended, and a failover loses a suffix of what was not.
+//! The metadata quorum, modelled as one ordered log to which the real `klamm-control` appends. Raft is not simulated:
+//! an entry is committed some time after it was appended, and a failover loses a suffix of the uncommitted entries.
 
 use klamm_control::{
     AlterPartitionRequest, AlterResource, ClusterControl, ConfigOperation, ConfigSchema, ConfigValueError,
@@ -144,7 +144,8 @@ impl Quorum {
         self.images.push(image);
     }
 
-    fn park(&mut self, to: Address, message: Message) {
+    /// Holds a message back until all entries appended so far are committed.
+    pub(crate) fn defer(&mut self, to: Address, message: Message) {
         self.waiting.push(WaitingMessage { until: self.images.len(), to, message });
     }
 
@@ -162,7 +163,7 @@ impl Quorum {
         ready.into_iter().map(|waiting| (waiting.to, waiting.message)).collect()
     }
 
-    /// The active controller dies. Of what was not committed a part may survive: the next leader commits it.
+    /// The active controller dies. A prefix of the uncommitted entries may survive, and the next leader commits it.
     pub(crate) fn fail_over(&mut self, chance: &mut Chance) {
         let survivors = chance.range(self.committed as u64, self.images.len() as u64) as usize;
         self.images.truncate(survivors);
@@ -188,10 +189,10 @@ impl Quorum {
         let decided = self.cluster(&image, now).register(&mut liveness, request);
         self.liveness = liveness;
         let epoch = decided.ok().map(|result| self.append(result).epoch);
-        self.park(Address::Broker(request.broker), Message::Registered { life, epoch });
+        self.defer(Address::Broker(request.broker), Message::Registered { life, epoch });
     }
 
-    /// Handles a heartbeat; the response waits.
+    /// Handles a heartbeat. The caller must [`defer`](Self::defer) the response.
     pub(crate) fn heartbeat(
         &mut self,
         now: Timestamp,
@@ -204,18 +205,14 @@ impl Quorum {
         decided.ok().map(|result| self.append(result))
     }
 
-    pub(crate) fn answer_later(&mut self, to: Address, message: Message) {
-        self.park(to, message);
-    }
-
-    /// Decides on one proposal.
+    /// Decides on one ISR proposal.
     pub(crate) fn alter_partition(&mut self, request: &AlterPartitionRequest) -> replica::IsrResponse {
         let image = self.latest();
         match ReplicationControl::new(&image, &self.config).alter_partition(request) {
-            Err(_) => replica::IsrResponse::Refused(replica::IsrError::StaleBrokerEpoch),
+            Err(_) => replica::IsrResponse::Rejected(replica::IsrError::StaleBrokerEpoch),
             Ok(result) => {
                 let answers = self.append(result);
-                answers.first().map_or(replica::IsrResponse::Lost, isr_answer)
+                answers.first().map_or(replica::IsrResponse::Lost, isr_response)
             }
         }
     }
@@ -302,7 +299,7 @@ fn partition_of(partition: PartitionId) -> TopicPartition {
 }
 
 /// Converts a response of the controller for the replica.
-fn isr_answer(answer: &IsrResponse) -> replica::IsrResponse {
+fn isr_response(answer: &IsrResponse) -> replica::IsrResponse {
     match answer {
         IsrResponse::Accepted(state) => replica::IsrResponse::Accepted {
             leader_epoch: state.registration.leader_epoch,
@@ -311,14 +308,14 @@ fn isr_answer(answer: &IsrResponse) -> replica::IsrResponse {
             min_in_sync_replicas: state.min_insync_replicas,
         },
         IsrResponse::NewLeaderElected(_) => {
-            replica::IsrResponse::Refused(replica::IsrError::NewLeaderElected)
+            replica::IsrResponse::Rejected(replica::IsrError::NewLeaderElected)
         }
-        IsrResponse::Refused(refusal) => replica::IsrResponse::Refused(isr_refusal(*refusal)),
+        IsrResponse::Rejected(rejection) => replica::IsrResponse::Rejected(isr_error(*rejection)),
     }
 }
 
-fn isr_refusal(refusal: IsrError) -> replica::IsrError {
-    match refusal {
+fn isr_error(rejection: IsrError) -> replica::IsrError {
+    match rejection {
         IsrError::UnknownTopic { .. } | IsrError::UnknownPartition { .. } => {
             replica::IsrError::UnknownTopicOrPartition
         }

@@ -150,7 +150,7 @@ impl World {
                 });
             }
             Happening::ProposalLost { broker, post, partition, id } => {
-                let event = Event::IsrProposalAnswered { proposal: id, answer: IsrResponse::Lost };
+                let event = Event::IsrProposalCompleted { proposal: id, answer: IsrResponse::Lost };
                 self.with_replica(broker, Some(post), partition, |hosted, now, out| {
                     hosted.feed(now, event, out);
                 });
@@ -406,19 +406,19 @@ impl World {
                 self.decide(|quorum| {
                     let response = quorum.heartbeat(now, &request);
                     let answer = Message::HeartbeatResponse { life, sent_us, response, committed: 0 };
-                    quorum.answer_later(from, answer);
+                    quorum.defer(from, answer);
                 });
             }
             // A proposal that was on its way may arrive after its sender's death.
             Message::Propose { post, partition, proposal, request } => {
                 self.decide(|quorum| {
                     let answer = quorum.alter_partition(&request);
-                    let not_applied = matches!(answer, IsrResponse::Refused(IsrError::StaleBrokerEpoch));
+                    let not_applied = matches!(answer, IsrResponse::Rejected(IsrError::StaleBrokerEpoch));
                     let message = Message::ProposalResponse { post, partition, proposal, answer };
                     if not_applied {
                         return;
                     }
-                    quorum.answer_later(from, message);
+                    quorum.defer(from, message);
                 });
             }
             _ => {}
@@ -446,7 +446,7 @@ impl World {
             }
             Message::Feed { committed } => self.apply(id, committed),
             Message::ProposalResponse { post, partition, proposal, answer } => {
-                let event = Event::IsrProposalAnswered { proposal, answer };
+                let event = Event::IsrProposalCompleted { proposal, answer };
                 self.with_replica(id, Some(post), partition, |hosted, now, out| hosted.feed(now, event, out));
             }
             Message::Fetch { post, partition, id: fetch_id, fetch } => {

@@ -64,8 +64,8 @@ fn ends_with_its_frame<R: Debug>(body: &[u8], decode: impl Fn(Reader<'_>) -> Res
         decode(Reader::shared(&shorter, budget())).expect_err("a message that lacks its end");
     }
     let longer = Bytes::from([body, &[0]].concat());
-    let refusal = decode(Reader::shared(&longer, budget())).expect_err("a message with a byte behind it");
-    assert_eq!(refusal, DecodeError::TrailingBytes { at: body.len(), remaining: 1 });
+    let rejection = decode(Reader::shared(&longer, budget())).expect_err("a message with a byte behind it");
+    assert_eq!(rejection, DecodeError::TrailingBytes { at: body.len(), remaining: 1 });
     decode(Reader::shared(&longer, budget()).ignoring_behind(1)).expect("a byte that is ignored");
 }
 

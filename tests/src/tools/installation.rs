@@ -135,8 +135,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let directory = root.path().join("thing");
         let thing = installation(&directory, "v1");
-        let refused = thing.ensure(|_| Err(thing.not_installed(&io::Error::other("no registry"))));
-        assert_eq!(refused.unwrap_err().to_string(), "a thing (installing it failed: no registry)");
+        let rejected = thing.ensure(|_| Err(thing.not_installed(&io::Error::other("no registry"))));
+        assert_eq!(rejected.unwrap_err().to_string(), "a thing (installing it failed: no registry)");
         let again = thing.ensure(|_| panic!("a failed installation is not tried again by the same process"));
         again.unwrap_err();
     }

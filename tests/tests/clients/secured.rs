@@ -188,13 +188,13 @@ async fn use_topics(driver: Driver, mechanism: &'static str, door: Door) {
 async fn is_refused(driver: Driver, door: Door) {
     let name = driver.client.name;
     let hidden = CreateWork { topic: "hidden".to_owned(), partitions: 1, replication: 1 };
-    let refusal = run::<serde_json::Value>(&driver, &door, &door.login("PLAIN"), ("create", &hidden)).await;
-    let refusal = refusal.unwrap_err().to_lowercase();
-    assert!(refusal.contains("authoriz") || refusal.contains("29"), "{name}: {refusal}");
+    let rejection = run::<serde_json::Value>(&driver, &door, &door.login("PLAIN"), ("create", &hidden)).await;
+    let rejection = rejection.unwrap_err().to_lowercase();
+    assert!(rejection.contains("authoriz") || rejection.contains("29"), "{name}: {rejection}");
     let wrong = Login { password: "wrong".to_owned(), ..door.login("SCRAM-SHA-256") };
     let topic = new_topic(&driver, "wrong");
-    let refusal = run::<serde_json::Value>(&driver, &door, &wrong, ("create", &topic)).await;
-    assert!(refusal.is_err(), "{name} is let in with a wrong password");
+    let rejection = run::<serde_json::Value>(&driver, &door, &wrong, ("create", &topic)).await;
+    assert!(rejection.is_err(), "{name} is let in with a wrong password");
 }
 
 /// Runs a driver with a login.

@@ -133,18 +133,18 @@ mod tests {
 
     #[test]
     fn every_change_of_what_was_written_is_found() {
-        let refused = |change: &dyn Fn(&mut Vec<Seen>)| {
+        let rejected = |change: &dyn Fn(&mut Vec<Seen>)| {
             let mut content = content();
             change(&mut content);
             verify_written(&asked(), &places(), &content, &ALWAYS).unwrap_err();
         };
-        refused(&|content| content[1].offset = 7);
-        refused(&|content| content[1].timestamp += 1);
-        refused(&|content| content[1].key = Some(hash(b"")));
-        refused(&|content| content[1].value = None);
-        refused(&|content| content[1].headers.push(("h".to_owned(), None)));
-        refused(&|content| content.swap(1, 2));
-        refused(&|content| drop(content.pop()));
+        rejected(&|content| content[1].offset = 7);
+        rejected(&|content| content[1].timestamp += 1);
+        rejected(&|content| content[1].key = Some(hash(b"")));
+        rejected(&|content| content[1].value = None);
+        rejected(&|content| content[1].headers.push(("h".to_owned(), None)));
+        rejected(&|content| content.swap(1, 2));
+        rejected(&|content| drop(content.pop()));
         let mut elsewhere = places();
         elsewhere[0] = Some(1);
         verify_written(&asked(), &elsewhere, &content(), &ALWAYS).unwrap_err();

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use klamm_client::{Admin, NewTopic};
 use klamm_protocol::Uuid;
@@ -10,6 +10,7 @@ use klamm_tests::cluster::Cluster;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// How many finished changes may wait to be looked at.
 const FINISHED_MAX: usize = 1 << 16;
@@ -40,7 +41,7 @@ pub(crate) enum Outcome {
 
 /// Some who make changes at once, each one change after the other, each under a name of its own.
 pub(crate) struct Changes {
-    stop: Arc<AtomicBool>,
+    stop: CancellationToken,
     tasks: Vec<JoinHandle<()>>,
     finished: mpsc::Receiver<Change>,
     seen: Vec<Change>,
@@ -48,14 +49,14 @@ pub(crate) struct Changes {
 
 impl Changes {
     pub(crate) fn start(cluster: &Cluster, streams: u16) -> Self {
-        let stop = Arc::new(AtomicBool::new(false));
+        let stop = CancellationToken::new();
         let (sender, finished) = mpsc::channel(FINISHED_MAX);
         let number = Arc::new(AtomicU64::new(0));
         let tasks = (0..streams).map(|_| {
             let stream = Stream {
                 admin: cluster.admin(),
                 number: Arc::clone(&number),
-                stop: Arc::clone(&stop),
+                stop: stop.clone(),
                 finished: sender.clone(),
             };
             tokio::spawn(stream.run())
@@ -80,7 +81,7 @@ impl Changes {
 
     /// Lets all streams finish, and returns all changes.
     pub(crate) async fn stop(mut self) -> Vec<Change> {
-        self.stop.store(true, Ordering::Relaxed);
+        self.stop.cancel();
         while let Some(change) = self.finished.recv().await {
             self.seen.push(change);
         }
@@ -94,14 +95,14 @@ impl Changes {
 struct Stream {
     admin: Admin,
     number: Arc<AtomicU64>,
-    stop: Arc<AtomicBool>,
+    stop: CancellationToken,
     finished: mpsc::Sender<Change>,
 }
 
 impl Stream {
     async fn run(self) {
         let mut living = VecDeque::new();
-        while !self.stop.load(Ordering::Relaxed) {
+        while !self.stop.is_cancelled() {
             let number = self.number.fetch_add(1, Ordering::Relaxed);
             let partitions = 1 + (number % 3) as i32;
             let name = format!("change-{number}");

@@ -142,7 +142,7 @@ async fn a_directory_that_goes_away_takes_its_replicas_along_and_no_others() {
     until_written(&client, &partitions, written + 100).await;
     let ledger = writers.stop().await;
     let verification = verify(&client, &ledger).await.unwrap();
-    assert_eq!((verification.finding_count, verification.refused), (0, 0), "{verification:?}");
+    assert_eq!((verification.finding_count, verification.rejected), (0, 0), "{verification:?}");
     assert!(verification.acknowledged > 0, "{verification:?}");
 
     // The directory is still missing when the node restarts.

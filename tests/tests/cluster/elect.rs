@@ -22,7 +22,7 @@ async fn three_nodes_elect_serve_and_come_back() {
     let ledger = writers.stop().await;
     let verification = verify(&client, &ledger).await.unwrap();
     assert_eq!(
-        (verification.finding_count, verification.unknown, verification.refused),
+        (verification.finding_count, verification.unknown, verification.rejected),
         (0, 0, 0),
         "{verification:?}"
     );

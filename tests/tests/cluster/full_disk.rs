@@ -43,12 +43,12 @@ fn fill(path: &Path) {
     let mut file = File::create(path).unwrap();
     for len in [1 << 20, 1 << 12, 1] {
         let block = vec![0; len];
-        let refused = loop {
-            if let Err(refused) = file.write_all(&block) {
-                break refused;
+        let rejected = loop {
+            if let Err(rejected) = file.write_all(&block) {
+                break rejected;
             }
         };
-        assert_eq!(refused.kind(), ErrorKind::StorageFull);
+        assert_eq!(rejected.kind(), ErrorKind::StorageFull);
     }
 }
 
@@ -113,7 +113,7 @@ async fn hands_over(mut cluster: Cluster, fill: impl FnOnce(&Path)) {
     in_sync.await.unwrap();
     let ledger = writers.stop().await;
     let verification = verify(&client, &ledger).await.unwrap();
-    assert_eq!((verification.finding_count, verification.refused), (0, 0), "{verification:?}");
+    assert_eq!((verification.finding_count, verification.rejected), (0, 0), "{verification:?}");
     assert!(verification.acknowledged > 0, "{verification:?}");
 }
 
@@ -155,14 +155,14 @@ async fn a_new_group_waits_until_the_disk_has_room() {
     fill(&filler);
     // The last block of the log has room for a few.
     let mut number = 0;
-    let refusal = loop {
+    let rejection = loop {
         number += 1;
         match commit_once(&cluster, &format!("group-{number}"), number).await {
             ErrorCode::None => assert!(number < 10_000, "the disk is full"),
-            refusal => break refusal,
+            rejection => break rejection,
         }
     };
-    assert_eq!(refusal, ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(rejection, ErrorCode::CoordinatorNotAvailable);
     fs::remove_file(&filler).unwrap();
     let group = format!("group-{number}");
     for (_, committed) in admin.alter_committed_offsets(&group, &offsets(number)).await.unwrap() {

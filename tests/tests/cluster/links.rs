@@ -57,5 +57,5 @@ async fn an_open_cluster_is_secured_under_load() {
         }
     }
     let verified = verify(&cluster.client(), &writers.stop().await).await.unwrap();
-    assert_eq!((verified.finding_count, verified.refused, verified.unknown), (0, 0, 0), "{verified:?}");
+    assert_eq!((verified.finding_count, verified.rejected, verified.unknown), (0, 0, 0), "{verified:?}");
 }

@@ -93,8 +93,8 @@ async fn delegation_tokens_belong_to_their_users(listener: &Listener) {
         ErrorCode::DelegationTokenAuthorizationFailed.code()
     );
     let renewers = vec![CreatableRenewers::default(); 33];
-    let refused = alice.call(&CreateDelegationTokenRequest { renewers, ..Default::default() }).await;
-    assert_eq!(refused.unwrap().error_code, ErrorCode::PolicyViolation.code());
+    let rejected = alice.call(&CreateDelegationTokenRequest { renewers, ..Default::default() }).await;
+    assert_eq!(rejected.unwrap().error_code, ErrorCode::PolicyViolation.code());
     for version in CreateDelegationTokenRequest::VERSIONS.iter() {
         let renewers =
             vec![CreatableRenewers { principal_type: "User".to_owned(), principal_name: "bob".to_owned() }];

@@ -210,7 +210,7 @@ async fn replicas_move_under_load_while_nodes_die() {
     watcher.stop().await;
     let ledger = writers.stop().await;
     let verification = verify(&client, &ledger).await.unwrap();
-    assert_eq!((verification.finding_count, verification.refused), (0, 0), "{verification:?}");
+    assert_eq!((verification.finding_count, verification.rejected), (0, 0), "{verification:?}");
     assert!(verification.acknowledged > 0, "{verification:?}");
     for id in cluster.ids() {
         cluster.node(id).terminate(60 * SECOND).await.unwrap();

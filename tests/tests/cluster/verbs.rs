@@ -40,7 +40,7 @@ impl Verbs {
         self.lines(&line.split(' ').chain(["--timeout", "60"]).collect::<Vec<_>>()).await
     }
 
-    async fn refused(&self, args: &[&str]) -> String {
+    async fn rejected(&self, args: &[&str]) -> String {
         let output = self.run(args).await;
         assert_eq!(output.status.code(), Some(1), "{args:?}: {output:?}");
         String::from_utf8(output.stderr).unwrap()
@@ -56,9 +56,9 @@ async fn topics_are_created_listed_described_and_deleted() {
     let created = verbs.lines(&["topic", "create", "orders", "-p", "4", "-c", "retention.ms=60000"]).await;
     assert_eq!((&created[0]["topic"], &created[0]["partitions"]), (&"orders".into(), &4.into()));
     assert_eq!(created[0]["replication_factor"], 3);
-    assert!(verbs.refused(&["topic", "create", "orders"]).await.contains("TOPIC_ALREADY_EXISTS"));
+    assert!(verbs.rejected(&["topic", "create", "orders"]).await.contains("TOPIC_ALREADY_EXISTS"));
     assert!(verbs.run(&["topic", "create", "orders", "--if-not-exists"]).await.status.success());
-    let too_many = verbs.refused(&["topic", "create", "more", "-r", "4"]).await;
+    let too_many = verbs.rejected(&["topic", "create", "more", "-r", "4"]).await;
     assert!(too_many.contains("INVALID_REPLICATION_FACTOR") && too_many.contains("klamm cluster brokers"));
 
     cluster.admin().wait_for_leaders("orders").await.unwrap();
@@ -86,7 +86,7 @@ async fn topics_are_created_listed_described_and_deleted() {
 
     let deleted = verbs.lines(&["topic", "delete", "orders", "--yes"]).await;
     assert_eq!(deleted[0]["deleted"], true);
-    assert!(verbs.refused(&["topic", "describe", "orders"]).await.contains("klamm topic list"));
+    assert!(verbs.rejected(&["topic", "describe", "orders"]).await.contains("klamm topic list"));
 
     // The cluster has had no other clients.
     let asked = Requests::answered(&cluster).await.unwrap().since(&Requests::default());
@@ -187,7 +187,7 @@ async fn an_open_transaction_is_explained_and_aborted() {
     }
     assert_eq!(verbs.rows("txn abort billing").await[0]["aborted"], true);
     assert_eq!(verbs.rows("txn why orders-0").await[0]["transaction"], Value::Null);
-    assert!(verbs.refused(&["txn", "abort", "nobody"]).await.contains("TRANSACTIONAL_ID_NOT_FOUND"));
+    assert!(verbs.rejected(&["txn", "abort", "nobody"]).await.contains("TRANSACTIONAL_ID_NOT_FOUND"));
 
     verbs.rows("topic produce orders --value plain").await;
     let mut consumer = Command::new(binary().unwrap());

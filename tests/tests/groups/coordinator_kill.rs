@@ -1,8 +1,6 @@
 //! Kills the coordinator of a group while offsets are committed: no acknowledged offset decreases, and another node
 //! soon takes over.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use klamm_client::{ClientError, Cluster as Client, Connection};
@@ -15,6 +13,7 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::distribution::Distribution;
 use klamm_types::BrokerId;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::{create, three};
 
@@ -45,7 +44,7 @@ async fn fifty_coordinators_are_killed() {
 async fn run(kills: usize, groups: usize) -> Distribution {
     let mut cluster = Cluster::start(&three()).await.unwrap();
     create(&cluster, TOPIC, 1, 3).await;
-    let stop = Arc::new(AtomicBool::new(false));
+    let stop = CancellationToken::new();
     let committers: Vec<_> = (0..groups)
         .map(|number| {
             let committer =
@@ -71,7 +70,7 @@ async fn run(kills: usize, groups: usize) -> Distribution {
         super::offsets::until_in_sync(&cluster.admin()).await;
         all_groups_commit(&cluster, groups).await;
     }
-    stop.store(true, Ordering::Relaxed);
+    stop.cancel();
     let mut gaps = Distribution::default();
     for committer in committers {
         gaps.add(committer.await.unwrap());
@@ -109,7 +108,7 @@ pub(super) async fn find(client: &Client, group: &str) -> Result<BrokerId, Strin
 struct Committer {
     group: String,
     client: Client,
-    stop: Arc<AtomicBool>,
+    stop: CancellationToken,
 }
 
 impl Committer {
@@ -117,7 +116,7 @@ impl Committer {
     async fn run(self) -> Duration {
         let (mut acknowledged, mut sent) = (0, 0);
         let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
-        while !self.stop.load(Ordering::Relaxed) {
+        while !self.stop.is_cancelled() {
             let Ok(connection) = self.coordinator().await else { continue };
             loop {
                 sent += 1;
@@ -133,7 +132,7 @@ impl Committer {
                 if sent % 16 == 0 && !self.check(&connection, acknowledged, sent).await {
                     break;
                 }
-                if self.stop.load(Ordering::Relaxed) {
+                if self.stop.is_cancelled() {
                     break;
                 }
             }

@@ -70,7 +70,7 @@ impl Bed {
     }
 
     /// Sends a body that is not a valid request of this kind. The connection must be closed without a response.
-    pub(crate) async fn refused(&mut self, case: &str, key: ApiKey, version: i16, body: &[u8]) {
+    pub(crate) async fn rejected(&mut self, case: &str, key: ApiKey, version: i16, body: &[u8]) {
         let mut client = self.connect().await;
         client.send_bytes(key, version, body).await;
         if client.frame().await.is_some() {

@@ -21,11 +21,11 @@ async fn array_lengths(bed: &mut Bed) {
     for count in [-2, i32::MIN, i32::MAX, 1_000_000, 4] {
         // An array of names, and a timeout.
         let body = [&count.to_be_bytes()[..], &[0, 1, b'a', 0, 0, 0, 9]].concat();
-        bed.refused("array length, DeleteTopics", ApiKey::DeleteTopics, 1, &body).await;
-        bed.refused("array length, Metadata", ApiKey::Metadata, 1, &body[..7]).await;
+        bed.rejected("array length, DeleteTopics", ApiKey::DeleteTopics, 1, &body).await;
+        bed.rejected("array length, Metadata", ApiKey::Metadata, 1, &body[..7]).await;
         // Behind the transactional id, acks and the timeout.
         let body = [&[0xff, 0xff, 0, 1, 0, 0, 0, 9][..], &count.to_be_bytes(), &[0, 1, b't']].concat();
-        bed.refused("array length, Produce", ApiKey::Produce, 3, &body).await;
+        bed.rejected("array length, Produce", ApiKey::Produce, 3, &body).await;
     }
     let lengths: [&[u8]; 5] = [
         &[0],
@@ -36,7 +36,7 @@ async fn array_lengths(bed: &mut Bed) {
     ];
     for length in lengths {
         let body = [length, &[2, b'a', 0, 0, 0, 9, 0]].concat();
-        bed.refused("compact array length, DeleteTopics", ApiKey::DeleteTopics, 4, &body).await;
+        bed.rejected("compact array length, DeleteTopics", ApiKey::DeleteTopics, 4, &body).await;
     }
 }
 
@@ -61,7 +61,7 @@ async fn element_counts(bed: &mut Bed) {
         writer.bool(false);
         writer.no_tags();
     });
-    bed.refused("nested arrays, CreateTopics", ApiKey::CreateTopics, 7, &nested).await;
+    bed.rejected("nested arrays, CreateTopics", ApiKey::CreateTopics, 7, &nested).await;
     let tagged = written(|writer| {
         writer.unsigned_varint(1);
         writer.int32(9);
@@ -71,7 +71,7 @@ async fn element_counts(bed: &mut Bed) {
             writer.unsigned_varint(0);
         }
     });
-    bed.refused("two million tagged fields, DeleteTopics", ApiKey::DeleteTopics, 4, &tagged).await;
+    bed.rejected("two million tagged fields, DeleteTopics", ApiKey::DeleteTopics, 4, &tagged).await;
 }
 
 async fn tagged_fields(bed: &mut Bed) {
@@ -84,7 +84,7 @@ async fn tagged_fields(bed: &mut Bed) {
     ];
     for (case, tags) in tags {
         let body = [&[2, 2, b'a', 0, 0, 0, 9][..], tags].concat();
-        bed.refused(case, ApiKey::DeleteTopics, 4, &body).await;
+        bed.rejected(case, ApiKey::DeleteTopics, 4, &body).await;
     }
     // Version 12 of Fetch has a cluster id with tag 0. This one is longer than its field.
     let fetch = written(|writer| {
@@ -100,26 +100,26 @@ async fn tagged_fields(bed: &mut Bed) {
         writer.unsigned_varint(1);
         [1, 0, 2, 9, b'c'].into_iter().for_each(|byte| writer.int8(byte.cast_signed()));
     });
-    bed.refused("known tagged field of a wrong size", ApiKey::Fetch, 12, &fetch).await;
+    bed.rejected("known tagged field of a wrong size", ApiKey::Fetch, 12, &fetch).await;
 }
 
 async fn field_lengths(bed: &mut Bed) {
     for length in [-2_i16, i16::MIN, i16::MAX, 7] {
         let body = [&[0, 0, 0, 1][..], &length.to_be_bytes(), &[b'a', 0, 0, 0, 9]].concat();
-        bed.refused("string length, DeleteTopics", ApiKey::DeleteTopics, 1, &body).await;
+        bed.rejected("string length, DeleteTopics", ApiKey::DeleteTopics, 1, &body).await;
     }
     for length in [0, 0x7f] {
         let body = [2, length, b'a', 0, 0, 0, 9, 0];
-        bed.refused("compact string length, DeleteTopics", ApiKey::DeleteTopics, 4, &body).await;
+        bed.rejected("compact string length, DeleteTopics", ApiKey::DeleteTopics, 4, &body).await;
     }
     // Produce 3 up to the length of the records: one topic "t", partition 0.
     let head = [0xff, 0xff, 0, 1, 0, 0, 0, 9, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 0];
     for length in [-2, i32::MIN, i32::MAX, i32::MAX - 60, 5] {
         let body = [&head[..], &length.to_be_bytes(), &[1, 2, 3, 4]].concat();
-        bed.refused("length of the records, Produce", ApiKey::Produce, 3, &body).await;
+        bed.rejected("length of the records, Produce", ApiKey::Produce, 3, &body).await;
     }
     let endless = [0xff; 11];
-    bed.refused("endless varint, DeleteTopics", ApiKey::DeleteTopics, 4, &endless).await;
+    bed.rejected("endless varint, DeleteTopics", ApiKey::DeleteTopics, 4, &endless).await;
     let in_tags = [&[2, 2, b'a', 0, 0, 0, 9][..], &endless].concat();
-    bed.refused("endless varint in the tagged fields", ApiKey::DeleteTopics, 4, &in_tags).await;
+    bed.rejected("endless varint in the tagged fields", ApiKey::DeleteTopics, 4, &in_tags).await;
 }

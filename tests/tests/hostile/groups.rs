@@ -81,7 +81,7 @@ async fn large_subscriptions(bed: &mut Bed) {
         .encode_into(JOIN_VERSION, &mut writer)
         .unwrap();
     let body = writer.finish().unwrap().into_bytes().unwrap();
-    bed.refused(case, ApiKey::JoinGroup, JOIN_VERSION, &body).await;
+    bed.rejected(case, ApiKey::JoinGroup, JOIN_VERSION, &body).await;
     // Members that could never be stored must not fill the memory until their sessions end.
     for number in 0..8 {
         let case = "subscription of 30 MB";

@@ -99,17 +99,17 @@ async fn too_many_elements(bed: &mut Bed) {
     const MANY: usize = 1_000_000;
     let topic = MetadataRequestTopic { name: Some("t".to_owned()), ..MetadataRequestTopic::default() };
     let request = MetadataRequest { topics: Some(vec![topic; MANY]), ..MetadataRequest::default() };
-    bed.refused("a million topics, Metadata", ApiKey::Metadata, 9, &body(&request, 9)).await;
+    bed.rejected("a million topics, Metadata", ApiKey::Metadata, 9, &body(&request, 9)).await;
     let mut request = fetch("t", 0, 0);
     let partition = request.topics[0].partitions[0].clone();
     request.topics[0].partitions = vec![partition; MANY];
-    bed.refused("a million partitions, Fetch", ApiKey::Fetch, FETCH, &body(&request, FETCH)).await;
+    bed.rejected("a million partitions, Fetch", ApiKey::Fetch, FETCH, &body(&request, FETCH)).await;
     let mut request = produce("t", 0, Bytes::new());
     let partition = request.topic_data[0].partition_data[0].clone();
     request.topic_data[0].partition_data = vec![partition; MANY];
-    bed.refused("a million partitions, Produce", ApiKey::Produce, PRODUCE, &body(&request, PRODUCE)).await;
+    bed.rejected("a million partitions, Produce", ApiKey::Produce, PRODUCE, &body(&request, PRODUCE)).await;
     let request = list_offsets(&vec![0; MANY], -1);
-    bed.refused("a million partitions, ListOffsets", ApiKey::ListOffsets, 7, &body(&request, 7)).await;
+    bed.rejected("a million partitions, ListOffsets", ApiKey::ListOffsets, 7, &body(&request, 7)).await;
 }
 
 fn body<R: ApiRequest>(request: &R, version: i16) -> Vec<u8> {

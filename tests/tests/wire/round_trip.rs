@@ -101,12 +101,12 @@ fn damaged_messages_are_accepted_or_rejected_as_by_kafka() {
     };
     let (kinds, cases): (Vec<_>, Vec<_>) = cases(damage).into_iter().unzip();
     let results = kafka.recode(&cases);
-    let (mut accepted, mut refused) = (0, 0);
+    let (mut accepted, mut rejected) = (0, 0);
     for ((kind, case), theirs) in kinds.iter().zip(&cases).zip(results) {
         let context = format!("{} version {} {:02x?}", case.message, case.version, case.body);
         match (ours(kind, case), theirs) {
             (Ok(_), Ok(_)) => accepted += 1,
-            (Err(_), Err(_)) => refused += 1,
+            (Err(_), Err(_)) => rejected += 1,
             (Ok(_), Err(reason)) => panic!("{context}: we accept, Kafka says {reason}"),
             // We may reject a body that Kafka accepts only if Kafka itself would have written it differently.
             (Err(error), Ok(theirs)) => {
@@ -114,7 +114,7 @@ fn damaged_messages_are_accepted_or_rejected_as_by_kafka() {
             }
         }
     }
-    assert!(accepted > 500 && refused > 500, "{accepted} accepted, {refused} refused");
+    assert!(accepted > 500 && rejected > 500, "{accepted} accepted, {rejected} refused");
 }
 
 /// Changes, removes or inserts a byte, or cuts the end off.

@@ -42,8 +42,8 @@ pub(crate) struct Script {
     /// Accepts requests without responding.
     pub(crate) mute: bool,
     /// The error for registrations, changes and whole requests.
-    pub(crate) refusal: Option<ErrorCode>,
-    pub(crate) heartbeat_refusal: Option<ErrorCode>,
+    pub(crate) rejection: Option<ErrorCode>,
+    pub(crate) heartbeat_rejection: Option<ErrorCode>,
     pub(crate) broker_epoch: i64,
     pub(crate) heartbeat_interval_ms: u32,
     pub(crate) accepted: pb::HeartbeatAccepted,
@@ -74,8 +74,8 @@ impl Default for Script {
             active: true,
             hint: None,
             mute: false,
-            refusal: None,
-            heartbeat_refusal: None,
+            rejection: None,
+            heartbeat_rejection: None,
             broker_epoch: 100,
             heartbeat_interval_ms: 20,
             accepted: pb::HeartbeatAccepted { session_timeout_ms: 3_000, ..Default::default() },
@@ -249,7 +249,7 @@ impl Service {
     }
 }
 
-fn refusal(code: ErrorCode) -> pb::RequestError {
+fn rejection(code: ErrorCode) -> pb::RequestError {
     pb::RequestError { code: code.into(), message: "as scripted".to_owned() }
 }
 
@@ -263,8 +263,8 @@ impl Admin for Service {
         let request = request.into_inner();
         self.note(Call::Submit(request.clone()));
         let script = self.admit(request.caller.as_ref()).await?;
-        let outcome = match script.refusal {
-            Some(code) => Outcome::Refusal(refusal(code)),
+        let outcome = match script.rejection {
+            Some(code) => Outcome::Refusal(rejection(code)),
             None => Outcome::UnregisterBroker(pb::UnregisterBrokerOutcome::default()),
         };
         let applied = Some(pb::Applied { offset: 7 });
@@ -282,8 +282,8 @@ impl BrokerLifecycle for Service {
         let request = request.into_inner();
         self.note(Call::Register(request.clone()));
         let script = self.admit(request.caller.as_ref()).await?;
-        let result = match script.refusal {
-            Some(code) => Outcome::Refusal(refusal(code)),
+        let result = match script.rejection {
+            Some(code) => Outcome::Refusal(rejection(code)),
             None => Outcome::Registered(pb::Registered {
                 broker_epoch: script.broker_epoch,
                 session_timeout_ms: script.accepted.session_timeout_ms,
@@ -307,8 +307,8 @@ impl BrokerLifecycle for Service {
                 service.note(Call::Heartbeat(heartbeat.clone()));
                 let answer = service.admit(heartbeat.caller.as_ref()).await.map(|script| {
                     use pb::heartbeat_response::Result as Outcome;
-                    let result = Some(match script.heartbeat_refusal {
-                        Some(code) => Outcome::Refusal(refusal(code)),
+                    let result = Some(match script.heartbeat_rejection {
+                        Some(code) => Outcome::Refusal(rejection(code)),
                         None => Outcome::Accepted(script.accepted),
                     });
                     pb::HeartbeatResponse { sequence: heartbeat.sequence, result }
@@ -338,10 +338,10 @@ impl BrokerLifecycle for Service {
         let message = request.into_inner();
         self.note(Call::ReportOffline(message.clone()));
         let script = self.admit(message.caller.as_ref()).await?;
-        let result = Some(match script.refusal {
-            Some(code) => Outcome::Refusal(refusal(code)),
+        let result = Some(match script.rejection {
+            Some(code) => Outcome::Refusal(rejection(code)),
             None => self.mark(&message).map_or_else(
-                || Outcome::Refusal(refusal(ErrorCode::StaleBrokerEpoch)),
+                || Outcome::Refusal(rejection(ErrorCode::StaleBrokerEpoch)),
                 |offset| Outcome::Applied(pb::Applied { offset }),
             ),
         });
@@ -368,9 +368,9 @@ impl PartitionControl for Service {
         let request = request.into_inner();
         self.note(Call::AlterPartition(request.clone()));
         let script = self.admit(request.caller.as_ref()).await?;
-        let refusal = script.refusal.map(refusal);
-        let answers = if refusal.is_some() { Vec::new() } else { script.isr_answers };
-        Ok(Response::new(pb::AlterPartitionResponse { refusal, answers }))
+        let rejection = script.rejection.map(rejection);
+        let answers = if rejection.is_some() { Vec::new() } else { script.isr_answers };
+        Ok(Response::new(pb::AlterPartitionResponse { refusal: rejection, answers }))
     }
 
     async fn allocate_producer_ids(

@@ -21,7 +21,7 @@ use crate::partition::{FetchOutcome, PartitionHandle};
 
 use super::Context;
 use super::in_flight::{InFlightFetch, InFlightFetches, Received};
-use super::wire::{PartitionKey, WireError, refusal_from_pb};
+use super::wire::{PartitionKey, WireError, fetch_error_from_pb};
 
 /// How long a leader may take to open a stream.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -371,10 +371,10 @@ impl SessionTask {
         let fetch_id = answer.fetch_id;
         match answer.outcome.ok_or(WireError::NoOutcome { fetch_id })? {
             Outcome::Records(records) => self.on_records(fetch_id, records)?,
-            Outcome::Refusal(refusal) => {
+            Outcome::Refusal(rejection) => {
                 let fetch = self.session.state().fetches.take(fetch_id);
                 if let Some(fetch) = fetch {
-                    refuse(fetch, refusal_from_pb(&refusal));
+                    reject(fetch, fetch_error_from_pb(&rejection));
                 }
             }
         }
@@ -402,13 +402,13 @@ impl SessionTask {
 }
 
 /// Passes on an error. An unknown kind of error counts as a missing response.
-fn refuse(fetch: InFlightFetch<PartitionHandle>, refusal: Option<FetchError>) {
+fn reject(fetch: InFlightFetch<PartitionHandle>, rejection: Option<FetchError>) {
     let InFlightFetch { partition, id, .. } = fetch;
-    let Some(refusal) = refusal else {
+    let Some(rejection) = rejection else {
         return partition.on_fetch_answer(id, FetchOutcome::Unreachable);
     };
-    let outcome = FetchOutcome::Rejected(refusal);
-    match refusal {
+    let outcome = FetchOutcome::Rejected(rejection);
+    match rejection {
         // The log may have to be truncated, which waits for the disk.
         FetchError::Diverging { .. } | FetchError::OffsetOutOfRange { .. } => {
             // Do not wait for it: its result is a new fetch.

@@ -7,8 +7,8 @@ use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, Topic
 
 use crate::partition::PartitionHandle;
 
-/// The partition that a fetch is about. The topic's id, not its name: a topic that is deleted and created again under
-/// the same name is another one.
+/// Identifies the partition of a fetch. It uses the topic id, because a topic may be deleted and created again under
+/// the same name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct PartitionKey {
     pub(crate) topic: TopicId,
@@ -20,7 +20,7 @@ impl PartitionKey {
         Self { topic: partition.topic_id(), partition: partition.partition().partition }
     }
 
-    /// The stream for the partition's fetches among `streams` streams, from 1; always the same one.
+    /// The index, in `0..streams`, of the stream that carries this partition's fetches. It never changes.
     pub(crate) fn stream(self, streams: usize) -> usize {
         let [.., b2, b1, b0] = self.topic.0;
         let topic = u32::from_be_bytes([0, b2, b1, b0]);
@@ -28,22 +28,21 @@ impl PartitionKey {
     }
 }
 
-/// A message of the peer that breaks the rules of the protocol.
+/// A protocol violation by the peer.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum WireError {
     #[error("a topic id has {len} bytes, not 16")]
     TopicId { len: usize },
-    #[error("fetch {fetch_id} is answered with nothing")]
+    #[error("the response to fetch {fetch_id} has neither records nor an error")]
     NoOutcome { fetch_id: u64 },
     #[error("the response to fetch {fetch_id} has more than the {size_max} bytes of one batch")]
     PartsTooLarge { fetch_id: u64, size_max: usize },
     #[error("the first part of the response to fetch {fetch_id} has no complete batch header")]
     PartTooSmall { fetch_id: u64 },
-    #[error("the stream's first message does not open it")]
+    #[error("the stream does not start with an open message")]
     NotOpened,
 }
 
-/// Encodes a fetch.
 pub(crate) fn fetch_to_pb(fetch_id: u64, key: PartitionKey, fetch: &FollowerFetch) -> pb::PartitionFetch {
     pb::PartitionFetch {
         fetch_id,
@@ -80,10 +79,9 @@ pub(crate) fn fetch_from_pb(
     Ok((key, fetch))
 }
 
-/// Encodes an error.
-pub(crate) fn refusal_to_pb(refusal: FetchError) -> pb::FetchError {
+pub(crate) fn fetch_error_to_pb(error: FetchError) -> pb::FetchError {
     use pb::fetch_error::Reason;
-    let reason = match refusal {
+    let reason = match error {
         FetchError::FencedLeaderEpoch { current } => {
             Reason::FencedLeaderEpoch(pb::CurrentLeaderEpoch { leader_epoch: current.0 })
         }
@@ -114,9 +112,9 @@ pub(crate) fn refusal_to_pb(refusal: FetchError) -> pb::FetchError {
 }
 
 /// Decodes an error; `None` if this version does not know its kind.
-pub(crate) fn refusal_from_pb(refusal: &pb::FetchError) -> Option<FetchError> {
+pub(crate) fn fetch_error_from_pb(error: &pb::FetchError) -> Option<FetchError> {
     use pb::fetch_error::Reason;
-    Some(match refusal.reason.as_ref()? {
+    Some(match error.reason.as_ref()? {
         Reason::FencedLeaderEpoch(at) => {
             FetchError::FencedLeaderEpoch { current: LeaderEpoch(at.leader_epoch) }
         }
@@ -170,7 +168,7 @@ mod tests {
     #[test]
     fn every_refusal_survives_the_wire() {
         let (epoch, offset) = (LeaderEpoch(9), Offset(77));
-        for refusal in [
+        for error in [
             FetchError::FencedLeaderEpoch { current: epoch },
             FetchError::UnknownLeaderEpoch { current: epoch },
             FetchError::NotLeader,
@@ -180,8 +178,8 @@ mod tests {
             FetchError::Diverging { epoch, end_offset: offset, high_watermark: Offset(5) },
             FetchError::LogFailed,
         ] {
-            assert_eq!(refusal_from_pb(&refusal_to_pb(refusal)), Some(refusal));
+            assert_eq!(fetch_error_from_pb(&fetch_error_to_pb(error)), Some(error));
         }
-        assert_eq!(refusal_from_pb(&pb::FetchError { reason: None }), None);
+        assert_eq!(fetch_error_from_pb(&pb::FetchError { reason: None }), None);
     }
 }

@@ -191,13 +191,13 @@ impl<'a> SessionStreams<'a> {
                 let answered = self.session.on_answer(answer.sequence, accepted);
                 answered.ok_or_else(|| broken("a heartbeat response out of order"))
             }
-            Some(Outcome::Refusal(refusal)) => Err(self.on_refusal(&refusal)),
+            Some(Outcome::Refusal(rejection)) => Err(self.on_rejection(&rejection)),
             None => Err(broken("a heartbeat response without a result")),
         }
     }
 
-    fn on_refusal(&self, refusal: &pb::RequestError) -> StreamEnd {
-        let code = ErrorCode::from_peer(refusal.code);
+    fn on_rejection(&self, rejection: &pb::RequestError) -> StreamEnd {
+        let code = ErrorCode::from_peer(rejection.code);
         match code {
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
                 warn!(broker_epoch = self.epoch, %code, "the controller ended the session; registering again");
@@ -211,8 +211,8 @@ impl<'a> SessionStreams<'a> {
             }
             ErrorCode::NotController => StreamEnd::Broken(RpcError::NotActiveController { hint: None }),
             _ => {
-                warn!(%code, message = refusal.message, "the controller rejected a heartbeat");
-                StreamEnd::Broken(RpcError::Failed { message: refusal.message.clone() })
+                warn!(%code, message = rejection.message, "the controller rejected a heartbeat");
+                StreamEnd::Broken(RpcError::Failed { message: rejection.message.clone() })
             }
         }
     }

@@ -12,7 +12,7 @@ use super::{MetadataCache, NOTICE_TIME};
 
 /// The cluster's metadata as this broker has applied it.
 pub trait ClusterMetadata: Send + Sync + 'static {
-    /// The newest image. To be called once per request, so that a response never mixes two.
+    /// The newest image. Call it once per request, so that a response never mixes two images.
     fn image(&self) -> Arc<MetadataImage>;
 
     /// Whether the newest image has any client quota.
@@ -33,7 +33,7 @@ pub trait ClusterMetadata: Send + Sync + 'static {
     /// Brokers that are fenced in the newest image and died a few seconds ago.
     fn recently_fenced(&self) -> BTreeSet<BrokerId>;
 
-    /// Waits until the image shows whether a suspected broker is dead, for a short time at most.
+    /// Waits until the image shows whether a suspected broker is dead, or until a short timeout.
     fn suspicion_resolved(&self, broker: BrokerId) -> BoxFuture<'static, ()>;
 }
 

@@ -10,13 +10,13 @@ use super::recent_events::RecentBrokerEvents;
 /// Brokers that were fenced while they were active, not counting controlled shutdowns. Clients still see them in
 /// metadata responses as long as [`RecentBrokerEvents`] keeps them; in Kafka, that is as long as a session lasts,
 /// nine seconds by default. That includes the time in which a restarted broker is registered and still fenced:
-/// librdkafka gives up a broker that is missing in one response, and may then wait for it for ever
+/// librdkafka forgets a broker that is missing in one response, and may then wait for it for ever
 /// (<https://github.com/confluentinc/librdkafka/issues/5511>).
 #[derive(Debug, Default)]
 pub(super) struct RecentlyFenced(RecentBrokerEvents);
 
 impl RecentlyFenced {
-    /// Compares an image with the one before.
+    /// Records the brokers that were active in `old` and are fenced in `new`.
     pub(super) fn watch(&self, old: &MetadataImage, new: &MetadataImage) {
         let served = old.cluster.brokers().filter(|was| !was.fenced && !was.shutting_down);
         for was in served {
@@ -27,7 +27,7 @@ impl RecentlyFenced {
         self.0.follow(new, |now| now.fenced);
     }
 
-    /// Those that are still fenced.
+    /// The recorded brokers that are still fenced in `image`.
     pub(super) fn in_image(&self, image: &MetadataImage) -> BTreeSet<BrokerId> {
         self.0.in_image(image, |registration| registration.fenced).into_keys().collect()
     }

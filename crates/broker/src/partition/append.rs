@@ -178,9 +178,9 @@ impl PartitionHandle {
         let mut io = StepIo::appending(id, options.acks, records);
         self.run(&mut state, Event::AppendRequested(request), &mut io);
         let written = Written::of(io.appended);
-        let outcome = match (io.refused, io.completed) {
-            (Some(refusal), _) => Outcome::Known(Err(
-                self.refused(refusal, first_sequence.is_some_and(|first| first.is_expected))
+        let outcome = match (io.rejected, io.completed) {
+            (Some(rejection), _) => Outcome::Known(Err(
+                self.rejected(rejection, first_sequence.is_some_and(|first| first.is_expected))
             )),
             (None, Some(outcome)) => Outcome::Known(written.acknowledged(outcome)),
             (None, None) => {
@@ -203,12 +203,12 @@ impl PartitionHandle {
     /// error, the producer sends it again, and the gap before the later batches closes. The producer must not get
     /// `OUT_OF_ORDER_SEQUENCE_NUMBER` for these: librdkafka takes this error as permanent. In a new epoch, it resends
     /// all batches that are not acknowledged, and those that had been appended would be duplicated.
-    fn refused(&self, refusal: LogAppendError, first_is_expected: bool) -> AppendFailure {
-        match refusal {
+    fn rejected(&self, rejection: LogAppendError, first_is_expected: bool) -> AppendFailure {
+        match rejection {
             LogAppendError::Producer(gap) if gap.is_gap() && (first_is_expected || self.is_new_leader()) => {
                 AppendFailure::Early(gap)
             }
-            _ => refusal.into(),
+            _ => rejection.into(),
         }
     }
 

@@ -22,7 +22,7 @@ pub(super) struct StepIo {
     /// The result of the log.
     pub(super) appended: Option<AppendInfo>,
     /// The error of the log.
-    pub(super) refused: Option<LogAppendError>,
+    pub(super) rejected: Option<LogAppendError>,
     /// The replica's immediate response to it, if any.
     pub(super) completed: Option<Result<Acknowledged, AppendError>>,
     /// The caller's deletion.
@@ -74,7 +74,7 @@ impl PartitionHandle {
             if let Some(event) = next.take() {
                 let may_change_role = matches!(
                     event,
-                    Event::RegistrationChanged { .. } | Event::IsrProposalAnswered { .. } | Event::LogFailed
+                    Event::RegistrationChanged { .. } | Event::IsrProposalCompleted { .. } | Event::LogFailed
                 );
                 state.replica.step(now, event, &mut state.effects);
                 queue.extend(state.effects.drain());
@@ -126,7 +126,7 @@ impl PartitionHandle {
             Effect::ReportFlushed { leader, fetch } => context.fetches.report_flushed(self, leader, fetch),
             Effect::CancelFetch(id) => context.fetches.cancel(self, id),
             Effect::RespondToFetch { bounds, .. } => io.follower = Some(Ok(bounds)),
-            Effect::RejectFetch { refusal, .. } => io.follower = Some(Err(refusal)),
+            Effect::RejectFetch { rejection, .. } => io.follower = Some(Err(rejection)),
             Effect::ProposeIsr(proposal) => context.proposals.propose(self, proposal),
             Effect::RaiseAlarm(alarm) => self.raise(alarm),
         }
@@ -135,7 +135,7 @@ impl PartitionHandle {
 
     fn append_as_leader(&self, id: AppendId, epoch: LeaderEpoch, io: &mut StepIo) -> Event {
         let Some(Records { bytes, origin, first_sequence, prepared }) = io.append.take() else {
-            io.refused = Some(LogAppendError::Empty);
+            io.rejected = Some(LogAppendError::Empty);
             return Event::AppendDropped { id };
         };
         let log = &self.shared.log;
@@ -154,7 +154,7 @@ impl PartitionHandle {
                 if matches!(error, LogAppendError::Full(_)) {
                     self.lack_room();
                 }
-                io.refused = Some(error);
+                io.rejected = Some(error);
                 Event::AppendDropped { id }
             }
         }

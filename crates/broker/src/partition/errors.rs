@@ -7,7 +7,7 @@ use klamm_types::{BrokerId, LeaderEpoch, Offset};
 /// Why an append was not acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendFailure {
-    /// The replica rejected it, or it was not committed. [`AppendError::is_definite`] tells whether records may have
+    /// The replica rejected it, or it was not committed. [`AppendError::is_definite`] returns whether records may have
     /// been written.
     #[error(transparent)]
     Replica(#[from] AppendError),

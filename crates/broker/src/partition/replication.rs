@@ -69,14 +69,16 @@ impl PartitionHandle {
     pub fn on_fetch_answer(&self, id: FetchId, outcome: FetchOutcome) {
         let (answer, mut io) = self.fetch_answer(outcome);
         let Ok(mut state) = self.enter() else { return };
-        self.run(&mut state, Event::FetchAnswered { fetch: id, answer }, &mut io);
+        self.run(&mut state, Event::FetchCompleted { fetch: id, answer }, &mut io);
         self.leave(state);
     }
 
     /// Checks a response before the lock is taken. Damaged records count as a missing response.
     fn fetch_answer(&self, outcome: FetchOutcome) -> (FetchResponse, StepIo) {
         let (mut records, high_watermark, log_start_offset, leader_end_offset) = match outcome {
-            FetchOutcome::Rejected(refusal) => return (FetchResponse::Refused(refusal), StepIo::default()),
+            FetchOutcome::Rejected(rejection) => {
+                return (FetchResponse::Rejected(rejection), StepIo::default());
+            }
             FetchOutcome::Unreachable => return (FetchResponse::Unreachable, StepIo::default()),
             FetchOutcome::Records { records, high_watermark, log_start_offset, log_end_offset } => {
                 (records, high_watermark, log_start_offset, log_end_offset)
@@ -112,7 +114,7 @@ impl PartitionHandle {
     /// A proposal of this leader was answered.
     pub fn on_isr_answer(&self, proposal: ProposalId, answer: IsrResponse) {
         let Ok(mut state) = self.enter() else { return };
-        self.run(&mut state, Event::IsrProposalAnswered { proposal, answer }, &mut StepIo::default());
+        self.run(&mut state, Event::IsrProposalCompleted { proposal, answer }, &mut StepIo::default());
         self.leave(state);
     }
 }

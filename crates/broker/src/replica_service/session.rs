@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
-use crate::fetcher::wire::{PartitionKey, fetch_from_pb, refusal_to_pb};
+use crate::fetcher::wire::{PartitionKey, fetch_error_to_pb, fetch_from_pb};
 use crate::partition::{Interest, PartitionHandle, WakeTarget, Watch};
 
 use super::Context;
@@ -249,7 +249,7 @@ impl FollowerSession {
     fn on_fetch(&mut self, id: u64, key: PartitionKey, fetch: FollowerFetch) {
         if !self.followed.contains_key(&key) {
             let Some(partition) = self.context.hosted.hosted(key.topic, key.partition) else {
-                return self.answers.push_back(refused(id, FetchError::NotLeader));
+                return self.answers.push_back(rejected(id, FetchError::NotLeader));
             };
             self.followed.insert(key, FollowedPartition::new(key, partition, &self.changed));
         }
@@ -300,8 +300,8 @@ impl FollowerSession {
         let Some(followed) = self.followed.get_mut(&key) else { return };
         let Some(pending) = followed.fetch else { return };
         match checked.map(|bounds| readiness(&bounds, &pending.fetch)) {
-            Err(refusal) => {
-                let answer = refused(pending.id, refusal);
+            Err(rejection) => {
+                let answer = rejected(pending.id, rejection);
                 self.finish(key, answer);
                 // The replica may be another by the next time.
                 self.followed.remove(&key);
@@ -383,8 +383,8 @@ impl FollowerSession {
                 self.linger(key);
                 0
             }
-            Err(refusal) => {
-                self.on_checked(key, Err(refusal));
+            Err(rejection) => {
+                self.on_checked(key, Err(rejection));
                 0
             }
         }
@@ -435,8 +435,8 @@ fn records(fetch_id: u64, batches: Bytes, bounds: &FetchBounds, continues: bool)
     pb::PartitionResponse { fetch_id, outcome: Some(pb::partition_response::Outcome::Records(records)) }
 }
 
-fn refused(fetch_id: u64, refusal: FetchError) -> pb::PartitionResponse {
-    let outcome = pb::partition_response::Outcome::Refusal(refusal_to_pb(refusal));
+fn rejected(fetch_id: u64, rejection: FetchError) -> pb::PartitionResponse {
+    let outcome = pb::partition_response::Outcome::Refusal(fetch_error_to_pb(rejection));
     pb::PartitionResponse { fetch_id, outcome: Some(outcome) }
 }
 

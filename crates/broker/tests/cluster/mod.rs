@@ -36,7 +36,7 @@ use tokio::task::JoinSet;
 pub(crate) use ports::Network;
 pub(crate) use wire::Wire;
 
-/// How long anything here may take.
+/// The timeout of every wait.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// `replica.lag.time.max.ms` of the brokers that have no sockets.
 pub(crate) const LAG_MAX_MS: i64 = 400;
@@ -46,7 +46,7 @@ pub(crate) const ZERO: PartitionId = PartitionId(0);
 
 pub(crate) struct Cluster {
     pub(crate) network: Arc<Network>,
-    /// Sockets in place of calls.
+    /// Set if the brokers replicate over sockets instead of function calls.
     pub(crate) wire: Option<Arc<Wire>>,
     pub(crate) disks: BTreeMap<i32, MemoryFs>,
     pub(crate) nodes: BTreeMap<i32, Node>,
@@ -72,7 +72,7 @@ pub(crate) fn topic() -> TopicName {
     TopicName::new("orders").unwrap()
 }
 
-/// Waits until `condition` gives something.
+/// Waits until `condition` returns `Some`.
 pub(crate) async fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let started = tokio::time::Instant::now();
     loop {
@@ -195,7 +195,7 @@ impl Cluster {
         self.disks.insert(id, disk);
     }
 
-    /// The broker is closed in an orderly way.
+    /// Shuts the broker down cleanly.
     pub(crate) async fn shut_down(&mut self, id: i32) {
         self.nodes[&id].manager.shut_down().await.unwrap();
         self.stop(id).await;
@@ -290,7 +290,7 @@ impl Cluster {
         .await;
     }
 
-    /// Another replica leads these partitions of the topic, without broker `id` in sync.
+    /// Removes broker `id` from the ISR of these partitions, and makes another replica their leader.
     pub(crate) async fn take_over(&self, id: i32, partitions: &[PartitionId]) {
         let decide = |image: &MetadataImage| {
             let changed = partitions.iter().map(|partition| {
@@ -309,7 +309,7 @@ impl Cluster {
         ports::decide_and_publish(&self.metadata, &self.network, decide).await;
     }
 
-    /// Broker `id` cannot serve its replicas of these partitions of the topic, and others lead them.
+    /// Marks broker `id`'s replicas of these partitions as offline, and elects other leaders.
     pub(crate) async fn lose(&self, id: i32, partitions: &[PartitionId]) {
         self.take_over(id, partitions).await;
         let epoch = self.image().cluster.broker(BrokerId(id)).unwrap().epoch;
@@ -358,7 +358,7 @@ impl Cluster {
         .await;
     }
 
-    /// Waits until a consumer sees `count` records at each of the brokers.
+    /// Waits until the high watermark has reached `end` on each of the brokers.
     pub(crate) async fn until_committed(&self, ids: &[i32], end: i64) {
         for id in ids {
             let partition = self.partition(*id);
@@ -368,7 +368,7 @@ impl Cluster {
     }
 }
 
-/// The fact that a broker is registered, and active at once.
+/// The record that registers a broker, already unfenced.
 pub(crate) fn registration_of(id: i32, epoch: i64) -> MetadataRecord {
     MetadataRecord::BrokerRegistered(BrokerRegistration {
         id: BrokerId(id),

@@ -31,7 +31,7 @@ pub(crate) struct Network {
     cut: Mutex<BTreeSet<BrokerId>>,
     publishing: tokio::sync::Mutex<()>,
     /// The number of proposals rejected because of a member.
-    refused: std::sync::atomic::AtomicUsize,
+    rejected: std::sync::atomic::AtomicUsize,
 }
 
 impl Network {
@@ -70,8 +70,8 @@ impl Network {
     }
 
     /// The number of proposals rejected because a member is not eligible.
-    pub(crate) fn refused_proposals(&self) -> usize {
-        self.refused.load(std::sync::atomic::Ordering::Relaxed)
+    pub(crate) fn rejected_proposals(&self) -> usize {
+        self.rejected.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     fn leader(&self, follower: BrokerId, leader: BrokerId) -> Option<Arc<ReplicaManager>> {
@@ -214,8 +214,8 @@ async fn decide(
     let (topic, number) = (partition.topic_id(), partition.partition().partition);
     let answer =
         decide_and_publish(metadata, network, |image| check_proposal(image, topic, number, proposal)).await;
-    if answer == IsrResponse::Refused(IsrError::IneligibleReplica) {
-        network.refused.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+    if answer == IsrResponse::Rejected(IsrError::IneligibleReplica) {
+        network.rejected.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
     }
     answer
 }
@@ -226,15 +226,15 @@ fn check_proposal(
     number: PartitionId,
     proposal: &IsrProposal,
 ) -> (Vec<MetadataRecord>, IsrResponse) {
-    let refuse = |refusal| (Vec::new(), IsrResponse::Refused(refusal));
+    let reject = |rejection| (Vec::new(), IsrResponse::Rejected(rejection));
     let Some(old) = image.topics.partition(topic, number) else {
-        return refuse(IsrError::UnknownTopicOrPartition);
+        return reject(IsrError::UnknownTopicOrPartition);
     };
     if proposal.leader_epoch != old.leader_epoch {
-        return refuse(IsrError::FencedLeaderEpoch);
+        return reject(IsrError::FencedLeaderEpoch);
     }
     if proposal.partition_epoch != old.partition_epoch {
-        return refuse(IsrError::InvalidUpdateVersion);
+        return reject(IsrError::InvalidUpdateVersion);
     }
     let is_eligible = |member: &klamm_replica::IsrMember| {
         let broker = image.cluster.broker(member.broker);
@@ -242,7 +242,7 @@ fn check_proposal(
         broker.is_some_and(|broker| broker.is_active() && broker.epoch == member.broker_epoch) && !is_offline
     };
     if !proposal.members.iter().all(is_eligible) {
-        return refuse(IsrError::IneligibleReplica);
+        return reject(IsrError::IneligibleReplica);
     }
     let isr: Vec<_> = proposal.members.iter().map(|member| member.broker).collect();
     let partition_epoch = PartitionEpoch(old.partition_epoch.0 + 1);

@@ -6,12 +6,12 @@ use klamm_types::*;
 
 use crate::context::*;
 
-fn refused(cluster: &mut Cluster, request: &AlterPartitionRequest) -> IsrError {
+fn rejected(cluster: &mut Cluster, request: &AlterPartitionRequest) -> IsrError {
     let before = cluster.image.clone();
     match cluster.alter(request) {
-        IsrResponse::Refused(refusal) => {
+        IsrResponse::Rejected(rejection) => {
             assert_eq!(cluster.image, before, "a refusal changes nothing");
-            refusal
+            rejection
         }
         accepted => panic!("accepted: {accepted:?}"),
     }
@@ -39,9 +39,9 @@ fn an_unknown_topic_or_partition_is_refused() {
     let mut cluster = cluster();
     let mut request = cluster.proposal("t", &[1, 2]);
     request.proposals[0].partition = PartitionId(1);
-    assert_eq!(refused(&mut cluster, &request).error_code(), ErrorCode::UnknownTopicOrPartition);
+    assert_eq!(rejected(&mut cluster, &request).error_code(), ErrorCode::UnknownTopicOrPartition);
     request.proposals[0].topic = TopicId([9; 16]);
-    assert_eq!(refused(&mut cluster, &request).error_code(), ErrorCode::UnknownTopicId);
+    assert_eq!(rejected(&mut cluster, &request).error_code(), ErrorCode::UnknownTopicId);
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn a_controller_that_knows_less_says_it_is_not_the_controller() {
         let mut request = cluster.proposal("t", &[1, 2]);
         request.proposals[0].leader_epoch = LeaderEpoch(leader_epoch);
         request.proposals[0].partition_epoch = PartitionEpoch(partition_epoch);
-        assert_eq!(refused(&mut cluster, &request).error_code(), ErrorCode::NotController);
+        assert_eq!(rejected(&mut cluster, &request).error_code(), ErrorCode::NotController);
     }
 }
 
@@ -60,28 +60,28 @@ fn older_epochs_are_fenced_and_outdated() {
     let mut cluster = cluster();
     let first = cluster.proposal("t", &[1, 2]);
     cluster.set_isr("t", &[1, 2]);
-    assert_eq!(refused(&mut cluster, &first).error_code(), ErrorCode::InvalidUpdateVersion);
+    assert_eq!(rejected(&mut cluster, &first).error_code(), ErrorCode::InvalidUpdateVersion);
     cluster.die(1);
     assert_eq!(cluster.partition("t", 0).leader, Some(b(2)));
     cluster.start(1);
     let mut zombie = cluster.proposal("t", &[1, 2]);
     (zombie.broker, zombie.broker_epoch) = (b(1), cluster.epoch(1));
-    assert_eq!(refused(&mut cluster, &zombie), IsrError::NotLeader { broker: b(1) });
+    assert_eq!(rejected(&mut cluster, &zombie), IsrError::NotLeader { broker: b(1) });
     zombie.proposals[0].leader_epoch = LeaderEpoch(0);
-    assert_eq!(refused(&mut cluster, &zombie).error_code(), ErrorCode::FencedLeaderEpoch);
+    assert_eq!(rejected(&mut cluster, &zombie).error_code(), ErrorCode::FencedLeaderEpoch);
 }
 
 #[test]
 fn the_isr_is_a_set_of_replicas_with_the_leader() {
     let mut cluster = cluster();
-    for (isr, refusal) in [
+    for (isr, rejection) in [
         (&[1, 2, 2][..], IsrError::BadMember { broker: b(2) }),
         (&[1, 4], IsrError::BadMember { broker: b(4) }),
         (&[2, 3], IsrError::LeaderMissing { leader: b(1) }),
     ] {
         let request = cluster.proposal("t", isr);
-        let answer = refused(&mut cluster, &request);
-        assert_eq!((answer, answer.error_code()), (refusal, ErrorCode::InvalidRequest));
+        let answer = rejected(&mut cluster, &request);
+        assert_eq!((answer, answer.error_code()), (rejection, ErrorCode::InvalidRequest));
     }
 }
 
@@ -89,7 +89,7 @@ fn the_isr_is_a_set_of_replicas_with_the_leader() {
 fn an_empty_isr_is_refused() {
     let mut cluster = cluster();
     let request = cluster.proposal("t", &[]);
-    assert_eq!(refused(&mut cluster, &request), IsrError::LeaderMissing { leader: b(1) });
+    assert_eq!(rejected(&mut cluster, &request), IsrError::LeaderMissing { leader: b(1) });
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn a_recovered_leader_does_not_go_back_to_recovering() {
     let mut cluster = cluster();
     let mut request = cluster.proposal("t", &[1]);
     request.proposals[0].recovery = LeaderRecovery::Recovering;
-    assert_eq!(refused(&mut cluster, &request), IsrError::BadRecovery { members: 1 });
+    assert_eq!(rejected(&mut cluster, &request), IsrError::BadRecovery { members: 1 });
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn a_recovering_leader_is_alone_until_it_confirms() {
     cluster.start(1);
     let mut request = cluster.proposal("t", &[2, 1]);
     request.proposals[0].recovery = LeaderRecovery::Recovering;
-    assert_eq!(refused(&mut cluster, &request), IsrError::BadRecovery { members: 2 });
+    assert_eq!(rejected(&mut cluster, &request), IsrError::BadRecovery { members: 2 });
     cluster.set_isr("t", &[2]);
     assert_eq!(cluster.partition("t", 0).recovery, LeaderRecovery::Recovered);
     cluster.set_isr("t", &[2, 1]);
@@ -122,13 +122,13 @@ fn a_fenced_or_departing_member_is_refused() {
     let mut cluster = cluster();
     cluster.die(2);
     let request = cluster.proposal("t", &[1, 3, 2]);
-    assert_eq!(refused(&mut cluster, &request).error_code(), ErrorCode::IneligibleReplica);
+    assert_eq!(rejected(&mut cluster, &request).error_code(), ErrorCode::IneligibleReplica);
     cluster.start(2);
     cluster.set_isr("t", &[1, 3, 2]);
     cluster.heartbeat_as(2, cluster.epoch(2), false, true).expect("it is registered");
     assert_eq!(state(&cluster.partition("t", 0)).1, [1, 3]);
     let request = cluster.proposal("t", &[1, 3, 2]);
-    assert_eq!(refused(&mut cluster, &request).error_code(), ErrorCode::IneligibleReplica);
+    assert_eq!(rejected(&mut cluster, &request).error_code(), ErrorCode::IneligibleReplica);
 }
 
 #[test]
@@ -138,8 +138,8 @@ fn a_member_that_restarted_is_refused() {
     let request = cluster.proposal("t", &[1, 3, 2]);
     let old = cluster.epoch(2);
     cluster.start(2);
-    let refusal = refused(&mut cluster, &request);
-    assert_eq!(refusal, IsrError::IneligibleReplica { broker: b(2), epoch: old });
+    let rejection = rejected(&mut cluster, &request);
+    assert_eq!(rejection, IsrError::IneligibleReplica { broker: b(2), epoch: old });
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn a_proposal_sent_again_changes_nothing_twice() {
     let request = cluster.proposal("t", &[1, 2]);
     assert!(matches!(cluster.alter(&request), IsrResponse::Accepted(_)));
     let after = cluster.image.clone();
-    assert_eq!(refused(&mut cluster, &request).error_code(), ErrorCode::InvalidUpdateVersion);
+    assert_eq!(rejected(&mut cluster, &request).error_code(), ErrorCode::InvalidUpdateVersion);
     assert_eq!(cluster.image, after);
 }
 
@@ -164,7 +164,7 @@ fn an_accepted_proposal_raises_the_partition_epoch_even_if_it_changes_nothing() 
     let partition_epoch = PartitionEpoch(before.partition_epoch.0 + 1);
     assert_eq!(after, PartitionRegistration { partition_epoch, ..before });
     assert_eq!(*answer.registration, after);
-    assert_eq!(refused(&mut cluster, &same).error_code(), ErrorCode::InvalidUpdateVersion);
+    assert_eq!(rejected(&mut cluster, &same).error_code(), ErrorCode::InvalidUpdateVersion);
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn proposals_stand_alone() {
     let result = cluster.replication().alter_partition(&request).expect("the sender is registered");
     assert_eq!(result.records.len(), 1);
     let answers = cluster.commit_vouched(result);
-    assert!(matches!(answers[0], IsrResponse::Refused(IsrError::UnknownPartition { .. })));
+    assert!(matches!(answers[0], IsrResponse::Rejected(IsrError::UnknownPartition { .. })));
     assert!(matches!(answers[1], IsrResponse::Accepted(_)));
-    assert!(matches!(answers[2], IsrResponse::Refused(IsrError::OldPartitionEpoch { .. })));
+    assert!(matches!(answers[2], IsrResponse::Rejected(IsrError::OldPartitionEpoch { .. })));
 }

@@ -51,7 +51,7 @@ fn impossible_registrations_are_refused() {
         change(&mut request);
         request
     };
-    for (bad, refusal) in [
+    for (bad, rejection) in [
         (with(|r| r.broker = b(-1)), ErrorCode::InvalidRequest),
         (with(|r| r.endpoints.clear()), ErrorCode::InvalidRequest),
         (with(|r| r.endpoints.push(r.endpoints[0].clone())), ErrorCode::InvalidRequest),
@@ -61,7 +61,7 @@ fn impossible_registrations_are_refused() {
             ErrorCode::UnsupportedVersion,
         ),
     ] {
-        assert_eq!(cluster.register(&bad).expect_err("impossible").error_code(), refusal);
+        assert_eq!(cluster.register(&bad).expect_err("impossible").error_code(), rejection);
     }
     cluster.register(&good).expect("possible");
 }

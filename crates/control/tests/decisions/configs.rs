@@ -84,30 +84,30 @@ fn replacing_all_settings_drops_the_others() {
 fn impossible_settings_are_refused() {
     let mut cluster = Cluster::new(1);
     cluster.topic("t", 1, &[&[1]]);
-    let mut refusal = |resource, key: &str, operation| {
+    let mut rejection = |resource, key: &str, operation| {
         let operations = vec![(key.to_owned(), operation)];
         let alter = AlterResource { resource, operations, replace_all: false };
         let before = cluster.image.clone();
-        let refusal = cluster.alter_config(alter).expect_err("impossible").error_code();
+        let rejection = cluster.alter_config(alter).expect_err("impossible").error_code();
         assert_eq!(cluster.image, before);
-        refusal
+        rejection
     };
     let set = |value: &str| ConfigOperation::Set(value.to_owned());
     let broker = ConfigResource::Broker;
-    assert_eq!(refusal(topic("u"), "retention.ms", set("1")), ErrorCode::UnknownTopicOrPartition);
-    assert_eq!(refusal(broker(b(9)), "retention.ms", set("1")), ErrorCode::BrokerIdNotRegistered);
+    assert_eq!(rejection(topic("u"), "retention.ms", set("1")), ErrorCode::UnknownTopicOrPartition);
+    assert_eq!(rejection(broker(b(9)), "retention.ms", set("1")), ErrorCode::BrokerIdNotRegistered);
     assert_eq!(
-        refusal(ConfigResource::Group(String::new()), "retention.ms", set("1")),
+        rejection(ConfigResource::Group(String::new()), "retention.ms", set("1")),
         ErrorCode::InvalidRequest
     );
-    assert_eq!(refusal(topic("t"), "no.such.thing", set("1")), ErrorCode::InvalidConfig);
-    assert_eq!(refusal(topic("t"), MIN_INSYNC_REPLICAS, set("none")), ErrorCode::InvalidConfig);
-    assert_eq!(refusal(broker(b(1)), MIN_INSYNC_REPLICAS, set("1")), ErrorCode::InvalidConfig);
+    assert_eq!(rejection(topic("t"), "no.such.thing", set("1")), ErrorCode::InvalidConfig);
+    assert_eq!(rejection(topic("t"), MIN_INSYNC_REPLICAS, set("none")), ErrorCode::InvalidConfig);
+    assert_eq!(rejection(broker(b(1)), MIN_INSYNC_REPLICAS, set("1")), ErrorCode::InvalidConfig);
     assert_eq!(
-        refusal(topic("t"), "retention.ms", ConfigOperation::Append("1".to_owned())),
+        rejection(topic("t"), "retention.ms", ConfigOperation::Append("1".to_owned())),
         ErrorCode::InvalidConfig
     );
-    assert_eq!(refusal(topic("t"), "retention.ms", set(&"x".repeat(32_768))), ErrorCode::InvalidConfig);
+    assert_eq!(rejection(topic("t"), "retention.ms", set(&"x".repeat(32_768))), ErrorCode::InvalidConfig);
     let twice = vec![("retention.ms".to_owned(), set("1")), ("retention.ms".to_owned(), set("2"))];
     let twice = AlterResource { resource: topic("t"), operations: twice, replace_all: false };
     assert_eq!(cluster.alter_config(twice.clone()), Err(ConfigError::NamedTwice));

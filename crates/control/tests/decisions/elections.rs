@@ -187,8 +187,8 @@ fn a_lost_partition_is_recovered_once_all_replicas_have_reported_their_logs() {
     let (mut cluster, mut reports) = (lost(), Reports(LogReports::default()));
     assert_eq!(reports.report(&mut cluster, 1, 50), Ok(vec![]));
     let stale = (BrokerEpoch(cluster.epoch(2).0 - 1), cluster.partition("t", 0).leader_epoch);
-    let refused = reports.report_in_epoch(&mut cluster, 2, stale, 60);
-    assert!(matches!(refused, Err(LifecycleError::StaleEpoch { .. })), "{refused:?}");
+    let rejected = reports.report_in_epoch(&mut cluster, 2, stale, 60);
+    assert!(matches!(rejected, Err(LifecycleError::StaleEpoch { .. })), "{rejected:?}");
     assert_eq!(reports.report(&mut cluster, 2, 60), Ok(vec![]), "3 is there, too");
     // The report that broker 1 sent before it registered again is void.
     cluster.restart(1, RecoveryVerdict::Clean);

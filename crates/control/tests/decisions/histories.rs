@@ -269,7 +269,7 @@ impl History {
         let request =
             AlterPartitionRequest { broker: leader, broker_epoch: epoch(leader), proposals: vec![proposal] };
         let answer = self.cluster.alter(&request);
-        assert!(stale > 3 || matches!(answer, IsrResponse::Refused(_)), "{request:?}: {answer:?}");
+        assert!(stale > 3 || matches!(answer, IsrResponse::Rejected(_)), "{request:?}: {answer:?}");
     }
 
     fn reassign(&mut self, topic: usize, partition: i32, replicas: Option<&[i32]>) {

@@ -39,8 +39,8 @@ fn an_offline_replica_neither_joins_nor_leads_before_its_broker_restarts() {
     cluster.lose(1, &[("t", 0)]);
     let proposal = cluster.proposal("t", &[1, 2, 3]);
     let answer = cluster.alter(&proposal);
-    let IsrResponse::Refused(refusal) = answer else { panic!("accepted: {answer:?}") };
-    assert_eq!(refusal.error_code(), ErrorCode::IneligibleReplica);
+    let IsrResponse::Rejected(rejection) = answer else { panic!("accepted: {answer:?}") };
+    assert_eq!(rejection.error_code(), ErrorCode::IneligibleReplica);
     assert_eq!(
         cluster.elect(ElectionKind::Preferred, "t"),
         Err(ElectionError::PreferredNotAvailable),
@@ -115,8 +115,8 @@ fn a_recovery_waits_for_offline_replicas() {
         [(1, 5), (2, 4), (3, 4)].map(report).into()
     };
     let wanted = topic_partition("t", 0);
-    let refused = cluster.replication().recover_partition(&wanted, &reports(&cluster), false);
-    assert_eq!(refused.map(|_| ()), Err(ElectionError::EligibleNotAvailable));
+    let rejected = cluster.replication().recover_partition(&wanted, &reports(&cluster), false);
+    assert_eq!(rejected.map(|_| ()), Err(ElectionError::EligibleNotAvailable));
     cluster.restart(1, RecoveryVerdict::CrashedDurable);
     let recovered = cluster.replication().recover_partition(&wanted, &reports(&cluster), false);
     let recovered = recovered.expect("it can be asked now");
@@ -149,8 +149,8 @@ fn reports_of_strangers_and_of_what_is_not_there_change_nothing() {
     let mut unknown = good.clone();
     unknown.broker = b(9);
     for report in [stale, unknown] {
-        let refused = cluster.replication().replicas_offline(&report, &[]).expect_err("not registered so");
-        assert_eq!(refused.error_code(), ErrorCode::StaleBrokerEpoch);
+        let rejected = cluster.replication().replicas_offline(&report, &[]).expect_err("not registered so");
+        assert_eq!(rejected.error_code(), ErrorCode::StaleBrokerEpoch);
     }
     let replica = good.replicas[0];
     let mut report = good.clone();
@@ -173,8 +173,9 @@ fn below_its_level_single_replicas_are_not_known() {
     for level in [1, 3] {
         cluster.set_level(level);
         let report = cluster.offline_report(1, &[("t", 0)]);
-        let refused = cluster.replication().replicas_offline(&report, &[]).expect_err("the level is too low");
-        assert_eq!(refused.error_code(), ErrorCode::UnsupportedVersion);
+        let rejected =
+            cluster.replication().replicas_offline(&report, &[]).expect_err("the level is too low");
+        assert_eq!(rejected.error_code(), ErrorCode::UnsupportedVersion);
     }
 }
 

@@ -89,12 +89,12 @@ fn the_last_complete_replica_is_not_dropped() {
 fn impossible_reassignments_are_refused() {
     let mut cluster = Cluster::new(4);
     cluster.topic("t", 1, &[&[1, 2]]);
-    for (replicas, refusal) in [
+    for (replicas, rejection) in [
         (&[][..], ErrorCode::InvalidReplicaAssignment),
         (&[1, 1], ErrorCode::InvalidReplicaAssignment),
         (&[1, 9], ErrorCode::InvalidReplicaAssignment),
     ] {
-        assert_eq!(cluster.reassign("t", Some(replicas)).expect_err("impossible").error_code(), refusal);
+        assert_eq!(cluster.reassign("t", Some(replicas)).expect_err("impossible").error_code(), rejection);
     }
     assert_eq!(
         cluster.reassign("u", None).expect_err("unknown").error_code(),

@@ -51,7 +51,7 @@ fn impossible_topics_are_refused() {
     let mut cluster = Cluster::new(3);
     cluster.create(new("a.b", 1, 1)).expect("possible");
     let both = NewTopic { partitions: Some(1), ..assigned("t", &[(0, &[1])]) };
-    for (topic, refusal) in [
+    for (topic, rejection) in [
         (new("", 1, 1), ErrorCode::InvalidTopicException),
         (new("a/b", 1, 1), ErrorCode::InvalidTopicException),
         (new("a_b", 1, 1), ErrorCode::InvalidTopicException),
@@ -81,7 +81,7 @@ fn impossible_topics_are_refused() {
     ] {
         let before = cluster.image.clone();
         let error = cluster.create(topic.clone()).expect_err("impossible");
-        assert_eq!(error.error_code(), refusal, "{topic:?}: {error}");
+        assert_eq!(error.error_code(), rejection, "{topic:?}: {error}");
         assert_eq!(cluster.image, before);
     }
 }
@@ -124,10 +124,11 @@ fn topics_of_one_request_see_each_other() {
     let again = cluster.replication().create_topics(&wanted, &Schema, &mut SplitMix64::new(1));
     assert_eq!(result, again, "equal inputs give equal decisions");
     let outcomes = cluster.commit(result);
-    let refusals: Vec<_> = outcomes.iter().map(|o| o.as_ref().err().map(HasErrorCode::error_code)).collect();
+    let rejections: Vec<_> =
+        outcomes.iter().map(|o| o.as_ref().err().map(HasErrorCode::error_code)).collect();
     let twice = Some(ErrorCode::InvalidRequest);
     let collides = Some(ErrorCode::InvalidTopicException);
-    assert_eq!(refusals, [None, None, collides, twice, twice, None]);
+    assert_eq!(rejections, [None, None, collides, twice, twice, None]);
 }
 
 #[test]
@@ -196,9 +197,9 @@ fn a_deleted_topic_takes_its_settings_along() {
     let by_name = TopicReference::Name(name("t"));
     let unknown = [TopicReference::Name(name("u")), TopicReference::Id(TopicId([5; 16]))];
     let result = cluster.replication().delete_topics(&unknown);
-    let refusals: Vec<_> =
+    let rejections: Vec<_> =
         result.response.iter().map(|o| o.as_ref().map_err(HasErrorCode::error_code).err()).collect();
-    assert_eq!(refusals, [Some(ErrorCode::UnknownTopicOrPartition), Some(ErrorCode::UnknownTopicId)]);
+    assert_eq!(rejections, [Some(ErrorCode::UnknownTopicOrPartition), Some(ErrorCode::UnknownTopicId)]);
     cluster.config.delete_topic_enable = false;
     let result = cluster.replication().delete_topics(std::slice::from_ref(&by_name));
     assert_eq!(result.response, [Err(TopicError::DeletionDisabled)]);

@@ -141,7 +141,7 @@ impl ActiveController {
     fn step_down(&mut self) {
         if let Some(mut leading) = self.leading.take() {
             tracing::info!(term = leading.term, "no longer the active controller");
-            leading.parked.fail(&ControllerError::Interrupted);
+            leading.deferred.fail(&ControllerError::Interrupted);
             self.status.send_modify(|status| status.is_active = false);
         }
     }
@@ -174,7 +174,7 @@ impl ActiveController {
             Command::Decide(request) => {
                 let now = self.now();
                 let Some(leading) = &mut self.leading else {
-                    return request.refuse(self.not_active());
+                    return request.reject(self.not_active());
                 };
                 let outcome = leading.decide(request, &self.settings, now).await;
                 if let Some(leading) = &mut self.leading {
@@ -344,7 +344,7 @@ fn close(mailboxes: &mut Mailboxes) {
         mailbox.close();
         while let Ok(command) = mailbox.try_recv() {
             match command {
-                Command::Decide(request) => request.refuse(ControllerError::Stopped),
+                Command::Decide(request) => request.reject(ControllerError::Stopped),
                 Command::ChangeVoters(_, reply) => _ = reply.send(Err(ControllerError::Stopped)),
                 Command::Describe(reply) => _ = reply.send(Err(ControllerError::Stopped)),
                 Command::Session(_) | Command::Evidence(..) => {}

@@ -15,10 +15,10 @@ pub(crate) struct DeferredResponses {
 
 impl DeferredResponses {
     /// Keeps `answer` until `offset` is committed. Offsets must not decrease.
-    pub(crate) fn park(&mut self, offset: Offset, answer: ResponseCallback) {
+    pub(crate) fn defer(&mut self, offset: Offset, answer: ResponseCallback) {
         debug_assert!(
             self.waiting.back().is_none_or(|(last, _)| *last <= offset),
-            "answers are parked in order"
+            "answers are deferred in order"
         );
         self.waiting.push_back((offset, answer));
     }
@@ -47,16 +47,16 @@ mod tests {
     #[test]
     fn answers_leave_in_order_once_their_offset_is_committed() {
         let (sender, answers) = mpsc::channel();
-        let mut parked = DeferredResponses::default();
+        let mut deferred = DeferredResponses::default();
         for offset in [3, 3, 5, 9] {
             let sender = sender.clone();
-            parked.park(Offset(offset), Box::new(move |outcome| sender.send(outcome).unwrap()));
+            deferred.defer(Offset(offset), Box::new(move |outcome| sender.send(outcome).unwrap()));
         }
-        parked.release(Offset(2));
+        deferred.release(Offset(2));
         assert_eq!(answers.try_iter().count(), 0);
-        parked.release(Offset(5));
+        deferred.release(Offset(5));
         assert_eq!(answers.try_iter().collect::<Vec<_>>(), [3, 3, 5].map(|offset| Ok(Offset(offset))));
-        parked.fail(&ControllerError::Interrupted);
+        deferred.fail(&ControllerError::Interrupted);
         assert_eq!(answers.try_iter().collect::<Vec<_>>(), [Err(ControllerError::Interrupted)]);
     }
 }

@@ -44,7 +44,7 @@ pub(crate) struct PreparedEntries {
 /// A request whose response type only the sender knows.
 pub(crate) trait Request: Send {
     fn decide(self: Box<Self>, context: &mut DecisionContext<'_>) -> PreparedEntries;
-    fn refuse(self: Box<Self>, error: ControllerError);
+    fn reject(self: Box<Self>, error: ControllerError);
 }
 
 /// A message to the active controller.
@@ -191,7 +191,7 @@ where
         PreparedEntries { entries, answer: Box::new(answer) }
     }
 
-    fn refuse(self: Box<Self>, error: ControllerError) {
+    fn reject(self: Box<Self>, error: ControllerError) {
         let _ = self.reply.send(Err(error));
     }
 }

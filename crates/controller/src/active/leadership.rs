@@ -23,7 +23,7 @@ use crate::clock::SystemRandomness;
 pub(crate) struct Leadership {
     pub(crate) term: u64,
     pub(crate) appender: Appender,
-    pub(crate) parked: DeferredResponses,
+    pub(crate) deferred: DeferredResponses,
     pub(crate) sessions: Sessions,
     pub(crate) liveness: Liveness,
     pub(crate) heard: LastHeard,
@@ -58,7 +58,7 @@ impl Leadership {
         Self {
             term,
             appender,
-            parked: DeferredResponses::default(),
+            deferred: DeferredResponses::default(),
             sessions: Sessions::default(),
             liveness,
             heard: LastHeard::default(),
@@ -79,7 +79,7 @@ impl Leadership {
     /// Sends the responses that depend only on committed entries.
     pub(crate) fn release(&mut self, committed: &MetadataImage) {
         if self.has_committed(committed) {
-            self.parked.release(committed.provenance.last_offset);
+            self.deferred.release(committed.provenance.last_offset);
         }
     }
 
@@ -103,7 +103,7 @@ impl Leadership {
         };
         match self.append(&entries).await {
             Ok(()) => {
-                self.parked.park(self.appender.last_offset(), answer);
+                self.deferred.defer(self.appender.last_offset(), answer);
                 Ok(())
             }
             Err((error, step)) => {

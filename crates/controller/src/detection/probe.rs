@@ -105,9 +105,9 @@ mod tests {
         assert_eq!(probe_any(&[gone.clone(), address.clone()]).await, Probe::Answered);
         assert_eq!(probe_any(std::slice::from_ref(&gone)).await, Probe::Refused);
         assert_eq!(probe_any(&[]).await, Probe::Unknown, "no address proves nothing");
-        let nobody = NodeAddress::new("nobody.invalid", 1);
-        assert_eq!(probe_any(&[gone.clone(), nobody.clone()]).await, Probe::Silent);
-        assert_eq!(probe_any(&[nobody, address]).await, Probe::Answered);
+        let unreachable = NodeAddress::new("unreachable.invalid", 1);
+        assert_eq!(probe_any(&[gone.clone(), unreachable.clone()]).await, Probe::Silent);
+        assert_eq!(probe_any(&[unreachable, address]).await, Probe::Answered);
     }
 
     #[tokio::test]

@@ -72,20 +72,20 @@ fn stored_entries_keep_their_bytes() {
 
 #[test]
 fn terms_indexes_and_sizes_out_of_range_are_refused() {
-    let refusal = |entry: &Entry| match encode(entry, &mut Vec::new()) {
+    let rejection = |entry: &Entry| match encode(entry, &mut Vec::new()) {
         Err(LogStoreError::Entry { source, .. }) => source,
         other => panic!("{other:?}"),
     };
     let term = 1 << 31;
     assert!(
-        matches!(refusal(&entry(term, 0, EntryPayload::Blank)), EntryError::Term { term: t } if t == term)
+        matches!(rejection(&entry(term, 0, EntryPayload::Blank)), EntryError::Term { term: t } if t == term)
     );
     for index in [i64::MAX as u64, u64::MAX] {
-        let error = refusal(&entry(0, index, EntryPayload::Blank));
+        let error = rejection(&entry(0, index, EntryPayload::Blank));
         assert!(matches!(error, EntryError::Index { index: i } if i == index), "{error}");
     }
     let large = EncodedRecords(vec![0; ENTRY_BYTES_MAX + 1].into());
-    let error = refusal(&entry(0, 0, EntryPayload::Normal(large)));
+    let error = rejection(&entry(0, 0, EntryPayload::Normal(large)));
     assert!(matches!(error, EntryError::TooLarge { len, .. } if len == ENTRY_BYTES_MAX + 1), "{error}");
 }
 
@@ -99,16 +99,16 @@ fn batches_that_are_no_entries_are_refused() {
         }
         builder.build().unwrap()
     };
-    let refusal = |bytes: &[u8]| decode(&RecordBatch::parse(bytes).unwrap()).unwrap_err();
-    let two = refusal(&batch(false, None, Some(b"x"), 2));
+    let rejection = |bytes: &[u8]| decode(&RecordBatch::parse(bytes).unwrap()).unwrap_err();
+    let two = rejection(&batch(false, None, Some(b"x"), 2));
     assert!(matches!(two, EntryError::Header { records: 2, .. }), "{two}");
-    let tombstone = refusal(&batch(false, None, None, 1));
+    let tombstone = rejection(&batch(false, None, None, 1));
     assert!(matches!(tombstone, EntryError::NoValue), "{tombstone}");
-    let leader_change = refusal(&batch(true, Some(&[0, 0, 0, 2]), Some(b"x"), 1));
+    let leader_change = rejection(&batch(true, Some(&[0, 0, 0, 2]), Some(b"x"), 1));
     assert!(matches!(leader_change, EntryError::ControlType { control_type: 2 }), "{leader_change}");
-    let short_key = refusal(&batch(true, Some(&[0]), None, 1));
+    let short_key = rejection(&batch(true, Some(&[0]), None, 1));
     assert!(matches!(short_key, EntryError::Control(_)), "{short_key}");
-    let voters = refusal(&batch(true, Some(&control_key(MEMBERSHIP_CONTROL_TYPE)), Some(b"no"), 1));
+    let voters = rejection(&batch(true, Some(&control_key(MEMBERSHIP_CONTROL_TYPE)), Some(b"no"), 1));
     assert!(matches!(voters, EntryError::Envelope(EnvelopeError::Truncated { .. })), "{voters}");
 }
 

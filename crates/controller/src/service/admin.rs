@@ -23,12 +23,12 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 pub(super) const ITEMS_MAX: usize = 20_000;
 
 pub(super) struct AdminService {
-    parts: Arc<ServiceDependencies>,
+    dependencies: Arc<ServiceDependencies>,
 }
 
 impl AdminService {
-    pub(super) fn new(parts: Arc<ServiceDependencies>) -> Self {
-        Self { parts }
+    pub(super) fn new(dependencies: Arc<ServiceDependencies>) -> Self {
+        Self { dependencies }
     }
 }
 
@@ -39,20 +39,20 @@ impl Admin for AdminService {
         request: Request<pb::SubmitRequest>,
     ) -> Result<Response<pb::SubmitResponse>, Status> {
         let (peer, message) = LinkPeer::split(request);
-        self.parts.identity.admit(peer, message.caller.as_ref())?;
+        self.dependencies.identity.admit(peer, message.caller.as_ref())?;
         let timeout = timeout_of(message.timeout_ms);
         let change = message.change.ok_or_else(|| Status::invalid_argument("the request names no change"))?;
         if items(&change) > ITEMS_MAX {
             return Ok(too_much(format!("a request may have {ITEMS_MAX} items")));
         }
         if let Change::UpdateFeatures(update) = &change
-            && let Some(refusal) = feature_support::unsupported(&self.parts, &update.updates).await
+            && let Some(rejection) = feature_support::unsupported(&self.dependencies, &update.updates).await
         {
-            let outcome = Some(Outcome::Refusal(refusal));
+            let outcome = Some(Outcome::Refusal(rejection));
             return Ok(Response::new(pb::SubmitResponse { applied: None, outcome }));
         }
         let decision = decode(change);
-        let decided = tokio::time::timeout(timeout, self.parts.handle.change(decision)).await;
+        let decided = tokio::time::timeout(timeout, self.dependencies.handle.change(decision)).await;
         let (offset, outcome) = match decided {
             Ok(Ok(decided)) => decided,
             // The change is rejected as a whole. A retry would fail as well.
@@ -104,8 +104,8 @@ fn decode(change: Change) -> Decision {
 
 /// The response to a change that is rejected as a whole because of its size.
 fn too_much(message: String) -> Response<pb::SubmitResponse> {
-    let refusal = super::request_error::request_error(ErrorCode::PolicyViolation, message);
-    Response::new(pb::SubmitResponse { applied: None, outcome: Some(Outcome::Refusal(refusal)) })
+    let rejection = super::request_error::request_error(ErrorCode::PolicyViolation, message);
+    Response::new(pb::SubmitResponse { applied: None, outcome: Some(Outcome::Refusal(rejection)) })
 }
 
 #[cfg(test)]

@@ -111,7 +111,7 @@ fn deleted_topic(
             name: deleted.name.to_string(),
             topic_id: Bytes::copy_from_slice(&deleted.id.0),
         },
-        Err(refusal) => pb::DeletedTopic { topic, refusal: Some(refusal), ..pb::DeletedTopic::default() },
+        Err(rejection) => pb::DeletedTopic { topic, refusal: Some(rejection), ..pb::DeletedTopic::default() },
     }
 }
 

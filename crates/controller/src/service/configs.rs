@@ -89,7 +89,7 @@ pub(super) fn update_features(message: pb::UpdateFeatures) -> Decision {
                 let result = FeatureControl::new(context.image, context.config).update_features(updates);
                 outcome(result).map(|outcome| outcome.map_err(|error| to_request_error(&error)))
             }
-            Err(refusal) => outcome(Err(refusal.clone())),
+            Err(rejection) => outcome(Err(rejection.clone())),
         };
         unless_validating(decided, validate_only).map(|outcome| match outcome {
             Ok(_) => {
@@ -97,7 +97,7 @@ pub(super) fn update_features(message: pb::UpdateFeatures) -> Decision {
                     updates.into_iter().map(|update| pb::FeatureOutcome { name: update.name, refusal: None });
                 Outcome::UpdateFeatures(pb::UpdateFeaturesOutcome { features: features.collect() })
             }
-            Err(refusal) => Outcome::Refusal(refusal),
+            Err(rejection) => Outcome::Refusal(rejection),
         })
     })
 }
@@ -120,8 +120,8 @@ pub(super) fn unregister_broker(message: &pb::UnregisterBroker) -> Decision {
     Box::new(move |context| {
         let control = ClusterControl::new(context.image, context.config, context.next_offset, context.now);
         outcome(control.unregister(context.liveness, broker)).map(|outcome| {
-            let refusal = outcome.err().map(|error| to_request_error(&error));
-            Outcome::UnregisterBroker(pb::UnregisterBrokerOutcome { refusal })
+            let rejection = outcome.err().map(|error| to_request_error(&error));
+            Outcome::UnregisterBroker(pb::UnregisterBrokerOutcome { refusal: rejection })
         })
     })
 }

@@ -13,19 +13,19 @@ pub(super) type Decision = Box<dyn FnOnce(&mut DecisionContext<'_>) -> ControlRe
 pub(super) struct DecodedItems<T> {
     understood: Vec<T>,
     /// One per item: the error of an item that could not be decoded.
-    refusals: Vec<Option<pb::RequestError>>,
+    rejections: Vec<Option<pb::RequestError>>,
 }
 
 impl<T> DecodedItems<T> {
     pub(super) fn of(items: impl Iterator<Item = Result<T, pb::RequestError>>) -> Self {
-        let mut sorted = Self { understood: Vec::new(), refusals: Vec::new() };
+        let mut sorted = Self { understood: Vec::new(), rejections: Vec::new() };
         for item in items {
             match item {
                 Ok(item) => {
                     sorted.understood.push(item);
-                    sorted.refusals.push(None);
+                    sorted.rejections.push(None);
                 }
-                Err(refusal) => sorted.refusals.push(Some(refusal)),
+                Err(rejection) => sorted.rejections.push(Some(rejection)),
             }
         }
         sorted
@@ -42,11 +42,11 @@ impl<T> DecodedItems<T> {
         outcomes: Vec<Result<O, pb::RequestError>>,
     ) -> Vec<Result<O, pb::RequestError>> {
         let mut outcomes = outcomes.into_iter();
-        let outcome = |refusal: Option<pb::RequestError>| match refusal {
-            Some(refusal) => Some(Err(refusal)),
+        let outcome = |rejection: Option<pb::RequestError>| match rejection {
+            Some(rejection) => Some(Err(rejection)),
             None => outcomes.next(),
         };
-        self.refusals.into_iter().filter_map(outcome).collect()
+        self.rejections.into_iter().filter_map(outcome).collect()
     }
 }
 
@@ -61,9 +61,12 @@ mod tests {
 
     #[test]
     fn outcomes_come_in_the_order_of_the_request() {
-        let refusal = pb::RequestError { code: 42, message: String::new() };
-        let items = DecodedItems::of([Ok(1), Err(refusal.clone()), Ok(3)].into_iter());
+        let rejection = pb::RequestError { code: 42, message: String::new() };
+        let items = DecodedItems::of([Ok(1), Err(rejection.clone()), Ok(3)].into_iter());
         assert_eq!(items.decoded(), [1, 3]);
-        assert_eq!(items.merge_results(vec![Ok("one"), Ok("three")]), [Ok("one"), Err(refusal), Ok("three")]);
+        assert_eq!(
+            items.merge_results(vec![Ok("one"), Ok("three")]),
+            [Ok("one"), Err(rejection), Ok("three")]
+        );
     }
 }

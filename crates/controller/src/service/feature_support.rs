@@ -15,20 +15,21 @@ use crate::raft::WatchReceiver as _;
 /// Why the controllers do not support `updates`; `None` if all of them do. Also `None` on a controller that is not
 /// active, since it does not decide.
 pub(super) async fn unsupported(
-    parts: &ServiceDependencies,
+    dependencies: &ServiceDependencies,
     updates: &[pb::FeatureUpdate],
 ) -> Option<pb::RequestError> {
-    if !parts.status.borrow().is_active {
+    if !dependencies.status.borrow().is_active {
         return None;
     }
     let others: Vec<_> = {
-        let metrics = parts.raft.metrics();
+        let metrics = dependencies.raft.metrics();
         let metrics = metrics.borrow_watched();
         let nodes = metrics.membership_config.membership().nodes();
         let others = nodes.filter(|(id, _)| **id != metrics.id);
         others.map(|(id, node)| (*id, node.clone())).collect()
     };
-    let asked = others.iter().map(|(id, node)| async { (*id, parts.transport.recall(*id, node).await) });
+    let asked =
+        others.iter().map(|(id, node)| async { (*id, dependencies.transport.recall(*id, node).await) });
     for (id, answer) in join_all(asked).await {
         let problem = match answer {
             Ok(answer) => match understood(answer.features) {

@@ -24,7 +24,7 @@ use super::{LeaderContact, ServiceDependencies};
 use crate::raft::{Entry, EntryPayload, LogReader, Raft, SnapshotStore, WatchReceiver as _};
 use crate::status::ControllerStatus;
 
-/// How many events are created in advance of the network.
+/// How many events may be queued for sending.
 const EVENTS_AHEAD: usize = 4;
 /// The default maximum size of an event in bytes.
 const EVENT_BYTES_DEFAULT: usize = 1 << 20;
@@ -34,12 +34,12 @@ const IDLE: Duration = Duration::from_millis(500);
 type Event = pb::follow_event::Event;
 
 pub(super) struct FeedService {
-    parts: Arc<ServiceDependencies>,
+    dependencies: Arc<ServiceDependencies>,
 }
 
 impl FeedService {
-    pub(super) fn new(parts: Arc<ServiceDependencies>) -> Self {
-        Self { parts }
+    pub(super) fn new(dependencies: Arc<ServiceDependencies>) -> Self {
+        Self { dependencies }
     }
 }
 
@@ -52,36 +52,36 @@ impl MetadataFeed for FeedService {
         request: Request<pb::FollowRequest>,
     ) -> Result<Response<Self::FollowStream>, Status> {
         let (peer, message) = LinkPeer::split(request);
-        self.parts.identity.admit_follower(peer, &message)?;
+        self.dependencies.identity.admit_follower(peer, &message)?;
         let from = u64::try_from(message.from_offset).map_err(|_| {
             Status::invalid_argument(format!("{} is not a valid offset", message.from_offset))
         })?;
-        let parts = &self.parts;
-        if !parts.status.borrow().is_ready {
+        let dependencies = &self.dependencies;
+        if !dependencies.status.borrow().is_ready {
             return Err(Status::unavailable("this controller has not caught up yet"));
         }
         let (events, stream) = mpsc::channel(EVENTS_AHEAD);
         let bytes_max = usize::try_from(message.event_bytes_max).ok().filter(|bytes| *bytes > 0);
         let feed = Feed {
-            committed: parts.committed.clone(),
-            reader: parts.reader.clone(),
-            snapshots: Arc::clone(&parts.snapshots),
-            touch: QuorumContact {
-                raft: parts.raft.clone(),
-                status: parts.status.clone(),
-                contact: Arc::clone(&parts.contact),
-                lease: parts.lease,
+            committed: dependencies.committed.clone(),
+            reader: dependencies.reader.clone(),
+            snapshots: Arc::clone(&dependencies.snapshots),
+            quorum: QuorumContact {
+                raft: dependencies.raft.clone(),
+                status: dependencies.status.clone(),
+                contact: Arc::clone(&dependencies.contact),
+                lease: dependencies.lease,
             },
             events,
             bytes_max: bytes_max.unwrap_or(EVENT_BYTES_DEFAULT),
             next: from,
         };
-        tokio::spawn(feed.run(message.previous_epoch, parts.shutdown.clone()));
+        tokio::spawn(feed.run(message.previous_epoch, dependencies.shutdown.clone()));
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 }
 
-/// Whether this controller still knows what is committed.
+/// Checks whether this controller is still in contact with the quorum, and so knows what is committed.
 struct QuorumContact {
     raft: Raft,
     status: watch::Receiver<ControllerStatus>,
@@ -96,7 +96,7 @@ impl QuorumContact {
         self.status.borrow().is_active && self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()
     }
 
-    fn is_in_touch(&self) -> bool {
+    fn has_contact(&self) -> bool {
         if self.status.borrow().is_active {
             return true;
         }
@@ -112,7 +112,7 @@ struct Feed {
     committed: watch::Receiver<MetadataImage>,
     reader: LogReader,
     snapshots: Arc<SnapshotStore>,
-    touch: QuorumContact,
+    quorum: QuorumContact,
     events: mpsc::Sender<Result<pb::FollowEvent, Status>>,
     bytes_max: usize,
     /// The next offset to send.
@@ -138,7 +138,7 @@ impl Feed {
     /// Sends events until the stream ends. Returns the status for the follower if it is still connected.
     async fn feed(&mut self, previous_epoch: i64) -> Result<std::convert::Infallible, Option<Status>> {
         self.until_committed().await?;
-        if !self.is_our_history(previous_epoch).await {
+        if !self.has_same_history(previous_epoch).await {
             self.send_snapshot().await.map_err(|Disconnected| None)?;
         }
         if self.next >= self.committed_end() {
@@ -154,7 +154,7 @@ impl Feed {
             match self.reader.limited_get_log_entries(self.next, end).await {
                 Ok(entries) => self.send_entries(entries, end).await?,
                 // The log has been purged up to a later offset.
-                Err(_) if !self.is_held(self.next) => {
+                Err(_) if !self.is_in_log(self.next) => {
                     self.send_snapshot().await.map_err(|Disconnected| None)?;
                 }
                 Err(error) => {
@@ -170,10 +170,10 @@ impl Feed {
     }
 
     /// If a follower is ahead of this controller, waits to catch up. If even the active controller does not have
-    /// these entries, the follower has another history than the quorum.
+    /// these entries, the follower's history has diverged from the quorum's.
     async fn until_committed(&mut self) -> Result<(), Option<Status>> {
         while self.committed_end() < self.next {
-            if self.touch.is_confirmed().await && self.committed_end() < self.next {
+            if self.quorum.is_confirmed().await && self.committed_end() < self.next {
                 let committed_end_offset = self.committed_end().cast_signed();
                 tracing::error!(
                     committed_end_offset,
@@ -190,7 +190,7 @@ impl Feed {
     }
 
     /// Whether the follower's last entry before `next` is the one that the quorum committed. If unknown, false.
-    async fn is_our_history(&mut self, previous_epoch: i64) -> bool {
+    async fn has_same_history(&mut self, previous_epoch: i64) -> bool {
         let Some(previous) = self.next.checked_sub(1) else { return true };
         let provenance = self.committed.borrow().provenance;
         let known = if provenance.last_offset.0.cast_unsigned() == previous {
@@ -206,7 +206,7 @@ impl Feed {
     }
 
     /// Whether the entry is still in the log.
-    fn is_held(&self, index: u64) -> bool {
+    fn is_in_log(&self, index: u64) -> bool {
         self.reader.first_index().is_some_and(|first| first <= index)
     }
 
@@ -215,7 +215,7 @@ impl Feed {
         match tokio::time::timeout(IDLE, self.committed.changed()).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(Some(Status::unavailable("the controller has stopped"))),
-            Err(_) if self.touch.is_in_touch() => self.send_idle().await.map_err(|Disconnected| None),
+            Err(_) if self.quorum.has_contact() => self.send_idle().await.map_err(|Disconnected| None),
             Err(_) => Err(Some(Status::unavailable("this controller has no contact with the quorum"))),
         }
     }

@@ -27,22 +27,22 @@ use crate::active::SessionEvent;
 use crate::clock::wall_clock;
 
 /// How many responses may wait for a broker that does not read them.
-const ANSWERS_AHEAD: usize = 4;
+const RESPONSES_AHEAD: usize = 4;
 /// The maximum number of listeners, and of features, of a broker.
 const LIST_LEN_MAX: usize = 64;
 /// The maximum number of replicas in a report.
 const REPLICAS_MAX: usize = 10_000;
 
 pub(super) struct LifecycleService {
-    parts: Arc<ServiceDependencies>,
+    dependencies: Arc<ServiceDependencies>,
     streams: AtomicU64,
     /// Counts errors within a stream.
     rejections: RejectionLog,
 }
 
 impl LifecycleService {
-    pub(super) fn new(parts: Arc<ServiceDependencies>) -> Self {
-        Self { parts, streams: AtomicU64::new(0), rejections: RejectionLog::new() }
+    pub(super) fn new(dependencies: Arc<ServiceDependencies>) -> Self {
+        Self { dependencies, streams: AtomicU64::new(0), rejections: RejectionLog::new() }
     }
 }
 
@@ -54,15 +54,15 @@ impl BrokerLifecycle for LifecycleService {
     ) -> Result<Response<pb::RegisterResponse>, Status> {
         use pb::register_response::Result as R;
         let (peer, message) = LinkPeer::split(request);
-        let broker = self.parts.identity.admit(peer, message.caller.as_ref())?;
+        let broker = self.dependencies.identity.admit(peer, message.caller.as_ref())?;
         let request = register_from_pb(broker, message)?;
-        let decided = self.parts.handle.lifecycle(move |context| {
+        let decided = self.dependencies.handle.lifecycle(move |context| {
             let control =
                 ClusterControl::new(context.image, context.config, context.next_offset, context.now);
             outcome(control.register(context.liveness, &request))
         });
         let (_, outcome) = decided.await?;
-        let control = &self.parts.control;
+        let control = &self.dependencies.control;
         let result = match outcome {
             Ok(registered) => R::Registered(pb::Registered {
                 broker_epoch: registered.epoch.0,
@@ -81,15 +81,15 @@ impl BrokerLifecycle for LifecycleService {
         request: Request<Streaming<pb::HeartbeatRequest>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let (peer, heartbeats) = LinkPeer::split(request);
-        let (answers, stream) = mpsc::channel(ANSWERS_AHEAD);
+        let (responses, stream) = mpsc::channel(RESPONSES_AHEAD);
         let session = Session {
-            parts: Arc::clone(&self.parts),
+            dependencies: Arc::clone(&self.dependencies),
             number: self.streams.fetch_add(1, Ordering::Relaxed),
             opened: None,
             peer,
             rejections: self.rejections.clone(),
         };
-        tokio::spawn(session.run(heartbeats, answers));
+        tokio::spawn(session.run(heartbeats, responses));
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
@@ -98,16 +98,16 @@ impl BrokerLifecycle for LifecycleService {
         request: Request<pb::ReportDeathRequest>,
     ) -> Result<Response<pb::ReportDeathResponse>, Status> {
         let (peer, message) = LinkPeer::split(request);
-        self.parts.identity.admit(peer, message.caller.as_ref())?;
+        self.dependencies.identity.admit(peer, message.caller.as_ref())?;
         let evidence = match message.evidence() {
             pb::DeathEvidence::PeerStreamEnded => Evidence::PeerStreamEnded,
             pb::DeathEvidence::Unspecified => return Err(Status::invalid_argument("unknown evidence")),
         };
-        if !self.parts.status.borrow().is_active {
-            return Err(not_active(&self.parts));
+        if !self.dependencies.status.borrow().is_active {
+            return Err(not_active(&self.dependencies));
         }
         let (broker, epoch) = (BrokerId(message.broker_id), BrokerEpoch(message.broker_epoch));
-        self.parts.handle.evidence(broker, epoch, evidence)?;
+        self.dependencies.handle.evidence(broker, epoch, evidence)?;
         Ok(Response::new(pb::ReportDeathResponse {}))
     }
 
@@ -117,9 +117,9 @@ impl BrokerLifecycle for LifecycleService {
     ) -> Result<Response<pb::ReportOfflineReplicasResponse>, Status> {
         use pb::report_offline_replicas_response::Result as R;
         let (peer, message) = LinkPeer::split(request);
-        let broker = self.parts.identity.admit(peer, message.caller.as_ref())?;
+        let broker = self.dependencies.identity.admit(peer, message.caller.as_ref())?;
         let report = offline_report_from_pb(broker, message)?;
-        let decided = self.parts.handle.lifecycle(move |context| {
+        let decided = self.dependencies.handle.lifecycle(move |context| {
             let newcomers = context.liveness.newcomers(context.now);
             outcome(
                 ReplicationControl::new(context.image, context.config).replicas_offline(&report, &newcomers),
@@ -143,9 +143,9 @@ impl BrokerLifecycle for LifecycleService {
     ) -> Result<Response<pb::ReportLogsResponse>, Status> {
         use pb::report_logs_response::Result as R;
         let (peer, message) = LinkPeer::split(request);
-        let broker = self.parts.identity.admit(peer, message.caller.as_ref())?;
+        let broker = self.dependencies.identity.admit(peer, message.caller.as_ref())?;
         let report = lost_logs_from_pb(broker, message)?;
-        let decided = self.parts.handle.lifecycle(move |context| {
+        let decided = self.dependencies.handle.lifecycle(move |context| {
             let control = ReplicationControl::new(context.image, context.config);
             outcome(control.logs_reported(context.log_reports, &report, context.now))
         });
@@ -166,8 +166,8 @@ impl BrokerLifecycle for LifecycleService {
 }
 
 /// The status that a controller returns while it is not active.
-fn not_active(parts: &ServiceDependencies) -> Status {
-    ControllerError::NotActive { hint: parts.status.borrow().leader.clone() }.into()
+fn not_active(dependencies: &ServiceDependencies) -> Status {
+    ControllerError::NotActive { hint: dependencies.status.borrow().leader.clone() }.into()
 }
 
 /// A decision whose result may be an error. Errors too must wait until the image that they are based on is committed.
@@ -180,7 +180,7 @@ pub(super) fn outcome<T, E>(decided: Result<ControlResult<T>, E>) -> ControlResu
 
 /// The session stream of one broker.
 struct Session {
-    parts: Arc<ServiceDependencies>,
+    dependencies: Arc<ServiceDependencies>,
     number: u64,
     /// The broker, once its first heartbeat was accepted.
     opened: Option<(BrokerId, BrokerEpoch)>,
@@ -193,17 +193,17 @@ impl Session {
     async fn run(
         mut self,
         mut heartbeats: Streaming<pb::HeartbeatRequest>,
-        answers: mpsc::Sender<Result<pb::HeartbeatResponse, Status>>,
+        responses: mpsc::Sender<Result<pb::HeartbeatResponse, Status>>,
     ) {
-        let mut status = self.parts.status.clone();
+        let mut status = self.dependencies.status.clone();
         let failure = loop {
             let heartbeat = tokio::select! {
                 heartbeat = heartbeats.message() => heartbeat,
                 // Otherwise the broker would learn of it only with its next heartbeat.
                 _ = status.wait_for(|status| !status.is_active), if self.opened.is_some() => {
-                    break Some(not_active(&self.parts));
+                    break Some(not_active(&self.dependencies));
                 }
-                () = answers.closed() => break None,
+                () = responses.closed() => break None,
             };
             let heartbeat = match heartbeat {
                 Ok(Some(heartbeat)) => heartbeat,
@@ -211,9 +211,9 @@ impl Session {
                 Ok(None) => break None,
                 Err(end) => break malformed(&end),
             };
-            match self.answer(heartbeat).await {
-                Ok(answer) => {
-                    if answers.send(Ok(answer)).await.is_err() {
+            match self.on_heartbeat(heartbeat).await {
+                Ok(response) => {
+                    if responses.send(Ok(response)).await.is_err() {
                         break None;
                     }
                 }
@@ -223,18 +223,18 @@ impl Session {
         if let Some((broker, epoch)) = self.opened {
             let ended = SessionEvent::Ended { broker, epoch, stream: self.number };
             // If the mailbox is full, the session timeout will detect it.
-            let _ = self.parts.handle.session(ended);
+            let _ = self.dependencies.handle.session(ended);
         }
         if let Some(failure) = failure {
             let node = self.opened.map(|(broker, _)| broker);
             self.rejections.note("BrokerLifecycle/Session", self.peer.address, node, &failure);
-            let _ = answers.send(Err(failure)).await;
+            let _ = responses.send(Err(failure)).await;
         }
     }
 
-    async fn answer(&mut self, message: pb::HeartbeatRequest) -> Result<pb::HeartbeatResponse, Status> {
+    async fn on_heartbeat(&mut self, message: pb::HeartbeatRequest) -> Result<pb::HeartbeatResponse, Status> {
         use pb::heartbeat_response::Result as R;
-        let broker = self.parts.identity.admit(self.peer, message.caller.as_ref())?;
+        let broker = self.dependencies.identity.admit(self.peer, message.caller.as_ref())?;
         let epoch = BrokerEpoch(message.broker_epoch);
         let request = HeartbeatRequest {
             broker,
@@ -249,10 +249,10 @@ impl Session {
                     "the broker id and epoch cannot change within a session",
                 ));
             }
-            self.parts.handle.session(SessionEvent::Opened { broker, epoch, stream: self.number })?;
+            self.dependencies.handle.session(SessionEvent::Opened { broker, epoch, stream: self.number })?;
             self.opened = Some((broker, epoch));
         }
-        let decided = self.parts.handle.lifecycle(move |context| {
+        let decided = self.dependencies.handle.lifecycle(move |context| {
             context.heard.note(broker, wall_clock());
             let control =
                 ClusterControl::new(context.image, context.config, context.next_offset, context.now);
@@ -272,11 +272,11 @@ impl Session {
     }
 }
 
-/// The response to bytes that are not a heartbeat. `None` if the connection broke: its cause is already logged here,
-/// and the broker cannot be reached.
+/// The status to send if the stream ended with a message that cannot be decoded. `None` if the connection broke: that
+/// is logged elsewhere, and no response can be sent.
 fn malformed(end: &Status) -> Option<Status> {
-    let is_of_the_message = end.source().is_none() && matches!(end.code(), Code::Internal | Code::OutOfRange);
-    is_of_the_message.then(|| Status::invalid_argument(format!("no heartbeat: {}", end.message())))
+    let is_decode_error = end.source().is_none() && matches!(end.code(), Code::Internal | Code::OutOfRange);
+    is_decode_error.then(|| Status::invalid_argument(format!("no heartbeat: {}", end.message())))
 }
 
 fn register_from_pb(broker: BrokerId, message: pb::RegisterRequest) -> Result<RegisterRequest, Status> {

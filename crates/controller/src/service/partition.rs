@@ -23,12 +23,12 @@ const PROPOSALS_MAX: usize = 10_000;
 const MEMBERS_MAX: usize = 1_000;
 
 pub(super) struct PartitionService {
-    parts: Arc<ServiceDependencies>,
+    dependencies: Arc<ServiceDependencies>,
 }
 
 impl PartitionService {
-    pub(super) fn new(parts: Arc<ServiceDependencies>) -> Self {
-        Self { parts }
+    pub(super) fn new(dependencies: Arc<ServiceDependencies>) -> Self {
+        Self { dependencies }
     }
 }
 
@@ -39,7 +39,7 @@ impl PartitionControl for PartitionService {
         request: Request<pb::AlterPartitionRequest>,
     ) -> Result<Response<pb::AlterPartitionResponse>, Status> {
         let (peer, message) = LinkPeer::split(request);
-        let broker = self.parts.identity.admit(peer, message.caller.as_ref())?;
+        let broker = self.dependencies.identity.admit(peer, message.caller.as_ref())?;
         if message.proposals.len() > PROPOSALS_MAX {
             return Err(Status::invalid_argument("too many proposals"));
         }
@@ -48,15 +48,15 @@ impl PartitionControl for PartitionService {
         let proposals = message.proposals.into_iter().map(proposal_from_pb).collect::<Result<_, _>>()?;
         let broker_epoch = BrokerEpoch(message.broker_epoch);
         let request = AlterPartitionRequest { broker, broker_epoch, proposals };
-        let decided = self.parts.handle.change(move |context| {
+        let decided = self.dependencies.handle.change(move |context| {
             outcome(ReplicationControl::new(context.image, context.config).alter_partition(&request))
         });
         let response = match decided.await?.1 {
             Ok(answers) => {
                 let answers =
                     partitions.into_iter().zip(answers).map(|((topic_id, partition_id), answer)| {
-                        let (refusal, state) = answer_to_pb(answer);
-                        pb::IsrResponse { topic_id, partition_id, refusal, state }
+                        let (rejection, state) = answer_to_pb(answer);
+                        pb::IsrResponse { topic_id, partition_id, refusal: rejection, state }
                     });
                 pb::AlterPartitionResponse { refusal: None, answers: answers.collect() }
             }
@@ -73,10 +73,10 @@ impl PartitionControl for PartitionService {
     ) -> Result<Response<pb::AllocateProducerIdsResponse>, Status> {
         use pb::allocate_producer_ids_response::Result as R;
         let (peer, message) = LinkPeer::split(request);
-        let broker = self.parts.identity.admit(peer, message.caller.as_ref())?;
+        let broker = self.dependencies.identity.admit(peer, message.caller.as_ref())?;
         let epoch = BrokerEpoch(message.broker_epoch);
         let decided = self
-            .parts
+            .dependencies
             .handle
             .change(move |context| outcome(ProducerIdControl::new(context.image).allocate(broker, epoch)));
         let result = match decided.await?.1 {
@@ -115,7 +115,7 @@ fn answer_to_pb(answer: IsrResponse) -> (Option<pb::RequestError>, Option<pb::Pa
             let message = "the change completed a reassignment that moved the leader".to_owned();
             (Some(pb::RequestError { code: elected, message }), Some(state_to_pb(&state)))
         }
-        IsrResponse::Refused(error) => {
+        IsrResponse::Rejected(error) => {
             (Some(request_error(klamm_control::HasErrorCode::error_code(&error), error.to_string())), None)
         }
     }

@@ -23,12 +23,12 @@ const CATCH_UP_POLL: Duration = Duration::from_millis(20);
 const CATCH_UP_LAG_MAX: i64 = 100;
 
 pub(super) struct QuorumService {
-    parts: Arc<ServiceDependencies>,
+    dependencies: Arc<ServiceDependencies>,
 }
 
 impl QuorumService {
-    pub(super) fn new(parts: Arc<ServiceDependencies>) -> Self {
-        Self { parts }
+    pub(super) fn new(dependencies: Arc<ServiceDependencies>) -> Self {
+        Self { dependencies }
     }
 
     /// Adds a node as learner, waits until it has nearly all entries, and makes it a voter. If it does not catch up,
@@ -39,7 +39,7 @@ impl QuorumService {
         node: ControllerNode,
         deadline: Deadline,
     ) -> Result<Option<pb::RequestError>, Status> {
-        let handle = &self.parts.handle;
+        let handle = &self.dependencies.handle;
         if handle.describe().await?.voters.iter().any(|voter| voter.node_id == id) {
             return Ok(Some(request_error(
                 ErrorCode::DuplicateVoter,
@@ -64,7 +64,7 @@ impl QuorumService {
 
     /// Whether the learner catches up before the deadline.
     async fn until_caught_up(&self, id: u64, deadline: Deadline) -> Result<bool, Status> {
-        while !has_caught_up(&self.parts.handle.describe().await?, id) {
+        while !has_caught_up(&self.dependencies.handle.describe().await?, id) {
             if deadline.is_over() {
                 return Ok(false);
             }
@@ -74,14 +74,14 @@ impl QuorumService {
     }
 
     async fn remove(&self, id: u64, directory_id: [u8; 16]) -> Result<Option<pb::RequestError>, Status> {
-        let view = self.parts.handle.describe().await?;
+        let view = self.dependencies.handle.describe().await?;
         let is_known = |replica: &&ReplicaView| {
             replica.node_id == id
                 && replica.node.as_ref().is_some_and(|node| node.directory_id == directory_id)
         };
         // Left over from a change that the failure of an earlier controller interrupted.
         if view.observers.iter().any(|observer| is_known(&observer)) {
-            self.parts.handle.change_voters(VoterChange::RemoveLearner(id)).await?;
+            self.dependencies.handle.change_voters(VoterChange::RemoveLearner(id)).await?;
             return Ok(None);
         }
         let voter = view.voters.iter().find(|voter| voter.node_id == id);
@@ -93,7 +93,7 @@ impl QuorumService {
         if view.voters.len() == 1 {
             return Ok(Some(request_error(ErrorCode::InvalidRequest, "the last voter cannot be removed")));
         }
-        self.parts.handle.change_voters(VoterChange::RemoveVoter(id)).await?;
+        self.dependencies.handle.change_voters(VoterChange::RemoveVoter(id)).await?;
         Ok(None)
     }
 }
@@ -117,8 +117,8 @@ impl Quorum for QuorumService {
         request: Request<pb::DescribeQuorumRequest>,
     ) -> Result<Response<pb::DescribeQuorumResponse>, Status> {
         let (peer, message) = LinkPeer::split(request);
-        self.parts.identity.admit(peer, message.caller.as_ref())?;
-        let view = self.parts.handle.describe().await?;
+        self.dependencies.identity.admit(peer, message.caller.as_ref())?;
+        let view = self.dependencies.handle.describe().await?;
         Ok(Response::new(pb::DescribeQuorumResponse {
             leader_id: i32::try_from(view.leader).unwrap_or(-1),
             leader_epoch: i32::try_from(view.term).unwrap_or(i32::MAX),
@@ -133,7 +133,7 @@ impl Quorum for QuorumService {
         request: Request<pb::AddVoterRequest>,
     ) -> Result<Response<pb::AddVoterResponse>, Status> {
         let (peer, message) = LinkPeer::split(request);
-        self.parts.identity.admit(peer, message.caller.as_ref())?;
+        self.dependencies.identity.admit(peer, message.caller.as_ref())?;
         let id = node_id(message.node_id)?;
         let port = u16::try_from(message.port).ok().filter(|port| *port > 0);
         let port =
@@ -145,10 +145,10 @@ impl Quorum for QuorumService {
         let node = ControllerNode { host: message.host, port, directory_id };
         // Respond before the caller's timeout. If the caller disconnects, the change is still completed or undone.
         let deadline = Deadline::after(timeout_of(message.timeout_ms) * 3 / 4);
-        let service = Self::new(Arc::clone(&self.parts));
+        let service = Self::new(Arc::clone(&self.dependencies));
         let added = tokio::spawn(async move { service.add(id, node, deadline).await }).await;
-        let refusal = added.map_err(|_| Status::internal("the change of voters has failed"))??;
-        Ok(Response::new(pb::AddVoterResponse { refusal }))
+        let rejection = added.map_err(|_| Status::internal("the change of voters has failed"))??;
+        Ok(Response::new(pb::AddVoterResponse { refusal: rejection }))
     }
 
     async fn remove_voter(
@@ -156,10 +156,10 @@ impl Quorum for QuorumService {
         request: Request<pb::RemoveVoterRequest>,
     ) -> Result<Response<pb::RemoveVoterResponse>, Status> {
         let (peer, message) = LinkPeer::split(request);
-        self.parts.identity.admit(peer, message.caller.as_ref())?;
+        self.dependencies.identity.admit(peer, message.caller.as_ref())?;
         let directory_id = identity("directory_id", &message.directory_id)?;
-        let refusal = self.remove(node_id(message.node_id)?, directory_id).await?;
-        Ok(Response::new(pb::RemoveVoterResponse { refusal }))
+        let rejection = self.remove(node_id(message.node_id)?, directory_id).await?;
+        Ok(Response::new(pb::RemoveVoterResponse { refusal: rejection }))
     }
 }
 

@@ -19,17 +19,17 @@ use crate::raft::{TypeConfig, WatchReceiver as _};
 use crate::voter_recovery;
 
 pub(super) struct RaftService {
-    parts: Arc<ServiceDependencies>,
+    dependencies: Arc<ServiceDependencies>,
 }
 
 impl RaftService {
-    pub(super) fn new(parts: Arc<ServiceDependencies>) -> Self {
-        Self { parts }
+    pub(super) fn new(dependencies: Arc<ServiceDependencies>) -> Self {
+        Self { dependencies }
     }
 
     /// Rejects calls that this node must not handle before it knows which state it has lost.
     fn may_follow(&self) -> Result<(), Status> {
-        if self.parts.recovery_state.get().may_follow() {
+        if self.dependencies.recovery_state.get().may_follow() {
             return Ok(());
         }
         Err(Status::unavailable(
@@ -38,17 +38,17 @@ impl RaftService {
     }
 
     fn admit(&self, peer: LinkPeer, header: Option<&pb::RaftHeader>) -> Result<u64, Status> {
-        self.parts.identity.admit_controller(peer, header)
+        self.dependencies.identity.admit_controller(peer, header)
     }
 
-    /// Whether the leader before `term` is dead as far as this node can tell: it has detected that itself, or the
+    /// Whether the leader before `term` is dead as far as this node knows: it has detected that itself, or the
     /// leader's port refuses connections. The claim of another node is not enough.
     async fn leader_is_dead(&self, term: u64) -> bool {
-        if self.parts.dead_leader.is_before(term) {
+        if self.dependencies.dead_leader.is_before(term) {
             return true;
         }
         let leader = {
-            let metrics = self.parts.raft.server_metrics();
+            let metrics = self.dependencies.raft.server_metrics();
             let metrics = metrics.borrow_watched();
             let this_leads = metrics.current_leader == Some(metrics.id);
             let id = metrics.current_leader.filter(|_| !this_leads);
@@ -66,9 +66,12 @@ impl RaftService {
     }
 
     /// A denied vote with this node's state.
-    async fn refusal(&self) -> Result<VoteResponse<TypeConfig>, Status> {
-        let state =
-            self.parts.raft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied())).await;
+    async fn rejection(&self) -> Result<VoteResponse<TypeConfig>, Status> {
+        let state = self
+            .dependencies
+            .raft
+            .with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied()))
+            .await;
         let (vote, last_log_id) = state.map_err(stopped)?;
         Ok(VoteResponse::new(vote, last_log_id, false))
     }
@@ -78,8 +81,11 @@ impl RaftService {
         &self,
         request: &VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, Status> {
-        let state =
-            self.parts.raft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied())).await;
+        let state = self
+            .dependencies
+            .raft
+            .with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied()))
+            .await;
         let (vote, last_log_id) = state.map_err(stopped)?;
         let granted = request.vote.leader_id.term > vote.leader_id.term && request.last_log_id >= last_log_id;
         Ok(VoteResponse::new(vote, last_log_id, granted))
@@ -102,11 +108,11 @@ impl RaftRpc for RaftService {
         let (pre_vote, leader_is_dead) = (message.pre_vote, message.leader_is_dead);
         let mut vote = wire::vote_request_from_pb(message).map_err(malformed)?;
         self.may_follow()?;
-        if !self.parts.recovery_state.get().may_vote_for(vote.last_log_id) {
-            return Ok(Response::new(wire::vote_response_to_pb(&self.refusal().await?)));
+        if !self.dependencies.recovery_state.get().may_vote_for(vote.last_log_id) {
+            return Ok(Response::new(wire::vote_response_to_pb(&self.rejection().await?)));
         }
         let dead = leader_is_dead && self.leader_is_dead(vote.vote.leader_id.term).await;
-        let raft = &self.parts.raft;
+        let raft = &self.dependencies.raft;
         let response = match (pre_vote, dead) {
             (true, true) => self.would_grant(&vote).await?,
             (true, false) => raft.pre_vote(vote).await.map_err(stopped)?,
@@ -127,9 +133,9 @@ impl RaftRpc for RaftService {
         let append = wire::append_request_from_pb(message).map_err(malformed)?;
         self.may_follow()?;
         let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
-        let response = self.parts.raft.append_entries(append).await.map_err(stopped)?;
+        let response = self.dependencies.raft.append_entries(append).await.map_err(stopped)?;
         if !matches!(response, openraft::raft::AppendEntriesResponse::HigherVote(_)) {
-            self.parts.contact.note();
+            self.dependencies.contact.note();
         }
         Ok(Response::new(wire::append_response_to_pb(response, last)))
     }
@@ -170,8 +176,8 @@ impl RaftRpc for RaftService {
             return Err(Status::invalid_argument("the snapshot is not of the entry that it names"));
         }
         let snapshot = SnapshotOf::<TypeConfig, _> { meta, snapshot: image };
-        let response = self.parts.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
-        self.parts.contact.note();
+        let response = self.dependencies.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
+        self.dependencies.contact.note();
         Ok(Response::new(pb::SnapshotResponse { vote: Some(wire::vote_to_pb(&response.vote)) }))
     }
 
@@ -183,13 +189,14 @@ impl RaftRpc for RaftService {
         self.admit(peer, message.header.as_ref())?;
         let from = wire::vote_from_pb(message.from_leader).map_err(malformed)?;
         let last_log_id = message.last_log_id.map(wire::log_id_from_pb).transpose().map_err(malformed)?;
-        if !self.parts.recovery_state.get().may_become_candidate() {
+        if !self.dependencies.recovery_state.get().may_become_candidate() {
             return Err(Status::aborted("this controller may have lost entries and cannot lead yet"));
         }
         let transfer = TransferLeaderRequest::new(from, message.to_node, last_log_id);
-        let answer = self.parts.raft.handle_transfer_leader(transfer).await.map_err(stopped)?;
-        answer.map_err(|refused| Status::aborted(refused.to_string()))?;
-        let vote = self.parts.raft.with_raft_state(|state| *state.vote_ref()).await.map_err(stopped)?;
+        let answer = self.dependencies.raft.handle_transfer_leader(transfer).await.map_err(stopped)?;
+        answer.map_err(|rejected| Status::aborted(rejected.to_string()))?;
+        let vote =
+            self.dependencies.raft.with_raft_state(|state| *state.vote_ref()).await.map_err(stopped)?;
         Ok(Response::new(pb::TransferLeaderResponse { vote: Some(wire::vote_to_pb(&vote)) }))
     }
 
@@ -200,9 +207,9 @@ impl RaftRpc for RaftService {
         let (peer, message) = LinkPeer::split(request);
         self.admit(peer, message.header.as_ref())?;
         let remembered = voter_recovery::remembered_to_pb(
-            &self.parts.raft,
-            &self.parts.identity,
-            &self.parts.control.features,
+            &self.dependencies.raft,
+            &self.dependencies.identity,
+            &self.dependencies.control.features,
         )
         .await;
         Ok(Response::new(remembered.map_err(stopped)?))
@@ -213,7 +220,7 @@ impl RaftRpc for RaftService {
     async fn watch(&self, request: Request<pb::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let (peer, message) = LinkPeer::split(request);
         self.admit(peer, message.header.as_ref())?;
-        let shutdown = self.parts.shutdown.clone();
+        let shutdown = self.dependencies.shutdown.clone();
         let begun = futures_util::stream::once(async { Ok(pb::WatchResponse {}) });
         let end = futures_util::stream::once(async move {
             shutdown.cancelled().await;

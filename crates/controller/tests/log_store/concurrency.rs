@@ -1,7 +1,6 @@
 //! Concurrent calls: shared flushes, readers during truncations, cancelled calls.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 use std::task::Poll;
 
 use klamm_controller::raft::TypeConfig;
@@ -9,6 +8,7 @@ use klamm_log::fs::{FaultKind, FaultRule, Operation};
 use openraft::RaftLogReader;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
+use tokio_util::sync::CancellationToken;
 
 use crate::fixture::{append, block_on, entries, entry, log_id, memory, open, vote};
 
@@ -83,11 +83,11 @@ fn readers_beside_truncations_see_one_history() {
     let fs = memory();
     let mut store = open(&fs);
     let mut reader = block_on(store.get_log_reader());
-    let (done, reads) = (Arc::new(AtomicBool::new(false)), mpsc::channel());
-    let stop = Arc::clone(&done);
+    let (done, reads) = (CancellationToken::new(), mpsc::channel());
+    let stop = done.clone();
     let reading = std::thread::spawn(move || {
         block_on(async {
-            while !stop.load(Ordering::Acquire) {
+            while !stop.is_cancelled() {
                 let held = reader.try_get_log_entries(..).await.unwrap();
                 // Each term appends twenty entries at once, and all of them are removed at once.
                 assert!(held.is_empty() || held.len() == 20, "{held:?}");
@@ -105,7 +105,7 @@ fn readers_beside_truncations_see_one_history() {
             store.truncate_after(None).await.unwrap();
         }
     });
-    done.store(true, Ordering::Release);
+    done.cancel();
     reading.join().unwrap();
 }
 

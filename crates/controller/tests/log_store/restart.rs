@@ -16,7 +16,7 @@ use crate::fixture::{
     DATA, DIRECTORY, append, block_on, entries, entry, log_id, memory, open, try_open, try_open_at, vote,
 };
 
-fn refusal(fs: &MemoryFs) -> LogStoreError {
+fn rejection(fs: &MemoryFs) -> LogStoreError {
     match try_open(fs) {
         Ok(_) => panic!("the store opened"),
         Err(error) => error,
@@ -186,11 +186,11 @@ fn a_damaged_or_missing_vote_file_is_refused_by_name() {
     });
     let path = Path::new(DIRECTORY).join(QUORUM_STATE_FILE);
     fs.flip(&path, 20, 1).unwrap();
-    let error = refusal(&fs);
+    let error = rejection(&fs);
     assert!(matches!(&error, LogStoreError::State { path: named, .. } if *named == path), "{error}");
     assert!(error.to_string().contains("/data/__cluster_metadata-0/quorum-state is damaged"), "{error}");
     fs.remove_file(&path).unwrap();
-    let error = refusal(&fs);
+    let error = rejection(&fs);
     assert!(matches!(&error, LogStoreError::StateMissing { path: named } if *named == path), "{error}");
 }
 
@@ -224,7 +224,7 @@ fn a_log_that_lost_a_committed_entry_is_refused() {
         let killed = fs.crash_point().process_kill();
         let log = Path::new(DIRECTORY).join("00000000000000000000.log");
         killed.flip(&log, 100, 1).unwrap();
-        let error = refusal(&killed);
+        let error = rejection(&killed);
         assert!(matches!(error, LogStoreError::CommittedLost { committed: 17, .. }), "{error}");
     });
 }

@@ -62,7 +62,7 @@ impl Cluster {
             match answer {
                 Ok(response) => match response.result.unwrap() {
                     R::Registered(registered) => return Ok(registered.broker_epoch),
-                    R::Refusal(refusal) => return Err(refusal),
+                    R::Refusal(rejection) => return Err(rejection),
                 },
                 Err(error) if error.is_retryable() && started.elapsed() < PATIENCE => {}
                 Err(error) => panic!("{error}"),
@@ -293,12 +293,12 @@ fn stale_epochs_are_refused() {
         answers.message().await.unwrap().unwrap()
     });
     assert_eq!(answer.sequence, 7);
-    let Some(R::Refusal(refusal)) = answer.result else { panic!("{answer:?}") };
-    assert_eq!(refusal.code, ErrorCode::StaleBrokerEpoch as i32);
+    let Some(R::Refusal(rejection)) = answer.result else { panic!("{answer:?}") };
+    assert_eq!(rejection.code, ErrorCode::StaleBrokerEpoch as i32);
     let second =
         pb::RegisterRequest { directory_id: bytes::Bytes::from_static(&[9; 16]), ..register_request(11, 1) };
-    let refusal = cluster.register(second).unwrap_err();
-    assert_eq!(refusal.code, ErrorCode::DuplicateBrokerRegistration as i32);
+    let rejection = cluster.register(second).unwrap_err();
+    assert_eq!(rejection.code, ErrorCode::DuplicateBrokerRegistration as i32);
     let request = pb::AlterPartitionRequest {
         caller: Some(caller(11)),
         broker_epoch: broker.epoch + 1,
@@ -388,8 +388,8 @@ fn what_a_broker_cannot_serve_is_led_elsewhere_and_known_to_all() {
         let answer = cluster.calls.block_on(client.report_offline_replicas(request)).unwrap().into_inner();
         answer.result.unwrap()
     };
-    let R::Refusal(refusal) = report(broker.epoch - 1) else { panic!("a former registration") };
-    assert_eq!(refusal.code, ErrorCode::StaleBrokerEpoch as i32);
+    let R::Refusal(rejection) = report(broker.epoch - 1) else { panic!("a former registration") };
+    assert_eq!(rejection.code, ErrorCode::StaleBrokerEpoch as i32);
     let R::Applied(applied) = report(broker.epoch) else { panic!("it is registered") };
     for id in 1..=3 {
         let (image, _) = cluster.image(id, MetadataImage::empty(), Offset(applied.offset));

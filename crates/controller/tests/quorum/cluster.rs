@@ -124,7 +124,7 @@ fn a_feature_level_is_set_only_when_all_controllers_say_that_they_support_it() {
     let away = (1..=3).find(|id| *id != cluster.active()).unwrap();
     cluster.kill(away);
     let answer = cluster.submit(set()).unwrap();
-    let Some(pb::submit_response::Outcome::Refusal(refusal)) = answer.outcome else { panic!("{answer:?}") };
-    assert_eq!(refusal.code, i32::from(ErrorCode::FeatureUpdateFailed));
-    assert!(refusal.message.starts_with(&format!("controller {away} does not say")), "{refusal:?}");
+    let Some(pb::submit_response::Outcome::Refusal(rejection)) = answer.outcome else { panic!("{answer:?}") };
+    assert_eq!(rejection.code, i32::from(ErrorCode::FeatureUpdateFailed));
+    assert!(rejection.message.starts_with(&format!("controller {away} does not say")), "{rejection:?}");
 }

@@ -416,13 +416,13 @@ pub(crate) fn bytes(image: &MetadataImage) -> Vec<u8> {
 /// The offset of an accepted change.
 pub(crate) fn accepted(outcome: Result<pb::SubmitResponse, RpcError>) -> Offset {
     let response = outcome.unwrap();
-    let refused = match &response.outcome {
-        Some(pb::submit_response::Outcome::Refusal(refusal)) => Some(refusal),
+    let rejected = match &response.outcome {
+        Some(pb::submit_response::Outcome::Refusal(rejection)) => Some(rejection),
         Some(pb::submit_response::Outcome::AlterConfigs(outcome)) => {
             outcome.resources.iter().find_map(|resource| resource.refusal.as_ref())
         }
         _ => None,
     };
-    assert_eq!(refused, None);
+    assert_eq!(rejected, None);
     Offset(response.applied.unwrap().offset)
 }

@@ -1,7 +1,7 @@
 //! Addresses that stay free while their node is down.
 //!
-//! A port that the system chooses is free only for a moment: it may go to the next listener, or to a connection that
-//! lasts as long as the test. These ports are below the range that the system chooses from.
+//! While a node is down, the system may give its ephemeral port to another socket. These ports are below the ephemeral
+//! range.
 
 use std::net::TcpListener;
 use std::sync::LazyLock;

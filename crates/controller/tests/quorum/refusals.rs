@@ -128,10 +128,10 @@ fn a_session_without_heartbeats_is_refused() {
         let mut raw = tonic::client::Grpc::new(channel);
         raw.ready().await.unwrap();
         // The first field is a number, where a heartbeat has a message.
-        let refusal = pb::RequestError { code: ErrorCode::InvalidRequest.into(), message: "x".repeat(100) };
+        let rejection = pb::RequestError { code: ErrorCode::InvalidRequest.into(), message: "x".repeat(100) };
         let codec: ProstCodec<pb::RequestError, pb::HeartbeatResponse> = ProstCodec::default();
         let path = PathAndQuery::from_static("/klamm.controller.v1.BrokerLifecycle/Session");
-        let request = tonic::Request::new(tokio_stream::once(refusal));
+        let request = tonic::Request::new(tokio_stream::once(rejection));
         let answers = raw.streaming(request, path, codec).await.unwrap();
         answers.into_inner().message().await.unwrap_err()
     });
@@ -195,10 +195,10 @@ fn a_change_that_is_too_long_for_the_log_is_refused() {
         let mut client = AdminClient::new(channel);
         Deadline::after(PATIENCE).run(client.submit(request)).await.unwrap()
     });
-    let Some(pb::submit_response::Outcome::Refusal(refusal)) = response.outcome else {
+    let Some(pb::submit_response::Outcome::Refusal(rejection)) = response.outcome else {
         panic!("{response:?}")
     };
-    assert_eq!(refusal.code, i32::from(ErrorCode::PolicyViolation));
+    assert_eq!(rejection.code, i32::from(ErrorCode::PolicyViolation));
     accepted(cluster.submit(set("m", "k", "v")));
 }
 
@@ -206,17 +206,17 @@ fn a_change_that_is_too_long_for_the_log_is_refused() {
 fn options_that_cannot_be_are_refused() {
     let cluster = Cluster::start(1);
     let founders = cluster.founders.clone();
-    let refused = |change: fn(&mut klamm_controller::ControllerOptions)| {
+    let rejected = |change: fn(&mut klamm_controller::ControllerOptions)| {
         let mut options = cluster.options(founders[0]);
         change(&mut options);
         options.validate().unwrap_err().to_string()
     };
-    assert!(refused(|options| options.voters.clear()).contains("no voters"));
-    assert!(refused(|options| options.cluster_id.clear()).contains("cluster id"));
-    assert!(refused(|options| options.voters.push(options.voters[0].clone())).contains("twice"));
-    assert!(refused(|options| options.timing.heartbeat_interval_ms = 400).contains("three heartbeats"));
-    assert!(refused(|options| options.snapshot_entries = 0).contains("snapshot_entries"));
-    assert!(refused(|options| options.control.session_timeout_ms = 0).contains("session_timeout_ms"));
+    assert!(rejected(|options| options.voters.clear()).contains("no voters"));
+    assert!(rejected(|options| options.cluster_id.clear()).contains("cluster id"));
+    assert!(rejected(|options| options.voters.push(options.voters[0].clone())).contains("twice"));
+    assert!(rejected(|options| options.timing.heartbeat_interval_ms = 400).contains("three heartbeats"));
+    assert!(rejected(|options| options.snapshot_entries = 0).contains("snapshot_entries"));
+    assert!(rejected(|options| options.control.session_timeout_ms = 0).contains("session_timeout_ms"));
 }
 
 #[test]

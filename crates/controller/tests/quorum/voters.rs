@@ -155,7 +155,7 @@ fn a_leader_that_is_removed_makes_way() {
 fn the_last_voter_stays() {
     let cluster = Cluster::start(1);
     cluster.active();
-    let refusal = cluster.remove_voter(1, [0; 16]).unwrap();
-    assert_eq!(refusal.code, i32::from(ErrorCode::InvalidRequest));
+    let rejection = cluster.remove_voter(1, [0; 16]).unwrap();
+    assert_eq!(rejection.code, i32::from(ErrorCode::InvalidRequest));
     accepted(cluster.submit(set("m", "k", "v")));
 }

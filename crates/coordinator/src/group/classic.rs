@@ -10,12 +10,12 @@
 //! ```
 //!
 //! A group has two parts. The *stored* part is the last record in the log; only replay changes it. The *live* part is
-//! known only to the current coordinator: parked requests, joining members, the protocols they support. It is written
+//! known only to the current coordinator: deferred requests, joining members, the protocols they support. It is written
 //! to the log when the group becomes stable or empty. If the coordinator changes during a rebalance, the new one
 //! starts from the stored part.
 //!
-//! **Every wait ends** (G-9): a parked JoinGroup at the deadline [`ClassicTimer::Join`], and a parked SyncGroup at
-//! [`ClassicTimer::Sync`]. A member without a parked request has a [`ClassicTimer::Session`].
+//! **Every wait ends** (G-9): a deferred JoinGroup at the deadline [`ClassicTimer::Join`], and a deferred SyncGroup at
+//! [`ClassicTimer::Sync`]. A member without a deferred request has a [`ClassicTimer::Session`].
 
 mod conversion;
 mod group;

@@ -50,7 +50,7 @@ pub(super) use metadata_hash::TopicHashes;
 use reconciliation::MemberState;
 use subscriptions::Subscriptions;
 
-use super::offsets::Committer;
+use super::request::Committer;
 use super::shard::{GroupShard, Membership, TimerKey};
 use super::{
     ConsumerGroupValue, ConsumerMemberValue, CurrentAssignmentValue, GroupId, GroupRecord, MemberId,

@@ -47,18 +47,6 @@ pub(super) struct OpenTransactions {
     partitions: PersistentMap<ProducerId, PersistentMap<(GroupId, Partition), ()>>,
 }
 
-/// The sender of an OffsetCommit or TxnOffsetCommit, by the fields of the request.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Committer<'a> {
-    pub(super) version: i16,
-    /// The member id, or an empty string.
-    pub(super) member: &'a str,
-    pub(super) instance: Option<&'a str>,
-    /// The generation or member epoch; -1 if the client is not a member.
-    pub(super) epoch: i32,
-    pub(super) transactional: bool,
-}
-
 impl GroupOffsets {
     /// Whether there is no offset, neither committed nor pending.
     pub(super) fn is_empty(&self) -> bool {

@@ -68,7 +68,6 @@ impl fmt::Debug for VisibleTopics {
 
 /// A request that may change a group.
 #[derive(Clone, PartialEq, Debug)]
-#[expect(missing_docs, reason = "each is named after its API")]
 pub enum GroupRequest {
     Join(Caller, JoinGroupRequest),
     Sync(Caller, SyncGroupRequest),
@@ -104,7 +103,6 @@ pub enum GroupQuery {
 
 /// The response to a request or a query.
 #[derive(Clone, PartialEq, Debug)]
-#[expect(missing_docs, reason = "each is named after its API")]
 pub enum GroupResponse {
     Join(JoinGroupResponse),
     Sync(SyncGroupResponse),
@@ -119,4 +117,16 @@ pub enum GroupResponse {
     Describe(describe_groups_response::DescribedGroup),
     DescribeConsumer(consumer_group_describe_response::DescribedGroup),
     List(Vec<list_groups_response::ListedGroup>),
+}
+
+/// The sender of an OffsetCommit or TxnOffsetCommit, by the fields of the request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Committer<'a> {
+    pub(super) version: i16,
+    /// The member id, or an empty string.
+    pub(super) member: &'a str,
+    pub(super) instance: Option<&'a str>,
+    /// The generation or member epoch; -1 if the client is not a member.
+    pub(super) epoch: i32,
+    pub(super) transactional: bool,
 }

@@ -145,8 +145,8 @@ impl Handler for ApiVersionsHandler {
                 context.software.set(&request.client_software_name);
                 self.response(context.version)
             }
-            Err(refusal) => {
-                ApiVersionsResponse { error_code: refusal.code() as i16, ..ApiVersionsResponse::default() }
+            Err(rejection) => {
+                ApiVersionsResponse { error_code: rejection.code() as i16, ..ApiVersionsResponse::default() }
             }
         };
         PendingResponse::ready(Response::Message(response))

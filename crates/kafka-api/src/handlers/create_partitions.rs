@@ -70,11 +70,11 @@ async fn create(
             Some(1) => match check_assignments(cluster, &topic).and_then(|()| admit_mutation(context, added))
             {
                 Ok(()) => topics.push(grow_topic(topic)),
-                Err(refused) => results.push(result(topic.name, Err(refused))),
+                Err(rejected) => results.push(result(topic.name, Err(rejected))),
             },
             Some(_) => {
-                let refused = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
-                results.push(result(topic.name, Err(refused)));
+                let rejected = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
+                results.push(result(topic.name, Err(rejected)));
             }
         }
     }
@@ -92,8 +92,8 @@ async fn create(
             let grown = names.into_iter().zip(topics);
             results.extend(grown.map(|(name, topic)| result(name, item_result(topic.refusal))));
         }
-        Err(refused) => {
-            results.extend(names.into_iter().map(|name| result(name, Err(refused.clone()))));
+        Err(rejected) => {
+            results.extend(names.into_iter().map(|name| result(name, Err(rejected.clone()))));
         }
     }
     results
@@ -198,10 +198,10 @@ mod tests {
         test.learn(&crate::test_cluster::topic(1, "a", &[&[1], &[1]]));
         test.reply(Ok(outcome(&[ErrorCode::InvalidPartitions])));
         let empty = |count| CreatePartitionsTopic { assignments: Some(Vec::new()), ..grow("a", count) };
-        let refused = &ask(&test, vec![empty(5)])[0];
-        assert_eq!(refused.error_code, ErrorCode::InvalidReplicaAssignment.code());
+        let rejected = &ask(&test, vec![empty(5)])[0];
+        assert_eq!(rejected.error_code, ErrorCode::InvalidReplicaAssignment.code());
         let message = "Attempted to add 3 additional partition(s), but only 0 assignment(s) were specified.";
-        assert_eq!(refused.error_message.as_deref(), Some(message));
+        assert_eq!(rejected.error_message.as_deref(), Some(message));
         assert!(test.changes().is_empty());
         // The error for a smaller number of partitions takes precedence.
         assert_eq!(ask(&test, vec![empty(2)])[0].error_code, ErrorCode::InvalidPartitions.code());

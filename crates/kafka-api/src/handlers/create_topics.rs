@@ -72,7 +72,7 @@ async fn create(
         let name = topic.name.clone();
         match new_topic(topic, times).and_then(within_quota) {
             Ok(topic) => wanted.push(topic),
-            Err(refused) => results.push(refused_result(name, refused)),
+            Err(rejected) => results.push(error_result(name, rejected)),
         }
     }
     results.extend(submit_topics(cluster, wanted, validate_only, timeout, details).await);
@@ -148,7 +148,7 @@ async fn submit_topics(
                 })
                 .collect()
         }
-        Err(refused) => asked.into_iter().map(|(name, _)| refused_result(name, refused.clone())).collect(),
+        Err(rejected) => asked.into_iter().map(|(name, _)| error_result(name, rejected.clone())).collect(),
     }
 }
 
@@ -157,12 +157,12 @@ fn result(
     topic: CreatedTopic,
     configs: Option<Vec<CreatableTopicConfigs>>,
 ) -> CreatableTopicResult {
-    if let Err(mut refused) = item_result(topic.refusal) {
-        if refused.code == ErrorCode::TopicAlreadyExists {
+    if let Err(mut rejected) = item_result(topic.refusal) {
+        if rejected.code == ErrorCode::TopicAlreadyExists {
             // Scripts search for this message.
-            refused.message = Some(format!("Topic '{name}' already exists."));
+            rejected.message = Some(format!("Topic '{name}' already exists."));
         }
-        return refused_result(name, refused);
+        return error_result(name, rejected);
     }
     CreatableTopicResult {
         name,
@@ -175,11 +175,11 @@ fn result(
     }
 }
 
-fn refused_result(name: String, refused: ApiError) -> CreatableTopicResult {
+fn error_result(name: String, rejected: ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name,
-        error_code: refused.code.code(),
-        error_message: refused.message,
+        error_code: rejected.code.code(),
+        error_message: rejected.message,
         ..CreatableTopicResult::default()
     }
 }

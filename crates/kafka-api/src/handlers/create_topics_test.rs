@@ -102,9 +102,9 @@ fn assignments_are_forwarded_and_refusals_returned() {
         assignments: vec![assignment],
         ..topic("a")
     };
-    let refusal =
+    let rejection =
         RequestError { code: i32::from(ErrorCode::TopicAlreadyExists.code()), message: "there".to_owned() };
-    let exists = CreatedTopic { refusal: Some(refusal), ..CreatedTopic::default() };
+    let exists = CreatedTopic { refusal: Some(rejection), ..CreatedTopic::default() };
     test.reply(Ok(outcome(vec![created(1), exists])));
     let results = ask(&test, 7, vec![assigned, topic("b")]);
     let errors: Vec<_> = results.iter().map(|r| (r.error_code, r.error_message.as_deref())).collect();

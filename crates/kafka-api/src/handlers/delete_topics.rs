@@ -80,7 +80,7 @@ async fn delete(
             |reference| admit_mutation(context, || partition_count(cluster, &named)).map(|()| reference);
         match reference(&named, times).and_then(within_quota) {
             Ok(reference) => wanted.push((named, reference)),
-            Err(refused) => results.push(refused_result(named, refused)),
+            Err(rejected) => results.push(error_result(named, rejected)),
         }
     }
     results.extend(submit_topics(cluster, wanted, timeout).await);
@@ -97,12 +97,12 @@ fn partition_count(cluster: &Cluster, (name, id): &Named) -> usize {
 }
 
 fn reference((name, id): &Named, times: usize) -> Result<Reference, ApiError> {
-    let refused = |reason: &str| Err(ApiError::new(ErrorCode::InvalidRequest, reason));
+    let rejected = |reason: &str| Err(ApiError::new(ErrorCode::InvalidRequest, reason));
     match (name, id.is_zero()) {
-        (None, true) => refused("Neither topic name nor id were specified."),
-        (Some(_), false) => refused("You may not specify both topic name and topic id."),
-        (Some(_), true) if times > 1 => refused("Duplicate topic name."),
-        (None, false) if times > 1 => refused("Duplicate topic id."),
+        (None, true) => rejected("Neither topic name nor id were specified."),
+        (Some(_), false) => rejected("You may not specify both topic name and topic id."),
+        (Some(_), true) if times > 1 => rejected("Duplicate topic name."),
+        (None, false) if times > 1 => rejected("Duplicate topic id."),
         (Some(name), true) => Ok(Reference::Name(name.clone())),
         (None, false) => Ok(Reference::TopicId(id.0.to_vec().into())),
     }
@@ -125,13 +125,13 @@ async fn submit_topics(
     });
     match outcome {
         Ok(topics) => named.into_iter().zip(topics).map(|(named, topic)| result(named, topic)).collect(),
-        Err(refused) => named.into_iter().map(|named| refused_result(named, refused.clone())).collect(),
+        Err(rejected) => named.into_iter().map(|named| error_result(named, rejected.clone())).collect(),
     }
 }
 
 fn result(named: Named, topic: DeletedTopic) -> DeletableTopicResult {
     match item_result(topic.refusal) {
-        Err(refused) => refused_result(named, refused),
+        Err(rejected) => error_result(named, rejected),
         Ok(()) => DeletableTopicResult {
             name: Some(topic.name),
             topic_id: <[u8; 16]>::try_from(&topic.topic_id[..]).map_or(named.1, Uuid),
@@ -140,8 +140,8 @@ fn result(named: Named, topic: DeletedTopic) -> DeletableTopicResult {
     }
 }
 
-fn refused_result((name, topic_id): Named, refused: ApiError) -> DeletableTopicResult {
-    DeletableTopicResult { name, topic_id, error_code: refused.code.code(), error_message: refused.message }
+fn error_result((name, topic_id): Named, rejected: ApiError) -> DeletableTopicResult {
+    DeletableTopicResult { name, topic_id, error_code: rejected.code.code(), error_message: rejected.message }
 }
 
 #[cfg(test)]
@@ -165,9 +165,9 @@ mod tests {
         DeletedTopic { name: name.to_owned(), topic_id: vec![id; 16].into(), ..DeletedTopic::default() }
     }
 
-    fn refused(code: ErrorCode) -> DeletedTopic {
-        let refusal = RequestError { code: i32::from(code.code()), message: String::new() };
-        DeletedTopic { refusal: Some(refusal), ..DeletedTopic::default() }
+    fn rejected(code: ErrorCode) -> DeletedTopic {
+        let rejection = RequestError { code: i32::from(code.code()), message: String::new() };
+        DeletedTopic { refusal: Some(rejection), ..DeletedTopic::default() }
     }
 
     fn reported(results: &[DeletableTopicResult]) -> Vec<(Option<&str>, Uuid, i16)> {
@@ -178,7 +178,7 @@ mod tests {
     fn topics_are_deleted_by_name_and_waited_for() {
         let test = TestCluster::with_brokers(&[(1, false)]);
         let unknown = ErrorCode::UnknownTopicOrPartition;
-        let topics = vec![deleted("a", 7), refused(unknown)];
+        let topics = vec![deleted("a", 7), rejected(unknown)];
         test.reply(Ok(Outcome::DeleteTopics(DeleteTopicsOutcome { topics })));
         let results = ask(&test, 1, names(&["a", "b"]));
         assert_eq!(

@@ -22,15 +22,15 @@ impl DescribeAclsHandler {
     }
 
     fn describe(&self, request: DescribeAclsRequest) -> DescribeAclsResponse {
-        let refused = |error: ErrorCode| DescribeAclsResponse {
+        let rejected = |error: ErrorCode| DescribeAclsResponse {
             error_code: error.code(),
             error_message: Some(error.message().to_owned()),
             ..DescribeAclsResponse::default()
         };
         if self.cluster.authorizer.is_none() {
-            return refused(ErrorCode::SecurityDisabled);
+            return rejected(ErrorCode::SecurityDisabled);
         }
-        let Some(filter) = filter(request) else { return refused(ErrorCode::InvalidRequest) };
+        let Some(filter) = filter(request) else { return rejected(ErrorCode::InvalidRequest) };
         let selected = filter.select(&self.cluster.metadata.image());
         let mut resources: Vec<DescribeAclsResource> = Vec::new();
         for AclBinding { pattern, entry } in selected {

@@ -62,14 +62,14 @@ impl Handler for DescribeClusterHandler {
     ) -> PendingResponse<DescribeClusterResponse> {
         let response = match request.endpoint_type {
             BROKERS => self.describe(&context, &request),
-            CONTROLLERS => refused(ErrorCode::MismatchedEndpointType, "this is an endpoint of brokers"),
-            _ => refused(ErrorCode::UnsupportedEndpointType, "there is no such type of endpoint"),
+            CONTROLLERS => rejected(ErrorCode::MismatchedEndpointType, "this is an endpoint of brokers"),
+            _ => rejected(ErrorCode::UnsupportedEndpointType, "there is no such type of endpoint"),
         };
         PendingResponse::ready(Response::Message(response))
     }
 }
 
-fn refused(code: ErrorCode, message: &str) -> DescribeClusterResponse {
+fn rejected(code: ErrorCode, message: &str) -> DescribeClusterResponse {
     DescribeClusterResponse {
         error_code: code.code(),
         error_message: Some(message.to_owned()),

@@ -198,10 +198,10 @@ fn an_answer_is_bounded_and_repeats_nothing() {
     };
     assert_eq!(ask(vec![group("g".to_owned()); 1_000]).len(), 1);
     let results = ask((0..30_000).map(|number| group(number.to_string())).collect());
-    let refused = |result: &DescribeConfigsResult| result.error_code == ErrorCode::PolicyViolation.code();
+    let rejected = |result: &DescribeConfigsResult| result.error_code == ErrorCode::PolicyViolation.code();
     assert_eq!(results.len(), 30_000);
-    assert!(!refused(&results[0]) && refused(&results[29_999]));
-    assert!(results.is_sorted_by_key(refused));
+    assert!(!rejected(&results[0]) && rejected(&results[29_999]));
+    assert!(results.is_sorted_by_key(rejected));
     let weights = results.iter().flat_map(|result| &result.configs).map(weight);
     assert!(weights.sum::<usize>() < ANSWER_BYTES_MAX + (1 << 20));
 }

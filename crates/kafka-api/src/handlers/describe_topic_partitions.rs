@@ -47,7 +47,7 @@ impl Handler for DescribeTopicPartitionsHandler {
             let limit = usize::try_from(request.response_partition_limit).unwrap_or(0);
             page(&view, &request, limit.min(self.partitions_max).max(1))
         } else {
-            refused(&request)
+            rejected(&request)
         };
         PendingResponse::ready(Response::Message(response))
     }
@@ -61,14 +61,14 @@ fn is_sound(request: &DescribeTopicPartitionsRequest) -> bool {
     cursor.partition_index >= 0 && is_named
 }
 
-fn refused(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
-    let refused = |topic: &asked::TopicRequest| DescribeTopicPartitionsResponseTopic {
+fn rejected(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+    let rejected = |topic: &asked::TopicRequest| DescribeTopicPartitionsResponseTopic {
         error_code: ErrorCode::InvalidRequest.code(),
         name: Some(topic.name.clone()),
         ..DescribeTopicPartitionsResponseTopic::default()
     };
     DescribeTopicPartitionsResponse {
-        topics: request.topics.iter().map(refused).collect(),
+        topics: request.topics.iter().map(rejected).collect(),
         ..DescribeTopicPartitionsResponse::default()
     }
 }

@@ -54,11 +54,11 @@ async fn elect(cluster: &Arc<Cluster>, version: i16, request: ElectLeadersReques
     let wanted = request.topic_partitions.as_deref().map(references);
     match hold(cluster, &request, wanted.clone()).await {
         Ok(outcomes) => response(ErrorCode::None, group(outcomes)),
-        Err(refused) => {
+        Err(rejected) => {
             // The whole request failed. Every partition gets the error, since version 0 has no other field for it.
-            let code = if version >= 1 { refused.code } else { ErrorCode::None };
+            let code = if version >= 1 { rejected.code } else { ErrorCode::None };
             let all = wanted.unwrap_or_default().into_iter();
-            response(code, group(all.map(|partition| (partition, Err(refused.clone()))).collect()))
+            response(code, group(all.map(|partition| (partition, Err(rejected.clone()))).collect()))
         }
     }
 }
@@ -95,8 +95,8 @@ async fn hold(
     let outcome = submit(cluster, Change::ElectLeaders(change), timeout(request.timeout_ms)).await?;
     let Outcome::ElectLeaders(outcome) = outcome else { return Err(ApiError::unexpected_outcome()) };
     let outcomes = outcome.partitions.into_iter();
-    let outcomes =
-        outcomes.map(|PartitionOutcome { partition, refusal }| Some((partition?, item_result(refusal))));
+    let outcomes = outcomes
+        .map(|PartitionOutcome { partition, refusal: rejection }| Some((partition?, item_result(rejection))));
     let outcomes: Option<Results> = outcomes.collect();
     let is_complete = |outcomes: &Results| expected.is_none_or(|expected| expected.len() == outcomes.len());
     outcomes.filter(is_complete).ok_or(ApiError::unexpected_outcome())

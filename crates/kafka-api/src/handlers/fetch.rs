@@ -1,6 +1,6 @@
 //! Fetch (1): returns records of partitions to consumers.
 //!
-//! A request reads its partitions once on arrival. If there is less data than it wants and it may wait, it is parked:
+//! A request reads its partitions once on arrival. If there is less data than it wants and it may wait, it is deferred:
 //! it keeps its parameters and a watch on each partition, but no records. It reads again whenever one of the
 //! partitions changes. The response is sent when there is enough data, when a partition has something other than
 //! records to return, such as an error, or when the wait time expires.
@@ -38,10 +38,10 @@ const BY_ID_SINCE: i16 = 13;
 const SESSIONS_SINCE: i16 = 7;
 /// First version in which consumers may fetch from followers (KIP-392).
 const FROM_FOLLOWERS_SINCE: i16 = 11;
-/// The longest time that a request is parked.
+/// The longest time that a request is deferred.
 const WAIT_MS_MAX: u64 = 5 * 60 * 1000;
-/// A parked request with more partitions than this keeps its share of the request memory.
-const PARKED_FREELY_MAX: usize = 1000;
+/// A deferred request with more partitions than this keeps its share of the request memory.
+const DEFERRED_FREELY_MAX: usize = 1000;
 
 #[derive(Debug)]
 pub(crate) struct FetchHandler {
@@ -62,26 +62,26 @@ impl Handler for FetchHandler {
     fn handle(&self, context: RequestContext, request: FetchRequest) -> PendingResponse<FetchResponse> {
         let asked = match Asked::new(&context, request) {
             Ok(asked) => asked,
-            Err(refused) => return PendingResponse::ready(Response::Message(refused)),
+            Err(rejected) => return PendingResponse::ready(Response::Message(rejected)),
         };
         let Asked { session, wishes, forgotten, limits, max_wait, rack } = asked;
         let now = Instant::now();
         let plan = match self.plane.sessions.begin(session, wishes, &forgotten, now) {
             Ok(plan) => plan,
-            Err(code) => return PendingResponse::ready(Response::Message(response::refusal_of_all(code))),
+            Err(code) => return PendingResponse::ready(Response::Message(response::top_level_error(code))),
         };
         let FetchPlan { context: session, wishes } = plan;
         let within_quota = context.quota.as_ref().map_or(usize::MAX, |quota| quota.fetch_bytes_max());
         let limits = limits.within(self.plane.config.fetch_bytes_max.min(within_quota));
         let reader = Reader { rack, listener: Arc::clone(&context.listener), access: context.access.clone() };
         let search = Search::new(&self.plane, wishes, limits, reader);
-        let parked = search.len();
+        let deferred = search.len();
         let responder = FetchResponder { plane: Arc::clone(&self.plane), context, session };
         let found = search.look();
         if found.is_enough() || max_wait.is_zero() {
             return PendingResponse::ready(responder.answer(search, found));
         }
-        if parked <= PARKED_FREELY_MAX {
+        if deferred <= DEFERRED_FREELY_MAX {
             responder.context.memory.release();
         }
         PendingResponse::later(async move {
@@ -107,12 +107,12 @@ impl Asked {
     fn new(context: &RequestContext, request: FetchRequest) -> Result<Self, FetchResponse> {
         let version = context.version;
         if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
-            return Err(refuse(version, request.topics, ErrorCode::ClusterAuthorizationFailed));
+            return Err(reject(version, request.topics, ErrorCode::ClusterAuthorizationFailed));
         }
         let isolation = match request.isolation_level {
             0 => ReadIsolation::ReadUncommitted,
             1 => ReadIsolation::ReadCommitted,
-            _ => return Err(refuse(version, request.topics, ErrorCode::InvalidRequest)),
+            _ => return Err(reject(version, request.topics, ErrorCode::InvalidRequest)),
         };
         let by_id = version >= BY_ID_SINCE;
         let from = if version >= FROM_FOLLOWERS_SINCE { ReadFrom::AnyReplica } else { ReadFrom::Leader };
@@ -166,19 +166,19 @@ fn wishes(by_id: bool, topics: Vec<FetchTopic>) -> Vec<(PartitionKey, PartitionF
 }
 
 /// Rejects the whole request. Versions without an error code for the whole response get it for each partition.
-fn refuse(version: i16, topics: Vec<FetchTopic>, code: ErrorCode) -> FetchResponse {
+fn reject(version: i16, topics: Vec<FetchTopic>, code: ErrorCode) -> FetchResponse {
     if version >= SESSIONS_SINCE {
-        return response::refusal_of_all(code);
+        return response::top_level_error(code);
     }
     let fetched = wishes(false, topics).into_iter().map(|(key, _)| {
-        let data = refusal(key.partition, code);
+        let data = rejection(key.partition, code);
         (key, data)
     });
     FetchResponse { responses: response::by_topic(fetched.collect()), ..FetchResponse::default() }
 }
 
 /// The response for a single partition that cannot be read.
-fn refusal(partition_index: i32, code: ErrorCode) -> PartitionData {
+fn rejection(partition_index: i32, code: ErrorCode) -> PartitionData {
     PartitionData {
         partition_index,
         error_code: code as i16,

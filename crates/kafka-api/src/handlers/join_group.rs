@@ -46,7 +46,7 @@ impl Handler for JoinGroupHandler {
     ) -> PendingResponse<JoinGroupResponse> {
         let (group, member_id) = (request.group_id.clone(), request.member_id.clone());
         let request = GroupRequest::Join(caller(&context), request);
-        let asked = Asked::parked(&self.groups, &group, request, &context.memory);
+        let asked = Asked::deferred(&self.groups, &group, request, &context.memory);
         PendingResponse::later(async move {
             let response = asked.response(picked!(Join)).await;
             Response::Message(response.unwrap_or_else(|code| failed_join(code, member_id, context.version)))

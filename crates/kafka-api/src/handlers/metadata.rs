@@ -68,7 +68,7 @@ impl Handler for MetadataHandler {
     const IGNORED_BEHIND_MAX: usize = 3;
 
     fn handle(&self, context: RequestContext, request: MetadataRequest) -> PendingResponse<MetadataResponse> {
-        if let Some(response) = refuse(context.version, &request) {
+        if let Some(response) = reject(context.version, &request) {
             return PendingResponse::ready(Response::Message(response));
         }
         let missing = self.missing(&request, &context);
@@ -142,10 +142,10 @@ async fn create(cluster: &Arc<Cluster>, creation: Creation) {
         ..NewTopic::default()
     });
     let change = CreateTopics { topics: topics.collect(), validate_only: false };
-    if let Err(refused) = submit(cluster, Change::CreateTopics(change), CREATION_WAIT_MAX).await {
+    if let Err(rejected) = submit(cluster, Change::CreateTopics(change), CREATION_WAIT_MAX).await {
         tracing::debug!(
-            code = refused.code.name(),
-            message = refused.message,
+            code = rejected.code.name(),
+            message = rejected.message,
             "topic auto-creation rejected"
         );
     }
@@ -181,17 +181,17 @@ impl Drop for Creation {
 
 /// The error response if topics are requested in a way that the version does not support: without a name, or by id in
 /// versions 10 and 11, where Kafka has the field but has never served it.
-fn refuse(version: i16, request: &MetadataRequest) -> Option<MetadataResponse> {
+fn reject(version: i16, request: &MetadataRequest) -> Option<MetadataResponse> {
     let is_bad = |topic: &MetadataRequestTopic| topic.name.is_none() || !topic.topic_id.is_zero();
     let topics = request.topics.as_ref().filter(|topics| version < 12 && topics.iter().any(is_bad))?;
     let code = ErrorCode::InvalidRequest.code();
-    let refused = |topic: &MetadataRequestTopic| MetadataResponseTopic {
+    let rejected = |topic: &MetadataRequestTopic| MetadataResponseTopic {
         error_code: code,
         name: Some(topic.name.clone().unwrap_or_default()),
         topic_id: topic.topic_id,
         ..MetadataResponseTopic::default()
     };
-    Some(MetadataResponse { topics: topics.iter().map(refused).collect(), ..MetadataResponse::default() })
+    Some(MetadataResponse { topics: topics.iter().map(rejected).collect(), ..MetadataResponse::default() })
 }
 
 fn describe(

@@ -99,8 +99,8 @@ fn topics_are_found_by_id_from_version_12_on() {
     assert_eq!(response.topics[1].topic_id, topic_id(9).into());
     assert!(test.changes().is_empty());
     for version in [10, 11] {
-        let refused = ask(&test, version, request.clone());
-        assert!(refused.topics.iter().all(|t| t.error_code == ErrorCode::InvalidRequest.code()));
+        let rejected = ask(&test, version, request.clone());
+        assert!(rejected.topics.iter().all(|t| t.error_code == ErrorCode::InvalidRequest.code()));
     }
 }
 

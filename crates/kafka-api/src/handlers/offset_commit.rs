@@ -95,11 +95,11 @@ fn divide(
         if let Some(known) = known {
             (topic.name, topic.topic_id) = (known.name.to_string(), known.id.into());
         }
-        let refusal = |partition: i32| missing(known, partition, code);
+        let rejection = |partition: i32| missing(known, partition, code);
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
-        let partitions = indexes.map(|partition| (partition, refusal(partition))).collect();
+        let partitions = indexes.map(|partition| (partition, rejection(partition))).collect();
         outline.push(TopicOutline { name: topic.name.clone(), id: topic.topic_id, partitions });
-        topic.partitions.retain(|partition| refusal(partition.partition_index).is_none());
+        topic.partitions.retain(|partition| rejection(partition.partition_index).is_none());
         if !topic.partitions.is_empty() {
             existing.push(topic);
         }
@@ -133,8 +133,8 @@ impl Outline {
     fn response(self, codes: &Codes, otherwise: ErrorCode) -> OffsetCommitResponse {
         let topics = self.0.into_iter().map(|TopicOutline { name, id, partitions }| {
             let code = |index: i32| codes.get(&(name.clone(), index)).copied().unwrap_or(otherwise.code());
-            let partitions = partitions.into_iter().map(|(partition_index, refused)| {
-                let error_code = refused.map_or_else(|| code(partition_index), ErrorCode::code);
+            let partitions = partitions.into_iter().map(|(partition_index, rejected)| {
+                let error_code = rejected.map_or_else(|| code(partition_index), ErrorCode::code);
                 OffsetCommitResponsePartition { partition_index, error_code }
             });
             let partitions = partitions.collect();

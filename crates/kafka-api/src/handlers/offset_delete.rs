@@ -54,14 +54,14 @@ impl Handler for OffsetDeleteHandler {
                 ..OffsetDeleteResponse::default()
             });
             if response.error_code == ErrorCode::None.code() {
-                response.topics.extend(unknown.into_iter().map(refused));
+                response.topics.extend(unknown.into_iter().map(rejected));
             }
             Response::Message(response)
         })
     }
 }
 
-fn refused(topic: OffsetDeleteRequestTopic) -> OffsetDeleteResponseTopic {
+fn rejected(topic: OffsetDeleteRequestTopic) -> OffsetDeleteResponseTopic {
     let error_code = ErrorCode::UnknownTopicOrPartition.code();
     let partitions = topic.partitions.iter().map(|partition| OffsetDeleteResponsePartition {
         partition_index: partition.partition_index,

@@ -19,7 +19,7 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_security::Operation;
 use klamm_types::{TopicId, TopicName};
 
-use crate::authorization::{AccessCheck, remove_refused};
+use crate::authorization::{AccessCheck, remove_denied};
 use crate::cluster::Cluster;
 use crate::context::RequestContext;
 use crate::group_requests::{caller, coordinator_code};
@@ -100,12 +100,12 @@ impl GroupFetch {
             let topics = group.topics.unwrap_or_default();
             return OffsetFetchResponseGroup {
                 group_id,
-                ..refused(ErrorCode::GroupAuthorizationFailed, topics)
+                ..rejected(ErrorCode::GroupAuthorizationFailed, topics)
             };
         }
         let wants_all = group.topics.is_none();
         let hidden = group.topics.as_mut().map(|topics| {
-            remove_refused(topics, |topic| {
+            remove_denied(topics, |topic| {
                 access.named_topic(Operation::Describe, &topic.name, topic.topic_id)
             })
         });
@@ -125,7 +125,7 @@ impl GroupFetch {
         let (group_id, wanted) = (group.group_id.clone(), group.topics.clone());
         let mut response = match self.fetch(group).await {
             Ok(response) => response,
-            Err(code) => refused(code, wanted.unwrap_or_default()),
+            Err(code) => rejected(code, wanted.unwrap_or_default()),
         };
         response.group_id = group_id;
         if by_id {
@@ -205,7 +205,7 @@ fn without_offsets(topic: &OffsetFetchRequestTopics, code: ErrorCode) -> OffsetF
 
 /// The response for a group that failed. Its partitions have the error code, too, since version 1 has no other field
 /// for it.
-fn refused(code: ErrorCode, topics: Vec<OffsetFetchRequestTopics>) -> OffsetFetchResponseGroup {
+fn rejected(code: ErrorCode, topics: Vec<OffsetFetchRequestTopics>) -> OffsetFetchResponseGroup {
     let topics = topics.iter().map(|topic| without_offsets(topic, code));
     OffsetFetchResponseGroup {
         topics: topics.collect(),

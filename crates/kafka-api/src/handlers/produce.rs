@@ -5,7 +5,7 @@
 //! decompressed. The response waits for the acknowledgements that `acks` requires.
 //!
 //! When a batch of an idempotent producer fails with a temporary error, the producer will resend it. Later batches of
-//! the producer have to wait until then (`refused_sequences.rs`).
+//! the producer have to wait until then (`rejected_sequences.rs`).
 //!
 //! With `acks=0` there is no response, so a failure closes the connection; otherwise the client would not notice it.
 //!
@@ -36,13 +36,14 @@ use klamm_types::{TopicId, TopicName};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::blocking::spawn_for_client;
 use crate::cluster::is_internal;
 use crate::context::RequestContext;
 use crate::data_plane::DataPlane;
 use crate::fetch_session::{PartitionKey, TopicKey};
 use crate::leader_hints::LeaderHints;
 use crate::partition_errors::append_code;
-use crate::refused_sequences::{Sequenced, comes_again};
+use crate::rejected_sequences::{Sequenced, comes_again};
 use crate::table::{Handler, PendingResponse, Response};
 use transactional::{Admissions, Questions};
 
@@ -79,7 +80,7 @@ impl Handler for ProduceHandler {
         let (plane, transactions) = (Arc::clone(&self.plane), Arc::clone(&self.transactions));
         let mut job = Job { plane, transactions, context, admissions: Admissions::default() };
         let Some(acks) = acks_of(request.acks) else {
-            let topics = refuse_all(request, ErrorCode::InvalidRequiredAcks);
+            let topics = reject_all(request, ErrorCode::InvalidRequiredAcks);
             return PendingResponse::ready(Response::Message(job.response(topics)));
         };
         if let Some(questions) = job.admit_open(&request) {
@@ -180,13 +181,13 @@ impl From<AppendFailure> for Failure {
     }
 }
 
-fn refuse_all(request: ProduceRequest, code: ErrorCode) -> Vec<TopicOutcomes> {
-    let refuse = |topic: TopicProduceData| TopicOutcomes {
+fn reject_all(request: ProduceRequest, code: ErrorCode) -> Vec<TopicOutcomes> {
+    let reject = |topic: TopicProduceData| TopicOutcomes {
         name: topic.name,
         id: topic.topic_id,
         partitions: topic.partition_data.iter().map(|data| (data.index, Err(code.into()))).collect(),
     };
-    request.topic_data.into_iter().map(refuse).collect()
+    request.topic_data.into_iter().map(reject).collect()
 }
 
 impl Job {
@@ -221,7 +222,7 @@ impl Job {
     /// Writes the batches on a thread that may block. The connection reads its next request only after that.
     fn append_aside(self, acks: Acks, request: ProduceRequest) -> PendingResponse<ProduceResponse> {
         let (writing, written) = oneshot::channel::<()>();
-        let appending = tokio::task::spawn_blocking(move || {
+        let appending = spawn_for_client(move || {
             let appends = self.append_all(acks, request);
             drop(writing);
             (self, appends)
@@ -259,7 +260,7 @@ impl Job {
                 drop(writing);
                 (self, appends)
             };
-            let appended = if takes_long { tokio::task::spawn_blocking(append).await } else { Ok(append()) };
+            let appended = if takes_long { spawn_for_client(append).await } else { Ok(append()) };
             let Ok((job, appends)) = appended else { return Response::CloseConnection };
             job.context.memory.release();
             job.answer(acks, appends).await
@@ -335,17 +336,17 @@ impl Job {
             header.is_some_and(|header| header.attributes().is_transactional() && header.has_producer_id());
         let origin = if is_transactional { self.admissions.origin(topic.id, index)? } else { options.origin };
         let batch = header.and_then(Sequenced::of);
-        let first_sequence = batch.and_then(|batch| self.refused_before(topic, index, batch));
+        let first_sequence = batch.and_then(|batch| self.rejected_before(topic, index, batch));
         Ok(partition.append(records, &AppendOptions { first_sequence, origin, ..*options }))
     }
 
     /// The sequence of an earlier batch that was rejected, will be resent, and must be appended before this one.
-    fn refused_before(&self, topic: &TopicImage, index: i32, batch: Sequenced) -> Option<FirstSequence> {
-        let refused = &self.plane.refused;
-        if refused.is_empty() {
+    fn rejected_before(&self, topic: &TopicImage, index: i32, batch: Sequenced) -> Option<FirstSequence> {
+        let rejected = &self.plane.rejected;
+        if rejected.is_empty() {
             return None;
         }
-        refused.before(&names_of(topic, index), batch, Instant::now())
+        rejected.before(&names_of(topic, index), batch, Instant::now())
     }
 
     /// Remembers a rejected batch that the producer will resend, or forgets it once it is appended. `topic` is the
@@ -357,7 +358,7 @@ impl Job {
         batch: Sequenced,
         outcome: &Result<PendingAppend, Failure>,
     ) {
-        let refused = &self.plane.refused;
+        let rejected = &self.plane.rejected;
         let code = match outcome {
             Err(failure) => Some(failure.code),
             Ok(pending) => match pending.known() {
@@ -368,18 +369,18 @@ impl Job {
             },
         };
         match (code, topic) {
-            (None, Ok(topic)) if !refused.is_empty() => {
-                refused.forget(&names_of(topic, index), batch, Instant::now());
+            (None, Ok(topic)) if !rejected.is_empty() => {
+                rejected.forget(&names_of(topic, index), batch, Instant::now());
             }
             (Some(code), Ok(topic)) if comes_again(code, batch) => {
                 let name = PartitionKey { topic: TopicKey::Id(topic.id), partition: index };
-                refused.remember(name, batch, Instant::now());
+                rejected.remember(name, batch, Instant::now());
             }
             (Some(code), Err(key)) if comes_again(code, batch) && may_be_topic(key) => {
                 let name = PartitionKey { topic: key.clone(), partition: index };
-                refused.remember(name, batch, Instant::now());
+                rejected.remember(name, batch, Instant::now());
             }
-            (Some(_), Ok(topic)) => refused.give_up(&names_of(topic, index), batch, Instant::now()),
+            (Some(_), Ok(topic)) => rejected.give_up(&names_of(topic, index), batch, Instant::now()),
             _ => {}
         }
     }
@@ -423,8 +424,8 @@ impl Job {
         }
         let mut partitions = outcomes.iter().flat_map(|topic| &topic.partitions);
         // A duplicate is no failure: its records are already in the log.
-        let is_refusal = |failure: &Failure| failure.code != ErrorCode::DuplicateSequenceNumber;
-        if partitions.any(|(_, outcome)| outcome.as_ref().is_err_and(is_refusal)) {
+        let is_rejection = |failure: &Failure| failure.code != ErrorCode::DuplicateSequenceNumber;
+        if partitions.any(|(_, outcome)| outcome.as_ref().is_err_and(is_rejection)) {
             Response::CloseConnection
         } else {
             Response::NotExpected
@@ -444,7 +445,7 @@ impl Job {
                     let hinted = topic.as_ref().filter(|_| with_hints && LeaderHints::apply_to(failure.code));
                     let leader = hinted.and_then(|topic| hints.leader(topic.id, index));
                     let leader = leader.map(|l| LeaderIdAndEpoch { leader_id: l.id, leader_epoch: l.epoch });
-                    refusal(index, failure, leader.unwrap_or_default())
+                    rejection(index, failure, leader.unwrap_or_default())
                 }
             };
             let partition_responses = partitions.into_iter().map(answer).collect();
@@ -501,7 +502,7 @@ fn acknowledgement(index: i32, appended: Appended) -> PartitionProduceResponse {
     }
 }
 
-fn refusal(index: i32, failure: Failure, current_leader: LeaderIdAndEpoch) -> PartitionProduceResponse {
+fn rejection(index: i32, failure: Failure, current_leader: LeaderIdAndEpoch) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
         error_code: failure.code as i16,

@@ -376,9 +376,9 @@ async fn overtaken<F: Future<Output = ()>>(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_does_not_overtake_one_that_was_refused_for_now() {
     use ErrorCode::{NotEnoughReplicas, NotLeaderOrFollower, UnknownTopicId, UnknownTopicOrPartition};
-    let expected = |refusal| {
+    let expected = |rejection| {
         let late = NotEnoughReplicas;
-        vec![refusal, late, late, ErrorCode::None, ErrorCode::None, ErrorCode::None]
+        vec![rejection, late, late, ErrorCode::None, ErrorCode::None, ErrorCode::None]
     };
     let test = TestBroker::new().await;
     let until = test.lease.until();
@@ -411,7 +411,7 @@ async fn a_batch_does_not_overtake_one_that_was_refused_for_now() {
     };
     let codes = overtaken(&test, 12, |records| named("w", records), arrive).await;
     assert_eq!(codes, expected(NotLeaderOrFollower), "another broker led");
-    assert!(test.plane.refused.is_empty(), "what came again is forgotten");
+    assert!(test.plane.rejected.is_empty(), "what came again is forgotten");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -34,7 +34,7 @@ impl Handler for SyncGroupHandler {
     ) -> PendingResponse<SyncGroupResponse> {
         let group = request.group_id.clone();
         let request = GroupRequest::Sync(caller(&context), request);
-        let asked = Asked::parked(&self.groups, &group, request, &context.memory);
+        let asked = Asked::deferred(&self.groups, &group, request, &context.memory);
         PendingResponse::later(async move {
             let response = asked.response(picked!(Sync)).await;
             Response::Message(response.unwrap_or_else(|code| SyncGroupResponse {

@@ -66,8 +66,8 @@ mod tests {
         let test = TestCluster::with_brokers(&[(1, false)]);
         let handler = UnregisterBrokerHandler::new(test.cluster());
         for code in [ErrorCode::None, ErrorCode::BrokerIdNotRegistered] {
-            let refusal = Some(RequestError { code: i32::from(code.code()), message: String::new() });
-            test.reply(Ok(Outcome::UnregisterBroker(UnregisterBrokerOutcome { refusal })));
+            let rejection = Some(RequestError { code: i32::from(code.code()), message: String::new() });
+            test.reply(Ok(Outcome::UnregisterBroker(UnregisterBrokerOutcome { refusal: rejection })));
             let request = UnregisterBrokerRequest { broker_id: 4 };
             let response = answer(handler.handle(context_of::<UnregisterBrokerRequest>(0), request));
             assert_eq!(response.error_code, code.code());

@@ -58,7 +58,7 @@ async fn update(
         let results: Vec<_> = features.into_iter().map(|feature| item_result(feature.refusal)).collect();
         // The first error applies to all updates.
         match results.iter().find_map(|result| result.as_ref().err()) {
-            Some(refused) => Err(refused.clone()),
+            Some(rejected) => Err(rejected.clone()),
             None => Ok(()),
         }
     });
@@ -130,8 +130,8 @@ mod tests {
     }
 
     fn outcome(code: ErrorCode) -> Outcome {
-        let refusal = Some(RequestError { code: i32::from(code.code()), message: String::new() });
-        let features = vec![FeatureOutcome { name: "f".to_owned(), refusal }];
+        let rejection = Some(RequestError { code: i32::from(code.code()), message: String::new() });
+        let features = vec![FeatureOutcome { name: "f".to_owned(), refusal: rejection }];
         Outcome::UpdateFeatures(UpdateFeaturesOutcome { features })
     }
 

@@ -31,7 +31,7 @@ fn done(command: &mut Command) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-fn refused(command: &mut Command, reason: &str) {
+fn rejected(command: &mut Command, reason: &str) {
     let output = command.output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{command:?}: {output:?}");
     let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -58,12 +58,12 @@ fn kafkas_quick_start_formats_and_starts_a_node() {
     let id = done(&mut tool(dir, "kafka-storage.sh random-uuid")).trim().to_owned();
     assert_eq!(id.len(), 22, "{id}");
     let format = || tool(dir, &format!("kafka-storage.sh format --standalone -t {id} -c server.properties"));
-    refused(
+    rejected(
         format().args(["--add-scram", "SCRAM-SHA-256=[name=a,password=secret]"]),
         "klamm.bootstrap.scram",
     );
     assert!(done(&mut format()).starts_with("Formatting "));
-    refused(&mut format(), "is already formatted");
+    rejected(&mut format(), "is already formatted");
     assert!(done(format().arg("--ignore-formatted")).contains("already formatted"));
     assert!(done(&mut tool(dir, "kafka-storage info -c server.properties")).contains(&id));
 
@@ -83,10 +83,10 @@ fn a_wrong_address_is_named() {
     let [unused_port] = ports();
     let address = format!("127.0.0.1:{unused_port}");
     for line in READERS.into_iter().chain(["kafka-console-producer.sh --topic orders"]) {
-        refused(tool(dir.path(), line).args(["--bootstrap-server", &address]), &address);
+        rejected(tool(dir.path(), line).args(["--bootstrap-server", &address]), &address);
     }
     let line = "kafka-configs.sh --describe --broker 1 --bootstrap-controller";
-    refused(tool(dir.path(), line).arg(address), "name a broker with --bootstrap-server");
+    rejected(tool(dir.path(), line).arg(address), "name a broker with --bootstrap-server");
 }
 
 #[test]
@@ -123,9 +123,9 @@ fn console_tools_take_properties_from_files_and_arguments() {
         done(&mut consumer("--consumer-property group.id=billing --property key.separator=+")),
         "k2+b\n"
     );
-    refused(&mut consumer("--consumer.config client --group other"), "do not match");
-    refused(&mut consumer("--from-beginning --consumer-property auto.offset.reset=latest"), "remove one");
-    refused(&mut consumer("--consumer-property isolation.level=all"), "must be read_committed");
+    rejected(&mut consumer("--consumer.config client --group other"), "do not match");
+    rejected(&mut consumer("--from-beginning --consumer-property auto.offset.reset=latest"), "remove one");
+    rejected(&mut consumer("--consumer-property isolation.level=all"), "must be read_committed");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn kafka_configs_sets_describes_and_deletes_passwords() {
         ("--add-config SCRAM-SHA-256=[iterations=9000,password=secret]", "up to 8192"),
         ("--add-config SCRAM-SHA-256=[password=secret],SCRAM-SHA-512=[password=x]", "same password"),
     ] {
-        refused(&mut alter(change), reason);
+        rejected(&mut alter(change), reason);
     }
 }
 
@@ -164,7 +164,7 @@ fn console_tools_create_their_topic_and_find_new_ones() {
     wait_for("the first record", || by_name() == "a\n" && by_pattern() == "a\n");
 
     let mut producer = cluster.tool("kafka-console-producer.sh --topic second --property parse.key=true");
-    refused(producer.stdin(cluster.input("k\tb\nwithout a key\nk\tc\n")), "line number 2");
+    rejected(producer.stdin(cluster.input("k\tb\nwithout a key\nk\tc\n")), "line number 2");
     assert_eq!(cluster.done(&words("topic consume second")), "b\n");
     wait_for("the record of the new topic", || by_pattern() == "a\nb\n");
 }
@@ -200,7 +200,7 @@ fn a_group_is_described_in_detail_and_reset_once_its_member_is_terminated() {
     fs::write(cluster.home.path().join("plan"), "billing,orders,0,0\nother,orders,0,99\n").unwrap();
     let reset = groups("--reset-offsets --group billing --group other --from-file plan --execute");
     assert_eq!(reset[1..], ["billing orders 0 0", "other orders 0 1"]);
-    refused(&mut cluster.tool("kafka-consumer-groups.sh --delete"), "--group");
+    rejected(&mut cluster.tool("kafka-consumer-groups.sh --delete"), "--group");
 }
 
 #[test]

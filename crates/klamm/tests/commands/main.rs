@@ -77,7 +77,7 @@ impl Cluster {
     }
 
     /// The error of a command that must exit with `code`.
-    fn refused(&self, args: &[&str], code: i32) -> String {
+    fn rejected(&self, args: &[&str], code: i32) -> String {
         let output = self.with_input(args, "");
         assert_eq!(output.status.code(), Some(code), "{args:?}: {output:?}");
         String::from_utf8(output.stderr).unwrap()
@@ -158,7 +158,7 @@ fn a_malformed_line_and_an_unknown_topic_are_explained() {
         "txn why nowhere-0",
         "perf consume --topic nowhere",
     ] {
-        let error = cluster.refused(&words(line), 1);
+        let error = cluster.rejected(&words(line), 1);
         let is_explained = error.contains("UNKNOWN_TOPIC_OR_PARTITION") && error.contains("klamm topic list");
         assert!(is_explained && error.contains("nowhere"), "{line}: {error}");
     }
@@ -183,8 +183,8 @@ fn settings_are_set_shown_compared_and_taken_back() {
     let shown = cluster.rows(&["config", "get", "topic/orders", "cleanup.policy", "retention.ms"]);
     let values: Vec<&str> = shown.iter().map(|row| row["value"].as_str().unwrap()).collect();
     assert_eq!(values, ["delete,compact", "7"]);
-    let refused = cluster.refused(&["config", "set", "topic/orders", "retention.ms=soon"], 1);
-    assert!(refused.contains("INVALID_CONFIG") && refused.contains("klamm config get"), "{refused}");
+    let rejected = cluster.rejected(&["config", "set", "topic/orders", "retention.ms=soon"], 1);
+    assert!(rejected.contains("INVALID_CONFIG") && rejected.contains("klamm config get"), "{rejected}");
     cluster.done(&["config", "unset", "topic/orders", "retention.ms", "cleanup.policy"]);
     assert_eq!(own(), before);
     cluster.done(&["config", "set", "loggers/1", "klamm_log=DEBUG"]);
@@ -213,15 +213,15 @@ fn topics_grow_and_lose_their_oldest_records() {
         rows.iter().map(|row| row["offset"].as_i64()).collect::<Vec<_>>()
     };
     assert_eq!((ends("beginning"), ends("end"), ends("1h")), (vec![Some(0)], vec![Some(3)], vec![Some(0)]));
-    let refused = cluster.refused(&["topic", "trim", "orders", "--before", "2"], 2);
-    assert!(refused.contains("--yes"), "{refused}");
+    let rejected = cluster.rejected(&["topic", "trim", "orders", "--before", "2"], 2);
+    assert!(rejected.contains("--yes"), "{rejected}");
     assert_eq!(cluster.rows(&["topic", "trim", "orders", "--before", "-1", "--dry-run"])[0]["records"], 2);
     cluster.done(&["topic", "trim", "orders", "--before", "-1", "--yes"]);
     assert_eq!(cluster.done(&["topic", "consume", "orders"]), "c\n");
     cluster.done(&["topic", "add-partitions", "orders", "2"]);
     assert_eq!(cluster.rows(&["partition", "list", "orders", "--leader", "1"]).len(), 3);
-    let refused = cluster.refused(&["topic", "add-partitions", "orders", "--to", "2"], 1);
-    assert!(refused.contains("INVALID_PARTITIONS"), "{refused}");
+    let rejected = cluster.rejected(&["topic", "add-partitions", "orders", "--to", "2"], 1);
+    assert!(rejected.contains("INVALID_PARTITIONS"), "{rejected}");
 }
 
 #[test]
@@ -232,12 +232,12 @@ fn health_is_printed_and_is_an_exit_code() {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stdout).contains("expected at least 2"), "{output:?}");
     let [unused_port] = ports();
-    let error =
-        cluster.refused(&["cluster", "health", "--bootstrap-server", &format!("127.0.0.1:{unused_port}")], 3);
+    let error = cluster
+        .rejected(&["cluster", "health", "--bootstrap-server", &format!("127.0.0.1:{unused_port}")], 3);
     assert!(error.contains("klamm dev"), "{error}");
     // The only broker has nowhere to put its replicas.
     cluster.done(&["topic", "create", "orders"]);
-    let error = cluster.refused(&["cluster", "drain", "1", "--yes"], 1);
+    let error = cluster.rejected(&["cluster", "drain", "1", "--yes"], 1);
     assert!(error.contains("orders-0 cannot be moved"), "{error}");
 }
 
@@ -262,7 +262,7 @@ fn a_context_stands_for_its_brokers() {
     assert_eq!(cluster.rows(&["context", "remove", "here", "--dry-run"]).len(), 1);
     assert_eq!(cluster.rows(&["context", "list"]).len(), 2);
     cluster.done(&["context", "remove", "here"]);
-    let error = cluster.refused(&["topic", "list", "--context", "here"], 2);
+    let error = cluster.rejected(&["topic", "list", "--context", "here"], 2);
     assert!(error.contains("there is no context here"), "{error}");
 }
 
@@ -301,7 +301,7 @@ fn a_consumer_that_follows_reads_partitions_that_are_added() {
     let follow = cluster.command("topic consume orders --from beginning --follow");
     let (_consumer, printed) = cluster.background(follow, "records");
     wait_for("the first record", || printed() == "a\n");
-    let error = cluster.refused(&words("topic produce orders --partition 1 --value b"), 1);
+    let error = cluster.rejected(&words("topic produce orders --partition 1 --value b"), 1);
     assert!(error.contains("orders-1 does not exist") && !error.contains("may have been written"), "{error}");
     cluster.done(&words("topic add-partitions orders 1"));
     cluster.done(&words("topic produce orders --partition 1 --value b"));
@@ -332,7 +332,7 @@ fn a_topic_is_altered_and_described_with_its_settings() {
         let rows = cluster.rows(&words("topic describe orders --settings"));
         assert_eq!(rows.iter().find(|row| row["name"] == "retention.ms").unwrap()["value"], expected);
     }
-    let error = cluster.refused(&words("topic alter nowhere -c retention.ms=7"), 1);
+    let error = cluster.rejected(&words("topic alter nowhere -c retention.ms=7"), 1);
     assert!(error.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{error}");
 }
 
@@ -363,7 +363,7 @@ fn a_group_is_reset_described_and_deleted() {
     assert_eq!(lags(), [2]);
     assert_eq!(rows("group delete billing")[0]["deleted"], true);
     for line in ["group describe billing", "group delete billing", "group delete billing --dry-run"] {
-        assert!(cluster.refused(&words(line), 1).contains("GROUP_ID_NOT_FOUND"), "{line}");
+        assert!(cluster.rejected(&words(line), 1).contains("GROUP_ID_NOT_FOUND"), "{line}");
     }
 }
 
@@ -372,14 +372,14 @@ fn a_dry_run_changes_no_user_and_no_quota() {
     let cluster = Cluster::start();
     assert_eq!(cluster.rows(&words("quota set producer_byte_rate=7 --user bob --dry-run"))[0]["done"], false);
     assert!(
-        cluster.refused(&words("quota set no_such=7 --user bob --dry-run"), 1).contains("INVALID_REQUEST")
+        cluster.rejected(&words("quota set no_such=7 --user bob --dry-run"), 1).contains("INVALID_REQUEST")
     );
     assert_eq!(cluster.rows(&words("quota set consumer_byte_rate=8 --user bob"))[0]["done"], true);
     wait_for("only the second quota", || {
         cluster.rows(&words("quota list")).iter().map(|row| &row["value"]).eq([&Value::from(8.0)])
     });
     assert_eq!(cluster.done(&words("user set bob --dry-run")), "bob would be created\n");
-    assert!(cluster.refused(&words("user delete bob --dry-run"), 1).contains("RESOURCE_NOT_FOUND"));
+    assert!(cluster.rejected(&words("user delete bob --dry-run"), 1).contains("RESOURCE_NOT_FOUND"));
     assert!(cluster.with_input(&words("user set bob"), "secret\n").status.success());
     wait_for("the user", || cluster.rows(&words("user list")).len() == 1);
     assert_eq!(cluster.done(&words("user delete bob --dry-run")), "bob would be deleted\n");

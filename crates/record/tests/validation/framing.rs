@@ -47,7 +47,7 @@ fn an_impossible_length_is_corrupt() {
 
 #[test]
 fn an_unsupported_magic_is_refused() {
-    for (magic, refusal) in [
+    for (magic, rejection) in [
         (0, ErrorCode::UnsupportedForMessageFormat),
         (1, ErrorCode::UnsupportedForMessageFormat),
         (3, ErrorCode::InvalidRecord),
@@ -57,7 +57,7 @@ fn an_unsupported_magic_is_refused() {
         let error = Raw { magic, ..Raw::small(1) }.error();
         assert_eq!(
             (error.clone(), error.error_code()),
-            (ValidationError::Batch(BatchError::Magic { magic }), refusal)
+            (ValidationError::Batch(BatchError::Magic { magic }), rejection)
         );
     }
 }

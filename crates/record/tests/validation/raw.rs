@@ -113,7 +113,7 @@ impl Raw {
     }
 
     /// Checks that it is rejected with the same error uncompressed and under every codec.
-    pub(crate) fn refused_under_every_codec(&self, expected: ErrorCode) {
+    pub(crate) fn rejected_under_every_codec(&self, expected: ErrorCode) {
         for codec in Codec::ALL {
             let error = self.clone().compressed(codec).error();
             assert_eq!(error.error_code(), expected, "{codec}: {error}");

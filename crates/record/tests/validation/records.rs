@@ -25,11 +25,11 @@ fn a_record_length_too_small_or_too_large_is_invalid() {
     ] {
         let raw = Raw::new(&[[varint(length), body.clone()].concat()]);
         assert_eq!(record_error(raw.error()), expected, "length {length}");
-        raw.refused_under_every_codec(ErrorCode::InvalidRecord);
+        raw.rejected_under_every_codec(ErrorCode::InvalidRecord);
     }
     let surplus = Raw::new(&[with_length(&[body, vec![0]].concat())]);
     assert_eq!(record_error(surplus.error()), RecordError::Surplus);
-    surplus.refused_under_every_codec(ErrorCode::InvalidRecord);
+    surplus.rejected_under_every_codec(ErrorCode::InvalidRecord);
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn an_overlong_varint_is_invalid() {
     for bytes in [&[0xff; 5][..], &[0x80, 0x80, 0x80, 0x80, 0x80, 0], &[0x80; 11]] {
         let raw = Raw::new(&[bytes.to_vec()]);
         assert_eq!(record_error(raw.error()), RecordError::Varint);
-        raw.refused_under_every_codec(ErrorCode::InvalidRecord);
+        raw.rejected_under_every_codec(ErrorCode::InvalidRecord);
     }
     let timestamp = Raw::new(&[with_length(&[&[0][..], &[0xff; 11]].concat())]);
     assert_eq!(record_error(timestamp.error()), RecordError::Varint);
@@ -57,7 +57,7 @@ fn a_length_below_minus_one_is_invalid() {
         ] {
             let raw = one_record(&fields);
             assert_eq!(record_error(raw.error()), expected);
-            raw.refused_under_every_codec(ErrorCode::InvalidRecord);
+            raw.rejected_under_every_codec(ErrorCode::InvalidRecord);
         }
     }
 }
@@ -72,7 +72,7 @@ fn a_field_longer_than_its_record_is_invalid() {
         ] {
             let raw = one_record(&fields);
             assert_eq!(record_error(raw.error()), RecordError::Overrun);
-            raw.refused_under_every_codec(ErrorCode::InvalidRecord);
+            raw.rejected_under_every_codec(ErrorCode::InvalidRecord);
         }
     }
 }
@@ -82,7 +82,7 @@ fn a_header_count_too_large_for_the_record_is_invalid() {
     for (count, expected) in [(i64::from(i32::MAX), RecordError::Overrun), (1 << 31, RecordError::Varint)] {
         let raw = one_record(&[varint(-1), varint(-1), varint(count)]);
         assert_eq!(record_error(raw.error()), expected);
-        raw.refused_under_every_codec(ErrorCode::InvalidRecord);
+        raw.rejected_under_every_codec(ErrorCode::InvalidRecord);
     }
 }
 
@@ -90,7 +90,7 @@ fn a_header_count_too_large_for_the_record_is_invalid() {
 fn a_null_header_key_is_invalid() {
     let raw = one_record(&[varint(-1), varint(-1), varint(1), varint(-1), varint(-1)]);
     assert_eq!(record_error(raw.error()), RecordError::HeaderKeyLength { length: -1 });
-    raw.refused_under_every_codec(ErrorCode::InvalidRecord);
+    raw.rejected_under_every_codec(ErrorCode::InvalidRecord);
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn offset_deltas_out_of_order_are_invalid() {
         let raw = Raw::new(&records);
         assert!(matches!(raw.error(), ValidationError::OffsetDelta { .. }));
         assert_eq!(raw.error().record_index(), (0..3).find(|i| deltas[*i as usize] != *i as i32));
-        raw.refused_under_every_codec(ErrorCode::InvalidRecord);
+        raw.rejected_under_every_codec(ErrorCode::InvalidRecord);
     }
 }
 
@@ -145,7 +145,7 @@ fn a_timestamp_that_overflows_is_invalid() {
     for (base_timestamp, delta) in [(i64::MAX, 1), (i64::MIN, -1), (1, i64::MAX)] {
         let raw = Raw { base_timestamp, ..Raw::new(&[record(delta, 0, None, None)]) };
         assert_eq!(record_error(raw.error()), RecordError::TimestampDelta { timestamp_delta: delta });
-        raw.refused_under_every_codec(ErrorCode::InvalidTimestamp);
+        raw.rejected_under_every_codec(ErrorCode::InvalidTimestamp);
     }
 }
 

@@ -157,7 +157,7 @@ impl Leader {
                     ProposalOutcome::AwaitMetadata
                 }
             }
-            IsrResponse::Refused(refusal) => pending.classify(refusal),
+            IsrResponse::Rejected(rejection) => pending.classify(rejection),
             // Never roll back when the result is unknown: the controller may have applied the larger set.
             IsrResponse::Lost if mutant!("B08") => ProposalOutcome::RollBack,
             IsrResponse::Lost => ProposalOutcome::Resend,

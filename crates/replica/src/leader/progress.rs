@@ -26,7 +26,8 @@ pub struct Fetched {
     pub broker_epoch: BrokerEpoch,
     /// When the leader received the fetch.
     pub at: Timestamp,
-    /// A moment and the leader's log end then. A follower that reaches this end was caught up at that moment.
+    /// A time, and the leader's log end offset at that time. Once the follower reaches the offset, it counts as caught
+    /// up at that time.
     target: (Timestamp, Offset),
 }
 
@@ -60,8 +61,9 @@ impl FollowerProgress {
             if end_offset >= offset {
                 self.caught_up_at = self.caught_up_at.max(Some(at));
             } else if fetch.offset >= offset || self.out_since.is_none() {
-                // Under steady load a follower is always several fetches behind, so it needs a target that stays.
-                // One that still copies a backlog gets a new one: the high watermark must not wait for it yet.
+                // Under steady load a follower is always several fetches behind, so its target must not move.
+                // An out-of-sync follower with a backlog gets a new target: the high watermark must not wait for it
+                // yet.
                 target = (at, offset);
             }
         }
@@ -101,8 +103,8 @@ impl FollowerProgress {
         }
     }
 
-    /// Whether the follower is not in the set but close enough to join soon. That it had everything before it left
-    /// does not count: its node may have been down since, or its disk may be empty.
+    /// Whether the follower is not in the set but close enough to join soon. Progress from before it left the set does
+    /// not count: its node may have been down since, or its disk may be empty.
     pub(crate) fn is_about_to_join(
         &self,
         now: Timestamp,

@@ -90,12 +90,12 @@ impl Cluster {
             Action::LoseProposal(id) => {
                 self.used.lost_proposals += 1;
                 if let Some(proposal) = self.node_mut(id).outstanding_proposal.take() {
-                    self.feed(id, Event::IsrProposalAnswered { proposal, answer: IsrResponse::Lost });
+                    self.feed(id, Event::IsrProposalCompleted { proposal, answer: IsrResponse::Lost });
                 }
             }
             Action::LoseFetch(id) => {
                 if let Some(fetch) = self.node_mut(id).outstanding_fetch.take() {
-                    self.feed(id, Event::FetchAnswered { fetch, answer: FetchResponse::Unreachable });
+                    self.feed(id, Event::FetchCompleted { fetch, answer: FetchResponse::Unreachable });
                 }
             }
             Action::Fence(id) => {

@@ -161,8 +161,8 @@ impl Controller {
     }
 
     pub(crate) fn alter(&mut self, from: BrokerId, proposal: &IsrProposal) -> IsrResponse {
-        if let Err(refusal) = self.validate(from, proposal) {
-            return IsrResponse::Refused(refusal);
+        if let Err(rejection) = self.validate(from, proposal) {
+            return IsrResponse::Rejected(rejection);
         }
         let isr = proposal.members.iter().map(|member| member.broker).collect();
         self.change(isr, None, true);

@@ -153,7 +153,7 @@ impl Cluster {
                     node.outstanding_fetch = None;
                 }
                 node.arriving = records;
-                self.feed(to, Event::FetchAnswered { fetch: id, answer });
+                self.feed(to, Event::FetchCompleted { fetch: id, answer });
                 self.node_mut(to).arriving.clear();
             }
             Message::Proposal { from, incarnation, proposal_id, proposal } => {
@@ -166,7 +166,7 @@ impl Cluster {
                     if node.outstanding_proposal == Some(id) {
                         node.outstanding_proposal = None;
                     }
-                    self.feed(to, Event::IsrProposalAnswered { proposal: id, answer });
+                    self.feed(to, Event::IsrProposalCompleted { proposal: id, answer });
                 }
             }
         }
@@ -199,8 +199,8 @@ impl Cluster {
                     };
                     answer = Some((FetchResponse::Records(fetched), records));
                 }
-                Effect::RejectFetch { refusal, .. } => {
-                    answer = Some((FetchResponse::Refused(refusal), Vec::new()));
+                Effect::RejectFetch { rejection, .. } => {
+                    answer = Some((FetchResponse::Rejected(rejection), Vec::new()));
                 }
                 other => self.execute(to, other),
             }

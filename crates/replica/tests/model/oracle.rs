@@ -18,7 +18,7 @@ pub(crate) struct Oracle {
     /// By value: the acknowledged offset.
     acknowledged: BTreeMap<u32, usize>,
     /// Values whose append was definitely rejected.
-    refused: Vec<u32>,
+    rejected: Vec<u32>,
     /// By leader epoch: the leader.
     leaders: BTreeMap<LeaderEpoch, klamm_types::BrokerId>,
 }
@@ -42,7 +42,7 @@ impl Oracle {
                 let offset = usize::try_from(acknowledged.base_offset.0).expect("offsets are not negative");
                 self.acknowledged.insert(value, offset);
             }
-            Err(error) if error.is_definite() => self.refused.push(value),
+            Err(error) if error.is_definite() => self.rejected.push(value),
             Err(_) => {}
         }
     }
@@ -125,7 +125,7 @@ impl Cluster {
                 return Err(format!("INV10: {id} takes {offset} for epoch {cached:?}: {:?}", node.log));
             }
         }
-        if let Some(&value) = self.oracle.refused.iter().find(|&&v| holds(&node.log, v)) {
+        if let Some(&value) = self.oracle.rejected.iter().find(|&&v| holds(&node.log, v)) {
             return Err(format!("{id} holds {value}, whose append was rejected"));
         }
         if self.active_leader() == Some(id) {

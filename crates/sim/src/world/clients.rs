@@ -71,7 +71,9 @@ impl World {
                 self.chance.range(10_000, 150_000)
             }
             ProduceOutcome::OutOfOrder(_) => {
-                panic!("producer {number} was told that its batches do not continue the acknowledged ones")
+                panic!(
+                    "producer {number} got the error that its batches do not continue the acknowledged ones"
+                )
             }
         };
         // A timer of the attempt is pending too: whichever comes first moves the attempt on.

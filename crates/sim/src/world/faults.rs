@@ -142,8 +142,8 @@ impl World {
     fn isolate(&mut self, id: BrokerId) {
         let until = self.scheduler.now_us() + self.chance.range(50_000, 6_000_000);
         let brokers = (1..=self.scenario.brokers).map(|other| Address::Broker(BrokerId(other)));
-        let everybody: Vec<_> = brokers.chain([Address::Quorum]).collect();
-        for other in everybody {
+        let nodes: Vec<_> = brokers.chain([Address::Quorum]).collect();
+        for other in nodes {
             self.network.cut(Address::Broker(id), other, until);
             self.network.cut(other, Address::Broker(id), until);
         }

@@ -115,7 +115,7 @@ impl World {
     }
 
     fn bytes_of(&self, id: BrokerId, partition: PartitionId) -> Vec<u8> {
-        let process = self.broker(id).process.as_ref().expect("everybody is back");
+        let process = self.broker(id).process.as_ref().expect("every broker has restarted");
         let log = &process.replicas[&partition].log;
         let mut all = Vec::new();
         let mut next = log.log_start_offset();

@@ -113,7 +113,7 @@ fn runs(corpora: Vec<String>, time: Duration) -> anyhow::Result<Vec<Run>> {
     Ok(runs)
 }
 
-/// Fuzzes from the seeds and from what earlier runs have learned. What it finds stays below the target directory.
+/// Fuzzes from the seeds and from the saved corpus. New inputs are stored below the target directory.
 /// Returns how many inputs it tried.
 fn fuzz(workspace: &Workspace, programs: &Path, run: &Run) -> anyhow::Result<u64> {
     let corpus = workspace.target.join("fuzz").join("corpus").join(&run.corpus);

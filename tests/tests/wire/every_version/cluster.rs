@@ -174,8 +174,8 @@ pub(crate) async fn knows_features_and_brokers(bed: &mut Bed) {
             ..UpdateFeaturesRequest::default()
         };
         let answer = bed.ask(version, &request).await;
-        let refused = ErrorCode::InvalidUpdateVersion.code();
-        assert_eq!((answer.error_code, answer.results.len()), (refused, 0), "version {version}");
+        let rejected = ErrorCode::InvalidUpdateVersion.code();
+        assert_eq!((answer.error_code, answer.results.len()), (rejected, 0), "version {version}");
     }
     for version in versions::<UnregisterBrokerRequest>() {
         let answer = bed.ask(version, &UnregisterBrokerRequest { broker_id: UNKNOWN_NODE }).await;

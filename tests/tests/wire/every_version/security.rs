@@ -29,14 +29,14 @@ const SCRAM_SHA_256: i8 = 1;
 
 /// The listener has no SASL, so a login is refused, but the connection stays.
 pub(crate) async fn has_no_login_here(bed: &mut Bed) {
-    let refused = ErrorCode::IllegalSaslState.code();
+    let rejected = ErrorCode::IllegalSaslState.code();
     for version in versions::<SaslHandshakeRequest>() {
         let request = SaslHandshakeRequest { mechanism: "PLAIN".to_owned() };
-        assert_eq!(bed.ask(version, &request).await.error_code, refused, "version {version}");
+        assert_eq!(bed.ask(version, &request).await.error_code, rejected, "version {version}");
     }
     for version in versions::<SaslAuthenticateRequest>() {
         let request = SaslAuthenticateRequest { auth_bytes: Bytes::from_static(b"\0a\0b") };
-        assert_eq!(bed.ask(version, &request).await.error_code, refused, "version {version}");
+        assert_eq!(bed.ask(version, &request).await.error_code, rejected, "version {version}");
     }
 }
 
@@ -156,17 +156,17 @@ pub(crate) async fn has_quotas(bed: &mut Bed) {
 }
 
 pub(crate) async fn has_no_tokens_for_anonymous_clients(bed: &mut Bed) {
-    let refused = ErrorCode::DelegationTokenRequestNotAllowed.code();
+    let rejected = ErrorCode::DelegationTokenRequestNotAllowed.code();
     for version in versions::<CreateDelegationTokenRequest>() {
-        assert_eq!(bed.ask(version, &CreateDelegationTokenRequest::default()).await.error_code, refused);
+        assert_eq!(bed.ask(version, &CreateDelegationTokenRequest::default()).await.error_code, rejected);
     }
     for version in versions::<RenewDelegationTokenRequest>() {
-        assert_eq!(bed.ask(version, &RenewDelegationTokenRequest::default()).await.error_code, refused);
+        assert_eq!(bed.ask(version, &RenewDelegationTokenRequest::default()).await.error_code, rejected);
     }
     for version in versions::<ExpireDelegationTokenRequest>() {
-        assert_eq!(bed.ask(version, &ExpireDelegationTokenRequest::default()).await.error_code, refused);
+        assert_eq!(bed.ask(version, &ExpireDelegationTokenRequest::default()).await.error_code, rejected);
     }
     for version in versions::<DescribeDelegationTokenRequest>() {
-        assert_eq!(bed.ask(version, &DescribeDelegationTokenRequest::default()).await.error_code, refused);
+        assert_eq!(bed.ask(version, &DescribeDelegationTokenRequest::default()).await.error_code, rejected);
     }
 }

@@ -10,7 +10,7 @@ use super::ClassicTimer;
 use super::members::Protocols;
 
 impl GroupShard {
-    /// Ends any rebalance of the classic group `id` before it becomes a consumer group. Parked requests fail with an
+    /// Ends any rebalance of the classic group `id` before it becomes a consumer group. Deferred requests fail with an
     /// error that makes the clients rejoin, and all deadlines are cancelled. The caller writes the group's tombstone.
     pub(in crate::group) fn end_classic_group(&mut self, step: &mut Step<'_>, id: &GroupId) {
         let Some(mut group) = self.classic_step(step, id) else { return };

@@ -20,7 +20,7 @@ impl ClassicGroup {
         let has_generation = matches!(self.state, State::CompletingRebalance | State::Stable);
         if !is_preparing {
             assert_eq!(self.members.is_empty(), !has_generation, "{:?}", self.state);
-            assert_eq!(self.members.joining(), 0, "a Join is parked in {:?}", self.state);
+            assert_eq!(self.members.joining(), 0, "a Join is deferred in {:?}", self.state);
         }
         if has_generation {
             let leader = self.leader.as_deref().expect("a generation has a leader");
@@ -30,7 +30,7 @@ impl ClassicGroup {
         let has_sync = self.members.iter().any(|(_, member)| member.sync.is_some());
         assert!(
             !has_sync || self.state == State::CompletingRebalance,
-            "a Sync is parked in {:?}",
+            "a Sync is deferred in {:?}",
             self.state
         );
         // The next coordinator must get the same state as this one has.
@@ -52,7 +52,10 @@ impl ClassicGroup {
         }
         let has_session = |id: &MemberId| has(ClassicTimer::Session(Arc::clone(id)));
         for (id, member) in self.members.iter() {
-            assert!(has_session(id) || member.is_parked() && !member.is_new, "{id} may stay for ever");
+            assert!(
+                has_session(id) || member.has_deferred_request() && !member.is_new,
+                "{id} may stay for ever"
+            );
         }
         assert!(self.pending.keys().all(has_session));
         assert!(self.awaited.keys().all(|id| has(ClassicTimer::Handshake(Arc::clone(id)))));

@@ -11,11 +11,11 @@ use klamm_types::mutant;
 use super::super::shard::{GroupShard, Step};
 use super::super::{Caller, ClassicGroupValue, GroupId, GroupRecord, GroupResponse, MemberId};
 use super::group::{ClassicGroup, State};
-use super::members::{Member, ParkedRequest, Protocols};
+use super::members::{DeferredRequest, Member, Protocols};
 use super::{ClassicStep, ClassicTimer, subscription};
 use crate::RequestId;
 
-/// How long the first JoinGroup of a member may be parked. The client does not know its member id yet. If it gives up
+/// How long the first JoinGroup of a member may be deferred. The client does not know its member id yet. If it gives up
 /// and retries, its first member would otherwise stay in the group forever.
 const NEW_MEMBER_TIMEOUT_MS: i32 = 300_000;
 
@@ -38,7 +38,7 @@ const MEMBER_ID_PREFIX_LEN_MAX: usize = 255;
 
 /// The client's data in a JoinGroup request.
 struct Joiner {
-    request: ParkedRequest,
+    request: DeferredRequest,
     /// The member id, or empty if the client has none yet.
     member: MemberId,
     instance: Option<Arc<str>>,
@@ -61,7 +61,7 @@ impl Joiner {
         // Version 0 has no rebalance timeout.
         let has_rebalance_timeout = request.rebalance_timeout_ms >= 0;
         Self {
-            request: ParkedRequest { id, version: caller.version },
+            request: DeferredRequest { id, version: caller.version },
             member: request.member_id.into(),
             instance: request.group_instance_id.map(Arc::from),
             client_id: caller.client_id.as_str().into(),
@@ -218,7 +218,7 @@ impl ClassicStep<'_, '_> {
                 let handshake_ms =
                     if mutant!("G07") { joiner.session_timeout_ms } else { HANDSHAKE_TIMEOUT_MS };
                 self.set_timer(ClassicTimer::Handshake(Arc::clone(&new_id)), handshake_ms);
-                self.refuse_join(joiner.request, &new_id, ErrorCode::MemberIdRequired);
+                self.reject_join(joiner.request, &new_id, ErrorCode::MemberIdRequired);
             }
             None => self.add_member(new_id, joiner),
         }
@@ -243,7 +243,7 @@ impl ClassicStep<'_, '_> {
             State::CompletingRebalance => is_unchanged,
             State::Stable => is_unchanged && !is_leader,
         };
-        self.park_join(&id, joiner.request);
+        self.defer_join(&id, joiner.request);
         if keeps_generation {
             self.answer_join(&id, |group| group.current_generation(&id));
         } else {
@@ -275,10 +275,10 @@ impl ClassicStep<'_, '_> {
         self.rebalance();
     }
 
-    fn park_join(&mut self, id: &MemberId, request: ParkedRequest) {
+    fn defer_join(&mut self, id: &MemberId, request: DeferredRequest) {
         let earlier = self.group_mut().members.change(id, |member| member.join.replace(request)).flatten();
         if let Some(earlier) = earlier {
-            self.refuse_join(earlier, id, ErrorCode::RebalanceInProgress);
+            self.reject_join(earlier, id, ErrorCode::RebalanceInProgress);
         }
     }
 

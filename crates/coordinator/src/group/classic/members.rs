@@ -14,7 +14,7 @@ pub(in crate::group) type Protocols = Arc<[(Arc<str>, Bytes)]>;
 
 /// A request whose response is delayed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct ParkedRequest {
+pub(super) struct DeferredRequest {
     pub(super) id: RequestId,
     /// The version of the request.
     pub(super) version: i16,
@@ -33,8 +33,8 @@ pub(in crate::group) struct Member {
     pub(super) is_new: bool,
     /// Whether the member has sent SyncGroup in this generation.
     pub(super) is_synced: bool,
-    pub(super) join: Option<ParkedRequest>,
-    pub(super) sync: Option<ParkedRequest>,
+    pub(super) join: Option<DeferredRequest>,
+    pub(super) sync: Option<DeferredRequest>,
 }
 
 impl Member {
@@ -44,8 +44,8 @@ impl Member {
         found.map(|(_, subscription)| subscription.clone()).unwrap_or_default()
     }
 
-    /// Whether a request of this member is parked. Meanwhile the client cannot send heartbeats.
-    pub(super) fn is_parked(&self) -> bool {
+    /// Whether a request of this member is deferred. Meanwhile the client cannot send heartbeats.
+    pub(super) fn has_deferred_request(&self) -> bool {
         self.join.is_some() || self.sync.is_some()
     }
 
@@ -116,12 +116,12 @@ impl Members {
         self.by_instance.get(instance)
     }
 
-    /// The number of members with a parked JoinGroup.
+    /// The number of members with a deferred JoinGroup.
     pub(super) fn joining(&self) -> usize {
         self.counts.joining
     }
 
-    /// The number of static members without a parked JoinGroup. They remain members in the next generation.
+    /// The number of static members without a deferred JoinGroup. They remain members in the next generation.
     pub(super) fn absent_static(&self) -> usize {
         self.counts.absent_static
     }

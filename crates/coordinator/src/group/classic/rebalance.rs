@@ -9,7 +9,7 @@ use klamm_types::mutant;
 
 use super::super::{GroupResponse, MemberId};
 use super::group::{InitialDelay, State};
-use super::members::{Member, ParkedRequest};
+use super::members::{DeferredRequest, Member};
 use super::{ClassicGroup, ClassicStep, ClassicTimer};
 
 impl ClassicStep<'_, '_> {
@@ -133,7 +133,7 @@ impl ClassicStep<'_, '_> {
         self.maybe_complete_join();
     }
 
-    /// Removes a member or a pending member id. Returns whether it was a member. Its parked requests get `error`.
+    /// Removes a member or a pending member id. Returns whether it was a member. Its deferred requests get `error`.
     pub(super) fn remove_member(&mut self, id: &MemberId, error: ErrorCode) -> bool {
         self.cancel_timer(ClassicTimer::Session(Arc::clone(id)));
         self.cancel_timer(ClassicTimer::Handshake(Arc::clone(id)));
@@ -145,15 +145,15 @@ impl ClassicStep<'_, '_> {
             group.leader = None;
         }
         if let Some(join) = removed.join {
-            self.refuse_join(join, id, error);
+            self.reject_join(join, id, error);
         }
         if let Some(sync) = removed.sync {
-            self.refuse_sync(sync, error);
+            self.reject_sync(sync, error);
         }
         true
     }
 
-    /// Responds to the parked JoinGroup of `member`, if there is one, and starts the member's session.
+    /// Responds to the deferred JoinGroup of `member`, if there is one, and starts the member's session.
     pub(super) fn answer_join(
         &mut self,
         member: &MemberId,
@@ -171,7 +171,7 @@ impl ClassicStep<'_, '_> {
         }
     }
 
-    pub(super) fn refuse_join(&mut self, join: ParkedRequest, member: &str, error: ErrorCode) {
+    pub(super) fn reject_join(&mut self, join: DeferredRequest, member: &str, error: ErrorCode) {
         let response = JoinGroupResponse {
             error_code: error.code(),
             member_id: member.to_owned(),
@@ -180,21 +180,21 @@ impl ClassicStep<'_, '_> {
         self.step.respond(join.id, GroupResponse::Join(response));
     }
 
-    /// Responds to the parked SyncGroup of `member`, if there is one, and starts the member's session.
+    /// Responds to the deferred SyncGroup of `member`, if there is one, and starts the member's session.
     pub(super) fn answer_sync(&mut self, member: &MemberId, outcome: Result<(), ErrorCode>) {
-        let parked = self.group_mut().members.change(member, |member| member.sync.take()).flatten();
-        let Some(sync) = parked else { return };
+        let deferred = self.group_mut().members.change(member, |member| member.sync.take()).flatten();
+        let Some(sync) = deferred else { return };
         match outcome {
             Ok(()) => {
                 let response = self.group().assignment_of(member);
                 self.step.respond(sync.id, GroupResponse::Sync(response));
             }
-            Err(error) => self.refuse_sync(sync, error),
+            Err(error) => self.reject_sync(sync, error),
         }
         self.renew_session(member);
     }
 
-    pub(super) fn refuse_sync(&mut self, sync: ParkedRequest, error: ErrorCode) {
+    pub(super) fn reject_sync(&mut self, sync: DeferredRequest, error: ErrorCode) {
         let response = SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() };
         self.step.respond(sync.id, GroupResponse::Sync(response));
     }

@@ -89,11 +89,11 @@ fn member_response((member, error): (MemberIdentity, ErrorCode)) -> MemberRespon
 }
 
 impl ClassicStep<'_, '_> {
-    /// Restarts a member's session timeout. Does nothing while a request of the member is parked, since its response
+    /// Restarts a member's session timeout. Does nothing while a request of the member is deferred, since its response
     /// starts the session.
     pub(super) fn renew_session(&mut self, id: &str) {
         let Some((id, member)) = self.group().members.get_key_value(id) else { return };
-        if !member.is_parked() {
+        if !member.has_deferred_request() {
             let (id, timeout_ms) = (Arc::clone(id), member.session_timeout_ms);
             self.set_timer(ClassicTimer::Session(id), timeout_ms);
         }
@@ -108,7 +108,8 @@ impl ClassicStep<'_, '_> {
 
     /// Removes a member whose session timed out, or a member id that no client has used.
     pub(super) fn on_session_timeout(&mut self, id: &MemberId) {
-        if self.group().members.get(id).is_some_and(|member| member.is_parked() && !member.is_new) {
+        if self.group().members.get(id).is_some_and(|member| member.has_deferred_request() && !member.is_new)
+        {
             return;
         }
         if mutant!("G09") && self.group().members.get(id).is_some_and(|member| member.is_new) {

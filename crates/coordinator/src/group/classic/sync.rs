@@ -10,7 +10,7 @@ use klamm_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use super::super::shard::{GroupShard, Step};
 use super::super::{Caller, GroupResponse, MemberId};
 use super::group::{ClassicGroup, State};
-use super::members::ParkedRequest;
+use super::members::DeferredRequest;
 use super::{ClassicStep, ClassicTimer};
 use crate::RequestId;
 
@@ -25,11 +25,11 @@ impl GroupShard {
         caller: &Caller,
         request: SyncGroupRequest,
     ) {
-        let parked = ParkedRequest { id, version: caller.version };
+        let deferred = DeferredRequest { id, version: caller.version };
         let outcome = match self.classic_step(step, &request.group_id) {
             _ if request.group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
             _ if lacks_protocol(caller, &request) => Err(ErrorCode::InconsistentGroupProtocol),
-            Some(mut group) => group.sync(parked, request),
+            Some(mut group) => group.sync(deferred, request),
             None => Err(ErrorCode::UnknownMemberId),
         };
         if let Err(error) = outcome {
@@ -59,7 +59,7 @@ impl ClassicGroup {
 }
 
 impl ClassicStep<'_, '_> {
-    fn sync(&mut self, parked: ParkedRequest, request: SyncGroupRequest) -> Result<(), ErrorCode> {
+    fn sync(&mut self, deferred: DeferredRequest, request: SyncGroupRequest) -> Result<(), ErrorCode> {
         self.group().check_sync(&request)?;
         let state = self.group().state;
         if matches!(state, State::Empty | State::PreparingRebalance { .. }) {
@@ -68,10 +68,10 @@ impl ClassicStep<'_, '_> {
         let member = MemberId::from(request.member_id.as_str());
         let earlier = self.group_mut().members.change(&member, |member| {
             member.is_synced = true;
-            member.sync.replace(parked)
+            member.sync.replace(deferred)
         });
         if let Some(earlier) = earlier.flatten() {
-            self.refuse_sync(earlier, ErrorCode::RebalanceInProgress);
+            self.reject_sync(earlier, ErrorCode::RebalanceInProgress);
         }
         if state == State::Stable {
             self.answer_sync(&member, Ok(()));

@@ -229,8 +229,8 @@ fn other_types_are_skipped_and_newer_values_refused() {
         ("0002 0001 67", "0005"),
         ("0003 0001 67", "0001 00000002 00"),
     ] {
-        let refused = decode(&hex(key), Some(&hex(value))).unwrap_err();
-        assert!(refused.reason.contains("version"), "{refused}");
+        let rejected = decode(&hex(key), Some(&hex(value))).unwrap_err();
+        assert!(rejected.reason.contains("version"), "{rejected}");
     }
     assert!(decode(&hex("00"), None).is_err());
     assert!(decode(&hex("0002 0005 67"), None).is_err());

@@ -14,9 +14,9 @@ use klamm_protocol::messages::{
 };
 use klamm_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId, TopicName, mutant};
 
+use super::super::request::Committer;
 use super::super::shard::{GroupShard, Membership, Step};
 use super::super::{Caller, CommittedOffset, GroupId, GroupRecord, GroupResponse};
-use super::Committer;
 use crate::RequestId;
 
 /// The first version of OffsetCommit with GROUP_ID_NOT_FOUND.

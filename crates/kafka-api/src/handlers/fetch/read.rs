@@ -60,7 +60,7 @@ pub(super) struct Reader {
 
 impl Reader {
     /// Whether it may not read the topic. A name is refused whether the topic exists or not.
-    fn is_refused(&self, key: &TopicKey, topic: Option<&TopicImage>) -> bool {
+    fn is_rejected(&self, key: &TopicKey, topic: Option<&TopicImage>) -> bool {
         let name = match (key, topic) {
             (TopicKey::Name(name), _) => name,
             (TopicKey::Id(_), Some(topic)) => topic.name.as_str(),
@@ -106,7 +106,7 @@ impl Search {
         let image = plane.image();
         let target = |(key, _): &(PartitionKey, PartitionFetch)| {
             let topic = DataPlane::topic(&image, &key.topic);
-            if reader.is_refused(&key.topic, topic.as_deref().ok()) {
+            if reader.is_rejected(&key.topic, topic.as_deref().ok()) {
                 return Target { topic: None, found: Err(ErrorCode::TopicAuthorizationFailed) };
             }
             match topic {
@@ -130,7 +130,7 @@ impl Search {
             let room = Room { bytes_left: self.limits.bytes_max.saturating_sub(bytes), is_first: bytes == 0 };
             let outcome = match &target.found {
                 Ok(partition) => self.look_at(partition, key.partition, wish, room),
-                Err(code) => (super::refusal(key.partition, *code), None),
+                Err(code) => (super::rejection(key.partition, *code), None),
             };
             let (data, slice) = &outcome;
             bytes = bytes.saturating_add(slice.as_ref().map_or(0, LogSlice::len));
@@ -179,7 +179,7 @@ impl Search {
                     let preferred_read_replica = closer.map_or(-1, |broker| broker.0);
                     (PartitionData { preferred_read_replica, ..self.describe(index, &read) }, None)
                 }
-                Err(error) => (super::refusal(index, not_serving_code(&error)), None),
+                Err(error) => (super::rejection(index, not_serving_code(&error)), None),
             };
         }
         let wanted = usize::try_from(wish.bytes_max).unwrap_or(0);
@@ -201,7 +201,7 @@ impl Search {
                 }
                 (self.describe(index, &read), slice)
             }
-            Err(error) => (super::refusal(index, read_code(&error)), None),
+            Err(error) => (super::rejection(index, read_code(&error)), None),
         }
     }
 

@@ -65,7 +65,7 @@ impl FetchResponder {
         let finished = self.plane.sessions.finish(&self.session, &search.wishes, fetched, Instant::now());
         let (session_id, fetched) = match finished {
             Ok(finished) => finished,
-            Err(code) => return refusal_of_all(code),
+            Err(code) => return top_level_error(code),
         };
         let node_endpoints = hints.into_endpoints().map(|endpoint| NodeEndpoint {
             node_id: endpoint.id,
@@ -84,7 +84,7 @@ impl FetchResponder {
 }
 
 /// The response if the whole request fails.
-pub(super) fn refusal_of_all(code: ErrorCode) -> FetchResponse {
+pub(super) fn top_level_error(code: ErrorCode) -> FetchResponse {
     FetchResponse { error_code: code as i16, ..FetchResponse::default() }
 }
 

@@ -293,14 +293,14 @@ fn anonymous(_: &[Client]) -> Client {
 
 #[test]
 fn commit_in_each_state() {
-    let refused = |error, state| (Some(error), state, 0);
+    let rejected = |error, state| (Some(error), state, 0);
     let accepted = |state| (Some(Done), state, 1);
     assert_row(
         |clients| commit_request(&clients[1]),
         [
-            refused(UnknownMemberId, EMPTY),
+            rejected(UnknownMemberId, EMPTY),
             accepted(PREPARING),
-            refused(RebalanceInProgress, COMPLETING),
+            rejected(RebalanceInProgress, COMPLETING),
             accepted(STABLE),
         ],
     );
@@ -308,14 +308,14 @@ fn commit_in_each_state() {
         |clients| commit_request(&anonymous(clients)),
         [
             accepted(EMPTY),
-            refused(UnknownMemberId, PREPARING),
-            refused(UnknownMemberId, COMPLETING),
-            refused(UnknownMemberId, STABLE),
+            rejected(UnknownMemberId, PREPARING),
+            rejected(UnknownMemberId, COMPLETING),
+            rejected(UnknownMemberId, STABLE),
         ],
     );
     assert_row(
         |clients| transactional_commit_request(&clients[1]),
-        [refused(UnknownMemberId, EMPTY), accepted(PREPARING), accepted(COMPLETING), accepted(STABLE)],
+        [rejected(UnknownMemberId, EMPTY), accepted(PREPARING), accepted(COMPLETING), accepted(STABLE)],
     );
     // Old producers send no member id.
     assert_row(|clients| transactional_commit_request(&anonymous(clients)), STATES.map(accepted));
@@ -529,8 +529,8 @@ fn a_full_group_takes_no_one_but_its_own() {
         client.id = join_response(Some(test.call(client.join()))).member_id;
     }
     let joined: Vec<RequestId> = clients.iter().map(|client| test.send(client.join())).collect();
-    let refused = joined.iter().filter_map(|id| test.response(*id)).map(|response| error_of(&response));
-    assert_eq!(refused.collect::<Vec<_>>(), [GroupMaxSizeReached; 2]);
+    let rejected = joined.iter().filter_map(|id| test.response(*id)).map(|response| error_of(&response));
+    assert_eq!(rejected.collect::<Vec<_>>(), [GroupMaxSizeReached; 2]);
 }
 
 #[test]

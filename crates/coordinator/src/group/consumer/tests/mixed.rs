@@ -309,25 +309,25 @@ fn classic_members_have_deadlines_too() {
 fn a_bad_classic_request_gets_its_code() {
     let (mut coordinator, old) = Coordinator::with_classic_group(GroupConfig::default(), None);
     coordinator.heartbeat(join("new", &["t"]));
-    let mut refused = |change: fn(&mut JoinGroupRequest)| {
+    let mut rejected = |change: fn(&mut JoinGroupRequest)| {
         let mut join = coordinator.joining("x", &[]);
         change(&mut join);
         ErrorCode::from_code(coordinator.join(join).error_code).unwrap()
     };
-    assert_eq!(refused(|join| join.session_timeout_ms = 1), ErrorCode::InvalidSessionTimeout);
+    assert_eq!(rejected(|join| join.session_timeout_ms = 1), ErrorCode::InvalidSessionTimeout);
     assert_eq!(
-        refused(|join| join.protocol_type = "connect".to_owned()),
+        rejected(|join| join.protocol_type = "connect".to_owned()),
         ErrorCode::InconsistentGroupProtocol
     );
     assert_eq!(
-        refused(|join| join.protocols[0].name = "mine".to_owned()),
+        rejected(|join| join.protocols[0].name = "mine".to_owned()),
         ErrorCode::InconsistentGroupProtocol
     );
     assert_eq!(
-        refused(|join| join.protocols[0].metadata = Bytes::new()),
+        rejected(|join| join.protocols[0].metadata = Bytes::new()),
         ErrorCode::InconsistentGroupProtocol
     );
-    assert_eq!(refused(|join| join.group_instance_id = Some("i".to_owned())), ErrorCode::UnknownMemberId);
+    assert_eq!(rejected(|join| join.group_instance_id = Some("i".to_owned())), ErrorCode::UnknownMemberId);
     assert_eq!(
         coordinator.classic_heartbeat("new", 2),
         ErrorCode::UnknownMemberId,

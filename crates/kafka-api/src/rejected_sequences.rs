@@ -74,7 +74,7 @@ struct Key {
 
 /// The lowest rejected sequence of each producer in each partition.
 #[derive(Debug, Default)]
-pub(crate) struct RefusedSequences {
+pub(crate) struct RejectedSequences {
     /// Whether any batch is recorded. Usually none is, and then the lock is not taken.
     has_some: AtomicBool,
     memory: Mutex<Memory>,
@@ -82,7 +82,7 @@ pub(crate) struct RefusedSequences {
 
 #[derive(Debug, Default)]
 struct Memory {
-    refused: HashMap<Key, RejectedBatch>,
+    rejected: HashMap<Key, RejectedBatch>,
     /// The time and key of each rejection, by number. Later rejections have higher numbers.
     by_age: BTreeMap<u64, (Instant, Key)>,
     /// The number of the next rejection.
@@ -97,7 +97,7 @@ struct RejectedBatch {
     waiting: Option<i32>,
 }
 
-impl RefusedSequences {
+impl RejectedSequences {
     /// Whether no batch is recorded. This may be outdated for a batch that arrives on another connection at the same
     /// time, but the order of such batches is undefined.
     pub(crate) fn is_empty(&self) -> bool {
@@ -156,7 +156,7 @@ impl RefusedSequences {
         let mut memory = self.enter(now);
         for name in names {
             let key = Key { partition: name.clone(), producer_id: batch.producer_id, epoch: batch.epoch };
-            if memory.refused.get(&key).is_some_and(|refused| refused.first_sequence == batch.first) {
+            if memory.rejected.get(&key).is_some_and(|rejected| rejected.first_sequence == batch.first) {
                 memory.forget(&key);
             }
         }
@@ -173,45 +173,45 @@ impl RefusedSequences {
     }
 
     fn leave(&self, memory: MutexGuard<'_, Memory>) {
-        self.has_some.store(!memory.refused.is_empty(), Ordering::Release);
+        self.has_some.store(!memory.rejected.is_empty(), Ordering::Release);
         drop(memory);
     }
 }
 
 impl Memory {
     fn before(&mut self, key: &Key, sequence: i32, now: Instant) -> Option<FirstSequence> {
-        let refused =
-            self.refused.get_mut(key).filter(|refused| is_after(sequence, refused.first_sequence))?;
-        if refused.waiting.is_some_and(|last| !is_after(sequence, last)) {
+        let rejected =
+            self.rejected.get_mut(key).filter(|rejected| is_after(sequence, rejected.first_sequence))?;
+        if rejected.waiting.is_some_and(|last| !is_after(sequence, last)) {
             self.forget(key);
             return None;
         }
-        refused.waiting = Some(sequence);
-        let refused = *refused;
-        let last = self.by_age.get(&refused.number).map(|(since, _)| *since);
+        rejected.waiting = Some(sequence);
+        let rejected = *rejected;
+        let last = self.by_age.get(&rejected.number).map(|(since, _)| *since);
         let is_expected = last.is_some_and(|last| now.saturating_duration_since(last) < EXPECTED_FOR);
-        Some(FirstSequence { sequence: refused.first_sequence, is_expected })
+        Some(FirstSequence { sequence: rejected.first_sequence, is_expected })
     }
 
     fn remember(&mut self, key: Key, first_sequence: i32, now: Instant) {
-        if let Some(known) = self.refused.get(&key).copied() {
+        if let Some(known) = self.rejected.get(&key).copied() {
             if is_after(first_sequence, known.first_sequence) {
                 // This batch has to wait for the recorded one anyway.
                 return;
             }
             self.by_age.remove(&known.number);
-        } else if self.refused.len() >= ENTRIES_MAX {
+        } else if self.rejected.len() >= ENTRIES_MAX {
             self.forget_oldest();
         }
         let number = self.next;
         self.next += 1;
-        self.refused.insert(key.clone(), RejectedBatch { first_sequence, number, waiting: None });
+        self.rejected.insert(key.clone(), RejectedBatch { first_sequence, number, waiting: None });
         self.by_age.insert(number, (now, key));
     }
 
     fn forget(&mut self, key: &Key) {
-        if let Some(refused) = self.refused.remove(key) {
-            self.by_age.remove(&refused.number);
+        if let Some(rejected) = self.rejected.remove(key) {
+            self.by_age.remove(&rejected.number);
         }
     }
 
@@ -222,7 +222,7 @@ impl Memory {
 
     fn forget_oldest(&mut self) {
         if let Some((_, (_, key))) = self.by_age.pop_first() {
-            self.refused.remove(&key);
+            self.rejected.remove(&key);
         }
     }
 }
@@ -251,7 +251,7 @@ mod tests {
     }
 
     fn before(
-        memory: &RefusedSequences,
+        memory: &RejectedSequences,
         names: &[PartitionKey],
         batch: Sequenced,
         now: Instant,
@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn what_was_refused_is_expected_for_a_moment() {
-        let (memory, start) = (RefusedSequences::default(), Instant::now());
+        let (memory, start) = (RejectedSequences::default(), Instant::now());
         // Each call uses another batch, since a resent one would no longer wait.
         let mut next = 2..;
         let mut is_expected = |now| {
@@ -279,7 +279,7 @@ mod tests {
 
     #[test]
     fn what_comes_later_waits_and_what_comes_again_does_not() {
-        let (memory, now) = (RefusedSequences::default(), Instant::now());
+        let (memory, now) = (RejectedSequences::default(), Instant::now());
         assert_eq!(before(&memory, &[named("t")], sequenced(12), now), None);
         memory.remember(named("t"), sequenced(5), now);
         memory.remember(named("t"), sequenced(12), now);
@@ -298,7 +298,7 @@ mod tests {
 
     #[test]
     fn what_comes_a_second_time_waits_no_more() {
-        let (memory, now) = (RefusedSequences::default(), Instant::now());
+        let (memory, now) = (RejectedSequences::default(), Instant::now());
         let before = |first| before(&memory, &[named("t")], sequenced(first), now);
         memory.remember(named("t"), sequenced(0), now);
         assert_eq!([before(2), before(4)], [Some(0), Some(0)]);
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn a_permanently_rejected_batch_is_no_longer_waited_for() {
-        let (memory, now) = (RefusedSequences::default(), Instant::now());
+        let (memory, now) = (RejectedSequences::default(), Instant::now());
         memory.remember(named("t"), sequenced(3), now);
         memory.give_up(&[named("t")], sequenced(5), now);
         assert!(!memory.is_empty(), "another batch");
@@ -329,7 +329,7 @@ mod tests {
 
     #[test]
     fn any_name_of_the_partition_will_do() {
-        let (memory, now) = (RefusedSequences::default(), Instant::now());
+        let (memory, now) = (RejectedSequences::default(), Instant::now());
         let by_id = PartitionKey { topic: TopicKey::Id(TopicId([3; 16])), partition: 0 };
         memory.remember(by_id.clone(), sequenced(0), now);
         let names = [named("t"), by_id];
@@ -340,7 +340,7 @@ mod tests {
 
     #[test]
     fn sequences_wrap() {
-        let (memory, now) = (RefusedSequences::default(), Instant::now());
+        let (memory, now) = (RejectedSequences::default(), Instant::now());
         memory.remember(named("t"), sequenced(i32::MAX - 1), now);
         assert_eq!(before(&memory, &[named("t")], sequenced(0), now), Some(i32::MAX - 1));
         assert_eq!(before(&memory, &[named("t")], sequenced(i32::MAX - 2), now), None);
@@ -351,11 +351,11 @@ mod tests {
 
     #[test]
     fn memory_ends_by_number_and_by_time() {
-        let (memory, start) = (RefusedSequences::default(), Instant::now());
+        let (memory, start) = (RejectedSequences::default(), Instant::now());
         for i in 0..=ENTRIES_MAX {
             memory.remember(named(&i.to_string()), sequenced(0), start);
         }
-        assert_eq!(memory.memory.lock().refused.len(), ENTRIES_MAX);
+        assert_eq!(memory.memory.lock().rejected.len(), ENTRIES_MAX);
         assert_eq!(memory.memory.lock().by_age.len(), ENTRIES_MAX);
         assert_eq!(before(&memory, &[named("0")], sequenced(1), start), None, "the oldest makes way");
         assert_eq!(before(&memory, &[named("1")], sequenced(1), start), Some(0));
