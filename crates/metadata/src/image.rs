@@ -1,5 +1,6 @@
 //! The metadata image: the state of the cluster after replaying the records up to some offset.
 
+mod acl_index;
 mod cluster;
 mod configs;
 mod features;
@@ -7,6 +8,7 @@ mod offline;
 mod producer_ids;
 mod topics;
 
+pub use acl_index::{AclIndex, IndexedPattern};
 pub use cluster::ClusterImage;
 pub use configs::ConfigurationsImage;
 pub use features::{

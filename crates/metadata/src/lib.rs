@@ -31,10 +31,10 @@ pub use convert::{
 };
 pub use delta::{MetadataDelta, PartitionStep, ReplayError};
 pub use image::{
-    BrokerLoad, ClusterImage, ConfigurationsImage, FeaturesImage, GROUP_VERSION, METADATA_VERSION,
-    METADATA_VERSION_LEVELS, MetadataImage, MetadataProvenance, OFFLINE_REPLICAS_LEVEL, OfflineReplicasImage,
-    ProducerIdsImage, QUORUM_ID_LEVEL, SECURITY_LEVEL, TRANSACTION_VERSION, TopicImage, TopicsImage,
-    UNCLEAN_EPOCH_LEVEL, supported_features,
+    AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, FeaturesImage, GROUP_VERSION, IndexedPattern,
+    METADATA_VERSION, METADATA_VERSION_LEVELS, MetadataImage, MetadataProvenance, OFFLINE_REPLICAS_LEVEL,
+    OfflineReplicasImage, ProducerIdsImage, QUORUM_ID_LEVEL, SECURITY_LEVEL, TRANSACTION_VERSION, TopicImage,
+    TopicsImage, UNCLEAN_EPOCH_LEVEL, supported_features,
 };
 pub use local_changes::{DeletedReplica, LocalReplicaChanges, ReplicaChange};
 pub use partition::{LeaderRecovery, PartitionError, PartitionRegistration};

@@ -1,16 +1,15 @@
 //! Decides whether a principal may do something, by Kafka's rules (`StandardAuthorizer`).
 //!
-//! The ACLs in the metadata image are their own index: a decision looks up the literal name, `*`, and the prefixes of the
-//! name that have ACLs, and of each of these only the entries of the principal. So it never walks the ACLs of others.
+//! A decision looks up the literal name, `*`, and the prefixes of the name in a hash index of the metadata image, and of
+//! each of these patterns only the entries of the principal. So its cost does not depend on the number of ACLs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::ops::Bound;
 
-use klamm_metadata::{ConfigResource, MetadataImage};
+use klamm_metadata::MetadataImage;
 
-use crate::acl::stored_name;
-use crate::{AclEntry, Operation, PatternType, Permission, Principal, ResourcePattern, ResourceType};
+use crate::acl::{AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType, stored_name};
+use crate::principal::Principal;
 
 /// What a client wants to do.
 #[derive(Clone, Copy, Debug)]
@@ -43,11 +42,15 @@ impl Authorizer {
             return true;
         }
         let (mut is_allowed, mut has_acl) = (false, false);
-        for entries in matching(image, request.resource, request.name) {
+        let index = image.configs.acl_index();
+        let literal = |name| index.pattern(&stored_name(request.resource, PatternType::Literal, name));
+        let prefixed = stored_name(request.resource, PatternType::Prefixed, request.name);
+        let literals = [request.name, ResourcePattern::EVERY].into_iter().filter_map(literal);
+        for pattern in literals.chain(index.prefixes_of(&prefixed)) {
             has_acl = true;
             for who in [principal.as_str(), EVERYONE] {
-                for entry in entries_of(entries, who).filter(|entry| matches_host(&entry.host, request.host))
-                {
+                let entries = pattern.keys_of(who).filter_map(AclEntry::from_stored_key);
+                for entry in entries.filter(|entry| matches_host(&entry.host, request.host)) {
                     match entry.permission {
                         Permission::Deny
                             if entry.operation == request.operation || entry.operation == Operation::All =>
@@ -93,62 +96,6 @@ impl Authorizer {
         };
         allows_below("") || has_usable_grant(&request.principal.to_string()) || has_usable_grant(EVERYONE)
     }
-}
-
-type Entries = BTreeMap<String, String>;
-
-/// The entries of all patterns that match the name.
-fn matching<'a>(
-    image: &'a MetadataImage,
-    resource: ResourceType,
-    name: &'a str,
-) -> impl Iterator<Item = &'a Entries> {
-    let literal = [name, ResourcePattern::EVERY];
-    let literal = literal.into_iter().take(if name == ResourcePattern::EVERY { 1 } else { 2 });
-    let literal = literal.filter_map(move |name| {
-        let stored = ConfigResource::Acls(stored_name(resource, PatternType::Literal, name));
-        image.configs.resource(&stored).map(AsRef::as_ref)
-    });
-    literal.chain(prefixes(image, resource, name))
-}
-
-/// The entries of the prefixed patterns that match the name.
-///
-/// Each step seeks the first pattern at or after a prefix of the name, and skips their common prefix. A
-/// look-up for every prefix would cost the square of a length that the client chooses.
-fn prefixes<'a>(
-    image: &'a MetadataImage,
-    resource: ResourceType,
-    name: &str,
-) -> impl Iterator<Item = &'a Entries> + use<'a> {
-    let wanted = stored_name(resource, PatternType::Prefixed, name);
-    let mut searched = wanted.len() - name.len();
-    std::iter::from_fn(move || {
-        loop {
-            let end = searched + wanted.get(searched..)?.chars().next()?.len_utf8();
-            let first = ConfigResource::Acls(wanted.get(..end)?.to_owned());
-            let (ConfigResource::Acls(found), entries) = image.configs.resources_from(&first).next()? else {
-                return None;
-            };
-            if *found > wanted {
-                return None;
-            }
-            let shared = found.chars().zip(wanted.chars()).take_while(|(one, other)| one == other);
-            searched = shared.map(|(character, _)| character.len_utf8()).sum();
-            if searched == found.len() {
-                return Some(entries.as_ref());
-            }
-        }
-    })
-}
-
-fn entries_of<'a>(entries: &'a Entries, principal: &str) -> impl Iterator<Item = AclEntry> + use<'a> {
-    let first = format!("{principal}{}", AclEntry::SEPARATOR);
-    let from = (Bound::Included(first.as_str()), Bound::Unbounded);
-    let entries = entries.range::<str, _>(from);
-    entries
-        .map_while(move |(key, _)| key.starts_with(&first).then(|| AclEntry::from_stored_key(key)))
-        .flatten()
 }
 
 /// Addresses are compared, not their texts: `::1` has several, and an IPv4 client may arrive as an IPv6 one.

@@ -1,8 +1,8 @@
-use klamm_metadata::{MetadataDelta, MetadataProvenance, MetadataRecord};
+use klamm_metadata::{ConfigResource, MetadataDelta, MetadataProvenance, MetadataRecord};
 use proptest::prelude::*;
 
 use super::*;
-use crate::AclBinding;
+use crate::acl::AclBinding;
 
 const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
 
@@ -157,32 +157,36 @@ fn a_removed_grant_no_longer_allows_writing_to_any_topic() {
 #[expect(clippy::disallowed_methods, reason = "a measurement reads the clock")]
 #[test]
 fn a_look_up_costs_about_the_same_with_100_000_acls() {
-    const LOOK_UPS: u32 = 100_000;
+    const LOOK_UPS: u32 = 250;
+    // Each user has a literal and a prefixed pattern of its own, and entries on two that all share.
+    let of_user = |user: u32| {
+        let who = format!("User:u{user:05}");
+        [
+            (PatternType::Literal, format!("team-{user:05}-orders"), Operation::Write),
+            (PatternType::Prefixed, format!("team-{user:05}-"), Operation::Read),
+            (PatternType::Prefixed, "team-".to_owned(), Operation::Describe),
+            (PatternType::Literal, "*".to_owned(), Operation::DescribeConfigs),
+        ]
+        .map(|(pattern, name, operation)| acl(pattern, &name, &who, operation, Permission::Allow))
+    };
     let costs = [100, 100_000].map(|count| {
-        // Each user has a literal and a prefixed pattern of its own, and entries on two that all share.
-        let of_user = |user: u32| {
-            let who = format!("User:u{user}");
-            [
-                (PatternType::Literal, format!("team-{user}-orders"), Operation::Write),
-                (PatternType::Prefixed, format!("team-{user}-"), Operation::Read),
-                (PatternType::Prefixed, "team-".to_owned(), Operation::Describe),
-                (PatternType::Literal, "*".to_owned(), Operation::DescribeConfigs),
-            ]
-            .map(|(pattern, name, operation)| acl(pattern, &name, &who, operation, Permission::Allow))
-        };
         let image = image(&(0..count / 4).flat_map(of_user).collect::<Vec<_>>(), &[]);
         let clients = (0..25).map(|at| at * (count / 100));
         let clients: Vec<_> = clients
-            .map(|user| (Principal::user(&format!("u{user}")), format!("team-{user}-orders")))
+            .map(|user| (Principal::user(&format!("u{user:05}")), format!("team-{user:05}-orders")))
             .collect();
         [Authorizer::allows, Authorizer::allows_any].map(|decide| {
-            let started = std::time::Instant::now();
-            for (who, topic) in clients.iter().cycle().take(LOOK_UPS as usize) {
-                assert!(decide(&Authorizer::default(), &image, &asks(who, Operation::Write, topic)));
-            }
-            started.elapsed() / LOOK_UPS
+            let round = |_| {
+                let started = std::time::Instant::now();
+                for (who, topic) in clients.iter().cycle().take(LOOK_UPS as usize) {
+                    assert!(decide(&Authorizer::default(), &image, &asks(who, Operation::Write, topic)));
+                }
+                started.elapsed() / LOOK_UPS
+            };
+            // Other processes disturb the fastest round least.
+            (0..100).map(round).min().unwrap()
         })
     });
     println!("one topic and any topic: {:?} with 100 ACLs, {:?} with 100,000", costs[0], costs[1]);
-    assert!(costs[1][0] < 5 * costs[0][0] && costs[1][1] < 5 * costs[0][1]);
+    assert!(costs[1][0] < 2 * costs[0][0] && costs[1][1] < 2 * costs[0][1]);
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use klamm_types::TopicName;
 
+use super::acl_index::AclIndex;
 use crate::{ConfigResource, PersistentMap};
 
 /// The settings of topics, brokers, groups and metrics subscriptions. Values are text, as Kafka carries them.
@@ -15,6 +16,7 @@ pub struct ConfigurationsImage {
     quota_entities: usize,
     /// The key and the resource name of every ACL, for look-ups by principal.
     acl_keys: PersistentMap<(String, String), ()>,
+    acl_index: AclIndex,
 }
 
 impl ConfigurationsImage {
@@ -49,6 +51,11 @@ impl ConfigurationsImage {
         acls.map(|((key, name), ())| (key.as_str(), name.as_str()))
     }
 
+    #[must_use]
+    pub const fn acl_index(&self) -> &AclIndex {
+        &self.acl_index
+    }
+
     /// Whether any client quota is set. Takes constant time, since every request asks.
     #[must_use]
     pub const fn has_quotas(&self) -> bool {
@@ -59,6 +66,7 @@ impl ConfigurationsImage {
         let Some(value) = value else { return self.remove(resource, key) };
         if let ConfigResource::Acls(name) = resource {
             self.acl_keys.insert((key.to_owned(), name.clone()), ());
+            self.acl_index.insert(name, key);
         }
         let set = |settings: &mut Arc<BTreeMap<String, String>>| {
             Arc::make_mut(settings).insert(key.to_owned(), value.to_owned());
@@ -77,12 +85,16 @@ impl ConfigurationsImage {
     fn remove(&mut self, resource: &ConfigResource, key: &str) {
         if let ConfigResource::Acls(name) = resource {
             self.acl_keys.remove(&(key.to_owned(), name.clone()));
+            self.acl_index.remove(name, key);
         }
         let Some(settings) = self.resources.get_mut(resource) else { return };
         let settings = Arc::make_mut(settings);
         settings.remove(key);
         if settings.is_empty() {
             self.resources.remove(resource);
+            if let ConfigResource::Acls(name) = resource {
+                self.acl_index.remove_pattern(name);
+            }
             self.quota_entities -= usize::from(matches!(resource, ConfigResource::Quota(_)));
         }
     }
