@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use rustls::ClientConfig;
 
+use crate::jaas;
 use crate::sasl::{SaslError, SaslMechanism};
 use crate::scram::{ScramClient, ScramMechanism};
+use crate::secret::Secret;
 use crate::tls::{Store, client_config};
-use crate::{Secret, jaas};
 
 /// TLS and login of a client. The default is plain text without a login.
 #[derive(Clone, Debug, Default)]

@@ -13,8 +13,8 @@ use klamm_types::Timestamp;
 use ring::{digest, hmac};
 use serde::{Deserialize, Serialize};
 
-use crate::Secret;
 use crate::scram::{ScramCredential, ScramMechanism};
+use crate::secret::Secret;
 
 const TERMS: &str = "terms";
 const EXPIRY: &str = "expiry.ms";
@@ -135,15 +135,20 @@ impl TokenIssuer {
         )
     }
 
+    /// Takes milliseconds, since it salts the password.
     pub(crate) fn credential(&self, mechanism: ScramMechanism, id: &str) -> ScramCredential {
-        let salt = digest::digest(&digest::SHA256, id.as_bytes());
-        ScramCredential::of_password(
-            mechanism,
-            &STANDARD.encode(self.hmac(id).expose()),
-            salt.as_ref(),
-            ITERATIONS,
-        )
+        let password = STANDARD.encode(self.hmac(id).expose());
+        ScramCredential::of_password(mechanism, &password, &salt(id), ITERATIONS)
     }
+}
+
+/// Yields the challenge for a token id, which is the same whether the token exists or not.
+pub(crate) fn challenge_credential(mechanism: ScramMechanism, id: &str) -> ScramCredential {
+    ScramCredential::without_password(mechanism, salt(id), ITERATIONS.get())
+}
+
+fn salt(id: &str) -> Vec<u8> {
+    digest::digest(&digest::SHA256, id.as_bytes()).as_ref().to_vec()
 }
 
 fn at_most(asked_ms: i64, max_ms: i64) -> i64 {

@@ -28,6 +28,8 @@ mod authorizer;
 mod client;
 pub mod delegation;
 pub mod jaas;
+mod login_step;
+mod mechanism;
 pub mod oauth;
 mod principal;
 pub mod quota;

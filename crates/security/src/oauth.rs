@@ -12,7 +12,9 @@ use parking_lot::RwLock;
 use serde_json::{Map, Value};
 
 use crate::scram::decode_name;
+use keys::text;
 
+pub use crate::login_step::TokenError;
 pub use keys::{KeySet, KeySetError};
 
 /// The claims that a token must have.
@@ -26,29 +28,6 @@ pub struct ClaimRules {
     pub subject_claim: String,
     /// How far the start of a token's validity may be in the future.
     pub clock_skew_ms: i64,
-}
-
-/// Why a token is rejected. No text contains a part of the token.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum TokenError {
-    #[error("the token is not a signed JWT")]
-    Malformed,
-    #[error("the token is signed with a key that the issuer has not published")]
-    UnknownKey,
-    #[error("the token has an invalid signature or an unsupported algorithm")]
-    Signature,
-    #[error("the token lacks its subject or its expiry time")]
-    MissingClaim,
-    #[error("the token has expired")]
-    Expired,
-    #[error("the token is not valid yet")]
-    NotYetValid,
-    #[error("the token is not from sasl.oauthbearer.expected.issuer")]
-    Issuer,
-    #[error("the token is not for sasl.oauthbearer.expected.audience")]
-    Audience,
-    #[error("the authorization id differs from the subject of the token")]
-    OtherUser,
 }
 
 /// The user of a valid token.
@@ -146,10 +125,6 @@ impl ClaimRules {
         }
         Ok(Bearer { user: user.to_owned(), expires })
     }
-}
-
-fn text<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a str> {
-    object.get(name)?.as_str()
 }
 
 /// The authorization id and the token in `n,[a=ID],^Aauth=Bearer TOKEN^A[KEY=VALUE^A]...^A`.

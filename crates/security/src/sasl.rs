@@ -5,65 +5,14 @@ use std::sync::Arc;
 
 use klamm_types::Timestamp;
 
-use crate::delegation::{DelegationToken, TokenIssuer};
+use crate::delegation::{DelegationToken, TokenIssuer, challenge_credential};
 use crate::oauth::{Bearer, TokenError, TokenValidator};
+use crate::principal::Principal;
 use crate::scram::{ScramCredential, ScramExchange, ScramMechanism, is_token_login};
-use crate::{Principal, Secret};
+use crate::secret::Secret;
 
-/// A mechanism that a listener may offer.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum SaslMechanism {
-    Plain,
-    Scram(ScramMechanism),
-    OAuthBearer,
-}
-
-impl SaslMechanism {
-    /// All mechanisms that take a user name and a password.
-    pub const ALL: [Self; 3] =
-        [Self::Plain, Self::Scram(ScramMechanism::Sha256), Self::Scram(ScramMechanism::Sha512)];
-
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Plain => "PLAIN",
-            Self::Scram(mechanism) => mechanism.name(),
-            Self::OAuthBearer => "OAUTHBEARER",
-        }
-    }
-
-    #[must_use]
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().chain([Self::OAuthBearer]).find(|mechanism| mechanism.name() == name)
-    }
-}
-
-/// Why a login failed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum SaslError {
-    /// One text for a wrong user and a wrong password, so that user names cannot be enumerated.
-    #[error("invalid user name or password")]
-    InvalidCredentials,
-    #[error("malformed message of the login")]
-    Malformed,
-    #[error(transparent)]
-    Token(TokenError),
-    #[error("the login failed on the server: {0}")]
-    Internal(&'static str),
-}
-
-/// The result of one message of a client.
-#[derive(PartialEq, Eq, Debug)]
-pub enum SaslStep {
-    /// The client has to answer this.
-    Continue(Vec<u8>),
-    Done {
-        response: Vec<u8>,
-        /// The name of the user.
-        user: String,
-        credential: Credential,
-    },
-}
+pub use crate::login_step::{Credential, SaslError, SaslStep};
+pub use crate::mechanism::SaslMechanism;
 
 /// Users and passwords of a listener, from its login settings.
 #[derive(Clone, Default, Debug)]
@@ -82,7 +31,7 @@ impl PlainUsers {
 pub trait ScramUsers: Send + Sync + 'static {
     fn credential(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramCredential>;
 
-    /// The [decoy](ScramCredential::decoy) for a user or token that does not exist.
+    /// The [decoy](ScramCredential::decoy) for a user that does not exist.
     fn decoy(&self, mechanism: ScramMechanism, user: &str) -> ScramCredential;
 
     /// The token with this id, expired or not.
@@ -112,6 +61,16 @@ impl SaslConfig {
         }
     }
 
+    /// Makes one decoy and parses one stored credential for every user, so that the time does not show which exist.
+    fn credential_or_decoy(&self, mechanism: ScramMechanism, user: &str) -> ScramCredential {
+        let decoy = self.scram.decoy(mechanism, user);
+        let stored = std::hint::black_box(decoy.to_stored());
+        self.scram
+            .credential(mechanism, user)
+            .or_else(|| ScramCredential::from_stored(&stored))
+            .unwrap_or(decoy)
+    }
+
     fn valid_token(&self, id: &str, now: Timestamp) -> Option<DelegationToken> {
         self.scram.delegation_token(id).filter(|token| now < token.expires)
     }
@@ -120,25 +79,6 @@ impl SaslConfig {
 impl std::fmt::Debug for SaslConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SaslConfig").field("mechanisms", &self.mechanisms).finish_non_exhaustive()
-    }
-}
-
-/// What a client has logged in with.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Credential {
-    Plain,
-    Scram(ScramMechanism),
-    DelegationToken { id: String, expires: Timestamp },
-    Bearer { expires: Timestamp },
-}
-
-impl Credential {
-    #[must_use]
-    pub const fn expires(&self) -> Option<Timestamp> {
-        match self {
-            Self::Plain | Self::Scram(_) => None,
-            Self::DelegationToken { expires, .. } | Self::Bearer { expires } => Some(*expires),
-        }
     }
 }
 
@@ -183,19 +123,14 @@ impl SaslExchange {
             Self::Plain => plain(message, &config.plain),
             Self::Scram { mechanism, exchange, by_token } => {
                 if !*by_token.get_or_insert_with(|| is_token_login(message)) {
-                    return exchange.step(message, |user| {
-                        // Made for every user, so that the time of the response does not show which exist.
-                        let decoy = config.scram.decoy(*mechanism, user);
-                        config.scram.credential(*mechanism, user).unwrap_or(decoy)
-                    });
+                    return exchange.step(message, |user| config.credential_or_decoy(*mechanism, user));
                 }
-                let step = exchange.step(message, |id| {
-                    let issuer = config.valid_token(id, now).and(config.tokens.as_ref());
-                    issuer.map_or_else(
-                        || config.scram.decoy(*mechanism, id),
-                        |issuer| issuer.credential(*mechanism, id),
-                    )
-                })?;
+                // Derived for the last message only: the delay of a failed login hides the time that it takes.
+                exchange.maybe_replace_credential(|id| {
+                    let issuer = config.valid_token(id, now).and(config.tokens.as_ref())?;
+                    Some(issuer.credential(*mechanism, id))
+                });
+                let step = exchange.step(message, |id| challenge_credential(*mechanism, id))?;
                 let SaslStep::Done { response, user: id, .. } = step else { return Ok(step) };
                 let token = config.valid_token(&id, now).ok_or(SaslError::InvalidCredentials)?;
                 let credential = Credential::DelegationToken { id, expires: token.expires };

@@ -3,88 +3,22 @@
 //! Passwords are plain UTF-8: like the Java client and librdkafka, and unlike the RFC, they are not normalised (SASLprep).
 
 mod client;
+mod salt;
 
 use std::num::NonZeroU32;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use ring::rand::{SecureRandom as _, SystemRandom};
-use ring::{digest, hmac, pbkdf2};
 
-use crate::Secret;
-use crate::sasl::{Credential, SaslError, SaslStep};
+use crate::login_step::{Credential, SaslError, SaslStep};
+use crate::secret::Secret;
 
+pub use crate::mechanism::ScramMechanism;
 pub use client::ScramClient;
+pub use salt::{random, salted_password};
 
 /// The fewest and most iterations of a new credential, as in Kafka.
 pub const ITERATIONS: std::ops::RangeInclusive<u32> = 4_096..=16_384;
-
-/// The hash function of a SCRAM mechanism.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum ScramMechanism {
-    Sha256,
-    Sha512,
-}
-
-impl ScramMechanism {
-    pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
-
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Sha256 => "SCRAM-SHA-256",
-            Self::Sha512 => "SCRAM-SHA-512",
-        }
-    }
-
-    #[must_use]
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
-    }
-
-    /// The number in AlterUserScramCredentials.
-    #[must_use]
-    pub const fn code(self) -> i8 {
-        match self {
-            Self::Sha256 => 1,
-            Self::Sha512 => 2,
-        }
-    }
-
-    #[must_use]
-    pub fn from_code(code: i8) -> Option<Self> {
-        Self::ALL.into_iter().find(|mechanism| mechanism.code() == code)
-    }
-
-    fn hmac(self) -> hmac::Algorithm {
-        match self {
-            Self::Sha256 => hmac::HMAC_SHA256,
-            Self::Sha512 => hmac::HMAC_SHA512,
-        }
-    }
-
-    fn digest(self) -> &'static digest::Algorithm {
-        match self {
-            Self::Sha256 => &digest::SHA256,
-            Self::Sha512 => &digest::SHA512,
-        }
-    }
-
-    fn pbkdf2(self) -> pbkdf2::Algorithm {
-        match self {
-            Self::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
-            Self::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,
-        }
-    }
-
-    fn sign(self, key: &[u8], message: &[u8]) -> Vec<u8> {
-        hmac::sign(&hmac::Key::new(self.hmac(), key), message).as_ref().to_vec()
-    }
-
-    fn hash(self, message: &[u8]) -> Vec<u8> {
-        digest::digest(self.digest(), message).as_ref().to_vec()
-    }
-}
 
 /// What the server stores of a password. It cannot be used to log in.
 #[derive(Clone, Debug)]
@@ -145,14 +79,15 @@ impl ScramCredential {
         let is_text = real.is_some_and(|real| real.salt.iter().all(|byte| DIGITS.contains(byte)));
         let digit = |byte: u8| DIGITS.get(usize::from(byte) % DIGITS.len()).copied().filter(|_| is_text);
         let salt = noise.into_iter().take(real.map_or(24, |real| real.salt.len()));
+        let salt = salt.map(|byte| digit(byte).unwrap_or(byte)).collect();
+        Self::without_password(mechanism, salt, real.map_or(*ITERATIONS.start(), |real| real.iterations))
+    }
+
+    /// A credential that yields a challenge, and that no password matches.
+    pub(crate) fn without_password(mechanism: ScramMechanism, salt: Vec<u8>, iterations: u32) -> Self {
         // No known input has this hash.
         let key = Secret::new(vec![0; mechanism.digest().output_len()]);
-        Self {
-            salt: salt.map(|byte| digit(byte).unwrap_or(byte)).collect(),
-            stored_key: key.clone(),
-            server_key: key,
-            iterations: real.map_or(*ITERATIONS.start(), |real| real.iterations),
-        }
+        Self { salt, stored_key: key.clone(), server_key: key, iterations }
     }
 
     /// The text that Kafka stores: `salt=...,stored_key=...,server_key=...,iterations=...`.
@@ -179,29 +114,6 @@ impl ScramCredential {
             iterations: field("iterations")?.parse().ok()?,
         })
     }
-}
-
-/// What AlterUserScramCredentials carries in place of a password.
-#[must_use]
-pub fn salted_password(
-    mechanism: ScramMechanism,
-    password: &Secret,
-    salt: &[u8],
-    iterations: NonZeroU32,
-) -> Vec<u8> {
-    let mut salted = vec![0; mechanism.digest().output_len()];
-    pbkdf2::derive(mechanism.pbkdf2(), iterations, salt, password.expose(), &mut salted);
-    salted
-}
-
-/// `N` random bytes.
-///
-/// # Errors
-/// The system gives none.
-pub fn random<const N: usize>() -> Result<[u8; N], SaslError> {
-    let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| SaslError::Internal("no random bytes"))?;
-    Ok(bytes)
 }
 
 /// One login by SCRAM.
@@ -319,6 +231,15 @@ impl ScramExchange {
             }
             State::Challenged(challenged) => self.finish(message, *challenged),
             State::Over => Err(SaslError::Malformed),
+        }
+    }
+
+    /// Once the challenge is sent, lets `find` give the credential against which the proof is checked.
+    pub(crate) fn maybe_replace_credential(&mut self, find: impl FnOnce(&str) -> Option<ScramCredential>) {
+        if let State::Challenged(challenged) = &mut self.state
+            && let Some(credential) = find(&challenged.user)
+        {
+            challenged.credential = credential;
         }
     }
 

@@ -20,9 +20,13 @@ impl Secret {
         &self.0
     }
 
+    /// The time depends only on the length of `other`.
     #[must_use]
     pub fn is(&self, other: &[u8]) -> bool {
-        self.0.ct_eq(other).into()
+        // `ct_eq` returns at once for slices of different lengths, which would show the length of the secret.
+        let has_same_len = self.0.len() == other.len();
+        let own = if has_same_len { self.0.as_slice() } else { other };
+        bool::from(std::hint::black_box(own).ct_eq(other)) & has_same_len
     }
 }
 

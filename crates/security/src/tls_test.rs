@@ -1,9 +1,11 @@
 use std::process::Command;
+use std::sync::Arc;
 
 use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, ServerConnection};
+use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
 
 use super::*;
+use crate::secret::Secret;
 
 /// A file below a directory of the test.
 fn shell(dir: &std::path::Path, commands: &str) -> bool {

@@ -1,11 +1,12 @@
 //! The public keys of an issuer, from a JSON Web Key Set (RFC 7517).
 
 use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::{BASE64_URL, TokenError, text};
+use crate::login_step::TokenError;
 
 /// Only asymmetric keys are kept, and the type of a key limits its algorithms. So a token cannot choose `none`, or
 /// have a public key used as an HMAC secret.
@@ -109,4 +110,8 @@ impl Key {
             }
         }
     }
+}
+
+pub(super) fn text<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a str> {
+    object.get(name)?.as_str()
 }

@@ -3,10 +3,12 @@
 use std::num::NonZeroU32;
 
 use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 
-use super::{BASE64, ScramMechanism, random, salted_password};
-use crate::Secret;
-use crate::sasl::SaslError;
+use super::salt::{random, salted_password};
+use crate::login_step::SaslError;
+use crate::mechanism::ScramMechanism;
+use crate::secret::Secret;
 
 /// The most iterations that a server may ask for; more only cost time.
 const ITERATIONS_MAX: u32 = 10_000_000;
@@ -94,7 +96,7 @@ impl ScramClient {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sasl::SaslStep;
+    use crate::login_step::SaslStep;
     use crate::scram::{ScramCredential, ScramExchange};
 
     /// A login of `al,ice`; `change` is applied to the server's messages.

@@ -7,9 +7,8 @@ use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY as SHA1};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use x509_parser::der_parser::der::parse_der_sequence;
 
-use super::StoreError;
-use super::store::Content;
-use crate::Secret;
+use super::content::{Content, StoreError};
+use crate::secret::Secret;
 
 const DIGEST_LEN: usize = 20;
 /// Follows the password in the digest over the content.

@@ -15,8 +15,9 @@ use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::{ClientAuth, TlsError, TlsSettings, client_config, provider, server_config, subject_of};
-use crate::Secret;
+use super::config::{client_config, server_config, subject_of};
+use super::settings::{ClientAuth, TlsError, TlsSettings, provider};
+use crate::secret::Secret;
 
 /// A certificate lets an attacker test guesses of the secret offline, so it must not be a password.
 const SECRET_BYTES_MIN: usize = 32;

@@ -8,8 +8,11 @@ use ring::digest;
 use rustls::ServerConfig;
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
+use super::config::{read_key, server_config_with};
+use super::content::StoreError;
 use super::name_rules::distinguished_name;
-use super::{Store, StoreError, TlsError, TlsSettings, read_key, server_config_with, store};
+use super::settings::{Store, TlsError, TlsSettings};
+use super::store;
 
 /// The TLS configuration of a listener. Open connections keep the one that they started with.
 #[derive(Debug)]

@@ -23,8 +23,9 @@ use rustls::{
 };
 use x509_parser::prelude::{ASN1Time, CertificateRevocationList, FromDer as _, X509Certificate, X509Version};
 
-use super::store::{Content, read_trusted};
-use super::{ClientAuth, Store, TlsError, provider};
+use super::content::Content;
+use super::settings::{ClientAuth, Store, TlsError, provider};
+use super::store::read_trusted;
 
 /// The content of a trust store.
 #[derive(Debug)]
