@@ -1,7 +1,7 @@
 //! Enforces ACLs: takes out of a request what its client may not do, and reports that in the response.
 //!
 //! Every request type has one rule, in the modules below; without one it cannot have a [`crate::Handler`]. Rules go by
-//! names and run before any lookup of the resource, so that a refusal does not disclose whether it exists. The handlers
+//! names and run before any lookup of the resource, so that a denial does not disclose whether it exists. The handlers
 //! of Fetch and OffsetFetch check the ACLs themselves: they have the partitions of the session, and one form of request
 //! for all versions.
 
@@ -39,8 +39,8 @@ type Report<R> = Box<dyn FnOnce(&mut R) + Send>;
 /// What a rule has decided.
 pub enum Decision<R> {
     Allowed,
-    /// The rest of the request is handled; the function adds the refusals to the response. A client that expects no response
-    /// learns of a refusal by the end of its connection.
+    /// The rest of the request is handled; the function adds the denials to the response. A client that expects no response
+    /// learns of a denial by the end of its connection.
     Partly(Report<R>),
     Rejected(Response<R>),
 }
@@ -56,7 +56,7 @@ impl<R> std::fmt::Debug for Decision<R> {
 }
 
 impl<R> Decision<R> {
-    fn refused(response: R) -> Self {
+    fn denied(response: R) -> Self {
         Self::Rejected(Response::Message(response))
     }
 
@@ -76,7 +76,7 @@ impl<R> Decision<R> {
     }
 }
 
-/// Adds the refusals to a response.
+/// Adds the denials to a response.
 pub(crate) fn complete<R>(report: Report<R>, mut response: Response<R>) -> Response<R> {
     match &mut response {
         Response::Message(message) | Response::WithFiles(message, _) => report(message),
@@ -86,10 +86,10 @@ pub(crate) fn complete<R>(report: Report<R>, mut response: Response<R>) -> Respo
     response
 }
 
-const TOPIC_REFUSED: i16 = ErrorCode::TopicAuthorizationFailed.code();
-const GROUP_REFUSED: i16 = ErrorCode::GroupAuthorizationFailed.code();
-const CLUSTER_REFUSED: i16 = ErrorCode::ClusterAuthorizationFailed.code();
-const TRANSACTION_REFUSED: i16 = ErrorCode::TransactionalIdAuthorizationFailed.code();
+const TOPIC_DENIED: i16 = ErrorCode::TopicAuthorizationFailed.code();
+const GROUP_DENIED: i16 = ErrorCode::GroupAuthorizationFailed.code();
+const CLUSTER_DENIED: i16 = ErrorCode::ClusterAuthorizationFailed.code();
+const TRANSACTION_DENIED: i16 = ErrorCode::TransactionalIdAuthorizationFailed.code();
 
 /// What one client may do, by the ACLs at the time of its request.
 pub struct AccessCheck {
@@ -144,7 +144,7 @@ impl AccessCheck {
         self.sees(Operation::Describe, ResourceType::Topic, name)
     }
 
-    /// Whether the client may do what it asked for. A refusal is logged.
+    /// Whether the client may do what it asked for. A denial is logged.
     pub(crate) fn allows(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
         let is_allowed = self.sees(operation, resource, name);
         if !is_allowed {
@@ -213,7 +213,7 @@ impl AccessCheck {
 }
 
 /// Removes the items that are not allowed, and returns them.
-pub(crate) fn remove_refused<T>(items: &mut Vec<T>, mut is_allowed: impl FnMut(&T) -> bool) -> Vec<T> {
+pub(crate) fn remove_denied<T>(items: &mut Vec<T>, mut is_allowed: impl FnMut(&T) -> bool) -> Vec<T> {
     items.extract_if(.., |item| !is_allowed(item)).collect()
 }
 

@@ -26,6 +26,11 @@ pub struct SocketServerConfig {
     /// `max.connections.per.ip`: the most open connections from one address. Further ones are closed at once. From 1;
     /// 2,147,483,647 by default.
     pub connections_per_ip_max: usize,
+    /// Ours: the most open connections of one authenticated principal. Further ones are closed after their login.
+    /// From 1; 2,147,483,647 by default.
+    pub connections_per_principal_max: usize,
+    /// Ours: how many SASL logins from one address may fail in a second. From 1; 100 by default.
+    pub login_failure_rate_per_ip_max: u32,
     /// `queued.max.request.bytes`: the memory for requests that are being received or handled, in bytes, over all
     /// connections. When it is used up, sockets are not read. Kafka has no limit by default (-1), which is not safe
     /// on a public port: 536,870,912 by default, at least [`Self::queued_request_bytes_min`].
@@ -57,6 +62,8 @@ impl Default for SocketServerConfig {
             connections_idle_max_ms: 600_000,
             connections_max: i32::MAX as usize,
             connections_per_ip_max: i32::MAX as usize,
+            connections_per_principal_max: i32::MAX as usize,
+            login_failure_rate_per_ip_max: 100,
             queued_request_bytes_max: 512 << 20,
             listen_backlog: 4_096,
             requests_in_flight_max: 64,
@@ -107,6 +114,8 @@ impl SocketServerConfig {
             ("connections.max.idle.ms", self.connections_idle_max_ms, 1, i64::MAX.unsigned_abs()),
             ("max.connections", as_u64(self.connections_max), 1, int_max),
             ("max.connections.per.ip", as_u64(self.connections_per_ip_max), 1, int_max),
+            ("klamm.max.connections.per.principal", as_u64(self.connections_per_principal_max), 1, int_max),
+            ("klamm.max.login.failure.rate.per.ip", self.login_failure_rate_per_ip_max.into(), 1, int_max),
             (
                 "queued.max.request.bytes",
                 self.queued_request_bytes_max,

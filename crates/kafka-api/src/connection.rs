@@ -28,6 +28,7 @@ use crate::config::as_u64;
 use crate::deadlines::{ProgressWindow, Timer};
 use crate::dispatch::{Peer, decode_bytes_of, dispatch};
 use crate::errors::{CloseCause, RequestError};
+use crate::login_limits::LoginTracker;
 use crate::memory::{Acquire, MemoryPermit};
 use crate::metrics::Served;
 use crate::request_reader::{Frame, ReadOutcome, RequestReader};
@@ -133,6 +134,7 @@ pub(crate) struct Connection {
     muted_until: Option<Instant>,
     /// Until when a client of a SASL listener must log in; `None` once it has.
     login_deadline: Option<Instant>,
+    login: LoginTracker,
     request_window: Option<ProgressWindow>,
     response_window: Option<ProgressWindow>,
     timer: Timer,
@@ -144,6 +146,7 @@ impl Connection {
         let login_time = Duration::from_millis(server.config.request_read_timeout_ms);
         Self {
             login_deadline: peer.session.login_bytes_max().map(|_| now + login_time),
+            login: LoginTracker::new(peer.address.ip()),
             reader: RequestReader::new(server.config.request_bytes_max, &server.request_memory),
             server,
             socket,
@@ -164,6 +167,10 @@ impl Connection {
 
     /// Serves the client until the connection ends, and returns why it ended.
     pub(crate) async fn run(mut self, shutdown: CancellationToken) -> CloseCause {
+        // A client certificate has named the principal already.
+        if let Err(cause) = self.login.update(&self.server.logins, &self.peer.session) {
+            return cause;
+        }
         let cause = loop {
             self.dispatch_buffered_requests();
             self.arm_timer();
@@ -189,6 +196,9 @@ impl Connection {
                 break cause;
             }
         };
+        if self.login.has_failed() {
+            self.server.metrics.login_failed();
+        }
         self.linger(&cause).await;
         cause
     }
@@ -251,7 +261,7 @@ impl Connection {
             let frame = match self.reader.next_frame() {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return self.apply_login_limits(),
-                Err(error) => return self.refuse(error.into()),
+                Err(error) => return self.reject(RequestError::from(error)),
             };
             let bytes = as_u64(decode_bytes_of(&self.server.table, &frame.bytes));
             match self.server.decode_memory.take(bytes).try_now() {
@@ -271,31 +281,35 @@ impl Connection {
         }
         let len = self.reader.declared_len();
         match self.peer.session.login_bytes_max() {
-            Some(max) if len > max => self.refuse(FrameError::TooLong { len, max }.into()),
+            Some(max) if len > max => self.reject(RequestError::from(FrameError::TooLong { len, max })),
             Some(_) => {}
             None => self.login_deadline = None,
         }
     }
 
-    fn refuse(&mut self, error: RequestError) {
-        let _: Result<(), CloseCause> = self.close(error.into());
+    fn reject(&mut self, cause: impl Into<CloseCause>) {
+        let _: Result<(), CloseCause> = self.close(cause.into());
     }
 
     fn dispatch(&mut self, frame: Frame, decoded: MemoryPermit) {
-        match dispatch(&self.server.table, &self.peer, frame, decoded) {
-            Ok(Dispatched { accepted, response, served }) => {
-                self.server.metrics.request_received();
-                self.maybe_mute();
-                self.responses.push_back(QueuedResponse::new(response, served, &self.ready_bytes));
-                if let Some(accepted) = accepted {
-                    self.read_state = ReadState::Order(accepted);
-                }
-                if self.peer.session.has_failed() {
-                    let _: Result<(), CloseCause> = self.close(CloseCause::LoginFailed);
-                }
-            }
-            Err(error) => self.refuse(error),
+        if let Err(cause) = self.try_dispatch(frame, decoded) {
+            self.reject(cause);
         }
+    }
+
+    fn try_dispatch(&mut self, frame: Frame, decoded: MemoryPermit) -> Result<(), CloseCause> {
+        self.login.before_request(&self.server.logins)?;
+        let Dispatched { accepted, response, served } =
+            dispatch(&self.server.table, &self.peer, frame, decoded)?;
+        self.server.metrics.request_received();
+        // Before the response is queued: a client above its limit must not see its login succeed.
+        self.login.update(&self.server.logins, &self.peer.session)?;
+        self.maybe_mute();
+        self.responses.push_back(QueuedResponse::new(response, served, &self.ready_bytes));
+        if let Some(accepted) = accepted {
+            self.read_state = ReadState::Order(accepted);
+        }
+        if self.peer.session.has_failed() { Err(CloseCause::LoginFailed) } else { Ok(()) }
     }
 
     fn maybe_mute(&mut self) {

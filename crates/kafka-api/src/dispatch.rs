@@ -96,13 +96,13 @@ pub(crate) fn dispatch(
 /// closes the connection after the usual delay and without a response, as Kafka does.
 fn login_step(peer: &Peer, token: &[u8]) -> Dispatched {
     let key = ApiKey::SaslAuthenticate;
+    let deadline = peer.session.failure_deadline();
     let response = match peer.session.authenticate(token) {
         Ok(response) => response,
         Err(error) => {
             tracing::info!(peer = %peer.address, listener = %peer.listener, error = error.message, "login failed");
-            let delay = peer.session.failure_delay();
             let silence = Box::pin(async move {
-                tokio::time::sleep(delay).await;
+                tokio::time::sleep_until(deadline).await;
                 Ok(None)
             });
             return Dispatched {

@@ -108,6 +108,10 @@ pub enum CloseCause {
     LoginFailed,
     #[error("connection_creation_rate or max.connection.creation.rate is exceeded")]
     ConnectionRate,
+    #[error("its address has exceeded klamm.max.login.failure.rate.per.ip")]
+    LoginFailureRate,
+    #[error("the user {:?} has reached klamm.max.connections.per.principal", .0.name())]
+    PrincipalConnections(klamm_security::Principal),
 }
 
 /// Why a table of handlers is invalid.

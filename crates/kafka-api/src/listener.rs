@@ -1,6 +1,6 @@
 //! Accepts client connections on a socket, and drains them at shutdown.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
@@ -18,10 +18,11 @@ use crate::context::ClientSoftware;
 use crate::dispatch::Peer;
 use crate::errors::{CloseCause, ListenerError, RequestError};
 use crate::handshake::secure;
+use crate::open_connections::ConnectionSlot;
 use crate::pending_connections::PendingConnection;
 use crate::quotas::Admission;
 use crate::session::ListenerSecurity;
-use crate::socket_server::{AddressSlot, SocketServer};
+use crate::socket_server::SocketServer;
 use crate::table::BoxFuture;
 
 /// The first and the longest wait after a failed `accept`.
@@ -287,7 +288,7 @@ fn note_panic(server: &SocketServer, ended: Result<(), JoinError>) {
 }
 
 /// A connection's slots under `max.connections` and `max.connections.per.ip`.
-type ClientSlots = (OwnedSemaphorePermit, AddressSlot);
+type ClientSlots = (OwnedSemaphorePermit, ConnectionSlot<IpAddr>);
 
 struct Served {
     socket: TcpStream,
@@ -339,7 +340,7 @@ async fn accept_one(
     Some(Accepted { socket, address, slots })
 }
 
-fn address_slot(server: &SocketServer, address: SocketAddr) -> Option<AddressSlot> {
+fn address_slot(server: &SocketServer, address: SocketAddr) -> Option<ConnectionSlot<IpAddr>> {
     let slot = server.address_slot(address.ip());
     if slot.is_none() {
         server.metrics.refused_per_ip();
@@ -390,6 +391,11 @@ async fn serve(server: Arc<SocketServer>, served: Served, shutdown: Cancellation
     server.metrics.opened();
     let securing = async {
         apply_connection_quotas(&server, peer.address).await?;
+        // Checked here as well to save the TLS handshake. The delay keeps the client from reconnecting at once.
+        if let Some(sasl) = security.sasl.as_ref().filter(|_| server.logins.blocks(peer.address.ip())) {
+            sleep(sasl.failure_delay).await;
+            return Err(CloseCause::LoginFailureRate);
+        }
         secure(socket, &security, &peer, &server.handshakes).await.map_err(CloseCause::from)
     };
     let secured = tokio::select! {
@@ -423,7 +429,7 @@ async fn apply_connection_quotas(server: &SocketServer, address: SocketAddr) -> 
 
 fn report(server: &SocketServer, peer: &Peer, cause: &CloseCause) {
     let connection = peer.connection.get();
-    let is_first = |kind| server.is_first_refusal(peer.address.ip(), kind);
+    let is_first = |kind| server.is_first_rejection(peer.address.ip(), kind);
     match cause {
         // The first bytes of a TLS handshake, read as the length of a request.
         CloseCause::Rejected(RequestError::Frame(FrameError::TooLong {
@@ -443,6 +449,12 @@ fn report(server: &SocketServer, peer: &Peer, cause: &CloseCause) {
                 connection, peer = %peer.address, listener = %peer.listener, %error,
                 "closed connection: TLS could not begin"
             );
+        }
+        CloseCause::LoginFailureRate if is_first("failed logins") => {
+            tracing::warn!(connection, peer = %peer.address, "closed connection: {cause}");
+        }
+        CloseCause::PrincipalConnections(_) if is_first("principal") => {
+            tracing::warn!(connection, peer = %peer.address, "closed connection: {cause}");
         }
         CloseCause::Unanswerable(error) => {
             tracing::warn!(

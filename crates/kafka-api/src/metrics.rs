@@ -43,6 +43,12 @@ counters! {
     /// Connections of a shared listener closed at once because of `max.connections`, or because the protocol of too
     /// many connections was not known yet.
     connections_refused_full,
+    /// Connections closed after their login because of `klamm.max.connections.per.principal`.
+    connections_refused_per_principal,
+    /// Connections closed before their login because of `klamm.max.login.failure.rate.per.ip`.
+    connections_refused_failed_logins,
+    /// Connections on which a SASL login has failed.
+    logins_failed,
     /// How often the listener waited because file descriptors or memory for a new connection ran out.
     accept_backoffs,
     /// Accepted requests.
@@ -92,6 +98,10 @@ impl SocketServerMetrics {
         add(&self.connections_refused_full, 1);
     }
 
+    pub(crate) fn login_failed(&self) {
+        add(&self.logins_failed, 1);
+    }
+
     pub(crate) fn accept_backed_off(&self) {
         add(&self.accept_backoffs, 1);
     }
@@ -133,6 +143,8 @@ impl SocketServerMetrics {
             | CloseCause::ConnectionRate => {
                 add(&self.closed_refused, 1);
             }
+            CloseCause::LoginFailureRate => add(&self.connections_refused_failed_logins, 1),
+            CloseCause::PrincipalConnections(_) => add(&self.connections_refused_per_principal, 1),
             CloseCause::Unanswerable(_) => add(&self.closed_unanswerable, 1),
             CloseCause::Idle => add(&self.closed_idle, 1),
             CloseCause::SlowRequest => add(&self.closed_slow_request, 1),

@@ -3,7 +3,7 @@
 //! A request over quota is handled and answered at once. Its response has the throttle time, and its connection is not
 //! read for that long (KIP-219). While the cluster has no quota, a request costs one check of the metadata image.
 
-mod sensors;
+pub(crate) mod sensors;
 mod throttle_time;
 
 use std::net::IpAddr;

@@ -233,9 +233,18 @@ impl Session {
         self.login.lock().has_failed
     }
 
-    /// How long the response to a failed login is delayed.
-    pub(crate) fn failure_delay(&self) -> Duration {
-        self.sasl.as_ref().map(|sasl| sasl.failure_delay).unwrap_or_default()
+    /// Whether a login has failed, or will fail as soon as the client acknowledges that its token was rejected.
+    pub(crate) fn is_login_rejected(&self) -> bool {
+        self.sasl.is_some() && {
+            let login = self.login.lock();
+            login.has_failed || matches!(login.exchange, Some(SaslExchange::BearerRejected(_)))
+        }
+    }
+
+    /// When the response is sent if the message that has just arrived fails the login. Call this before
+    /// [`Self::authenticate`], so that the time of the response does not show how long the check took.
+    pub(crate) fn failure_deadline(&self) -> Instant {
+        Instant::now() + self.sasl.as_ref().map(|sasl| sasl.failure_delay).unwrap_or_default()
     }
 
     /// Begins a login with `mechanism`. Also returns the mechanisms of the listener.

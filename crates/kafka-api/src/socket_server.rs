@@ -1,19 +1,21 @@
 //! The state that all client listeners of one broker share.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use klamm_protocol::ApiKey;
 use klamm_types::DurationCounts;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::config::{ConfigError, SocketServerConfig};
 use crate::context::ConnectionId;
+use crate::login_limits::LoginLimits;
 use crate::memory::MemoryPool;
 use crate::metrics::{RequestCounts, SocketServerCounts, SocketServerMetrics};
+use crate::open_connections::{ConnectionSlot, OpenConnections};
 use crate::pending_connections::PendingConnections;
 use crate::table::ApiTable;
 
@@ -40,7 +42,8 @@ pub struct SocketServer {
     connections: Arc<Semaphore>,
     pub(crate) unsorted: PendingConnections,
     pub(crate) handshakes: PendingConnections,
-    per_ip: Arc<PerIp>,
+    per_ip: OpenConnections<IpAddr>,
+    pub(crate) logins: LoginLimits,
     next_connection: AtomicU64,
     logged: Mutex<HashSet<(IpAddr, &'static str)>>,
 }
@@ -70,7 +73,8 @@ impl SocketServer {
             connections: Arc::new(Semaphore::new(config.connections_max.min(Semaphore::MAX_PERMITS))),
             unsorted: PendingConnections::new(UNSORTED_CONNECTIONS_MAX),
             handshakes: PendingConnections::new(HANDSHAKES_MAX),
-            per_ip: Arc::new(PerIp { max: config.connections_per_ip_max, open: Mutex::default() }),
+            per_ip: OpenConnections::new(config.connections_per_ip_max),
+            logins: LoginLimits::new(&config),
             next_connection: AtomicU64::new(0),
             logged: Mutex::default(),
             config,
@@ -120,8 +124,9 @@ impl SocketServer {
     }
 
     /// A slot for a connection from `address`. `None` if `max.connections.per.ip` is reached.
-    pub(crate) fn address_slot(&self, address: IpAddr) -> Option<AddressSlot> {
-        PerIp::enter(&self.per_ip, address)
+    pub(crate) fn address_slot(&self, address: IpAddr) -> Option<ConnectionSlot<IpAddr>> {
+        // An IPv4 client may appear under its IPv4-mapped IPv6 address. Both count as one address.
+        self.per_ip.try_enter(address.to_canonical())
     }
 
     pub(crate) fn next_connection(&self) -> ConnectionId {
@@ -129,73 +134,11 @@ impl SocketServer {
     }
 
     /// Whether this is the first rejection of its `kind` for `address`. Only the first one is logged as a warning.
-    pub(crate) fn is_first_refusal(&self, address: IpAddr, kind: &'static str) -> bool {
+    pub(crate) fn is_first_rejection(&self, address: IpAddr, kind: &'static str) -> bool {
         let mut logged = self.logged.lock();
         if logged.len() >= LOGGED_ADDRESSES_MAX {
             logged.clear();
         }
         logged.insert((address, kind))
-    }
-}
-
-/// Open connections by client address. An address without connections has no entry.
-#[derive(Debug)]
-struct PerIp {
-    max: usize,
-    open: Mutex<HashMap<IpAddr, usize>>,
-}
-
-impl PerIp {
-    fn enter(this: &Arc<Self>, address: IpAddr) -> Option<AddressSlot> {
-        // An IPv4 client may appear under its IPv4-mapped IPv6 address. Both count as one address.
-        let address = address.to_canonical();
-        let mut open = this.lock();
-        let count = open.get(&address).copied().unwrap_or(0);
-        if count >= this.max {
-            return None;
-        }
-        open.insert(address, count + 1);
-        Some(AddressSlot { per_ip: this.clone(), address })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<IpAddr, usize>> {
-        self.open.lock()
-    }
-}
-
-/// Counts as one connection from an address until it is dropped.
-#[derive(Debug)]
-pub(crate) struct AddressSlot {
-    per_ip: Arc<PerIp>,
-    address: IpAddr,
-}
-
-impl Drop for AddressSlot {
-    fn drop(&mut self) {
-        let mut open = self.per_ip.lock();
-        match open.get_mut(&self.address) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => drop(open.remove(&self.address)),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn places_are_counted_per_address_and_come_back() {
-        let per_ip = Arc::new(PerIp { max: 2, open: Mutex::default() });
-        let [here, mapped, there] =
-            ["127.0.0.1", "::ffff:127.0.0.1", "127.0.0.2"].map(|text| text.parse::<IpAddr>().unwrap());
-        let first = PerIp::enter(&per_ip, here).unwrap();
-        let second = PerIp::enter(&per_ip, mapped).unwrap();
-        assert!(PerIp::enter(&per_ip, here).is_none());
-        assert!(PerIp::enter(&per_ip, there).is_some());
-        drop(first);
-        assert!(PerIp::enter(&per_ip, here).is_some());
-        drop(second);
-        assert!(per_ip.lock().is_empty());
     }
 }

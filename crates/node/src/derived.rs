@@ -150,6 +150,8 @@ fn socket_server(settings: &ServerSettings) -> SocketServerConfig {
             .unwrap_or(i64::MAX.unsigned_abs()),
         connections_max: number(settings, "max.connections"),
         connections_per_ip_max: number(settings, "max.connections.per.ip"),
+        connections_per_principal_max: number(settings, "klamm.max.connections.per.principal"),
+        login_failure_rate_per_ip_max: number(settings, "klamm.max.login.failure.rate.per.ip"),
         listen_backlog: number(settings, "socket.listen.backlog.size"),
         requests_in_flight_max: number(settings, "klamm.connection.requests.max"),
         responses_queued_bytes_max: number(settings, "klamm.connection.responses.max.bytes"),

@@ -489,6 +489,17 @@ fn write_socket_server(socket_server: &SocketServer, samples: &mut Samples<'_, '
             counts.connections_refused_per_ip,
         ),
         ("front_connections_refused_full", "Refused by max.connections", counts.connections_refused_full),
+        (
+            "front_connections_refused_per_principal",
+            "Refused by klamm.max.connections.per.principal",
+            counts.connections_refused_per_principal,
+        ),
+        (
+            "front_connections_refused_failed_logins",
+            "Refused by klamm.max.login.failure.rate.per.ip",
+            counts.connections_refused_failed_logins,
+        ),
+        ("front_logins_failed", "SASL logins that failed", counts.logins_failed),
         ("front_accept_backoffs", "Failures to accept", counts.accept_backoffs),
         ("front_requests_received", "Requests handled", counts.requests_received),
         ("front_responses_sent", "Answers sent", counts.responses_sent),

@@ -37,8 +37,8 @@ use crate::telemetry::Telemetry;
 /// Threads for the quorum, the broker's session and the admin listener. They have little to do, and must never wait
 /// for those that serve clients.
 const CONTROL_THREADS: usize = 2;
-/// Threads that may wait for disks at a time.
-const BLOCKING_THREADS_MAX: usize = 128;
+/// Threads that may wait for disks at a time. Those beyond the share of clients are left to the node's own work.
+const BLOCKING_THREADS_MAX: usize = klamm_kafka_api::CLIENT_BLOCKING_THREADS_MAX + 32;
 /// How long the runtimes may take to end after everything else has.
 const RUNTIME_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node may take to stop after an essential part has failed. It serves no clients then, and other nodes

@@ -13,20 +13,20 @@ use klamm_protocol::messages::write_txn_markers_response::{
 use klamm_protocol::messages::*;
 use klamm_security::{Operation, ResourcePattern, ResourceType};
 
-use super::{AccessCheck, Authorize, CLUSTER_REFUSED, Decision, message};
+use super::{AccessCheck, Authorize, CLUSTER_DENIED, Decision, message};
 use crate::controller_request::ApiError;
 use crate::handlers::alter_client_quotas;
 
 /// Rules for requests that need one permission on the cluster, each with the response to a client without it.
 macro_rules! need_cluster {
-    ($($request:ident: $operation:ident => |$asked:ident| $refusal:expr;)*) => {
+    ($($request:ident: $operation:ident => |$asked:ident| $denial:expr;)*) => {
         $(impl Authorize for $request {
             fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<Self::Response> {
                 if access.cluster(Operation::$operation) {
                     return Decision::Allowed;
                 }
                 let $asked = self;
-                Decision::refused($refusal)
+                Decision::denied($denial)
             }
         })*
     };
@@ -37,8 +37,8 @@ macro_rules! need_cluster_with_message {
     ($($request:ident: $operation:ident => $response:ident;)*) => {
         need_cluster! {
             $($request: $operation => |_request| $response {
-                error_code: CLUSTER_REFUSED,
-                error_message: message(CLUSTER_REFUSED),
+                error_code: CLUSTER_DENIED,
+                error_message: message(CLUSTER_DENIED),
                 ..$response::default()
             };)*
         }
@@ -61,11 +61,11 @@ need_cluster_with_message! {
 
 need_cluster! {
     DescribeLogDirsRequest: Describe => |_request| DescribeLogDirsResponse {
-        error_code: CLUSTER_REFUSED,
+        error_code: CLUSTER_DENIED,
         ..DescribeLogDirsResponse::default()
     };
     ListConfigResourcesRequest: DescribeConfigs => |_request| ListConfigResourcesResponse {
-        error_code: CLUSTER_REFUSED,
+        error_code: CLUSTER_DENIED,
         ..ListConfigResourcesResponse::default()
     };
     AlterClientQuotasRequest: AlterConfigs => |request| AlterClientQuotasResponse {
@@ -76,15 +76,15 @@ need_cluster! {
     };
     CreateAclsRequest: Alter => |request| CreateAclsResponse {
         results: request.creations.iter().map(|_| AclCreationResult {
-            error_code: CLUSTER_REFUSED,
-            error_message: message(CLUSTER_REFUSED),
+            error_code: CLUSTER_DENIED,
+            error_message: message(CLUSTER_DENIED),
         }).collect(),
         ..CreateAclsResponse::default()
     };
     DeleteAclsRequest: Alter => |request| DeleteAclsResponse {
         filter_results: request.filters.iter().map(|_| DeleteAclsFilterResult {
-            error_code: CLUSTER_REFUSED,
-            error_message: message(CLUSTER_REFUSED),
+            error_code: CLUSTER_DENIED,
+            error_message: message(CLUSTER_DENIED),
             ..DeleteAclsFilterResult::default()
         }).collect(),
         ..DeleteAclsResponse::default()
@@ -101,12 +101,12 @@ fn users(request: &AlterUserScramCredentialsRequest) -> Vec<AlterUserScramCreden
     let mut users: Vec<_> = deleted.chain(request.upsertions.iter().map(|change| &change.name)).collect();
     users.sort_unstable();
     users.dedup();
-    let refused = users.into_iter().map(|user| AlterUserScramCredentialsResult {
+    let denied = users.into_iter().map(|user| AlterUserScramCredentialsResult {
         user: user.clone(),
-        error_code: CLUSTER_REFUSED,
-        error_message: message(CLUSTER_REFUSED),
+        error_code: CLUSTER_DENIED,
+        error_message: message(CLUSTER_DENIED),
     });
-    refused.collect()
+    denied.collect()
 }
 
 impl Authorize for ElectLeadersRequest {
@@ -122,13 +122,13 @@ impl Authorize for ElectLeadersRequest {
                 .iter()
                 .map(|partition_id| PartitionResult {
                     partition_id: *partition_id,
-                    error_code: CLUSTER_REFUSED,
-                    error_message: message(CLUSTER_REFUSED),
+                    error_code: CLUSTER_DENIED,
+                    error_message: message(CLUSTER_DENIED),
                 })
                 .collect(),
         });
-        Decision::refused(ElectLeadersResponse {
-            error_code: if access.version < 1 { 0 } else { CLUSTER_REFUSED },
+        Decision::denied(ElectLeadersResponse {
+            error_code: if access.version < 1 { 0 } else { CLUSTER_DENIED },
             replica_election_results: topics.collect(),
             ..ElectLeadersResponse::default()
         })
@@ -143,7 +143,7 @@ impl Authorize for WriteTxnMarkersRequest {
         }
         let partition = |index: &i32| WritableTxnMarkerPartitionResult {
             partition_index: *index,
-            error_code: CLUSTER_REFUSED,
+            error_code: CLUSTER_DENIED,
         };
         let markers = self.markers.iter().map(|marker| WritableTxnMarkerResult {
             producer_id: marker.producer_id,
@@ -156,7 +156,7 @@ impl Authorize for WriteTxnMarkersRequest {
                 })
                 .collect(),
         });
-        Decision::refused(WriteTxnMarkersResponse { markers: markers.collect() })
+        Decision::denied(WriteTxnMarkersResponse { markers: markers.collect() })
     }
 }
 
@@ -169,7 +169,7 @@ impl Authorize for DescribeClusterRequest {
     }
 }
 
-/// Requests that are not refused here.
+/// Requests that are not denied here.
 macro_rules! need_nothing {
     ($($request:ident)*) => {
         $(impl Authorize for $request {

@@ -11,7 +11,7 @@ use klamm_protocol::messages::{
 use klamm_security::Operation;
 
 use super::{
-    AccessCheck, Authorize, CLUSTER_REFUSED, Decision, GROUP_REFUSED, TOPIC_REFUSED, message, remove_refused,
+    AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, message, remove_denied,
 };
 
 /// Kafka's numbers of resource types in these requests.
@@ -26,22 +26,22 @@ fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) 
     }
 }
 
-/// The error for a refused resource of this type.
+/// The error for a denied resource of this type.
 fn code_of(kind: i8) -> i16 {
     match kind {
-        TOPIC => TOPIC_REFUSED,
-        GROUP => GROUP_REFUSED,
-        _ => CLUSTER_REFUSED,
+        TOPIC => TOPIC_DENIED,
+        GROUP => GROUP_DENIED,
+        _ => CLUSTER_DENIED,
     }
 }
 
 impl Authorize for DescribeConfigsRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<DescribeConfigsResponse> {
-        let refused = remove_refused(&mut self.resources, |one| {
+        let denied = remove_denied(&mut self.resources, |one| {
             is_allowed(access, Operation::DescribeConfigs, one.resource_type, &one.resource_name)
         });
-        Decision::without(refused, |response: &mut DescribeConfigsResponse, refused| {
-            response.results.extend(refused.into_iter().map(|one| DescribeConfigsResult {
+        Decision::without(denied, |response: &mut DescribeConfigsResponse, denied| {
+            response.results.extend(denied.into_iter().map(|one| DescribeConfigsResult {
                 error_code: code_of(one.resource_type),
                 error_message: message(code_of(one.resource_type)),
                 resource_type: one.resource_type,
@@ -56,11 +56,11 @@ macro_rules! alter {
     ($($request:ident $response:ident $module:ident;)*) => {
         $(impl Authorize for $request {
             fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<$response> {
-                let refused = remove_refused(&mut self.resources, |one| {
+                let denied = remove_denied(&mut self.resources, |one| {
                     is_allowed(access, Operation::AlterConfigs, one.resource_type, &one.resource_name)
                 });
-                Decision::without(refused, |response: &mut $response, refused| {
-                    response.responses.extend(refused.into_iter().map(|one| {
+                Decision::without(denied, |response: &mut $response, denied| {
+                    response.responses.extend(denied.into_iter().map(|one| {
                         $module::AlterConfigsResourceResponse {
                             error_code: code_of(one.resource_type),
                             error_message: message(code_of(one.resource_type)),

@@ -23,22 +23,22 @@ use klamm_protocol::messages::{
 use klamm_security::{Operation, ResourcePattern, ResourceType};
 
 use super::{
-    AccessCheck, Authorize, CLUSTER_REFUSED, Decision, GROUP_REFUSED, TOPIC_REFUSED, TRANSACTION_REFUSED,
-    message, remove_refused,
+    AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED,
+    message, remove_denied,
 };
 use crate::handlers::find_coordinator::{BATCHED_SINCE, GROUP, TRANSACTION};
 use crate::handlers::join_group::failed_join;
 
 /// Rules for the requests of members of classic groups.
 macro_rules! need_group {
-    ($($request:ident => |$asked:ident, $version:ident| $refusal:expr;)*) => {
+    ($($request:ident => |$asked:ident, $version:ident| $denial:expr;)*) => {
         $(impl Authorize for $request {
             fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<Self::Response> {
                 if access.group(Operation::Read, &self.group_id) {
                     return Decision::Allowed;
                 }
                 let ($asked, $version) = (self, access.version);
-                Decision::refused($refusal)
+                Decision::denied($denial)
             }
         })*
     };
@@ -51,15 +51,15 @@ need_group! {
         version,
     );
     SyncGroupRequest => |_request, _version| SyncGroupResponse {
-        error_code: GROUP_REFUSED,
+        error_code: GROUP_DENIED,
         ..SyncGroupResponse::default()
     };
     HeartbeatRequest => |_request, _version| HeartbeatResponse {
-        error_code: GROUP_REFUSED,
+        error_code: GROUP_DENIED,
         ..HeartbeatResponse::default()
     };
     LeaveGroupRequest => |_request, _version| LeaveGroupResponse {
-        error_code: GROUP_REFUSED,
+        error_code: GROUP_DENIED,
         ..LeaveGroupResponse::default()
     };
 }
@@ -68,30 +68,30 @@ impl Authorize for ConsumerGroupHeartbeatRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<ConsumerGroupHeartbeatResponse> {
         let topics = self.subscribed_topic_names.iter().flatten();
         let error_code = if !access.group(Operation::Read, &self.group_id) {
-            GROUP_REFUSED
+            GROUP_DENIED
         } else if !topics.into_iter().all(|topic| access.topic(Operation::Describe, topic)) {
-            TOPIC_REFUSED
+            TOPIC_DENIED
         } else {
             return Decision::Allowed;
         };
         let error_message = message(error_code);
         let response = ConsumerGroupHeartbeatResponse { error_code, error_message, ..Default::default() };
-        Decision::refused(response)
+        Decision::denied(response)
     }
 }
 
 impl Authorize for FindCoordinatorRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<FindCoordinatorResponse> {
         let (is_allowed, code): (fn(&AccessCheck, &str) -> bool, _) = match self.key_type {
-            GROUP => (|access, key| access.group(Operation::Describe, key), GROUP_REFUSED),
-            TRANSACTION => (|access, key| access.transaction(Operation::Describe, key), TRANSACTION_REFUSED),
-            _ => (|access, _| access.cluster(Operation::ClusterAction), CLUSTER_REFUSED),
+            GROUP => (|access, key| access.group(Operation::Describe, key), GROUP_DENIED),
+            TRANSACTION => (|access, key| access.transaction(Operation::Describe, key), TRANSACTION_DENIED),
+            _ => (|access, _| access.cluster(Operation::ClusterAction), CLUSTER_DENIED),
         };
         if access.version < BATCHED_SINCE {
             if is_allowed(access, &self.key) {
                 return Decision::Allowed;
             }
-            return Decision::refused(FindCoordinatorResponse {
+            return Decision::denied(FindCoordinatorResponse {
                 error_code: code,
                 error_message: message(code).filter(|_| access.version >= 1),
                 node_id: -1,
@@ -99,7 +99,7 @@ impl Authorize for FindCoordinatorRequest {
                 ..FindCoordinatorResponse::default()
             });
         }
-        let removed = remove_refused(&mut self.coordinator_keys, |key| is_allowed(access, key));
+        let removed = remove_denied(&mut self.coordinator_keys, |key| is_allowed(access, key));
         Decision::without(removed, move |response: &mut FindCoordinatorResponse, removed| {
             response.coordinators.extend(removed.into_iter().map(|key| Coordinator {
                 key,
@@ -115,7 +115,7 @@ impl Authorize for FindCoordinatorRequest {
 
 impl Authorize for DescribeGroupsRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<DescribeGroupsResponse> {
-        let removed = remove_refused(&mut self.groups, |group| access.group(Operation::Describe, group));
+        let removed = remove_denied(&mut self.groups, |group| access.group(Operation::Describe, group));
         let access = Arc::clone(access);
         Decision::partly(move |response: &mut DescribeGroupsResponse| {
             for group in &mut response.groups {
@@ -125,8 +125,8 @@ impl Authorize for DescribeGroupsRequest {
             response.groups.extend(removed.into_iter().map(|group_id| {
                 describe_groups_response::DescribedGroup {
                     group_id,
-                    error_code: GROUP_REFUSED,
-                    error_message: message(GROUP_REFUSED).filter(|_| access.version >= 6),
+                    error_code: GROUP_DENIED,
+                    error_message: message(GROUP_DENIED).filter(|_| access.version >= 6),
                     ..Default::default()
                 }
             }));
@@ -156,18 +156,18 @@ fn topics_of(group: &consumer_group_describe_response::DescribedGroup) -> impl I
 
 impl Authorize for ConsumerGroupDescribeRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<ConsumerGroupDescribeResponse> {
-        let removed = remove_refused(&mut self.group_ids, |group| access.group(Operation::Describe, group));
+        let removed = remove_denied(&mut self.group_ids, |group| access.group(Operation::Describe, group));
         let access = Arc::clone(access);
         Decision::partly(move |response: &mut ConsumerGroupDescribeResponse| {
             for group in &mut response.groups {
                 if !topics_of(group).all(|topic| access.sees_topic(topic)) {
-                    *group = undescribed(std::mem::take(&mut group.group_id), TOPIC_REFUSED);
+                    *group = undescribed(std::mem::take(&mut group.group_id), TOPIC_DENIED);
                     continue;
                 }
                 let operations = &mut group.authorized_operations;
                 access.limit_operations(operations, ResourceType::Group, &group.group_id);
             }
-            response.groups.extend(removed.into_iter().map(|group| undescribed(group, GROUP_REFUSED)));
+            response.groups.extend(removed.into_iter().map(|group| undescribed(group, GROUP_DENIED)));
         })
     }
 }
@@ -187,11 +187,11 @@ impl Authorize for ListGroupsRequest {
 
 impl Authorize for DeleteGroupsRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<DeleteGroupsResponse> {
-        let removed = remove_refused(&mut self.groups_names, |group| access.group(Operation::Delete, group));
+        let removed = remove_denied(&mut self.groups_names, |group| access.group(Operation::Delete, group));
         Decision::without(removed, |response: &mut DeleteGroupsResponse, removed| {
             response.results.extend(removed.into_iter().map(|group_id| DeletableGroupResult {
                 group_id,
-                error_code: GROUP_REFUSED,
+                error_code: GROUP_DENIED,
                 ..DeletableGroupResult::default()
             }));
         })
@@ -201,15 +201,15 @@ impl Authorize for DeleteGroupsRequest {
 impl Authorize for OffsetDeleteRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<OffsetDeleteResponse> {
         if !access.group(Operation::Delete, &self.group_id) {
-            let response = OffsetDeleteResponse { error_code: GROUP_REFUSED, ..Default::default() };
-            return Decision::refused(response);
+            let response = OffsetDeleteResponse { error_code: GROUP_DENIED, ..Default::default() };
+            return Decision::denied(response);
         }
-        let removed = remove_refused(&mut self.topics, |topic| access.topic(Operation::Read, &topic.name));
+        let removed = remove_denied(&mut self.topics, |topic| access.topic(Operation::Read, &topic.name));
         Decision::without(removed, |response: &mut OffsetDeleteResponse, removed| {
             response.topics.extend(removed.into_iter().map(|topic| {
                 let partitions = topic.partitions.iter().map(|partition| OffsetDeleteResponsePartition {
                     partition_index: partition.partition_index,
-                    error_code: TOPIC_REFUSED,
+                    error_code: TOPIC_DENIED,
                 });
                 OffsetDeleteResponseTopic { partitions: partitions.collect(), name: topic.name }
             }));
@@ -234,14 +234,14 @@ fn uncommitted(
 impl Authorize for OffsetCommitRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<OffsetCommitResponse> {
         if !access.group(Operation::Read, &self.group_id) {
-            let topics = uncommitted(std::mem::take(&mut self.topics), GROUP_REFUSED).collect();
-            return Decision::refused(OffsetCommitResponse { throttle_time_ms: 0, topics });
+            let topics = uncommitted(std::mem::take(&mut self.topics), GROUP_DENIED).collect();
+            return Decision::denied(OffsetCommitResponse { throttle_time_ms: 0, topics });
         }
-        let removed = remove_refused(&mut self.topics, |topic| {
+        let removed = remove_denied(&mut self.topics, |topic| {
             access.named_topic(Operation::Read, &topic.name, topic.topic_id)
         });
         Decision::without(removed, |response: &mut OffsetCommitResponse, removed| {
-            response.topics.extend(uncommitted(removed, TOPIC_REFUSED));
+            response.topics.extend(uncommitted(removed, TOPIC_DENIED));
         })
     }
 }

@@ -12,7 +12,7 @@ use klamm_protocol::messages::{
 use klamm_security::{Operation, ResourcePattern, ResourceType};
 use klamm_types::TopicName;
 
-use super::{AccessCheck, Authorize, Decision, TOPIC_REFUSED, remove_refused};
+use super::{AccessCheck, Authorize, Decision, TOPIC_DENIED, remove_denied};
 use crate::cluster::is_internal;
 
 impl AccessCheck {
@@ -27,9 +27,9 @@ impl AccessCheck {
     }
 }
 
-fn refused(topic: MetadataRequestTopic) -> MetadataResponseTopic {
+fn denied(topic: MetadataRequestTopic) -> MetadataResponseTopic {
     MetadataResponseTopic {
-        error_code: TOPIC_REFUSED,
+        error_code: TOPIC_DENIED,
         is_internal: topic.name.as_deref().is_some_and(is_internal),
         name: topic.name,
         topic_id: topic.topic_id,
@@ -46,7 +46,7 @@ impl Authorize for MetadataRequest {
         let named = self.topics.as_mut().filter(|topics| !wants_all(topics));
         let is_of_all = named.is_none();
         let removed = named.map(|topics| {
-            remove_refused(topics, |topic| {
+            remove_denied(topics, |topic| {
                 let name = topic.name.as_deref().unwrap_or_default();
                 access.named_topic(Operation::Describe, name, topic.topic_id)
                     && (name.is_empty() || !creates || access.has_topic(name) || access.creates_topic(name))
@@ -64,7 +64,7 @@ impl Authorize for MetadataRequest {
                 let name = topic.name.as_deref().unwrap_or_default();
                 access.limit_operations(&mut topic.topic_authorized_operations, ResourceType::Topic, name);
             }
-            topics.extend(removed.into_iter().flatten().map(refused));
+            topics.extend(removed.into_iter().flatten().map(denied));
             access.limit_cluster_operations(&mut response.cluster_authorized_operations);
         })
     }
@@ -78,7 +78,7 @@ impl Authorize for DescribeTopicPartitionsRequest {
             self.topics = seen.map(|name| TopicRequest { name }).collect();
             Vec::new()
         } else {
-            remove_refused(&mut self.topics, |topic| access.topic(Operation::Describe, &topic.name))
+            remove_denied(&mut self.topics, |topic| access.topic(Operation::Describe, &topic.name))
         };
         let is_empty = self.topics.is_empty();
         let access = Arc::clone(access);
@@ -88,7 +88,7 @@ impl Authorize for DescribeTopicPartitionsRequest {
                 access.limit_operations(&mut topic.topic_authorized_operations, ResourceType::Topic, name);
             }
             response.topics.extend(removed.into_iter().map(|topic| DescribeTopicPartitionsResponseTopic {
-                error_code: TOPIC_REFUSED,
+                error_code: TOPIC_DENIED,
                 is_internal: is_internal(&topic.name),
                 name: Some(topic.name),
                 ..DescribeTopicPartitionsResponseTopic::default()
@@ -98,7 +98,7 @@ impl Authorize for DescribeTopicPartitionsRequest {
             // An empty list would mean all topics.
             let mut response = DescribeTopicPartitionsResponse::default();
             report(&mut response);
-            return Decision::refused(response);
+            return Decision::denied(response);
         }
         Decision::partly(report)
     }

@@ -24,32 +24,44 @@ use klamm_protocol::messages::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, ProduceRequest, ProduceResponse,
     describe_producers_response,
 };
+use klamm_record::BatchHeader;
 use klamm_security::{Operation, ResourcePattern, ResourceType};
 
-use super::{AccessCheck, Authorize, Decision, TOPIC_REFUSED, TRANSACTION_REFUSED, message, remove_refused};
+use super::{AccessCheck, Authorize, Decision, TOPIC_DENIED, TRANSACTION_DENIED, message, remove_denied};
 use crate::table::Response;
 
 impl Authorize for ProduceRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<ProduceResponse> {
-        let id = self.transactional_id.as_deref();
-        if id.is_some_and(|id| !access.transaction(Operation::Write, id)) {
+        let is_allowed = match self.transactional_id.as_deref() {
+            Some(id) => access.transaction(Operation::Write, id),
+            // Leaving out the id must not evade its ACL (CVE-2018-17196).
+            None => !has_transactional_batch(self),
+        };
+        if !is_allowed {
             if self.acks == 0 {
                 return Decision::Rejected(Response::CloseConnection);
             }
             let mut response = ProduceResponse::default();
-            refuse_produce(&mut response, std::mem::take(&mut self.topic_data), TRANSACTION_REFUSED);
-            return Decision::refused(response);
+            deny_produce(&mut response, std::mem::take(&mut self.topic_data), TRANSACTION_DENIED);
+            return Decision::denied(response);
         }
-        let refused = remove_refused(&mut self.topic_data, |topic| {
+        let denied = remove_denied(&mut self.topic_data, |topic| {
             access.named_topic(Operation::Write, &topic.name, topic.topic_id)
         });
-        Decision::without(refused, |response: &mut ProduceResponse, refused| {
-            refuse_produce(response, refused, TOPIC_REFUSED);
+        Decision::without(denied, |response: &mut ProduceResponse, denied| {
+            deny_produce(response, denied, TOPIC_DENIED);
         })
     }
 }
 
-fn refuse_produce(response: &mut ProduceResponse, topics: Vec<TopicProduceData>, error_code: i16) {
+fn has_transactional_batch(request: &ProduceRequest) -> bool {
+    let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    let mut headers =
+        partitions.filter_map(|data| BatchHeader::parse(data.records.as_ref()?.as_bytes()?).ok());
+    headers.any(|header| header.attributes().is_transactional())
+}
+
+fn deny_produce(response: &mut ProduceResponse, topics: Vec<TopicProduceData>, error_code: i16) {
     response.responses.extend(topics.into_iter().map(|topic| {
         let partitions = topic.partition_data.iter().map(|partition| PartitionProduceResponse {
             index: partition.index,
@@ -64,13 +76,12 @@ fn refuse_produce(response: &mut ProduceResponse, topics: Vec<TopicProduceData>,
 
 impl Authorize for ListOffsetsRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<ListOffsetsResponse> {
-        let refused =
-            remove_refused(&mut self.topics, |topic| access.topic(Operation::Describe, &topic.name));
-        Decision::without(refused, |response: &mut ListOffsetsResponse, refused| {
-            response.topics.extend(refused.into_iter().map(|topic| {
+        let denied = remove_denied(&mut self.topics, |topic| access.topic(Operation::Describe, &topic.name));
+        Decision::without(denied, |response: &mut ListOffsetsResponse, denied| {
+            response.topics.extend(denied.into_iter().map(|topic| {
                 let partitions = topic.partitions.iter().map(|partition| ListOffsetsPartitionResponse {
                     partition_index: partition.partition_index,
-                    error_code: TOPIC_REFUSED,
+                    error_code: TOPIC_DENIED,
                     ..ListOffsetsPartitionResponse::default()
                 });
                 ListOffsetsTopicResponse { partitions: partitions.collect(), name: topic.name }
@@ -81,13 +92,12 @@ impl Authorize for ListOffsetsRequest {
 
 impl Authorize for OffsetForLeaderEpochRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<OffsetForLeaderEpochResponse> {
-        let refused =
-            remove_refused(&mut self.topics, |topic| access.topic(Operation::Describe, &topic.topic));
-        Decision::without(refused, |response: &mut OffsetForLeaderEpochResponse, refused| {
-            response.topics.extend(refused.into_iter().map(|topic| {
+        let denied = remove_denied(&mut self.topics, |topic| access.topic(Operation::Describe, &topic.topic));
+        Decision::without(denied, |response: &mut OffsetForLeaderEpochResponse, denied| {
+            response.topics.extend(denied.into_iter().map(|topic| {
                 let partitions = topic.partitions.iter().map(|partition| EpochEndOffset {
                     partition: partition.partition,
-                    error_code: TOPIC_REFUSED,
+                    error_code: TOPIC_DENIED,
                     ..EpochEndOffset::default()
                 });
                 OffsetForLeaderTopicResult { partitions: partitions.collect(), topic: topic.topic }
@@ -98,13 +108,13 @@ impl Authorize for OffsetForLeaderEpochRequest {
 
 impl Authorize for DeleteRecordsRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<DeleteRecordsResponse> {
-        let refused = remove_refused(&mut self.topics, |topic| access.topic(Operation::Delete, &topic.name));
-        Decision::without(refused, |response: &mut DeleteRecordsResponse, refused| {
-            response.topics.extend(refused.into_iter().map(|topic| {
+        let denied = remove_denied(&mut self.topics, |topic| access.topic(Operation::Delete, &topic.name));
+        Decision::without(denied, |response: &mut DeleteRecordsResponse, denied| {
+            response.topics.extend(denied.into_iter().map(|topic| {
                 let partitions = topic.partitions.iter().map(|partition| DeleteRecordsPartitionResult {
                     partition_index: partition.partition_index,
                     low_watermark: -1,
-                    error_code: TOPIC_REFUSED,
+                    error_code: TOPIC_DENIED,
                 });
                 DeleteRecordsTopicResult { partitions: partitions.collect(), name: topic.name }
             }));
@@ -115,13 +125,13 @@ impl Authorize for DeleteRecordsRequest {
 impl Authorize for DescribeProducersRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<DescribeProducersResponse> {
         use describe_producers_response::{PartitionResponse, TopicResponse};
-        let refused = remove_refused(&mut self.topics, |topic| access.topic(Operation::Read, &topic.name));
-        Decision::without(refused, |response: &mut DescribeProducersResponse, refused| {
-            response.topics.extend(refused.into_iter().map(|topic| {
+        let denied = remove_denied(&mut self.topics, |topic| access.topic(Operation::Read, &topic.name));
+        Decision::without(denied, |response: &mut DescribeProducersResponse, denied| {
+            response.topics.extend(denied.into_iter().map(|topic| {
                 let partitions = topic.partition_indexes.iter().map(|index| PartitionResponse {
                     partition_index: *index,
-                    error_code: TOPIC_REFUSED,
-                    error_message: message(TOPIC_REFUSED),
+                    error_code: TOPIC_DENIED,
+                    error_message: message(TOPIC_DENIED),
                     ..PartitionResponse::default()
                 });
                 TopicResponse { partitions: partitions.collect(), name: topic.name }
@@ -132,12 +142,12 @@ impl Authorize for DescribeProducersRequest {
 
 impl Authorize for CreatePartitionsRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<CreatePartitionsResponse> {
-        let refused = remove_refused(&mut self.topics, |topic| access.topic(Operation::Alter, &topic.name));
-        Decision::without(refused, |response: &mut CreatePartitionsResponse, refused| {
-            response.results.extend(refused.into_iter().map(|topic| CreatePartitionsTopicResult {
+        let denied = remove_denied(&mut self.topics, |topic| access.topic(Operation::Alter, &topic.name));
+        Decision::without(denied, |response: &mut CreatePartitionsResponse, denied| {
+            response.results.extend(denied.into_iter().map(|topic| CreatePartitionsTopicResult {
                 name: topic.name,
-                error_code: TOPIC_REFUSED,
-                error_message: message(TOPIC_REFUSED),
+                error_code: TOPIC_DENIED,
+                error_message: message(TOPIC_DENIED),
             }));
         })
     }
@@ -154,7 +164,7 @@ impl AccessCheck {
 impl Authorize for CreateTopicsRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<CreateTopicsResponse> {
         let may_create_all = access.allows_all_topics(Operation::Create);
-        let refused = remove_refused(&mut self.topics, |topic| {
+        let denied = remove_denied(&mut self.topics, |topic| {
             may_create_all || access.topic(Operation::Create, &topic.name)
         });
         let access = Arc::clone(access);
@@ -162,15 +172,15 @@ impl Authorize for CreateTopicsRequest {
             // The client may create the topic but not read its settings.
             for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
                 if !access.sees(Operation::DescribeConfigs, ResourceType::Topic, &topic.name) {
-                    topic.topic_config_error_code = TOPIC_REFUSED;
+                    topic.topic_config_error_code = TOPIC_DENIED;
                     (topic.num_partitions, topic.replication_factor) = (-1, -1);
                     topic.configs = Some(Vec::new());
                 }
             }
-            response.topics.extend(refused.into_iter().map(|topic| CreatableTopicResult {
+            response.topics.extend(denied.into_iter().map(|topic| CreatableTopicResult {
                 name: topic.name,
-                error_code: TOPIC_REFUSED,
-                error_message: message(TOPIC_REFUSED),
+                error_code: TOPIC_DENIED,
+                error_message: message(TOPIC_DENIED),
                 ..CreatableTopicResult::default()
             }));
         })
@@ -181,22 +191,22 @@ impl Authorize for DeleteTopicsRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<DeleteTopicsResponse> {
         let may_delete_all = access.allows_all_topics(Operation::Delete);
         // Versions up to 5 have `topic_names`, later ones have `topics` with names or ids.
-        let refused_names = remove_refused(&mut self.topic_names, |name| {
+        let denied_names = remove_denied(&mut self.topic_names, |name| {
             may_delete_all || access.topic(Operation::Delete, name)
         });
-        let refused_topics = remove_refused(&mut self.topics, |topic| {
+        let denied_topics = remove_denied(&mut self.topics, |topic| {
             let name = topic.name.as_deref().unwrap_or_default();
             may_delete_all || access.named_topic(Operation::Delete, name, topic.topic_id)
         });
-        let mut refused: Vec<(Option<String>, Uuid)> =
-            refused_names.into_iter().map(|name| (Some(name), Uuid::ZERO)).collect();
-        refused.extend(refused_topics.into_iter().map(|topic| (topic.name, topic.topic_id)));
-        Decision::without(refused, |response: &mut DeleteTopicsResponse, refused| {
-            response.responses.extend(refused.into_iter().map(|(name, topic_id)| DeletableTopicResult {
+        let mut denied: Vec<(Option<String>, Uuid)> =
+            denied_names.into_iter().map(|name| (Some(name), Uuid::ZERO)).collect();
+        denied.extend(denied_topics.into_iter().map(|topic| (topic.name, topic.topic_id)));
+        Decision::without(denied, |response: &mut DeleteTopicsResponse, denied| {
+            response.responses.extend(denied.into_iter().map(|(name, topic_id)| DeletableTopicResult {
                 name,
                 topic_id,
-                error_code: TOPIC_REFUSED,
-                error_message: message(TOPIC_REFUSED),
+                error_code: TOPIC_DENIED,
+                error_message: message(TOPIC_DENIED),
             }));
         })
     }

@@ -20,8 +20,8 @@ use klamm_protocol::messages::{
 use klamm_security::{Operation, ResourcePattern, ResourceType};
 
 use super::{
-    AccessCheck, Authorize, CLUSTER_REFUSED, Decision, GROUP_REFUSED, TOPIC_REFUSED, TRANSACTION_REFUSED,
-    remove_refused,
+    AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED,
+    remove_denied,
 };
 use crate::handlers::add_partitions_to_txn::BATCHED_SINCE;
 
@@ -38,14 +38,14 @@ impl AccessCheck {
 impl Authorize for InitProducerIdRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<InitProducerIdResponse> {
         let error_code = match self.transactional_id.as_deref() {
-            Some(id) if !access.transaction(Operation::Write, id) => TRANSACTION_REFUSED,
+            Some(id) if !access.transaction(Operation::Write, id) => TRANSACTION_DENIED,
             Some(id) if self.enable2_pc && !access.transaction(Operation::TwoPhaseCommit, id) => {
-                TRANSACTION_REFUSED
+                TRANSACTION_DENIED
             }
-            None if !access.writes_idempotently() => CLUSTER_REFUSED,
+            None if !access.writes_idempotently() => CLUSTER_DENIED,
             _ => return Decision::Allowed,
         };
-        Decision::refused(InitProducerIdResponse {
+        Decision::denied(InitProducerIdResponse {
             error_code,
             producer_id: -1,
             producer_epoch: -1,
@@ -61,22 +61,22 @@ impl Authorize for AddPartitionsToTxnRequest {
             if access.cluster(Operation::ClusterAction) {
                 return Decision::Allowed;
             }
-            let response = AddPartitionsToTxnResponse { error_code: CLUSTER_REFUSED, ..Default::default() };
-            return Decision::refused(response);
+            let response = AddPartitionsToTxnResponse { error_code: CLUSTER_DENIED, ..Default::default() };
+            return Decision::denied(response);
         }
-        let is_refused = !access.transaction(Operation::Write, &self.v3_and_below_transactional_id);
+        let is_denied = !access.transaction(Operation::Write, &self.v3_and_below_transactional_id);
         let codes = self.v3_and_below_topics.iter().map(|topic| {
-            if is_refused {
-                TRANSACTION_REFUSED
+            if is_denied {
+                TRANSACTION_DENIED
             } else if access.topic(Operation::Write, &topic.name) {
                 // A transaction gets all partitions of a request, or none.
                 ErrorCode::OperationNotAttempted.code()
             } else {
-                TOPIC_REFUSED
+                TOPIC_DENIED
             }
         });
         let codes: Vec<i16> = codes.collect();
-        if !is_refused && !codes.contains(&TOPIC_REFUSED) {
+        if !is_denied && !codes.contains(&TOPIC_DENIED) {
             return Decision::Allowed;
         }
         let topics = self.v3_and_below_topics.iter().zip(codes);
@@ -92,20 +92,20 @@ impl Authorize for AddPartitionsToTxnRequest {
                 .collect(),
         });
         let results_by_topic_v3_and_below = results.collect();
-        Decision::refused(AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() })
+        Decision::denied(AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() })
     }
 }
 
 impl Authorize for AddOffsetsToTxnRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<AddOffsetsToTxnResponse> {
         let error_code = if !access.transaction(Operation::Write, &self.transactional_id) {
-            TRANSACTION_REFUSED
+            TRANSACTION_DENIED
         } else if !access.group(Operation::Read, &self.group_id) {
-            GROUP_REFUSED
+            GROUP_DENIED
         } else {
             return Decision::Allowed;
         };
-        Decision::refused(AddOffsetsToTxnResponse { error_code, ..AddOffsetsToTxnResponse::default() })
+        Decision::denied(AddOffsetsToTxnResponse { error_code, ..AddOffsetsToTxnResponse::default() })
     }
 }
 
@@ -114,7 +114,7 @@ impl Authorize for EndTxnRequest {
         if access.transaction(Operation::Write, &self.transactional_id) {
             return Decision::Allowed;
         }
-        Decision::refused(EndTxnResponse { error_code: TRANSACTION_REFUSED, ..EndTxnResponse::default() })
+        Decision::denied(EndTxnResponse { error_code: TRANSACTION_DENIED, ..EndTxnResponse::default() })
     }
 }
 
@@ -134,22 +134,22 @@ fn uncommitted(
 
 impl Authorize for TxnOffsetCommitRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<TxnOffsetCommitResponse> {
-        let refused = if !access.transaction(Operation::Write, &self.transactional_id) {
-            Some(TRANSACTION_REFUSED)
+        let denied = if !access.transaction(Operation::Write, &self.transactional_id) {
+            Some(TRANSACTION_DENIED)
         } else if !access.group(Operation::Read, &self.group_id) {
-            Some(GROUP_REFUSED)
+            Some(GROUP_DENIED)
         } else {
             None
         };
-        if let Some(code) = refused {
+        if let Some(code) = denied {
             let topics = uncommitted(std::mem::take(&mut self.topics), code).collect();
-            return Decision::refused(TxnOffsetCommitResponse { throttle_time_ms: 0, topics });
+            return Decision::denied(TxnOffsetCommitResponse { throttle_time_ms: 0, topics });
         }
-        let removed = remove_refused(&mut self.topics, |topic| {
+        let removed = remove_denied(&mut self.topics, |topic| {
             access.named_topic(Operation::Read, &topic.name, topic.topic_id)
         });
         Decision::without(removed, |response: &mut TxnOffsetCommitResponse, removed| {
-            response.topics.extend(uncommitted(removed, TOPIC_REFUSED));
+            response.topics.extend(uncommitted(removed, TOPIC_DENIED));
         })
     }
 }
@@ -157,7 +157,7 @@ impl Authorize for TxnOffsetCommitRequest {
 impl Authorize for DescribeTransactionsRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<DescribeTransactionsResponse> {
         let removed =
-            remove_refused(&mut self.transactional_ids, |id| access.transaction(Operation::Describe, id));
+            remove_denied(&mut self.transactional_ids, |id| access.transaction(Operation::Describe, id));
         let access = Arc::clone(access);
         Decision::partly(move |response: &mut DescribeTransactionsResponse| {
             for transaction in &mut response.transaction_states {
@@ -166,7 +166,7 @@ impl Authorize for DescribeTransactionsRequest {
             response.transaction_states.extend(removed.into_iter().map(|transactional_id| {
                 TransactionState {
                     transactional_id,
-                    error_code: TRANSACTION_REFUSED,
+                    error_code: TRANSACTION_DENIED,
                     ..TransactionState::default()
                 }
             }));

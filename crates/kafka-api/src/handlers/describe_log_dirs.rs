@@ -11,6 +11,7 @@ use klamm_protocol::messages::describe_log_dirs_response::{
 use klamm_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 
+use crate::blocking::spawn_for_client;
 use crate::context::RequestContext;
 use crate::data_plane::DataPlane;
 use crate::table::{Handler, PendingResponse, Response};
@@ -41,7 +42,7 @@ impl Handler for DescribeLogDirsHandler {
         let plane = Arc::clone(&self.plane);
         // A hanging disk must not block the connection's task.
         PendingResponse::later(async move {
-            let answer = tokio::task::spawn_blocking(move || describe(&plane, request)).await;
+            let answer = spawn_for_client(move || describe(&plane, request)).await;
             answer.map_or(Response::CloseConnection, Response::Message)
         })
     }

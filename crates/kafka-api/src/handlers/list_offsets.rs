@@ -13,6 +13,7 @@ use klamm_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::{LeaderEpoch, Timestamp};
 
+use crate::blocking::spawn_for_client;
 use crate::context::RequestContext;
 use crate::data_plane::{DataPlane, known_epoch};
 use crate::fetch_session::TopicKey;
@@ -60,7 +61,7 @@ impl Handler for ListOffsetsHandler {
         // Finding a timestamp reads records from disk and decompresses them, which must not block the connection's
         // task.
         PendingResponse::later(async move {
-            let answer = tokio::task::spawn_blocking(move || lookup.answer(request)).await;
+            let answer = spawn_for_client(move || lookup.answer(request)).await;
             answer.map_or(Response::CloseConnection, Response::Message)
         })
     }

@@ -19,6 +19,7 @@ impl Handler for SaslAuthenticateHandler {
         context: RequestContext,
         request: SaslAuthenticateRequest,
     ) -> PendingResponse<SaslAuthenticateResponse> {
+        let deadline = context.session.failure_deadline();
         match context.session.authenticate(&request.auth_bytes) {
             Ok(LoginResponse { bytes, lifetime_ms }) => {
                 PendingResponse::ready(Response::Message(SaslAuthenticateResponse {
@@ -36,9 +37,8 @@ impl Handler for SaslAuthenticateHandler {
                     ..SaslAuthenticateResponse::default()
                 };
                 // Slows down password guessing (KIP-306).
-                let delay = context.session.failure_delay();
                 PendingResponse::later(async move {
-                    tokio::time::sleep(delay).await;
+                    tokio::time::sleep_until(deadline).await;
                     Response::Message(response)
                 })
             }

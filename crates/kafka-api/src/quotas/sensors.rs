@@ -14,7 +14,7 @@ use tokio::time::Instant;
 const SENSORS_MAX: usize = 100_000;
 const OVERFLOW_SENSORS: u64 = 1_024;
 
-pub(super) struct Sensors<T> {
+pub(crate) struct Sensors<T> {
     window: QuotaWindow,
     origin: Instant,
     /// Sensors are found by a keyed hash, since a client id may have 32 KiB.
@@ -30,13 +30,13 @@ struct Generations<T> {
 }
 
 impl<T: Default> Sensors<T> {
-    pub(super) fn new(window: QuotaWindow) -> Self {
+    pub(crate) fn new(window: QuotaWindow) -> Self {
         let origin = Instant::now();
         let generations = Generations { started: origin, current: HashMap::new(), previous: HashMap::new() };
         Self { window, origin, hasher: RandomState::new(), generations: Mutex::new(generations) }
     }
 
-    pub(super) fn get(&self, shared_by: impl Hash, limit: f64) -> Sensor<T> {
+    pub(crate) fn get(&self, shared_by: impl Hash, limit: f64) -> Sensor<T> {
         let mut key = self.hasher.hash_one(shared_by);
         let Generations { started, current, previous } = &mut *self.generations.lock();
         if started.elapsed() > self.window.retention() {
@@ -55,30 +55,30 @@ impl<T: Default> Sensors<T> {
 
 /// A usage with its limit.
 #[derive(Debug)]
-pub(super) struct Sensor<T> {
+pub(crate) struct Sensor<T> {
     usage: Arc<Mutex<T>>,
     limit: f64,
-    pub(super) window: QuotaWindow,
+    pub(crate) window: QuotaWindow,
     origin: Instant,
 }
 
 impl Sensor<SampledRate> {
-    pub(super) fn record(&self, amount: f64) -> Duration {
+    pub(crate) fn record(&self, amount: f64) -> Duration {
         self.usage.lock().record(self.origin.elapsed(), self.window, self.limit, amount)
     }
 
-    pub(super) fn remaining(&self) -> f64 {
+    pub(crate) fn remaining(&self) -> f64 {
         self.usage.lock().remaining(self.origin.elapsed(), self.window, self.limit)
     }
 }
 
 impl Sensor<TokenBucket> {
-    pub(super) fn take(&self, amount: f64) -> Duration {
+    pub(crate) fn take(&self, amount: f64) -> Duration {
         self.usage.lock().take(self.origin.elapsed(), self.window, self.limit, amount)
     }
 
     /// Takes nothing from an overdrawn bucket, and returns how long to wait instead.
-    pub(super) fn try_take(&self, amount: f64) -> Result<(), Duration> {
+    pub(crate) fn try_take(&self, amount: f64) -> Result<(), Duration> {
         let (mut bucket, now) = (self.usage.lock(), self.origin.elapsed());
         let wait = bucket.take(now, self.window, self.limit, 0.0);
         if !wait.is_zero() {
