@@ -8,10 +8,24 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::hostile::Socket;
+use crate::hostile::FAILED;
 use crate::node::{Node, PASSWORD, login};
+use crate::pki::Pki;
+use crate::socket::Socket;
 
 const STALLED: usize = 2_000;
+/// A failed login waits 100 ms for its response, so each client makes ten a second at most.
+const GUESSING_CLIENTS: u16 = 400;
+/// The pause between two good clients. Without it, their TLS handshakes would take a core from the flood.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+
+#[ignore = "a measurement"]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_are_served_beside_1_000_bad_logins_a_second() {
+    let node = Node::start(Pki::new(), &[]).await.with_alice().await;
+    println!("without a flood, a new client is served in {:?}", served_in(&node).await);
+    assert!(guess_passwords(&node, 25).await >= 1_000.0);
+}
 
 pub(crate) async fn send_all(node: &Arc<Node>) {
     let maximum = getrlimit(Resource::Nofile).maximum;
@@ -27,9 +41,8 @@ pub(crate) async fn send_all(node: &Arc<Node>) {
         }
         println!("beside {STALLED} stalled connections to {listener}: {:?}", served_in(node).await);
     }
-    flood(node, "SASL_PLAINTEXT", login("PLAIN", "alice", "wrong"), false).await;
-    // One configuration for all, so that its sessions are resumed.
-    flood(node, "OPTIONAL", node.tls(None), true).await;
+    guess_passwords(node, 5).await;
+    resume_sessions(node).await;
 }
 
 /// The time for a new client with TLS and a login, and for one without.
@@ -41,24 +54,54 @@ async fn served_in(node: &Node) -> Duration {
     started.elapsed()
 }
 
-/// Opens 1,000 connections as fast as the node allows.
-async fn flood(node: &Arc<Node>, listener: &'static str, security: ClientSecurity, are_valid: bool) {
-    // A failed login waits 100 ms for its response, so that rate needs many clients at a time.
-    let clients = if are_valid { 4 } else { 250 };
-    let (mut running, started) = (JoinSet::new(), Instant::now());
-    for _ in 0..clients {
-        let (node, security) = (node.clone(), security.clone());
+/// Lets many clients fail to log in `each` times, and returns the failures per second.
+///
+/// They use 40 addresses, so that each stays within its limit of failures and every password is checked. They skip
+/// ApiVersions, whose large response costs a debug build of the client far more than the login costs the node.
+async fn guess_passwords(node: &Node, each: u16) -> f64 {
+    let mut running = JoinSet::new();
+    for client in 0..GUESSING_CLIENTS {
+        let (host, endpoint) = (10 + u8::try_from(client % 40).unwrap(), node.endpoint("SASL_PLAINTEXT"));
         running.spawn(async move {
-            for _ in 0..1_000 / clients {
-                assert_eq!(node.connect(listener, security.clone()).await.is_ok(), are_valid);
+            for _ in 0..each {
+                let mut socket = Socket::open_from(host, &endpoint).await;
+                assert_eq!(socket.try_plain("alice", "wrong").await, Some(FAILED));
             }
         });
     }
-    let mut slowest = Duration::ZERO;
-    while !running.is_empty() {
-        slowest = slowest.max(served_in(node).await);
-        std::iter::from_fn(|| running.try_join_next()).for_each(Result::unwrap);
+    serve_beside(node, running, GUESSING_CLIENTS * each, "failed logins").await
+}
+
+async fn resume_sessions(node: &Arc<Node>) {
+    // One configuration for all, so that its sessions are resumed.
+    let (mut running, security) = (JoinSet::new(), node.tls(None));
+    for _ in 0..4 {
+        let (node, security) = (node.clone(), security.clone());
+        running.spawn(async move {
+            for _ in 0..250 {
+                node.connect("OPTIONAL", security.clone()).await.unwrap();
+            }
+        });
     }
-    let rate = 1_000.0 / started.elapsed().as_secs_f64();
-    println!("beside {rate:.0} connections a second to {listener}: at most {slowest:?}");
+    serve_beside(node, running, 1_000, "resumed TLS sessions").await;
+}
+
+/// Checks that new clients are served until `flood` has made its `count` connections. Returns their rate per second.
+async fn serve_beside(node: &Node, flood: JoinSet<()>, count: u16, what: &str) -> f64 {
+    let started = Instant::now();
+    let flood = tokio::spawn(async move {
+        flood.join_all().await;
+        started.elapsed()
+    });
+    let (mut times, mut probes) = (Vec::new(), tokio::time::interval(PROBE_INTERVAL));
+    probes.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    while times.is_empty() || !flood.is_finished() {
+        probes.tick().await;
+        times.push(served_in(node).await);
+    }
+    times.sort();
+    let rate = f64::from(count) / flood.await.unwrap().as_secs_f64();
+    let (median, slowest) = (times[times.len() / 2], times[times.len() - 1]);
+    println!("beside {rate:.0} {what} a second: a median of {median:?}, at most {slowest:?}");
+    rate
 }

@@ -2,33 +2,26 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use klamm_client::{ClientSecurity, Endpoint, SecurityAdmin};
+use klamm_client::{ClientSecurity, SecurityAdmin};
 use klamm_protocol::messages::create_acls_request::AclCreation;
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
-use klamm_protocol::messages::{
-    CreateAclsRequest, MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse,
-    SaslHandshakeRequest,
-};
-use klamm_protocol::{
-    ApiKey, ApiMessage, ApiRequest, Budget, ErrorCode, Reader, RequestHead, Writer, decode_response_header,
-};
+use klamm_protocol::messages::{CreateAclsRequest, MetadataRequest};
+use klamm_protocol::{ApiKey, ErrorCode};
 use klamm_tests::cluster::wait_for;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::io::AsyncWriteExt as _;
 
 use crate::node::{Node, PASSWORD, login};
 use crate::pki::Pki;
-use crate::{PATIENCE, floods};
+use crate::socket::Socket;
+use crate::{PATIENCE, floods, live_sessions};
 
-const FAILED: i16 = ErrorCode::SaslAuthenticationFailed.code();
+pub(crate) const FAILED: i16 = ErrorCode::SaslAuthenticationFailed.code();
 const ILLEGAL_STATE: i16 = ErrorCode::IllegalSaslState.code();
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_input_is_refused_and_others_are_served() {
     // Longer than the patience of this test, so that no timeout closes what should be closed at once.
-    let more = [("klamm.connection.read.timeout.ms", "3600000"), ("socket.listen.backlog.size", "4096")];
+    let more = [("klamm.connection.read.timeout.ms", "3600000"), ("delegation.token.secret.key", "key")];
     let node = Arc::new(Node::start(Pki::new(), &more).await.with_alice().await);
     only_valid_certificates_are_accepted(&node).await;
     only_modern_tls_is_served(&node);
@@ -38,6 +31,9 @@ async fn invalid_input_is_refused_and_others_are_served() {
     malformed_logins_fail(&node).await;
     unknown_users_and_topics_look_like_others(&node).await;
     invalid_acls_are_refused(&node).await;
+    live_sessions::crafted_batches_are_denied(&node).await;
+    live_sessions::a_session_ends_with_its_token(&node).await;
+    live_sessions::no_send_fails_while_the_certificate_is_renewed(&node).await;
     floods::send_all(&node).await;
     a_deleted_user_loses_its_connection(&node).await;
     assert!(!node.log().contains("panicked"));
@@ -49,71 +45,7 @@ async fn a_client_that_does_not_log_in_is_disconnected() {
     Socket::open(&node.endpoint("SASL_PLAINTEXT")).await.assert_closed("silence").await;
 }
 
-/// A connection without TLS that sends anything.
-pub(crate) struct Socket(TcpStream);
-
-impl Socket {
-    pub(crate) async fn open(to: &Endpoint) -> Self {
-        Self(TcpStream::connect((to.host.as_str(), to.port)).await.unwrap())
-    }
-
-    pub(crate) async fn write(&mut self, bytes: &[u8]) {
-        // The node may close the connection before it has read everything.
-        drop(self.0.write_all(bytes).await);
-    }
-
-    async fn write_frame(&mut self, bytes: &[u8]) {
-        self.write(&[&u32::try_from(bytes.len()).unwrap().to_be_bytes(), bytes].concat()).await;
-    }
-
-    async fn send(&mut self, key: ApiKey, version: i16, body: &[u8]) {
-        let mut head = Writer::new();
-        RequestHead { key, version, correlation_id: 7, client_id: None }.encode(&mut head).unwrap();
-        self.write_frame(&[&head.finish().unwrap().into_bytes().unwrap(), body].concat()).await;
-    }
-
-    async fn read_frame(&mut self) -> Bytes {
-        let mut frame = vec![0; timeout(PATIENCE, self.0.read_u32()).await.unwrap().unwrap() as usize];
-        self.0.read_exact(&mut frame).await.unwrap();
-        frame.into()
-    }
-
-    async fn call<R: ApiRequest>(&mut self, version: i16, request: &R) -> R::Response {
-        let mut body = Writer::new();
-        request.encode_into(version, &mut body).unwrap();
-        self.send(R::KEY, version, &body.finish().unwrap().into_bytes().unwrap()).await;
-        let frame = self.read_frame().await;
-        let mut reader = Reader::shared(&frame, Budget::for_response(frame.len()));
-        decode_response_header(R::KEY, version, &mut reader).unwrap();
-        R::Response::decode_whole(version, reader).unwrap()
-    }
-
-    async fn handshake(&mut self, version: i16, mechanism: &str) -> i16 {
-        self.call(version, &SaslHandshakeRequest { mechanism: mechanism.to_owned() }).await.error_code
-    }
-
-    async fn authenticate(&mut self, message: &[u8]) -> SaslAuthenticateResponse {
-        self.call(1, &SaslAuthenticateRequest { auth_bytes: Bytes::copy_from_slice(message) }).await
-    }
-
-    /// Waits until the node has closed the connection, and returns what it has sent before.
-    async fn rest(mut self, case: &str) -> Vec<u8> {
-        let mut rest = Vec::new();
-        // A reset closes it as well.
-        drop(
-            timeout(PATIENCE, self.0.read_to_end(&mut rest))
-                .await
-                .unwrap_or_else(|_| panic!("{case}: still open")),
-        );
-        rest
-    }
-
-    async fn assert_closed(self, case: &str) {
-        assert!(self.rest(case).await.is_empty(), "{case} is answered");
-    }
-}
-
-async fn sasl(node: &Node) -> Socket {
+pub(crate) async fn sasl(node: &Node) -> Socket {
     Socket::open(&node.endpoint("SASL_PLAINTEXT")).await
 }
 
@@ -210,7 +142,7 @@ async fn steps_of_a_login_must_come_in_order(node: &Node) {
     let mut socket = sasl(node).await;
     assert_eq!(socket.handshake(0, "PLAIN").await, 0);
     socket.write_frame(valid.as_bytes()).await;
-    assert!(socket.read_frame().await.is_empty());
+    assert!(socket.read_frame().await.unwrap().is_empty());
     assert_eq!(socket.authenticate(valid.as_bytes()).await.error_code, ILLEGAL_STATE);
     let all = MetadataRequest { topics: None, ..MetadataRequest::default() };
     assert_eq!(socket.call(12, &all).await.topics.len(), 1, "a stray request does not end a session");
@@ -244,9 +176,9 @@ async fn malformed_logins_fail(node: &Node) {
 
 async fn unknown_users_and_topics_look_like_others(node: &Node) {
     for mechanism in ["PLAIN", "SCRAM-SHA-256"] {
-        let refusal =
+        let error =
             async |user| node.topics("SASL_PLAINTEXT", login(mechanism, user, "wrong")).await.unwrap_err();
-        assert_eq!(refusal("alice").await, refusal("unknown").await);
+        assert_eq!(error("alice").await, error("unknown").await);
     }
     let challenge = async |user: &str| {
         let mut socket = sasl(node).await;

@@ -10,18 +10,25 @@ mod defaults;
 mod elections;
 mod floods;
 mod hostile;
+mod isolation;
+mod limits;
 mod links;
+mod live_sessions;
 mod mistakes;
 mod node;
 mod pki;
 mod providers;
 mod quotas;
+mod socket;
 mod stored;
+mod timing;
 mod tools;
 
 use std::time::Duration;
 
 use klamm_client::{Admin, ClientOptions, ClientSecurity, NewTopic, OwnedRecord, Producer, ProducerOptions};
+use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::requests::admin_page;
 use klamm_tests::tools::{Jars, ToolError, workspace};
 use klamm_tests::workload::read_all;
 use klamm_types::{Timestamp, TopicPartition};
@@ -75,4 +82,16 @@ async fn assert_replicates(client: &klamm_client::Cluster, name: &str, replicas:
     }
     let logs = read_all(client, partitions.into_iter()).await.unwrap();
     assert!(logs.values().all(|log| log.len() == 1));
+}
+
+/// Waits until the counter `klamm_NAME_total` of a node has reached `least`.
+async fn wait_for_counter(cluster: &Cluster, node: u16, name: &str, least: usize) {
+    let (endpoint, sample) = (cluster.admin_endpoint(node), format!("klamm_{name}_total "));
+    let what = format!("{name} reaches {least}");
+    let reached = wait_for(&what, PATIENCE, async || {
+        let page = admin_page(&endpoint, "/metrics").await.map_err(|error| error.to_string())?;
+        let value = page.lines().find_map(|line| line.strip_prefix(&sample)?.parse::<usize>().ok());
+        if value >= Some(least) { Ok(()) } else { Err(format!("{value:?}")) }
+    });
+    reached.await.unwrap();
 }
