@@ -1,6 +1,7 @@
 //! The cluster as clients see it. Shared by several handlers.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, BinaryHeap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use klamm_broker::controller_client::ControllerApi;
 use klamm_broker::metadata::ClusterMetadata;
 use klamm_config::ServerSettings;
 use klamm_metadata::{BrokerRegistration, MetadataImage, PartitionRegistration, TopicImage};
+use klamm_protocol::messages::DescribeTopicPartitionsRequest;
 use klamm_security::Authorizer;
 use klamm_types::{BrokerId, PartitionId, TopicId, TopicName};
 
@@ -56,6 +58,35 @@ impl Cluster {
     pub(crate) fn view(&self, listener: &Arc<str>) -> ClusterView {
         ClusterView { image: self.metadata.image(), broker: self.broker, listener: listener.clone() }
     }
+}
+
+/// For a request for all topics: the sorted names of the visible topics that fill its page, and one more for the next
+/// cursor. Sorting and authorizing all topics for every page would block the worker in a large cluster.
+pub(crate) fn names_for_page<'a>(
+    image: &'a MetadataImage,
+    request: &DescribeTopicPartitionsRequest,
+    is_visible: impl Fn(&str) -> bool,
+) -> Vec<&'a str> {
+    let from = request.cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str());
+    let limit = usize::try_from(request.response_partition_limit).unwrap_or(0).max(1);
+    let rest = image.topics.topics().filter(|topic| topic.name.as_str() >= from);
+    let mut rest: BinaryHeap<_> =
+        rest.map(|topic| Reverse((topic.name.as_str(), topic.partition_count()))).collect();
+    let (mut names, mut partitions) = (Vec::new(), 0);
+    while let Some(Reverse((name, count))) = rest.pop() {
+        if !is_visible(name) {
+            continue;
+        }
+        names.push(name);
+        if partitions >= limit {
+            break;
+        }
+        // The partitions of the cursor's topic may all be on earlier pages.
+        if name != from {
+            partitions += count;
+        }
+    }
+    names
 }
 
 /// One metadata image, with the endpoints of one listener.

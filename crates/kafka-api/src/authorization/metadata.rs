@@ -13,7 +13,7 @@ use klamm_security::{Operation, ResourcePattern, ResourceType};
 use klamm_types::TopicName;
 
 use super::{AccessCheck, Authorize, Decision, TOPIC_DENIED, remove_denied};
-use crate::cluster::is_internal;
+use crate::cluster::{is_internal, names_for_page};
 
 impl AccessCheck {
     /// Whether the client may create this topic by asking for it.
@@ -73,9 +73,12 @@ impl Authorize for MetadataRequest {
 impl Authorize for DescribeTopicPartitionsRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<DescribeTopicPartitionsResponse> {
         let removed = if self.topics.is_empty() {
-            let all = access.image.topics.topics().map(|topic| topic.name.to_string());
-            let seen = all.filter(|name| access.sees_topic(name));
-            self.topics = seen.map(|name| TopicRequest { name }).collect();
+            let names = names_for_page(&access.image, self, |name| access.sees_topic(name));
+            // The page starts with the next topic if the cursor's topic was deleted or is not visible.
+            self.cursor.take_if(|cursor| {
+                cursor.partition_index >= 0 && !names.contains(&cursor.topic_name.as_str())
+            });
+            self.topics = names.into_iter().map(|name| TopicRequest { name: name.to_owned() }).collect();
             Vec::new()
         } else {
             remove_denied(&mut self.topics, |topic| access.topic(Operation::Describe, &topic.name))

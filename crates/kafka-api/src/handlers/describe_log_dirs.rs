@@ -1,6 +1,6 @@
 //! DescribeLogDirs (35): the log directories of this broker, and the partitions in them (KIP-113, KIP-827, KIP-1066).
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use crate::blocking::spawn_for_client;
 use crate::context::RequestContext;
 use crate::data_plane::DataPlane;
+use crate::fetch_session::TopicKey;
 use crate::table::{Handler, PendingResponse, Response};
 
 const UNKNOWN_BYTES: i64 = -1;
@@ -52,19 +53,24 @@ impl Handler for DescribeLogDirsHandler {
 type Contents = BTreeMap<String, BTreeMap<i32, DescribeLogDirsPartition>>;
 
 fn describe(plane: &DataPlane, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
-    let wanted = request.topics.map(|topics| {
-        let wanted = topics.into_iter().map(|topic| (topic.topic, topic.partitions.into_iter().collect()));
-        wanted.collect::<HashMap<String, HashSet<i32>>>()
-    });
-    let mut contents: HashMap<PathBuf, Contents> = HashMap::new();
-    for handle in plane.replicas.partitions() {
-        let (topic, partition) = (handle.partition().topic.as_str(), handle.partition().partition.0);
-        let is_wanted = wanted
-            .as_ref()
-            .is_none_or(|wanted| wanted.get(topic).is_some_and(|partitions| partitions.contains(&partition)));
-        if !is_wanted {
-            continue;
+    let handles = match request.topics {
+        None => plane.replicas.partitions(),
+        // Looks them up, so that a request for a few partitions is cheap on a broker with many.
+        Some(wanted) => {
+            let (image, mut handles) = (plane.image(), Vec::new());
+            for wanted in wanted {
+                if let Ok(topic) = DataPlane::topic(&image, &TopicKey::Name(wanted.topic.as_str().into())) {
+                    let found =
+                        wanted.partitions.iter().filter_map(|index| plane.partition(&topic, *index).ok());
+                    handles.extend(found);
+                }
+            }
+            handles
         }
+    };
+    let mut contents: HashMap<PathBuf, Contents> = HashMap::new();
+    for handle in handles {
+        let (topic, partition) = (handle.partition().topic.as_str(), handle.partition().partition.0);
         let described = handle.describe();
         let entry = DescribeLogDirsPartition {
             partition_index: partition,

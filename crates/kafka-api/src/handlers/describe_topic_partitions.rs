@@ -16,7 +16,9 @@ use klamm_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPart
 use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::{PartitionId, TopicId, TopicName};
 
-use crate::cluster::{Cluster, ClusterView, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS, ids, is_internal};
+use crate::cluster::{
+    Cluster, ClusterView, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS, ids, is_internal, names_for_page,
+};
 use crate::context::RequestContext;
 use crate::table::{Handler, PendingResponse, Response};
 
@@ -78,10 +80,8 @@ fn page(
     request: &DescribeTopicPartitionsRequest,
     limit: usize,
 ) -> DescribeTopicPartitionsResponse {
-    let all: Vec<String>;
     let names: BTreeSet<&str> = if request.topics.is_empty() {
-        all = view.topics_by_name().into_iter().map(|topic| topic.name.to_string()).collect();
-        all.iter().map(String::as_str).collect()
+        names_for_page(&view.image, request, |_| true).into_iter().collect()
     } else {
         request.topics.iter().map(|topic| topic.name.as_str()).collect()
     };
@@ -220,6 +220,14 @@ mod tests {
         assert_eq!(ask(&[], 2, None), page(&[("a", &[0, 1])], Some(("b", 0))));
         assert_eq!(ask(&[], 0, Some(("b", 0))), page(&[("b", &[0])], Some(("b", 1))));
         assert_eq!(ask(&["c", "a", "c"], -5, None), page(&[("a", &[0])], Some(("a", 1))));
+    }
+
+    #[test]
+    fn a_page_considers_only_the_visible_topics_that_it_needs() {
+        let view = test().cluster().view(&"PLAINTEXT".into());
+        let request = DescribeTopicPartitionsRequest { response_partition_limit: 2, ..Default::default() };
+        assert_eq!(names_for_page(&view.image, &request, |_| true), ["a", "b"]);
+        assert_eq!(names_for_page(&view.image, &request, |name| name != "b"), ["a", "c"]);
     }
 
     #[test]
