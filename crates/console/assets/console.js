@@ -52,6 +52,7 @@ function switchTheme() {
  * @param {ChildNode} fresh
  */
 function patch(old, fresh) {
+  if (old instanceof HTMLDetailsElement && fresh instanceof HTMLDetailsElement) fresh.open = old.open;
   if (old.isEqualNode(fresh)) return;
   const children = [...fresh.childNodes];
   if (old.childNodes.length !== children.length || !old.cloneNode().isEqualNode(fresh.cloneNode())) old.replaceWith(fresh);
@@ -65,6 +66,7 @@ function patch(old, fresh) {
 function update(page) {
   const focused = document.activeElement;
   const row = selectedRow();
+  if (!find("#pending", page)) find("#pending")?.replaceWith(...page.querySelectorAll("#content > :not(#status)"));
   for (const old of document.querySelectorAll("[data-fresh]")) {
     const fresh = page.getElementById(old.id);
     if (fresh) patch(old, fresh);
@@ -76,35 +78,42 @@ function update(page) {
   else if (row >= 0) select(row, { preventScroll: true });
 }
 
-/** Replaces the parts that are marked as fresh every few seconds, if they changed. Hidden tabs rest. */
+const isLoading = () => find("[data-loading]") !== null;
+
+/** Replaces the parts that are marked as fresh every few seconds, and sooner while they load. Hidden tabs rest. */
 function keepFresh() {
   const isBroken = find("[data-retry]") !== null;
-  if (!isBroken && !find("[data-fresh]")) return;
   let known = "";
+  const schedule = (/** @type {number} */ delay) => {
+    if (isBroken || find("[data-fresh], #pending")) setTimeout(refresh, delay);
+    else if (known) setTimeout(say, delay, "");
+  };
   const refresh = async () => {
     try {
       if (document.hidden) return;
       const { response, page } = await load(location.href);
       if (document.hidden) return;
-      // The session has ended.
-      if (response.redirected) return location.reload();
+      // The session has ended, or the page that was loading has failed.
+      if (response.redirected || (!response.ok && find("#pending"))) return location.reload();
       if (isBroken) {
         if (response.ok) location.reload();
         return;
       }
+      const [tag, wasLoading] = [response.headers.get("etag") ?? "", isLoading()];
+      if (response.ok && tag !== known) {
+        known = tag;
+        update(page);
+      }
       const problem = find("#problem", page)?.textContent ?? response.statusText;
-      say(response.ok ? "" : `What you see is old: ${problem}. Trying again.`);
-      const tag = response.headers.get("etag") ?? "";
-      if (!response.ok || tag === known) return;
-      known = tag;
-      update(page);
+      if (!response.ok) say(`What you see is old: ${problem}. Trying again.`);
+      else say(wasLoading && !isLoading() ? "Loaded." : "");
     } catch {
       say("The console does not answer. Is it still running? Trying again.");
     } finally {
-      setTimeout(refresh, 3000);
+      schedule(isLoading() ? 1000 : 3000);
     }
   };
-  setTimeout(refresh, 3000);
+  schedule(find("#pending, .age") ? 300 : 3000);
 }
 
 /**
@@ -342,6 +351,9 @@ function onClick(event) {
   else if (action.dataset.action === "stop") {
     window.stop();
     showSearch(false);
+    say("The search was stopped.");
+    // The button that had the focus is hidden now.
+    find("[data-search]")?.focus();
   }
 }
 

@@ -12,6 +12,7 @@ use crate::failure::Failure;
 use crate::html::page::{Frame, Section};
 use crate::html::token::Token;
 use crate::schemas::Schemas;
+use crate::state::loader::Loader;
 use crate::state::sampler::Sampler;
 use crate::state::snapshot::Snapshot;
 use crate::state::topic::Topic;
@@ -27,6 +28,7 @@ pub(crate) struct Connecting {
     pub(crate) bootstrap: Vec<Endpoint>,
     pub(crate) security: ClientSecurity,
     pub(crate) schemas: Arc<Schemas>,
+    pub(crate) loader: Loader,
 }
 
 /// The cluster as one user sees it, with what all pages share. Cheap to clone.
@@ -71,7 +73,7 @@ impl App {
             ProducerOptions { delivery_timeout: 3 * OPERATION_TIMEOUT, ..ProducerOptions::default() };
         let shared = Shared {
             producer: Producer::new(cluster.apart(), delivery),
-            snapshot: Snapshot::new(&cluster),
+            snapshot: Snapshot::new(&cluster, &connecting.loader),
             admin: Admin::new(cluster),
             sampler: Sampler::default(),
             schemas: Arc::clone(&connecting.schemas),

@@ -1,6 +1,5 @@
 //! The listener, and the addresses of the pages.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,6 +24,7 @@ use crate::pages::topics::{self, live, messages, produce, record, settings, topi
 use crate::pages::{search, subjects};
 use crate::schemas::Schemas;
 use crate::schemas::registry::{Registry, RegistryAddress};
+use crate::state::loader::{Loader, LoaderThread};
 
 /// Which cluster to show, and where.
 #[derive(Clone, Debug)]
@@ -86,6 +86,7 @@ pub struct Console {
     listener: TcpListener,
     address: SocketAddr,
     site: Site,
+    _loader_thread: LoaderThread,
 }
 
 impl ConsoleOptions {
@@ -115,8 +116,16 @@ impl Console {
         let listener = TcpListener::bind(listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let schemas = Arc::new(Schemas::new(options.schema_registry.map(Registry::new)));
-        let connecting = Connecting { bootstrap: options.bootstrap, security: options.security, schemas };
-        Ok(Self { listener, address, site: Site::new(connecting, options.has_login) })
+        let (thread, loader) = LoaderThread::start().map_err(failed)?;
+        let connecting = Connecting {
+            bootstrap: options.bootstrap,
+            security: options.security,
+            schemas,
+            loader: loader.clone(),
+        };
+        let site = Site::new(connecting, options.has_login);
+        loader.spawn(sample(site.clone(), loader.clone()));
+        Ok(Self { listener, address, site, _loader_thread: thread })
     }
 
     /// Where it listens.
@@ -130,23 +139,18 @@ impl Console {
     /// # Errors
     /// The listener has failed.
     pub async fn run(self) -> io::Result<()> {
-        let sampling = sample(&self.site);
-        let serving = axum::serve(self.listener, router(self.site.clone())).into_future();
-        tokio::select! {
-            outcome = serving => outcome,
-            never = sampling => match never {},
-        }
+        axum::serve(self.listener, router(self.site)).await
     }
 }
 
 /// Takes the samples for the charts of each user.
-async fn sample(site: &Site) -> Infallible {
+async fn sample(site: Site, loader: Loader) {
     let mut ticks = interval(SAMPLE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         for app in site.visitors() {
-            app.sampler().sample(app.snapshot().admin()).await;
+            app.sampler().sample(app.snapshot().admin(), &loader.pace()).await;
         }
     }
 }

@@ -2,10 +2,13 @@
 
 pub(crate) mod bounds;
 pub(crate) mod cached;
+pub(crate) mod disks;
 pub(crate) mod group_kinds;
 pub(crate) mod health;
 pub(crate) mod lag;
+pub(crate) mod loader;
 pub(crate) mod readers;
 pub(crate) mod sampler;
 pub(crate) mod snapshot;
 pub(crate) mod topic;
+pub(crate) mod topic_list;

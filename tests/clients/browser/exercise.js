@@ -350,12 +350,51 @@ async function lose(page) {
   const lost = await ask("kill");
   await see(page, `broker ${lost} is offline`);
   await see(page, "under-replicated");
+  await page.waitForFunction((id) => /^\d/.test(document.querySelectorAll("tbody.rows tr")[id - 1].cells[6].innerText), POLLING, lost);
   await inspect(page, "cluster");
   await open(page, "/partitions?state=under-replicated", "Out of sync");
   await inspect(page, "partitions");
   await open(page, "/cluster", "2 of 3");
+  await activate(page, ".samples summary");
+  await see(page, "Minutes ago");
+  await inspect(page, "chart-table");
   await ask("restart");
   await see(page, "3 of 3");
+}
+
+/**
+ * Stop ends a search that waits for a broker: in the browser, and in the console.
+ * @param {Page} page
+ */
+async function stop(page) {
+  const address = `${await ask("large cluster")}/topics/topic-00000`;
+  await open(page, address, "Go on");
+  await fill(page, "text", "nowhere");
+  await ask("hold fetches");
+  await press(page, "Enter");
+  await ask("wait for a fetch");
+  // Puppeteer cannot read a page while the next one is requested. Stop follows the button Search.
+  await press(page, "Tab", "Tab", "Enter");
+  await ask("wait for its end");
+  await see(page, "The search was stopped.");
+  assert.equal(page.url(), address);
+  assert(await page.evaluate(() => document.activeElement.matches('[name="text"]')), "the focus was lost");
+  await page.waitForSelector('[data-action="stop"]', { hidden: true });
+}
+
+/**
+ * A page whose data has not arrived says so, and fills in by itself.
+ * @param {Page} page
+ */
+async function fillIn(page) {
+  await ask("hold groups");
+  await open(page, `${await ask("large cluster")}/groups`, "Loading…");
+  await inspect(page, "loading");
+  await ask("release");
+  await see(page, "1–50 of 301");
+  await see(page, "Still loading: topics and lags");
+  await inspect(page, "groups-loading");
+  await see(page, "2,099,980");
 }
 
 async function main() {
@@ -378,7 +417,7 @@ async function main() {
     page.on("pageerror", (error) => problems.push(String(error)));
     page.on("dialog", (dialog) => problems.push(`a dialog: ${dialog.message()}`));
     await page.setViewport(DESK);
-    for (const part of [create, read, share, change, others, odd, lose]) await part(page);
+    for (const part of [create, read, share, change, others, odd, lose, stop, fillIn]) await part(page);
     assert.deepEqual([...problems, ...findings], []);
     console.log("done");
   } finally {

@@ -17,6 +17,12 @@ pub(crate) struct Response {
     pub(crate) body: String,
 }
 
+impl Response {
+    pub(crate) fn is_loading(&self) -> bool {
+        self.body.contains(" data-loading>")
+    }
+}
+
 /// A console of the test's own, and who looks at it.
 pub(crate) struct Browser {
     pub(crate) address: SocketAddr,
@@ -60,35 +66,53 @@ impl Browser {
         if has_login {
             return browser;
         }
-        let form = browser.get("/new-topic").await;
-        assert_eq!(form.status, 200, "{}", form.body);
-        let token = form.body.split("name=\"token\" value=\"").nth(1).and_then(|rest| rest.split('"').next());
-        browser.token = token.unwrap().to_owned();
+        browser.read_token().await;
         browser
     }
 
+    /// Takes the token for changes from a form.
+    pub(crate) async fn read_token(&mut self) {
+        let form = self.get("/new-topic").await;
+        assert_eq!(form.status, 200, "{}", form.body);
+        let token = form.body.split("name=\"token\" value=\"").nth(1).and_then(|rest| rest.split('"').next());
+        self.token = token.unwrap().to_owned();
+    }
+
+    /// A page when nothing on it is loading any more.
     pub(crate) async fn get(&self, path: &str) -> Response {
-        self.send(&format!("GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", self.host)).await
+        self.get_as("", path).await
+    }
+
+    /// Like [`Self::get`], as the owner of a session.
+    pub(crate) async fn get_as(&self, cookie: &str, path: &str) -> Response {
+        self.poll(cookie, path, |page| !page.is_loading()).await
+    }
+
+    /// The first response, in which parts may be loading.
+    pub(crate) async fn get_once(&self, path: &str) -> Response {
+        self.poll("", path, |_| true).await
     }
 
     /// Loads a page until it contains `text`: some of its data is loaded in the background.
     pub(crate) async fn see(&self, path: &str, text: &str) -> String {
+        self.poll("", path, |page| page.body.contains(text)).await.body
+    }
+
+    async fn poll(&self, cookie: &str, path: &str, is_done: impl Fn(&Response) -> bool) -> Response {
+        let request = format!(
+            "GET {path} HTTP/1.1\r\nHost: {}\r\nCookie: {cookie}\r\nConnection: close\r\n\r\n",
+            self.host
+        );
         let attempt = async || {
-            let body = self.get(path).await.body;
-            if body.contains(text) {
-                return Ok(body);
+            let page = self.send(&request).await;
+            if is_done(&page) {
+                return Ok(page);
             }
             // Leaves the processor to the load.
             tokio::time::sleep(Duration::from_millis(200)).await;
-            Err(body)
+            Err(page.body)
         };
-        wait_for(&format!("{text} on {path}"), Duration::from_secs(180), attempt).await.unwrap()
-    }
-
-    /// A page as the owner of a session sees it.
-    pub(crate) async fn get_as(&self, cookie: &str, path: &str) -> Response {
-        let head = format!("GET {path} HTTP/1.1\r\nHost: {}\r\nCookie: {cookie}\r\n", self.host);
-        self.send(&format!("{head}Connection: close\r\n\r\n")).await
+        wait_for(&format!("the expected state of {path}"), Duration::from_secs(180), attempt).await.unwrap()
     }
 
     /// Sends a form with this cookie and token.

@@ -1,15 +1,22 @@
-//! A mock of a large cluster that needs no disk, and counts the requests that it gets.
+//! A mock of a large cluster that needs no disk, counts the requests that it gets, and can hold them back.
 //!
 //! Every partition has the offsets 10 to 29, and every commit is at 5. The last partition of `wide` has no leader, and
 //! requests by timestamp fail. The topic `compacted` has its 20 records after a gap of a billion offsets.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use klamm_client::Endpoint;
 use klamm_protocol::messages::api_versions_response::ApiVersion;
 use klamm_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use klamm_protocol::messages::describe_groups_response::DescribedGroup;
+use klamm_protocol::messages::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use klamm_protocol::messages::describe_topic_partitions_response::{
+    Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
+};
 use klamm_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use klamm_protocol::messages::list_groups_response::ListedGroup;
 use klamm_protocol::messages::list_offsets_response::{
@@ -23,8 +30,10 @@ use klamm_protocol::messages::offset_fetch_response::{
 };
 use klamm_protocol::messages::{
     ApiVersionsResponse, DescribeClusterResponse, DescribeConfigsResponse, DescribeGroupsResponse,
-    FetchRequest, FetchResponse, FindCoordinatorResponse, ListGroupsResponse, ListOffsetsRequest,
-    ListOffsetsResponse, MetadataRequest, MetadataResponse, OffsetFetchRequest, OffsetFetchResponse,
+    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeTopicPartitionsRequest,
+    DescribeTopicPartitionsResponse, FetchRequest, FetchResponse, FindCoordinatorResponse,
+    ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
+    OffsetFetchRequest, OffsetFetchResponse,
 };
 use klamm_protocol::{
     ApiKey, Budget, ErrorCode, Reader, Request, RequestHead, Response, Writer, encode_response_header,
@@ -34,10 +43,12 @@ use klamm_types::{Offset, Timestamp};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::scale::{WIDE_PARTITIONS, groups, partition_count, topics, topics_of_group, value};
 
-const SERVED: [(ApiKey, i16); 10] = [
+const SERVED: [(ApiKey, i16); 12] = [
     (ApiKey::ApiVersions, 4),
     (ApiKey::Metadata, 12),
     (ApiKey::Fetch, 12),
@@ -48,6 +59,8 @@ const SERVED: [(ApiKey, i16); 10] = [
     (ApiKey::DescribeGroups, 5),
     (ApiKey::DescribeCluster, 2),
     (ApiKey::DescribeConfigs, 4),
+    (ApiKey::DescribeLogDirs, 4),
+    (ApiKey::DescribeTopicPartitions, 0),
 ];
 const LOG_START: i64 = 10;
 const RECORDS: i64 = 20;
@@ -56,22 +69,29 @@ const RECORDS: i64 = 20;
 pub(crate) struct RequestCounts {
     /// Metadata requests for all topics.
     pub(crate) full_metadata: u64,
+    /// DescribeTopicPartitions requests that start with the first topic.
+    pub(crate) topic_listings: u64,
     /// OffsetFetch requests for all offsets of the group `all`.
     pub(crate) full_offset_fetch: u64,
-    /// The most partitions in a Fetch or ListOffsets request.
+    /// The most partitions in a request for records, offsets, sizes or a page of topics.
     pub(crate) partitions_max: usize,
+    pub(crate) held: u64,
+    /// How long the last held request had waited when its connection was closed.
+    pub(crate) abandoned_after: Option<Duration>,
 }
 
 pub(crate) struct LargeBroker {
     pub(crate) endpoint: Endpoint,
     pub(crate) counts: Mutex<RequestCounts>,
+    is_held: watch::Sender<fn(&Request) -> bool>,
 }
 
 impl LargeBroker {
     pub(crate) async fn start() -> Arc<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = listener.local_addr().unwrap().to_string().parse().unwrap();
-        let broker = Arc::new(Self { endpoint, counts: Mutex::default() });
+        let is_held = watch::Sender::<fn(&Request) -> bool>::new(|_| false);
+        let broker = Arc::new(Self { endpoint, counts: Mutex::default(), is_held });
         let serving = Arc::clone(&broker);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -81,15 +101,40 @@ impl LargeBroker {
         broker
     }
 
+    /// Holds back the responses to these requests, and releases all others.
+    pub(crate) fn hold(&self, is_held: fn(&Request) -> bool) {
+        self.is_held.send_replace(is_held);
+    }
+
+    /// Waits until a request is not held, or its connection is closed.
+    async fn wait_for_release(&self, request: &Request, stream: &TcpStream) {
+        let (mut is_held, start) = (self.is_held.subscribe(), Instant::now());
+        if !is_held.borrow()(request) {
+            return;
+        }
+        self.counts.lock().held += 1;
+        let released = async { is_held.wait_for(|is_held| !is_held(request)).await.is_ok() };
+        let closed = async { stream.peek(&mut [0]).await.unwrap_or(0) == 0 };
+        tokio::select! {
+            _ = released => {}
+            true = closed => self.counts.lock().abandoned_after = Some(start.elapsed()),
+        }
+    }
+
     async fn serve(self: Arc<Self>, mut stream: TcpStream) -> std::io::Result<()> {
         stream.set_nodelay(true)?;
         loop {
             let mut frame = vec![0; stream.read_u32().await? as usize];
             stream.read_exact(&mut frame).await?;
             let frame = Bytes::from(frame);
-            let mut reader = Reader::shared(&frame, Budget::for_request(frame.len()));
-            let head = RequestHead::decode(&mut reader).unwrap();
-            let response = self.respond(Request::decode(head.key, head.version, reader).unwrap());
+            let (head, request) = {
+                let mut reader = Reader::shared(&frame, Budget::for_request(frame.len()));
+                let head = RequestHead::decode(&mut reader).unwrap();
+                let request = Request::decode(head.key, head.version, reader).unwrap();
+                (head, request)
+            };
+            self.wait_for_release(&request, &stream).await;
+            let response = self.respond(request);
             let mut writer = Writer::framed();
             encode_response_header(head.key, head.version, head.correlation_id, &mut writer).unwrap();
             response.encode(head.version, &mut writer).unwrap();
@@ -108,6 +153,8 @@ impl LargeBroker {
                 ApiVersionsResponse { api_keys: api_keys.into(), ..Default::default() }.into()
             }
             Request::Metadata(request) => self.metadata(&request).into(),
+            Request::DescribeTopicPartitions(request) => self.describe_topics(&request).into(),
+            Request::DescribeLogDirs(request) => self.describe_log_dirs(request).into(),
             Request::Fetch(request) => self.fetch(&request).into(),
             Request::ListOffsets(request) => self.list_offsets(&request).into(),
             Request::OffsetFetch(request) => self.offset_fetch(&request).into(),
@@ -139,7 +186,7 @@ impl LargeBroker {
         };
         let partition = |partition_index| MetadataResponsePartition {
             partition_index,
-            leader_id: if partition_index == WIDE_PARTITIONS - 1 { -1 } else { 1 },
+            leader_id: leader(partition_index),
             replica_nodes: vec![1],
             isr_nodes: vec![1],
             ..Default::default()
@@ -153,6 +200,62 @@ impl LargeBroker {
         let Endpoint { host, port } = self.endpoint.clone();
         let brokers = vec![MetadataResponseBroker { node_id: 1, host, port: port.into(), rack: None }];
         MetadataResponse { brokers, topics: topics.collect(), ..Default::default() }
+    }
+
+    fn describe_topics(&self, request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+        self.counts.lock().topic_listings += u64::from(request.cursor.is_none());
+        let (from, mut first) = request
+            .cursor
+            .as_ref()
+            .map_or(("", 0), |cursor| (cursor.topic_name.as_str(), cursor.partition_index));
+        let mut room = request.response_partition_limit;
+        self.count_partitions(room as usize);
+        let partition = |partition_index| DescribeTopicPartitionsResponsePartition {
+            partition_index,
+            leader_id: leader(partition_index),
+            replica_nodes: vec![1],
+            isr_nodes: vec![1],
+            ..Default::default()
+        };
+        let mut response = DescribeTopicPartitionsResponse::default();
+        for name in topics().skip_while(|name| name.as_str() < from) {
+            let end = partition_count(&name).min(first + room);
+            if end > first {
+                let (name, partitions) = (Some(name.clone()), (first..end).map(partition).collect());
+                response.topics.push(DescribeTopicPartitionsResponseTopic {
+                    name,
+                    partitions,
+                    ..Default::default()
+                });
+            }
+            if end < partition_count(&name) {
+                response.next_cursor = Some(Cursor { topic_name: name, partition_index: end });
+                break;
+            }
+            (room, first) = (room - (end - first), 0);
+        }
+        response
+    }
+
+    /// Every partition has 1 KiB.
+    fn describe_log_dirs(&self, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+        let wanted = request.topics.expect("a request for all partitions is too large");
+        self.count_partitions(wanted.iter().map(|topic| topic.partitions.len()).sum());
+        let partition = |partition_index| DescribeLogDirsPartition {
+            partition_index,
+            partition_size: 1024,
+            ..Default::default()
+        };
+        let topics = wanted.into_iter().map(|topic| DescribeLogDirsTopic {
+            name: topic.topic,
+            partitions: topic.partitions.into_iter().map(partition).collect(),
+        });
+        let dir = DescribeLogDirsResult {
+            log_dir: "data".to_owned(),
+            topics: topics.collect(),
+            ..Default::default()
+        };
+        DescribeLogDirsResponse { results: vec![dir], ..Default::default() }
     }
 
     fn fetch(&self, request: &FetchRequest) -> FetchResponse {
@@ -210,6 +313,10 @@ impl LargeBroker {
         let mut counts = self.counts.lock();
         counts.partitions_max = counts.partitions_max.max(partitions);
     }
+}
+
+fn leader(partition: i32) -> i32 {
+    if partition == WIDE_PARTITIONS - 1 { -1 } else { 1 }
 }
 
 fn log_end(topic: &str) -> i64 {

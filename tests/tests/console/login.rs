@@ -49,6 +49,9 @@ async fn people_log_in_as_users_of_the_cluster() {
     let anna = log_in(&console, "anna", PASSWORD).await;
     assert!(anna.head.contains("location: /topics") && anna.head.contains("HttpOnly; SameSite=Strict"));
 
+    assert!(!anna.head.contains("Secure"), "a browser would drop the cookie without TLS: {}", anna.head);
+    the_cookie_is_secure_behind_tls(&console).await;
+
     let anna = cookie(&anna);
     let form = console.get_as(&anna, "/new-topic").await;
     assert!(form.body.contains("anna</span>"), "{}", form.body);
@@ -77,6 +80,15 @@ async fn people_log_in_as_users_of_the_cluster() {
 
     assert_eq!(console.post_with(&anna, &token, "/logout", &[]).await.status, 303);
     assert_eq!(console.get_as(&anna, "/topics").await.status, 303, "the session has ended");
+}
+
+/// A proxy with TLS passes on the browser's `Host` and `Origin`.
+async fn the_cookie_is_secure_behind_tls(console: &Browser) {
+    let (token, origin) = (token(&console.get("/login").await), format!("https://{}", console.host));
+    let fields = [("user", "anna"), ("password", PASSWORD)];
+    let response = console.post_as((&console.host, &origin, &token), "/login", &fields).await;
+    assert!(response.head.contains("HttpOnly; SameSite=Strict; Secure"), "{}", response.head);
+    assert_eq!(console.get_as(&cookie(&response), "/new-topic").await.status, 200);
 }
 
 async fn forbidden_actions_are_disabled(cluster: &Cluster, console: &Browser, ben: &str) {

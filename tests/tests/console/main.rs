@@ -19,7 +19,7 @@ use bytes::Bytes;
 use klamm_client::{Admin, OwnedRecord, Producer, ProducerOptions};
 use klamm_console::ConsoleOptions;
 use klamm_tests::cluster::{Cluster, ClusterSpec};
-use klamm_tests::{skip, tools};
+use klamm_tests::{ports, skip, tools};
 use klamm_types::{Offset, Timestamp, TopicPartition};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
@@ -55,6 +55,21 @@ async fn produce(admin: &Admin, at: &TopicPartition, timestamp: i64, key: &str, 
 async fn a_cluster_is_seen_and_changed_in_the_browser() {
     let cluster = one_node().await;
     see_and_change(&Browser::open(cluster.bootstrap()).await, &cluster.admin()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_serves_the_console_on_its_listener() {
+    let port = ports::free(1).unwrap()[0];
+    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
+        .with("klamm.console.listener", &format!("localhost:{port}"));
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    cluster.wait_ready().await.unwrap();
+    let mut browser = Browser::at(([127, 0, 0, 1], port).into());
+    browser.read_token().await;
+    assert_eq!(browser.post("/new-topic", &[("name", "orders"), ("partitions", "2")]).await.status, 303);
+    assert_eq!(cluster.admin().wait_for_leaders("orders").await.unwrap().partitions.len(), 2);
+    browser.see("/topics", "href=\"/topics/orders\"").await;
+    others_change_nothing(&browser).await;
 }
 
 /// From a cluster of one node without topics to the same.
@@ -286,6 +301,7 @@ async fn groups_are_reset_as_previewed(browser: &Browser, admin: &Admin) {
 async fn brokers_and_partitions_are_listed(browser: &Browser) {
     browser.see("/cluster", "Active controller</span><strong>1<").await;
     browser.see("/broker?id=1", "Disk in use").await;
+    browser.see("/topics?sort=size", " MiB</td>").await;
     let settings = browser.get("/broker?id=1&name=log.retention.ms").await.body;
     assert!(settings.contains("1–1 of 1") && settings.contains(">-1<"), "{settings}");
     browser.see("/partitions?broker=1&state=in-sync", "orders-1").await;

@@ -7,7 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use klamm_client::{ClientOptions, ConsumerOptions, GroupConsumer, Position, Subscription};
 use klamm_console::ConsoleOptions;
-use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_protocol::Request;
+use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::tools::NodePackages;
 use klamm_tests::{skip, tools};
 use klamm_types::{TopicName, TopicPartition};
@@ -18,6 +19,7 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::browser::Browser;
+use super::large_broker::LargeBroker;
 use super::{HOSTILE, produce, registry};
 
 const TEST: &str = "people_find_their_way_with_keys_only";
@@ -41,6 +43,8 @@ async fn people_find_their_way_with_keys_only() {
     let with_login = Browser::of(ConsoleOptions { has_login: true, ..options.clone() }).await;
     let schema_registry = Some(format!("http://{}", registry::start().await).parse().unwrap());
     let console = Browser::of(ConsoleOptions { schema_registry, ..options }).await;
+    let large_broker = LargeBroker::start().await;
+    let large = Browser::open(vec![large_broker.endpoint.clone()]).await;
 
     let mut command = Command::from(packages.command());
     command.arg(source.join("exercise.js")).arg(format!("http://{}", console.address)).arg(chromium);
@@ -76,12 +80,34 @@ async fn people_find_their_way_with_keys_only() {
             }
             "produce odd values" => send_odd_values(&cluster).await,
             "login" => with_login.origin.clone(),
+            "large cluster" => large.origin.clone(),
             "done" => break,
-            other => panic!("{other}"),
+            other => control(&large_broker, other).await,
         };
         answers.write_all(format!("{answer}\n").as_bytes()).await.unwrap();
     }
     assert!(script.wait().await.unwrap().success(), "the script has printed why");
+}
+
+/// Carries out a request of the script that concerns the mock of a large cluster.
+async fn control(broker: &LargeBroker, request: &str) -> String {
+    let limit = Duration::from_secs(120);
+    match request {
+        "hold groups" => broker.hold(|request| matches!(request, Request::ListGroups(_))),
+        "hold fetches" => broker.hold(|request| matches!(request, Request::Fetch(_))),
+        "release" => broker.hold(|_| false),
+        "wait for a fetch" => {
+            let attempt = async || (broker.counts.lock().held > 0).then_some(()).ok_or_else(String::new);
+            wait_for("a fetch", limit, attempt).await.unwrap();
+        }
+        "wait for its end" => {
+            let attempt = async || broker.counts.lock().abandoned_after.ok_or_else(String::new);
+            let time = wait_for("the end of the fetch", limit, attempt).await.unwrap();
+            assert!(time < Duration::from_secs(9), "the search ran into its own limit of 10 s: {time:?}");
+        }
+        other => panic!("{other}"),
+    }
+    String::new()
 }
 
 #[expect(clippy::disallowed_methods, reason = "the pictures show times as people have them")]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use klamm_protocol::Request;
 use tokio::time::Instant;
 
 use super::browser::Browser;
@@ -17,12 +18,12 @@ pub(crate) const PAGES: [(&str, &str); 26] = [
     ("/topics?sort=partitions", "wide"),
     ("/topics?name=999", "topic-09999"),
     ("/new-topic", "Create topic"),
-    ("/cluster", "Brokers up"),
+    ("/cluster", "103 MiB"),
     ("/partitions", "1–50 of 105"),
     ("/broker?id=1", "Log directories"),
     ("/search?q=999", "topic-00999"),
     ("/access", "SCRAM users"),
-    ("/topics?sort=size", "of 10001"),
+    ("/topics?sort=size", "4.9 MiB"),
     ("/topics/missing", "there is no topic missing"),
     ("/topics/topic-00000", "Go on"),
     ("/topics/topic-00000/record?p=0&o=10", "Send again"),
@@ -65,6 +66,7 @@ pub(crate) fn value() -> Bytes {
 async fn pages_of_a_large_cluster_are_small_and_share_their_requests() {
     let broker = LargeBroker::start().await;
     let browser = Browser::open(vec![broker.endpoint.clone()]).await;
+    no_page_waits_for_the_whole_cluster(&broker, &browser).await;
     for (path, text) in PAGES {
         browser.see(path, text).await;
     }
@@ -75,17 +77,40 @@ async fn pages_of_a_large_cluster_are_small_and_share_their_requests() {
     }
     // Values of this size live for more than 30 s, and a load may have been running already.
     let (after, loads) = (*broker.counts.lock(), 2 + start.elapsed().as_secs() / 10);
-    assert!(after.full_metadata - before.full_metadata <= loads, "{after:?}");
+    assert!(after.full_metadata == 0 && after.topic_listings - before.topic_listings <= loads, "{after:?}");
     assert!(after.full_offset_fetch - before.full_offset_fetch <= 2 * loads, "{after:?}");
-    assert!(after.partitions_max <= 500, "{after:?}");
+    assert!(after.partitions_max <= 1_000, "{after:?}");
 
     // Deleted records are not part of the lag, on any page.
     browser.see("/topics", "301 groups, lag 200").await;
     browser.see("/topics/topic-00000/groups", ">200<").await;
     browser.see("/group?id=group-0", ">200 records").await;
+    browser.see("/group?id=all", ">2,099,980 records").await;
 
     failed_partitions_are_named(&browser).await;
     go_on_shows_each_record_once(&browser).await;
+}
+
+async fn no_page_waits_for_the_whole_cluster(broker: &LargeBroker, browser: &Browser) {
+    broker.hold(|request| match request {
+        Request::DescribeTopicPartitions(request) => request.cursor.is_some(),
+        Request::OffsetFetch(request) => request.topics.is_none(),
+        other => matches!(other, Request::ListGroups(_) | Request::DescribeLogDirs(_)),
+    });
+    let topics = browser.see("/topics", "1–50 of at least 100").await;
+    assert!(topics.contains("Still loading: the rest of the topics") && topics.contains(">200<"), "{topics}");
+    for (path, text) in PAGES {
+        let page = browser.get_once(path).await;
+        assert!(page.is_loading() || page.body.contains(text), "{path}: {page:?}");
+        for claim in ["All is well", "No group has", "No topic has", "Nothing has this"] {
+            assert!(!page.body.contains(claim), "{path}: {page:?}");
+        }
+    }
+    // The rows of a group have their lag before the offsets of its last topic are known.
+    broker.hold(|request| matches!(request, Request::ListOffsets(request) if request.topics.iter().any(|topic| topic.name == "topic-09999")));
+    let group = browser.see("/group?id=all", "1–50 of 105000").await;
+    assert!(group.contains("counting…") && group.contains("<td class=\"number\">20</td>"), "{group}");
+    broker.hold(|_| false);
 }
 
 async fn failed_partitions_are_named(browser: &Browser) {

@@ -87,6 +87,18 @@ pub(crate) fn show(template: &impl Template) -> Response {
     respond(StatusCode::OK, template)
 }
 
+#[derive(Template)]
+#[template(path = "loading.html")]
+struct LoadingPage<'a> {
+    frame: Frame,
+    title: &'a str,
+}
+
+/// Stands in for a page whose main data has not arrived yet. The script replaces it with that page.
+pub(crate) fn loading(frame: Frame, title: &str) -> Response {
+    respond(StatusCode::ACCEPTED, &LoadingPage { frame, title })
+}
+
 /// Renders a page with another status than 200.
 pub(crate) fn respond(status: StatusCode, template: &impl Template) -> Response {
     match template.render() {

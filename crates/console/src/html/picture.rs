@@ -52,6 +52,15 @@ impl Picture {
         text(self.values.iter().max())
     }
 
+    /// Each value with its age, the newest first: the chart as a table.
+    pub(crate) fn rows(&self) -> Vec<(String, String)> {
+        let row = |(back, value): (usize, &u64)| {
+            let seconds = back as u64 * SAMPLE_INTERVAL.as_secs();
+            (format!("{}:{:02}", seconds / 60, seconds % 60), count(*value))
+        };
+        self.values.iter().rev().enumerate().map(row).collect()
+    }
+
     /// The time that the width of the chart stands for.
     pub(crate) fn minutes(&self) -> u64 {
         self.room() as u64 * SAMPLE_INTERVAL.as_secs() / 60
@@ -101,6 +110,7 @@ mod tests {
     fn a_full_chart_spans_a_quarter_of_an_hour() {
         let picture = Picture::new("lag", (0..90).collect());
         assert!(picture.minutes() == 15 && picture.points().ends_with(" 0,100"));
+        assert_eq!(picture.rows()[7], ("1:10".to_owned(), "82".to_owned()));
         assert_eq!(picture.recent().lowest(), "60");
     }
 }

@@ -327,6 +327,7 @@ pub(crate) fn size(record: &ConsumedRecord) -> u64 {
 mod tests {
     use super::*;
     use crate::app::Connecting;
+    use crate::state::loader::Loader;
 
     fn row(offset: i64) -> Row {
         let nothing = Shown::line(None, None);
@@ -342,8 +343,12 @@ mod tests {
 
     #[tokio::test]
     async fn pieces_of_large_records_are_small() {
-        let connecting =
-            Connecting { bootstrap: Vec::new(), security: Default::default(), schemas: Arc::default() };
+        let connecting = Connecting {
+            bootstrap: Vec::new(),
+            security: Default::default(),
+            schemas: Arc::default(),
+            loader: Loader::new(tokio::runtime::Handle::current()),
+        };
         let app = App::new(&connecting, Default::default(), None);
         let mut scan =
             Scan::new(&app, Direction::Backward, Filter::read("", "", "", "").unwrap(), Vec::new());

@@ -2,20 +2,30 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{ApiError, ClientError, Cluster, Isolation, OffsetSpec, TopicView};
+use klamm_client::{ApiError, ClientError, Cluster, Isolation, OffsetSpec, PartitionOffset, TopicView};
 use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, Timestamp, TopicName, TopicPartition};
 
-/// Partitions in one round of requests. Small requests do not delay the other clients of a broker.
-const PARTITIONS_PER_REQUEST: usize = 500;
+use crate::html::text::count;
+use crate::state::loader::{Pace, SLICE_PARTITIONS};
+
 /// How many failed partitions a page names.
 const NOTES_MAX: usize = 5;
+
+type OffsetResults = BTreeMap<TopicPartition, Result<PartitionOffset, ClientError>>;
 
 /// Each requested partition is in one of the two maps.
 #[derive(Debug, Default)]
 pub(crate) struct Bounds {
     pub(crate) found: BTreeMap<TopicPartition, (Offset, Offset)>,
     pub(crate) failed: BTreeMap<TopicPartition, ClientError>,
+}
+
+/// The number of records in some partitions, and notes on those that were not counted.
+#[derive(Debug)]
+pub(crate) struct RecordCount {
+    pub(crate) records: String,
+    pub(crate) notes: Vec<String>,
 }
 
 /// All partitions of a topic.
@@ -28,40 +38,96 @@ impl Bounds {
     /// Requests the offsets from the leaders. Does not wait for partitions without a leader.
     pub(crate) async fn of(cluster: &Cluster, partitions: &[TopicPartition]) -> Self {
         let mut bounds = Self::default();
-        for chunk in partitions.chunks(PARTITIONS_PER_REQUEST) {
-            bounds.add(cluster, chunk).await;
+        for slice in partitions.chunks(SLICE_PARTITIONS) {
+            bounds.add(cluster, slice).await;
+        }
+        bounds
+    }
+
+    /// Like [`Self::of`], for a load in the background.
+    pub(crate) async fn paced(cluster: &Cluster, partitions: &[TopicPartition], pace: &Pace) -> Self {
+        let mut bounds = Self::default();
+        for slice in partitions.chunks(SLICE_PARTITIONS) {
+            bounds.add(cluster, slice).await;
+            pace.pause_after(slice.len()).await;
+        }
+        bounds
+    }
+
+    /// Like [`Self::paced`], but only good for [`Self::lag`] of these commits or later ones: where a commit has reached
+    /// the end, the start is not requested.
+    pub(crate) async fn for_lag(
+        cluster: &Cluster,
+        commits: &[(TopicPartition, Offset)],
+        pace: &Pace,
+    ) -> Self {
+        let mut bounds = Self::default();
+        for slice in commits.chunks(SLICE_PARTITIONS) {
+            let partitions: Vec<_> = slice.iter().map(|(at, _)| at.clone()).collect();
+            bounds.fail_leaderless(cluster, &partitions).await;
+            let ends = bounds.request(cluster, &partitions, OffsetSpec::Latest).await;
+            let ends = bounds.keep_errors(ends);
+            let behind =
+                slice.iter().filter(|(at, committed)| ends.get(at).is_some_and(|end| committed < end));
+            let behind: Vec<_> = behind.map(|(at, _)| at.clone()).collect();
+            let starts = bounds.request(cluster, &behind, OffsetSpec::Earliest).await;
+            bounds.insert(starts, ends);
+            pace.pause_after(slice.len()).await;
         }
         bounds
     }
 
     async fn add(&mut self, cluster: &Cluster, partitions: &[TopicPartition]) {
+        self.fail_leaderless(cluster, partitions).await;
+        let (starts, ends) = tokio::join!(
+            self.request(cluster, partitions, OffsetSpec::Earliest),
+            self.request(cluster, partitions, OffsetSpec::Latest),
+        );
+        let ends = self.keep_errors(ends);
+        self.insert(starts, ends);
+    }
+
+    async fn fail_leaderless(&mut self, cluster: &Cluster, partitions: &[TopicPartition]) {
         let suspects = leaderless(cluster, partitions).await;
         if !suspects.is_empty() {
             // The client's metadata may be older than the election.
             suspects.iter().for_each(|(at, _)| cluster.mark_stale(at));
             self.failed.extend(leaderless(cluster, partitions).await);
         }
-        let queries = |spec| -> Vec<_> {
-            partitions
-                .iter()
-                .filter(|at| !self.failed.contains_key(at))
-                .map(|at| (at.clone(), spec))
-                .collect()
-        };
-        let (earliest, latest) = (queries(OffsetSpec::Earliest), queries(OffsetSpec::Latest));
-        let (starts, ends) = tokio::join!(
-            cluster.offsets(&earliest, Isolation::ReadUncommitted),
-            cluster.offsets(&latest, Isolation::ReadUncommitted),
-        );
-        for (start, (at, end)) in starts.into_values().zip(ends) {
-            match (start, end) {
-                (Ok(start), Ok(end)) => {
-                    self.found.insert(at, (start.offset.unwrap_or_default(), end.offset.unwrap_or_default()));
-                }
-                (Err(error), _) | (_, Err(error)) => {
-                    self.failed.insert(at, error);
-                }
+    }
+
+    /// Requests an offset of each partition that has not failed yet.
+    async fn request(
+        &self,
+        cluster: &Cluster,
+        partitions: &[TopicPartition],
+        spec: OffsetSpec,
+    ) -> OffsetResults {
+        let queries: Vec<_> = partitions
+            .iter()
+            .filter(|at| !self.failed.contains_key(at))
+            .map(|at| (at.clone(), spec))
+            .collect();
+        cluster.offsets(&queries, Isolation::ReadUncommitted).await
+    }
+
+    /// Stores the errors, and returns the offsets.
+    fn keep_errors(&mut self, results: OffsetResults) -> BTreeMap<TopicPartition, Offset> {
+        let mut offsets = BTreeMap::new();
+        for (at, result) in results {
+            match result {
+                Ok(found) => offsets.extend([(at, found.offset.unwrap_or_default())]),
+                Err(error) => self.failed.extend([(at, error)]),
             }
+        }
+        offsets
+    }
+
+    fn insert(&mut self, starts: OffsetResults, ends: BTreeMap<TopicPartition, Offset>) {
+        let starts = self.keep_errors(starts);
+        for (at, end) in ends.into_iter().filter(|(at, _)| !self.failed.contains_key(at)) {
+            let start = starts.get(&at).copied().unwrap_or_default();
+            self.found.insert(at, (start, end));
         }
     }
 
@@ -84,6 +150,10 @@ impl Bounds {
     /// The number of offsets in all partitions that responded.
     pub(crate) fn records(&self) -> u64 {
         self.found.values().map(|(start, end)| start.distance_to(*end)).sum()
+    }
+
+    pub(crate) fn record_count(&self) -> RecordCount {
+        RecordCount { records: count(self.records()), notes: self.notes() }
     }
 
     /// The lag of a committed offset. Deleted records do not count.

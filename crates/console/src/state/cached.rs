@@ -1,49 +1,77 @@
-//! Values that all pages share. An expired value is still served, with its age, while a task loads the next one.
+//! Values that all pages share. A page gets the value that is there, and a task in the background loads the next one.
 
+use std::collections::VecDeque;
+use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, timeout_at};
 
 use crate::failure::Failure;
 use crate::html::text::span;
+use crate::state::loader::{Loader, Pace};
 
 /// A value lives this long for each partition in it, so that the load on the brokers does not grow with the cluster.
 const LIFETIME_PER_PARTITION: Duration = Duration::from_micros(300);
 /// The lifetime of small values and of errors.
 const LIFETIME_MIN: Duration = Duration::from_secs(2);
-/// How long a page waits for a load if it can do without. A small cluster responds within this time.
-const LOAD_WAIT: Duration = Duration::from_millis(20);
-/// The same for a small value that is old enough to be marked: brokers that are far away need longer.
-const SMALL_LOAD_WAIT: Duration = Duration::from_millis(500);
+/// How long after the start of a load pages wait for it. A small cluster responds within this time.
+const LOAD_WAIT: Duration = Duration::from_millis(40);
 /// Pages show the age of older values.
 const UNMARKED_AGE_MAX: Duration = Duration::from_secs(10);
+/// How many values a [`CachedByName`] keeps.
+const NAMES_MAX: usize = 16;
 
-/// A value, and its cost for the brokers as a number of partitions.
-pub(crate) type Loaded<T> = Result<(T, usize), Failure>;
+/// The newest value, `None` during the first load, or the error of the last load.
+pub(crate) type Lookup<T> = Result<Option<Aged<T>>, Failure>;
 
-/// The result of a load, once it has ended.
-type Pending<T> = watch::Receiver<Option<Entry<T>>>;
+type Change<T> = Box<dyn Fn(&Arc<T>) -> Arc<T> + Send + Sync>;
 
 /// A value that is loaded on demand, by one task at a time.
-#[derive(Debug)]
 pub(crate) struct Cached<T> {
-    state: Mutex<State<T>>,
+    loader: Loader,
+    state: watch::Sender<State<T>>,
 }
 
+/// The values for the most recently used names.
 #[derive(Debug)]
+pub(crate) struct CachedByName<T> {
+    loader: Loader,
+    /// The most recently used first.
+    values: Mutex<VecDeque<(String, Arc<Cached<T>>)>>,
+}
+
 struct State<T> {
     last: Option<Entry<T>>,
-    pending: Option<Pending<T>>,
+    running: Option<RunningLoad<T>>,
 }
 
-#[derive(Debug)]
+struct RunningLoad<T> {
+    task: AbortHandle,
+    /// Until when pages wait for it.
+    awaited_until: Instant,
+    /// Changes that the console has made since the load started. The load may have missed them.
+    changes: Vec<Change<T>>,
+}
+
 struct Entry<T> {
     result: Result<Arc<T>, Failure>,
-    loaded_at: Instant,
+    is_complete: bool,
+    is_small: bool,
+    requested_at: Instant,
     expires_at: Instant,
+}
+
+/// What a load gets from its cache.
+pub(crate) struct Load<T> {
+    pub(crate) pace: Pace,
+    state: watch::Sender<State<T>>,
+    started_at: Instant,
 }
 
 /// A value with its age.
@@ -51,181 +79,270 @@ struct Entry<T> {
 pub(crate) struct Aged<T> {
     pub(crate) value: Arc<T>,
     pub(crate) age: Duration,
+    /// `false` for the part that the first load has got so far.
+    pub(crate) is_complete: bool,
 }
 
-/// The age for a page, if it is worth showing.
-pub(crate) fn age_text(age: Duration) -> Option<String> {
-    (age > UNMARKED_AGE_MAX).then(|| span(age.as_secs() * 1000))
+/// The age of the values on a page, and those that are still loading.
+#[derive(Debug, Default)]
+pub(crate) struct Freshness {
+    age: Duration,
+    loading: Vec<&'static str>,
+}
+
+impl<T> Aged<T> {
+    /// A value that needed no cache.
+    pub(crate) fn current(value: T) -> Self {
+        Self { value: Arc::new(value), age: Duration::ZERO, is_complete: true }
+    }
+}
+
+impl Freshness {
+    /// For a page with this main value.
+    pub(crate) fn of<T>(name: &'static str, found: &Aged<T>) -> Self {
+        Self { age: found.age, loading: Vec::from_iter((!found.is_complete).then_some(name)) }
+    }
+
+    /// Notes the state of another value, and returns the value. After an error the page leaves its place empty.
+    pub(crate) fn note<T>(&mut self, name: &'static str, lookup: Lookup<T>) -> Option<Aged<T>> {
+        let found = lookup.ok()?;
+        self.age = self.age.max(found.as_ref().map(|found| found.age).unwrap_or_default());
+        if !found.as_ref().is_some_and(|found| found.is_complete) {
+            self.loading.push(name);
+        }
+        found
+    }
+
+    /// The age, if it is worth showing.
+    pub(crate) fn age(&self) -> Option<String> {
+        (self.age > UNMARKED_AGE_MAX).then(|| span(self.age.as_secs() * 1000))
+    }
+
+    pub(crate) fn loading(&self) -> Option<String> {
+        (!self.loading.is_empty()).then(|| self.loading.join(", "))
+    }
 }
 
 impl<T: Send + Sync + 'static> Cached<T> {
-    /// Returns the newest value, or the error of the last load. Waits for `load` only if there is no value.
-    pub(crate) async fn get<F>(&self, load: impl FnOnce() -> F) -> Result<Aged<T>, Failure>
+    pub(crate) fn new(loader: &Loader) -> Self {
+        Self { loader: loader.clone(), state: watch::Sender::new(State { last: None, running: None }) }
+    }
+
+    /// Starts `load` if the value has expired. Returns within [`LOAD_WAIT`].
+    pub(crate) async fn get<F>(&self, load: impl FnOnce(Load<T>) -> F) -> Lookup<T>
     where
-        F: Future<Output = Loaded<T>> + Send + 'static,
+        F: Future<Output = Result<T, Failure>> + Send + 'static,
     {
-        match self.maybe_load(load) {
-            (last, None) => last,
-            (Ok(old), Some(pending)) => {
-                timeout(self.load_wait(), result_of(pending)).await.unwrap_or(Ok(old))
+        let mut deadline = None;
+        self.state.send_if_modified(|state| {
+            if state.running.is_none()
+                && state.last.as_ref().is_none_or(|last| last.expires_at <= Instant::now())
+            {
+                self.start(state, load);
             }
-            (Err(_), Some(pending)) => result_of(pending).await,
+            deadline = state.running.as_ref().map(|running| running.awaited_until);
+            false
+        });
+        if let Some(deadline) = deadline.filter(|deadline| *deadline > Instant::now()) {
+            let mut state = self.state.subscribe();
+            let has_news = |state: &State<T>| {
+                state.running.is_none() || state.last.as_ref().is_some_and(|last| !last.is_complete)
+            };
+            drop(timeout_at(deadline, state.wait_for(has_news)).await);
         }
+        let state = self.state.borrow();
+        let Some(last) = &state.last else { return Ok(None) };
+        Ok(Some(Aged {
+            value: last.result.clone()?,
+            age: last.requested_at.elapsed(),
+            is_complete: last.is_complete,
+        }))
     }
 
-    /// Like [`Self::get`], for a part of a page that may stay empty until the page is refreshed.
-    pub(crate) async fn get_if_ready<F>(&self, load: impl FnOnce() -> F) -> Option<Aged<T>>
-    where
-        F: Future<Output = Loaded<T>> + Send + 'static,
-    {
-        match self.maybe_load(load) {
-            (last, None) => last.ok(),
-            (last, Some(pending)) => timeout(self.load_wait(), result_of(pending)).await.unwrap_or(last).ok(),
-        }
-    }
-
-    /// Makes the next page start a load. Discards a running load, which may have missed a change.
+    /// Makes the next page start a load.
     pub(crate) fn expire(&self) {
         self.update(Arc::clone);
     }
 
     /// Applies a change that the console has made, so that the next page shows it, and expires the value.
-    pub(crate) fn update(&self, change: impl FnOnce(&Arc<T>) -> Arc<T>) {
-        let mut state = self.state.lock();
-        state.collect();
-        state.pending = None;
-        if let Some(entry) = &mut state.last {
-            entry.expires_at = Instant::now();
-            if let Ok(value) = &mut entry.result {
-                *value = change(value);
+    pub(crate) fn update(&self, change: impl Fn(&Arc<T>) -> Arc<T> + Send + Sync + 'static) {
+        self.state.send_modify(|state| {
+            if let Some(last) = &mut state.last {
+                last.apply(&change);
             }
-        }
+            if let Some(running) = &mut state.running {
+                running.changes.push(Box::new(change));
+            }
+        });
     }
 
-    fn load_wait(&self) -> Duration {
-        let is_small_and_old = |entry: &Entry<T>| {
-            entry.expires_at == entry.loaded_at + LIFETIME_MIN && entry.loaded_at.elapsed() > UNMARKED_AGE_MAX
-        };
-        if self.state.lock().last.as_ref().is_some_and(is_small_and_old) {
-            SMALL_LOAD_WAIT
-        } else {
-            LOAD_WAIT
-        }
-    }
-
-    /// Returns the last result and, if it has expired, the load that replaces it.
-    fn maybe_load<F>(&self, load: impl FnOnce() -> F) -> (Result<Aged<T>, Failure>, Option<Pending<T>>)
+    fn start<F>(&self, state: &mut State<T>, load: impl FnOnce(Load<T>) -> F)
     where
-        F: Future<Output = Loaded<T>> + Send + 'static,
+        F: Future<Output = Result<T, Failure>> + Send + 'static,
     {
-        let mut state = self.state.lock();
-        state.collect();
-        let is_expired = state.last.as_ref().is_none_or(|entry| entry.expires_at <= Instant::now());
-        if is_expired && state.pending.is_none() {
-            let (sender, pending) = watch::channel(None);
-            let load = load();
-            tokio::spawn(async move {
-                tokio::select! {
-                    loaded = load => drop(sender.send_replace(Some(Entry::new(loaded)))),
-                    () = sender.closed() => {}
-                }
-            });
-            state.pending = Some(pending);
-        }
-        (state.last.as_ref().map_or(Err(Failure::Interrupted), Entry::aged), state.pending.clone())
+        let (pace, started_at) = (self.loader.pace(), Instant::now());
+        // Unlike an old value, an old error would be shown without its age.
+        state.last.take_if(|last| last.result.is_err() && last.expires_at + UNMARKED_AGE_MAX < started_at);
+        let context = || Load { pace: pace.clone(), state: self.state.clone(), started_at };
+        let (loading, context) = (AssertUnwindSafe(load(context())).catch_unwind(), context());
+        let task = self.loader.spawn(async move {
+            context.store(loading.await.unwrap_or(Err(Failure::Interrupted)), true);
+        });
+        let wait =
+            if state.last.as_ref().is_none_or(|last| last.is_small) { LOAD_WAIT } else { Duration::ZERO };
+        state.running = Some(RunningLoad { task, awaited_until: started_at + wait, changes: Vec::new() });
     }
 }
 
-async fn result_of<T>(mut pending: Pending<T>) -> Result<Aged<T>, Failure> {
-    let entry = pending.wait_for(Option::is_some).await.map_err(|_| Failure::Interrupted)?;
-    entry.as_ref().map_or(Err(Failure::Interrupted), Entry::aged)
+impl<T> Drop for Cached<T> {
+    fn drop(&mut self) {
+        let task = self.state.borrow().running.as_ref().map(|running| running.task.clone());
+        if let Some(task) = task {
+            task.abort();
+        }
+    }
 }
 
-impl<T> State<T> {
-    /// Stores the result of a load that has ended.
-    fn collect(&mut self) {
-        // The channel is closed without a result if the task has panicked.
-        let has_ended = |pending: &mut Pending<T>| pending.has_changed().unwrap_or(true);
-        if let Some(pending) = self.pending.take_if(has_ended) {
-            self.last =
-                pending.borrow().as_ref().map(|entry| Entry { result: entry.result.clone(), ..*entry });
+impl<T> fmt::Debug for Cached<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cached").finish_non_exhaustive()
+    }
+}
+
+impl<T: Send + Sync + 'static> CachedByName<T> {
+    pub(crate) fn new(loader: &Loader) -> Self {
+        Self { loader: loader.clone(), values: Mutex::default() }
+    }
+
+    pub(crate) fn of(&self, name: &str) -> Arc<Cached<T>> {
+        let mut values = self.values.lock();
+        let known = values.iter().position(|(known, _)| known == name).and_then(|at| values.remove(at));
+        let cached = known.map_or_else(|| Arc::new(Cached::new(&self.loader)), |(_, cached)| cached);
+        values.push_front((name.to_owned(), Arc::clone(&cached)));
+        values.truncate(NAMES_MAX);
+        cached
+    }
+
+    pub(crate) fn remove(&self, name: &str) {
+        self.values.lock().retain(|(known, _)| known != name);
+    }
+}
+
+impl<T> Load<T> {
+    /// Lets pages show a part of the value, unless they have a complete older one.
+    pub(crate) fn publish(&self, part: impl FnOnce() -> T) {
+        let has_value =
+            self.state.borrow().last.as_ref().is_some_and(|last| last.is_complete && last.result.is_ok());
+        if !has_value {
+            self.store(Ok(part()), false);
         }
+    }
+
+    fn store(&self, result: Result<T, Failure>, is_complete: bool) {
+        let cost = if result.is_ok() { u32::try_from(self.pace.partitions()).unwrap_or(u32::MAX) } else { 0 };
+        let mut entry = Entry {
+            result: result.map(Arc::new),
+            is_complete,
+            is_small: self.pace.is_small(),
+            requested_at: self.started_at,
+            expires_at: Instant::now() + LIFETIME_MIN.max(LIFETIME_PER_PARTITION * cost),
+        };
+        let mut old = None;
+        self.state.send_modify(|state| {
+            for change in state.running.iter().flat_map(|running| &running.changes) {
+                entry.apply(change);
+            }
+            state.running.take_if(|_| is_complete);
+            old = state.last.replace(entry);
+        });
+        // Freeing a large value takes milliseconds, so it happens outside the lock.
+        drop(old);
     }
 }
 
 impl<T> Entry<T> {
-    fn new(loaded: Loaded<T>) -> Self {
-        let cost = loaded.as_ref().map_or(0, |(_, cost)| u32::try_from(*cost).unwrap_or(u32::MAX));
-        let loaded_at = Instant::now();
-        let expires_at = loaded_at + LIFETIME_MIN.max(LIFETIME_PER_PARTITION * cost);
-        Self { result: loaded.map(|(value, _)| Arc::new(value)), loaded_at, expires_at }
-    }
-
-    fn aged(&self) -> Result<Aged<T>, Failure> {
-        Ok(Aged { value: self.result.clone()?, age: self.loaded_at.elapsed() })
-    }
-}
-
-impl<T> Default for Cached<T> {
-    fn default() -> Self {
-        Self { state: Mutex::new(State { last: None, pending: None }) }
+    fn apply(&mut self, change: &impl Fn(&Arc<T>) -> Arc<T>) {
+        self.expires_at = Instant::now();
+        if let Ok(value) = &mut self.result {
+            *value = change(value);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::runtime::Handle;
     use tokio::time::sleep;
 
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// The value and its marked age, with a load that takes a second.
-    async fn get(cached: &Cached<u32>, loaded: Loaded<u32>) -> Option<(u32, Option<String>)> {
-        let load = || async move {
+    fn cached() -> Cached<u32> {
+        Cached::new(&Loader::new(Handle::current()))
+    }
+
+    /// What a page shows. The load has the part 0 after one second, and its result after two.
+    async fn page(cached: &Cached<u32>, result: Result<u32, Failure>, cost: usize) -> String {
+        let load = |load: Load<u32>| async move {
+            load.pace.count(cost);
             sleep(SECOND).await;
-            loaded
+            load.publish(|| 0);
+            sleep(SECOND).await;
+            result
         };
-        cached.get(load).await.ok().map(|aged| (*aged.value, age_text(aged.age)))
+        let (start, mut freshness) = (Instant::now(), Freshness::default());
+        let lookup = cached.get(load).await;
+        assert!(start.elapsed() < 2 * LOAD_WAIT);
+        let error = lookup.is_err().then(|| "error".to_owned());
+        let value = freshness.note("loading", lookup).map(|found| found.value.to_string());
+        [error, value, freshness.loading(), freshness.age()]
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_old_value_is_served_with_its_age_during_a_load() {
-        let cached = Cached::default();
-        assert_eq!(get(&cached, Ok((1, 100_000))).await, Some((1, None)));
+    async fn the_first_load_is_shown_in_parts_and_later_ones_when_they_are_complete() {
+        let cached = cached();
+        for expected in ["loading", "0, loading", "1"] {
+            assert_eq!(page(&cached, Ok(1), 100_000).await, expected);
+            sleep(SECOND).await;
+        }
         sleep(20 * SECOND).await;
-        assert_eq!(get(&cached, Ok((2, 0))).await, Some((1, Some("20 s".to_owned()))));
+        assert_eq!(page(&cached, Ok(2), 0).await, "1, 23 s");
         sleep(10 * SECOND).await;
-        for next in [3, 4] {
-            assert_eq!(get(&cached, Ok((next, 0))).await, Some((1, Some("30 s".to_owned()))));
+        for (next, expected) in [(3, "1, 33 s"), (4, "1, 34 s"), (5, "3")] {
+            assert_eq!(page(&cached, Ok(next), 0).await, expected);
+            sleep(SECOND + LOAD_WAIT).await;
         }
-        sleep(2 * SECOND).await;
-        assert_eq!(get(&cached, Ok((5, 0))).await, Some((3, None)));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_page_waits_longer_for_a_small_value_than_for_a_large_one() {
+    async fn a_page_waits_for_a_small_value_but_not_for_a_large_one() {
         for (cost, expected) in [(10, 2), (100_000, 1)] {
-            let cached = Cached::default();
-            get(&cached, Ok((1, cost))).await;
+            let cached = cached();
+            page(&cached, Ok(1), cost).await;
             sleep(60 * SECOND).await;
-            let load = || async move {
-                sleep(SECOND / 10).await;
-                Ok((2, cost))
+            let load = |_| async {
+                sleep(LOAD_WAIT / 2).await;
+                Ok(2)
             };
-            assert_eq!(*cached.get(load).await.unwrap().value, expected);
+            assert_eq!(*cached.get(load).await.unwrap().unwrap().value, expected);
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_change_is_visible_at_once_and_a_failed_load_is_reported() {
-        let cached = Cached::default();
-        get(&cached, Ok((1, 0))).await;
-        cached.update(|old| Arc::new(**old + 1));
-        assert_eq!(get(&cached, Err(Failure::Interrupted)).await, Some((2, None)));
-        sleep(2 * SECOND).await;
-        assert_eq!(get(&cached, Ok((3, 0))).await, None);
-        sleep(2 * SECOND).await;
-        assert_eq!(get(&cached, Ok((4, 0))).await, Some((4, None)));
+    async fn a_change_during_a_load_is_kept_and_a_failed_load_is_reported() {
+        let cached = cached();
+        page(&cached, Ok(1), 0).await;
+        cached.update(|old| Arc::new(**old + 10));
+        sleep(3 * SECOND).await;
+        assert_eq!(page(&cached, Err(Failure::Interrupted), 0).await, "11");
+        sleep(3 * SECOND).await;
+        assert_eq!(page(&cached, Ok(3), 0).await, "error");
+        sleep(60 * SECOND).await;
+        assert_eq!(page(&cached, Ok(4), 0).await, "loading");
     }
 }

@@ -1,9 +1,17 @@
-//! Classifies partitions by what is wrong with them.
+//! Classifies partitions by what is wrong with them, and finds the lag of replicas.
 
-use klamm_client::{PartitionView, TopicView};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_client::{Admin, PartitionDescription, PartitionView, TopicDescription, TopicView};
 use klamm_types::BrokerId;
 
-use crate::state::snapshot::Topics;
+use crate::failure::Failure;
+use crate::state::loader::{Pace, SLICE_PARTITIONS};
+use crate::state::topic_list::Topics;
+
+/// For each broker, the largest lag in records of its replicas of under-replicated partitions.
+pub(crate) type ReplicaLags = BTreeMap<BrokerId, u64>;
 
 /// The worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,4 +98,45 @@ pub(crate) fn partitions(topics: &Topics) -> impl Iterator<Item = Partition<'_>>
 
 pub(crate) fn broker_list(ids: &[BrokerId]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// The partition as [`Admin::follower_lags`] takes it.
+pub(crate) fn description(partition: &Partition<'_>) -> TopicDescription {
+    let Partition { topic, view, .. } = *partition;
+    TopicDescription {
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+        is_internal: topic.is_internal,
+        partitions: vec![PartitionDescription {
+            view: view.clone(),
+            eligible_leader_replicas: None,
+            last_known_elr: None,
+        }],
+    }
+}
+
+pub(crate) async fn load_replica_lags(
+    admin: Admin,
+    topics: Arc<Topics>,
+    pace: Pace,
+) -> Result<ReplicaLags, Failure> {
+    let is_lagging = |state| matches!(state, PartitionState::BelowMinimum | PartitionState::UnderReplicated);
+    let lagging: Vec<_> = partitions(&topics).filter(|one| is_lagging(one.state)).collect();
+    let mut largest = ReplicaLags::new();
+    for slice in lagging.chunks(SLICE_PARTITIONS) {
+        let wanted: Vec<_> = slice.iter().map(description).collect();
+        let lags = admin.follower_lags(&wanted).await;
+        // Apache Kafka's leaders do not report lags, so further requests would be useless.
+        if lags.is_empty() {
+            return Ok(ReplicaLags::new());
+        }
+        for lag in lags.values().flatten() {
+            if let Some(records) = lag.records {
+                let known = largest.entry(lag.replica).or_default();
+                *known = records.max(*known);
+            }
+        }
+        pace.pause_after(slice.len()).await;
+    }
+    Ok(largest)
 }

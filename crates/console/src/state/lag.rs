@@ -1,14 +1,17 @@
 //! The members and the lag of a group, summed up once for all requests of its page.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use klamm_client::{Admin, GroupDescription, GroupMember, PartitionLag};
-use klamm_types::{TopicName, TopicPartition};
+use klamm_client::{Admin, CommittedOffset, GroupDescription, GroupMember, PartitionLag};
+use klamm_types::{Offset, TopicName, TopicPartition};
 
+use crate::failure::Failure;
 use crate::html::text::count;
 use crate::state::bounds::Bounds;
-use crate::state::cached::Loaded;
+use crate::state::cached::Load;
 use crate::state::group_kinds;
+use crate::state::loader::SLICE_PARTITIONS;
 
 /// The lag of several partitions.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,11 +22,20 @@ pub(crate) struct LagSum {
     pub(crate) unknown: usize,
 }
 
+/// A partition of a group, and the index of its owner among the members.
+pub(crate) type OwnedPartition = (PartitionLag, Option<usize>);
+
 #[derive(Debug)]
 pub(crate) struct GroupLag {
-    pub(crate) group: GroupDescription,
-    /// Each partition with a commit or an owner, and the index of the owner among the members.
-    pub(crate) partitions: Vec<(PartitionLag, Option<usize>)>,
+    pub(crate) group: Arc<GroupDescription>,
+    /// Each partition with a commit or an owner. Those of a large group lack their start and end offsets.
+    pub(crate) partitions: Arc<[OwnedPartition]>,
+    /// Empty in the first part of a load.
+    pub(crate) sums: LagSums,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct LagSums {
     pub(crate) total: LagSum,
     /// The largest lag first.
     pub(crate) topics: Vec<(TopicName, LagSum)>,
@@ -51,39 +63,114 @@ impl LagSum {
 }
 
 impl GroupLag {
-    pub(crate) async fn load(admin: Admin, id: String) -> Loaded<Self> {
-        let group = group_kinds::describe(&admin, &id).await?;
-        let mut committed = group_kinds::offsets(&admin, &id, group.kind).await?;
-        let mut owners: BTreeMap<_, _> = committed.keys().map(|at| (at.clone(), None)).collect();
-        for (index, member) in group.members.iter().enumerate() {
-            owners.extend(member.partitions.iter().map(|at| (at.clone(), Some(index))));
+    pub(crate) async fn load(admin: Admin, id: String, load: Load<Self>) -> Result<Self, Failure> {
+        let group = Arc::new(group_kinds::describe(&admin, &id).await?);
+        let committed = group_kinds::offsets(&admin, &id, group.kind).await?;
+        let mut partitions = partitions_of(&group, committed);
+        if partitions.len() <= SLICE_PARTITIONS {
+            let bounds = add_bounds(&admin, &mut partitions).await;
+            let sums = LagSums::new(&group, &partitions, &bounds);
+            return Ok(Self { group, partitions: partitions.into(), sums });
         }
-        let all: Vec<TopicPartition> = owners.keys().cloned().collect();
-        let bounds = Bounds::of(admin.cluster(), &all).await;
-        let (uncommitted, unavailable) = (all.len() - committed.len(), bounds.failed.len());
+        let partitions: Arc<[_]> = partitions.into();
+        load.publish(|| Self {
+            group: Arc::clone(&group),
+            partitions: Arc::clone(&partitions),
+            sums: LagSums::default(),
+        });
+        let commit = |lag: &PartitionLag| {
+            lag.committed.as_ref().map_or(Offset(i64::MAX), |committed| committed.offset)
+        };
+        let commits: Vec<_> =
+            partitions.iter().map(|(lag, _)| (lag.partition.clone(), commit(lag))).collect();
+        let bounds = Bounds::for_lag(admin.cluster(), &commits, &load.pace).await;
+        Ok(Self { sums: LagSums::new(&group, &partitions, &bounds), group, partitions })
+    }
+
+    /// Whether the sums take several requests, and a page must get the offsets of its rows with [`Self::refresh`].
+    pub(crate) fn is_large(&self) -> bool {
+        self.partitions.len() > SLICE_PARTITIONS
+    }
+
+    /// Requests the current offsets of a few partitions of this group.
+    pub(crate) async fn refresh(
+        &self,
+        admin: &Admin,
+        id: &str,
+        rows: &mut [OwnedPartition],
+    ) -> Result<(), Failure> {
+        // A share group keeps the start offsets of its last load.
+        if self.group.kind != group_kinds::SHARE {
+            let partitions: Vec<_> = rows.iter().map(|(lag, _)| lag.partition.clone()).collect();
+            let mut committed = CommittedOffset::of_partitions(admin, id, &partitions).await?;
+            for (lag, _) in rows.iter_mut() {
+                lag.committed = committed.remove(&lag.partition);
+            }
+        }
+        add_bounds(admin, rows).await;
+        Ok(())
+    }
+}
+
+/// Sorted by topic and number.
+fn partitions_of(
+    group: &GroupDescription,
+    committed: BTreeMap<TopicPartition, CommittedOffset>,
+) -> Vec<OwnedPartition> {
+    let mut all: BTreeMap<_, _> =
+        committed.into_iter().map(|(at, committed)| (at, (Some(committed), None))).collect();
+    for (index, member) in group.members.iter().enumerate() {
+        for at in &member.partitions {
+            all.entry(at.clone()).or_default().1 = Some(index);
+        }
+    }
+    let lag = |partition, committed| PartitionLag {
+        partition,
+        committed,
+        log_start: None,
+        log_end: None,
+        next_unread: None,
+    };
+    all.into_iter().map(|(at, (committed, owner))| (lag(at, committed), owner)).collect()
+}
+
+async fn add_bounds(admin: &Admin, rows: &mut [OwnedPartition]) -> Bounds {
+    let partitions: Vec<_> = rows.iter().map(|(lag, _)| lag.partition.clone()).collect();
+    let bounds = Bounds::of(admin.cluster(), &partitions).await;
+    for (lag, _) in rows {
+        (lag.log_start, lag.log_end) = bounds.found.get(&lag.partition).copied().unzip();
+    }
+    bounds
+}
+
+impl LagSums {
+    fn new(group: &GroupDescription, partitions: &[OwnedPartition], bounds: &Bounds) -> Self {
+        let records = |lag: &PartitionLag| bounds.lag(&lag.partition, lag.committed.as_ref()?.offset);
         // The members of a share group read the same partitions, so each is summed separately.
         let of_member = |member: &GroupMember| {
             let mut sum = LagSum::default();
             for at in &member.partitions {
-                sum.add(committed.get(at).and_then(|committed| bounds.lag(at, committed.offset)));
+                let index = partitions.binary_search_by(|(lag, _)| lag.partition.cmp(at));
+                sum.add(index.ok().and_then(|index| records(&partitions[index].0)));
             }
             sum
         };
-        let members = group.members.iter().map(of_member).collect();
-        let mut topics: BTreeMap<TopicName, LagSum> = BTreeMap::new();
-        let (mut partitions, mut total) = (Vec::new(), LagSum::default());
-        for (partition, owner) in owners {
-            let (log_start, log_end) = bounds.found.get(&partition).copied().unzip();
-            let committed = committed.remove(&partition);
-            let lag = PartitionLag { partition, committed, log_start, log_end, next_unread: None };
-            total.add(lag.records());
-            topics.entry(lag.partition.topic.clone()).or_default().add(lag.records());
-            partitions.push((lag, owner));
-            // Pages are served by the same thread.
-            tokio::task::coop::consume_budget().await;
+        let (mut topics, mut total) = (Vec::new(), LagSum::default());
+        for same in partitions.chunk_by(|(one, _), (other, _)| one.partition.topic == other.partition.topic) {
+            let mut sum = LagSum::default();
+            for lag in same.iter().map(|(lag, _)| records(lag)) {
+                sum.add(lag);
+                total.add(lag);
+            }
+            topics.push((same[0].0.partition.topic.clone(), sum));
         }
-        let mut topics: Vec<_> = topics.into_iter().collect();
         topics.sort_by_key(|(_, lag)| std::cmp::Reverse(lag.records));
-        Ok((Self { group, partitions, total, topics, members, uncommitted, unavailable }, all.len()))
+        Self {
+            total,
+            topics,
+            members: group.members.iter().map(of_member).collect(),
+            uncommitted: partitions.iter().filter(|(lag, _)| lag.committed.is_none()).count(),
+            unavailable: bounds.failed.len(),
+        }
     }
 }

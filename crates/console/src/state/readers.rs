@@ -1,21 +1,22 @@
 //! The groups that read each topic. The protocol has no request for this, so the offsets of every group are fetched.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use klamm_client::{Admin, GroupSummary};
-use klamm_types::TopicPartition;
+use klamm_types::{Offset, TopicPartition};
 
+use crate::failure::Failure;
 use crate::html::page::Cut;
 use crate::html::text::count;
 use crate::state::bounds::Bounds;
-use crate::state::cached::Loaded;
 use crate::state::group_kinds;
 use crate::state::lag::LagSum;
+use crate::state::loader::Pace;
 
 /// How many groups are requested at a time.
-const GROUPS_AT_ONCE: usize = 16;
+const GROUPS_AT_ONCE: usize = 8;
 /// The requests for a group cost a broker about as much as this many partitions.
 const GROUP_COST: usize = 50;
 
@@ -43,30 +44,34 @@ pub(crate) struct AllReaders {
 }
 
 impl AllReaders {
-    pub(crate) async fn load(admin: Admin) -> Loaded<Self> {
+    pub(crate) async fn load(admin: Admin, pace: Pace) -> Result<Self, Failure> {
         let groups = admin.list_groups().await?;
-        let (mut all, mut cost) = (Self::default(), groups.len() * GROUP_COST);
+        let mut all = Self::default();
         for chunk in groups.chunks(GROUPS_AT_ONCE) {
             let requests: Vec<_> =
                 chunk.iter().map(|group| group_kinds::offsets(&admin, &group.group, &group.kind)).collect();
             let results = join_all(requests).await;
-            let partitions: BTreeSet<_> = results.iter().flatten().flat_map(BTreeMap::keys).collect();
-            let partitions: Vec<TopicPartition> = partitions.into_iter().cloned().collect();
-            let bounds = Bounds::of(admin.cluster(), &partitions).await;
+            let commit_count: usize = results.iter().flatten().map(BTreeMap::len).sum();
+            let mut oldest: BTreeMap<&TopicPartition, Offset> = BTreeMap::new();
+            for (at, committed) in results.iter().flatten().flatten() {
+                let offset = oldest.entry(at).or_insert(committed.offset);
+                *offset = committed.offset.min(*offset);
+            }
+            let oldest: Vec<_> = oldest.into_iter().map(|(at, offset)| (at.clone(), offset)).collect();
+            let bounds = Bounds::for_lag(admin.cluster(), &oldest, &pace).await;
+            // `for_lag` has paused for one commit of each partition.
+            pace.pause_after(chunk.len() * GROUP_COST + commit_count - oldest.len()).await;
             for (group, result) in chunk.iter().zip(results) {
                 let Ok(commits) = result else {
                     all.unknown += 1;
                     continue;
                 };
-                cost += commits.len();
                 let mut lags: BTreeMap<&str, LagSum> = BTreeMap::new();
                 let mut total = LagSum::default();
                 for (at, committed) in &commits {
                     let lag = bounds.lag(at, committed.offset);
                     lags.entry(at.topic.as_str()).or_default().add(lag);
                     total.add(lag);
-                    // Pages are served by the same thread.
-                    tokio::task::coop::consume_budget().await;
                 }
                 all.by_group.insert(group.group.clone(), (lags.len(), total));
                 let group = Arc::new(group.clone());
@@ -78,7 +83,7 @@ impl AllReaders {
                 }
             }
         }
-        Ok((all, cost))
+        Ok(all)
     }
 
     pub(crate) fn of_topic(&self, topic: &str, page: usize) -> Readers {

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::html::picture::Picture;
 use crate::state::bounds::{Bounds, partitions_of};
+use crate::state::loader::Pace;
 
 /// A quarter of an hour.
 const SAMPLES: usize = 90;
@@ -92,7 +93,7 @@ impl Sampler {
     }
 
     /// Adds a value to each series. An unknown value is left out: it is not zero.
-    pub(crate) async fn sample(&self, admin: &Admin) {
+    pub(crate) async fn sample(&self, admin: &Admin, pace: &Pace) {
         self.series.lock().retain(|_, series| series.shown_at.elapsed() < IDLE_MAX);
         let subjects: Vec<_> = self.series.lock().keys().cloned().collect();
         let mut commits = BTreeMap::new();
@@ -101,13 +102,14 @@ impl Sampler {
                 && let Ok(committed) = admin.committed_offsets(&group).await
                 && !committed.is_empty()
             {
+                pace.pause_after(committed.len()).await;
                 commits.insert(group, committed);
             }
         }
         let partitions: BTreeSet<_> =
             self.series.lock().values().flat_map(|series| series.partitions.clone()).collect();
         let partitions: Vec<_> = partitions.into_iter().collect();
-        let bounds = Bounds::of(admin.cluster(), &partitions).await;
+        let bounds = Bounds::paced(admin.cluster(), &partitions, pace).await;
         let mut previous = self.previous.lock();
         for (subject, series) in self.series.lock().iter_mut() {
             let value: Option<u64> = match subject {

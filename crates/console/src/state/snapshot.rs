@@ -1,49 +1,20 @@
 //! The data whose size grows with the cluster. It is loaded in the background, once for all pages of a user.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klamm_client::{Admin, ApiError, Cluster, ConfigEntry, GroupSummary, LogDirDescription, TopicView};
-use klamm_types::{BrokerId, PartitionId};
-use parking_lot::Mutex;
+use klamm_client::{Admin, Cluster, GroupSummary, TopicView};
 
 use crate::failure::Failure;
 use crate::schemas::registry::Registry;
-use crate::state::cached::{Aged, Cached, Loaded};
+use crate::state::bounds::{Bounds, RecordCount, partitions_of};
+use crate::state::cached::{Aged, Cached, CachedByName, Lookup};
+use crate::state::disks::Disks;
+use crate::state::health::{ReplicaLags, load_replica_lags};
 use crate::state::lag::GroupLag;
+use crate::state::loader::Loader;
 use crate::state::readers::AllReaders;
-
-/// How many groups are kept.
-const GROUPS_MAX: usize = 16;
-/// Topics in one DescribeConfigs request.
-const TOPICS_PER_REQUEST: usize = 200;
-
-#[derive(Clone, Debug)]
-pub(crate) struct Topics {
-    /// Sorted by name.
-    pub(crate) all: Vec<Arc<TopicView>>,
-    /// `min.insync.replicas` of the topics that lack replicas.
-    pub(crate) minimums: BTreeMap<String, usize>,
-}
-
-/// The log directories of the brokers that responded.
-#[derive(Debug)]
-pub(crate) struct Disks {
-    pub(crate) by_broker: BTreeMap<BrokerId, Vec<Disk>>,
-    /// The sum of the largest replica of each partition.
-    pub(crate) topic_bytes: HashMap<String, u64>,
-}
-
-/// A log directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Disk {
-    pub(crate) path: String,
-    pub(crate) error: Option<ApiError>,
-    pub(crate) total_bytes: Option<u64>,
-    pub(crate) usable_bytes: Option<u64>,
-    /// What the logs take.
-    pub(crate) log_bytes: u64,
-}
+use crate::state::topic_list::Topics;
 
 #[derive(Debug)]
 pub(crate) struct Snapshot {
@@ -51,46 +22,32 @@ pub(crate) struct Snapshot {
     admin: Admin,
     /// Likewise: without a majority of controllers, DescribeQuorum blocks its connection for seconds.
     quorum_admin: Admin,
+    /// Likewise: the lag of replicas is requested with DescribeQuorum, too.
+    replica_admin: Admin,
     topics: Cached<Topics>,
     disks: Cached<Disks>,
+    replica_lags: Cached<ReplicaLags>,
+    record_counts: CachedByName<RecordCount>,
     group_list: Cached<Vec<GroupSummary>>,
-    /// The most recently used first.
-    groups: Mutex<VecDeque<(String, Arc<Cached<GroupLag>>)>>,
+    groups: CachedByName<GroupLag>,
     readers: Cached<AllReaders>,
     subjects: Cached<BTreeSet<String>>,
 }
 
-impl From<LogDirDescription> for Disk {
-    fn from(dir: LogDirDescription) -> Self {
-        Self {
-            path: dir.path,
-            error: dir.error,
-            total_bytes: dir.total_bytes,
-            usable_bytes: dir.usable_bytes,
-            log_bytes: dir.replicas.iter().map(|replica| replica.size).sum(),
-        }
-    }
-}
-
-impl Disk {
-    /// The usage of its file system, in percent.
-    pub(crate) fn used_part(&self) -> Option<u64> {
-        let (total, free) = (self.total_bytes?, self.usable_bytes?);
-        total.saturating_sub(free).saturating_mul(100).checked_div(total)
-    }
-}
-
 impl Snapshot {
-    pub(crate) fn new(cluster: &Cluster) -> Self {
+    pub(crate) fn new(cluster: &Cluster, loader: &Loader) -> Self {
         Self {
             admin: Admin::new(cluster.apart()),
             quorum_admin: Admin::new(cluster.apart()),
-            topics: Cached::default(),
-            disks: Cached::default(),
-            group_list: Cached::default(),
-            groups: Mutex::default(),
-            readers: Cached::default(),
-            subjects: Cached::default(),
+            replica_admin: Admin::new(cluster.apart()),
+            topics: Cached::new(loader),
+            disks: Cached::new(loader),
+            replica_lags: Cached::new(loader),
+            record_counts: CachedByName::new(loader),
+            group_list: Cached::new(loader),
+            groups: CachedByName::new(loader),
+            readers: Cached::new(loader),
+            subjects: Cached::new(loader),
         }
     }
 
@@ -103,112 +60,79 @@ impl Snapshot {
         &self.quorum_admin
     }
 
-    pub(crate) async fn topics(&self) -> Result<Aged<Topics>, Failure> {
-        self.topics.get(|| load_topics(self.admin.clone())).await
+    pub(crate) async fn topics(&self) -> Lookup<Topics> {
+        self.topics.get(|load| Topics::load(self.admin.clone(), load)).await
     }
 
-    pub(crate) async fn disks(&self) -> Option<Aged<Disks>> {
-        self.disks.get_if_ready(|| load_disks(self.admin.clone())).await
+    /// The load starts when the list of topics is complete.
+    pub(crate) async fn disks(&self, topics: &Aged<Topics>) -> Lookup<Disks> {
+        if !topics.is_complete {
+            return Ok(None);
+        }
+        self.disks.get(|load| Disks::load(self.admin.clone(), Arc::clone(&topics.value), load)).await
     }
 
-    pub(crate) async fn group_list(&self) -> Result<Aged<Vec<GroupSummary>>, Failure> {
-        self.group_list.get(|| load_group_list(self.admin.clone())).await
+    /// The load starts when the list of topics is complete.
+    pub(crate) async fn replica_lags(&self, topics: &Aged<Topics>) -> Lookup<ReplicaLags> {
+        if !topics.is_complete {
+            return Ok(None);
+        }
+        let (admin, topics) = (self.replica_admin.clone(), Arc::clone(&topics.value));
+        self.replica_lags.get(|load| load_replica_lags(admin, topics, load.pace)).await
     }
 
-    pub(crate) async fn group(&self, id: &str) -> Result<Aged<GroupLag>, Failure> {
-        let cached = {
-            let mut groups = self.groups.lock();
-            let known = groups.iter().position(|(known, _)| known == id).and_then(|at| groups.remove(at));
-            let cached = known.map(|(_, cached)| cached).unwrap_or_default();
-            groups.push_front((id.to_owned(), Arc::clone(&cached)));
-            groups.truncate(GROUPS_MAX);
-            cached
-        };
-        cached.get(|| GroupLag::load(self.admin.clone(), id.to_owned())).await
+    pub(crate) async fn record_count(&self, topic: &TopicView) -> Lookup<RecordCount> {
+        let (cached, cluster, partitions) =
+            (self.record_counts.of(&topic.name), self.admin.cluster().clone(), partitions_of(topic));
+        cached.get(|load| async move { Ok(Bounds::paced(&cluster, &partitions, &load.pace).await.record_count()) }).await
     }
 
-    pub(crate) async fn readers(&self) -> Result<Aged<AllReaders>, Failure> {
-        self.readers.get(|| AllReaders::load(self.admin.clone())).await
+    pub(crate) async fn group_list(&self) -> Lookup<Vec<GroupSummary>> {
+        let admin = self.admin.clone();
+        let lookup = self.group_list.get(|load| async move {
+            let groups = admin.list_groups().await?;
+            load.pace.count(groups.len());
+            Ok::<_, Failure>(groups)
+        });
+        lookup.await
     }
 
-    pub(crate) async fn readers_if_ready(&self) -> Option<Aged<AllReaders>> {
-        self.readers.get_if_ready(|| AllReaders::load(self.admin.clone())).await
+    pub(crate) async fn group(&self, id: &str) -> Lookup<GroupLag> {
+        self.groups.of(id).get(|load| GroupLag::load(self.admin.clone(), id.to_owned(), load)).await
     }
 
-    pub(crate) async fn subjects(&self, registry: Option<&Registry>) -> Option<Aged<BTreeSet<String>>> {
-        let registry = registry?;
-        self.subjects.get_if_ready(|| load_subjects(registry.clone())).await
+    pub(crate) async fn readers(&self) -> Lookup<AllReaders> {
+        self.readers.get(|load| AllReaders::load(self.admin.clone(), load.pace)).await
+    }
+
+    /// Empty without a registry.
+    pub(crate) async fn subjects(&self, registry: Option<&Registry>) -> Lookup<BTreeSet<String>> {
+        let Some(registry) = registry.cloned() else { return Ok(Some(Aged::current(BTreeSet::new()))) };
+        let lookup = self.subjects.get(|load| async move {
+            let subjects = registry.subjects().await?;
+            load.pace.count(subjects.len());
+            Ok::<_, Failure>(subjects.into_iter().collect())
+        });
+        lookup.await
     }
 
     /// Records that the console has created or changed a topic, or deleted it (`None`).
     pub(crate) fn on_topic_changed(&self, name: &str, topic: Option<TopicView>) {
-        self.topics.update(|old| {
+        self.record_counts.remove(name);
+        let (name, topic) = (name.to_owned(), topic.map(Arc::new));
+        self.topics.update(move |old| {
             let mut topics = Topics::clone(old);
             topics.all.retain(|known| known.name != name);
-            if let Some(topic) = topic {
-                let at = topics.all.partition_point(|known| known.name.as_str() < name);
-                topics.all.insert(at, Arc::new(topic));
+            if let Some(topic) = &topic {
+                let at = topics.all.partition_point(|known| known.name < name);
+                topics.all.insert(at, Arc::clone(topic));
             }
             Arc::new(topics)
         });
     }
 
     pub(crate) fn on_offsets_reset(&self, id: &str) {
-        self.groups.lock().retain(|(known, _)| known != id);
+        self.groups.remove(id);
         self.readers.expire();
     }
-}
-
-async fn load_topics(admin: Admin) -> Loaded<Topics> {
-    let all: Vec<_> = admin.list_topics().await?.into_iter().map(|topic| Arc::new(topic.view)).collect();
-    let under_replicated: Vec<String> = all
-        .iter()
-        .filter(|topic| topic.partitions.iter().any(|one| one.in_sync_replicas.len() < one.replicas.len()))
-        .map(|topic| topic.name.clone())
-        .collect();
-    let mut minimums = BTreeMap::new();
-    for names in under_replicated.chunks(TOPICS_PER_REQUEST) {
-        for (topic, entries) in ConfigEntry::of_topics(&admin, names, &["min.insync.replicas"]).await? {
-            if let Some(minimum) = entries.first().and_then(|entry| entry.value.as_ref()?.parse().ok()) {
-                minimums.insert(topic, minimum);
-            }
-        }
-    }
-    let cost = all.iter().map(|topic| topic.partitions.len()).sum();
-    Ok((Topics { all, minimums }, cost))
-}
-
-async fn load_disks(admin: Admin) -> Loaded<Disks> {
-    admin.cluster().metadata(Some(&[])).await?;
-    let brokers: Vec<_> = admin.cluster().brokers().into_iter().map(|(id, _)| id).collect();
-    let mut largest: HashMap<String, BTreeMap<PartitionId, u64>> = HashMap::new();
-    let (mut by_broker, mut cost) = (BTreeMap::new(), 0);
-    for (broker, dirs) in admin.describe_log_dirs(&brokers, None).await {
-        let Ok(dirs) = dirs else { continue };
-        for dir in &dirs {
-            cost += dir.replicas.len();
-            for replica in &dir.replicas {
-                let size =
-                    largest.entry(replica.topic.clone()).or_default().entry(replica.partition).or_default();
-                *size = replica.size.max(*size);
-                // Pages are served by the same thread.
-                tokio::task::coop::consume_budget().await;
-            }
-        }
-        by_broker.insert(broker, dirs.into_iter().map(Disk::from).collect());
-    }
-    let topic_bytes = largest.into_iter().map(|(topic, sizes)| (topic, sizes.into_values().sum())).collect();
-    Ok((Disks { by_broker, topic_bytes }, cost))
-}
-
-async fn load_group_list(admin: Admin) -> Loaded<Vec<GroupSummary>> {
-    let groups = admin.list_groups().await?;
-    let cost = groups.len();
-    Ok((groups, cost))
-}
-
-async fn load_subjects(registry: Registry) -> Loaded<BTreeSet<String>> {
-    let subjects = registry.subjects().await?;
-    let cost = subjects.len();
-    Ok((subjects.into_iter().collect(), cost))
 }

@@ -12,8 +12,8 @@ use crate::failure::Failure;
 use crate::html::page::{self, Cut, Frame, Section};
 use crate::html::text::{bytes, urlencoded};
 use crate::pages::topics::settings::SettingRow;
-use crate::state::cached::age_text;
-use crate::state::snapshot::Disk;
+use crate::state::cached::Freshness;
+use crate::state::disks::Disk;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -47,7 +47,7 @@ struct BrokerPage {
     rows: Vec<SettingRow>,
     /// Why there are no settings.
     problem: Option<String>,
-    age: Option<String>,
+    freshness: Freshness,
 }
 
 /// `GET /broker?id=`
@@ -68,26 +68,32 @@ pub(crate) async fn show(app: App, Query(query): Query<BrokerQuery>) -> Result<R
     let cut = Cut::of(&mut entries, query.page);
     let row =
         |entry: ConfigEntry| SettingRow { is_own: entry.source != ConfigSource::Default, ..entry.into() };
-    let disks = app.snapshot().disks().await.filter(|_| !broker.is_fenced);
+    let disks = match app.snapshot().topics().await? {
+        Some(topics) => app.snapshot().disks(&topics).await,
+        None => Ok(None),
+    };
+    let mut freshness = Freshness::default();
+    let disks = if broker.is_fenced { None } else { freshness.note("log directories", disks) };
+    let has_sizes = disks.as_ref().is_some_and(|disks| disks.is_complete);
     let own = disks.as_ref().and_then(|disks| disks.value.by_broker.get(&id));
     Ok(page::show(&BrokerPage {
         frame: app.frame(Section::Cluster),
         link: format!("id={id}&name={}", urlencoded(&query.name)),
         query,
         broker,
-        disks: own.into_iter().flatten().map(disk_row).collect(),
+        disks: own.into_iter().flatten().map(|disk| disk_row(disk, has_sizes)).collect(),
         cut,
         rows: entries.into_iter().map(row).collect(),
         problem,
-        age: disks.as_ref().and_then(|disks| age_text(disks.age)),
+        freshness,
     }))
 }
 
-fn disk_row(disk: &Disk) -> DiskRow {
+fn disk_row(disk: &Disk, has_sizes: bool) -> DiskRow {
     DiskRow {
         path: disk.path.clone(),
         error: disk.error.as_ref().map(|error| error.text().to_owned()),
-        logs: bytes(disk.log_bytes),
+        logs: if has_sizes { bytes(disk.log_bytes) } else { "–".to_owned() },
         free: disk.usable_bytes.map(bytes).unwrap_or_default(),
         total: disk.total_bytes.map(bytes).unwrap_or_default(),
         full: disk.used_part(),

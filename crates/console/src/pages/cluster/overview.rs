@@ -15,9 +15,10 @@ use crate::failure::{Failure, is_forbidden};
 use crate::html::page::{self, Frame, Section};
 use crate::html::picture::Picture;
 use crate::html::text::{bytes, count};
-use crate::state::cached::age_text;
+use crate::state::cached::Freshness;
+use crate::state::disks::Disk;
 use crate::state::health::{self, PartitionState};
-use crate::state::snapshot::{Disk, Topics};
+use crate::state::topic_list::Topics;
 
 /// A disk is nearly full if its free space is less than its size divided by this.
 const FREE_PART_MIN: u64 = 10;
@@ -81,6 +82,8 @@ struct BrokerRow {
     address: String,
     rack: String,
     counts: ReplicaCounts,
+    /// The largest lag of its replicas in records, if their leaders report it.
+    lag: Option<String>,
     used: String,
     /// The usage of its fullest disk, in percent.
     full: Option<u64>,
@@ -97,7 +100,9 @@ struct ClusterPage {
     problems: Vec<Problem>,
     rows: Vec<BrokerRow>,
     rate: Option<Picture>,
-    age: Option<String>,
+    /// Whether all topics are loaded.
+    is_complete: bool,
+    freshness: Freshness,
 }
 
 impl ClusterPage {
@@ -130,10 +135,19 @@ pub(crate) async fn show(app: App) -> Result<Response, Failure> {
         app.snapshot().topics(),
         controller(app.snapshot().quorum_admin())
     );
-    let (cluster, snapshot) = (cluster?, topics?);
+    let cluster = cluster?;
+    let Some(snapshot) = topics? else {
+        return Ok(page::loading(app.frame(Section::Cluster), "Cluster"));
+    };
     let topics = &snapshot.value.all;
-    let disks = app.snapshot().disks().await;
+    let mut freshness = Freshness::of("the rest of the partitions", &snapshot);
     let counts = replica_counts(topics);
+    let is_lagging = counts.values().any(|counts| counts.out_of_sync > 0);
+    let lags = async { if is_lagging { Some(app.snapshot().replica_lags(&snapshot).await) } else { None } };
+    let (disks, lags) = tokio::join!(app.snapshot().disks(&snapshot), lags);
+    let disks = freshness.note("disks", disks);
+    let lags = lags.and_then(|lags| freshness.note("the lag of replicas", lags));
+    let has_sizes = disks.as_ref().is_some_and(|disks| disks.is_complete);
     // Apache Kafka before 4.0 does not list fenced brokers, but their replicas name them.
     let mut brokers: BTreeMap<_, Option<&BrokerDescription>> = counts.keys().map(|id| (*id, None)).collect();
     brokers.extend(cluster.brokers.iter().map(|broker| (broker.id, Some(broker))));
@@ -149,7 +163,11 @@ pub(crate) async fn show(app: App) -> Result<Response, Failure> {
             address: broker.map(|broker| format!("{}:{}", broker.host, broker.port)).unwrap_or_default(),
             rack: broker.and_then(|broker| broker.rack.clone()).unwrap_or_default(),
             counts: counts.get(&id).copied().unwrap_or_default(),
-            used: disks.map(|disks| bytes(disks.iter().map(|disk| disk.log_bytes).sum())).unwrap_or_default(),
+            lag: lags.as_ref().and_then(|lags| lags.value.get(&id)).copied().map(count),
+            used: disks
+                .filter(|_| has_sizes)
+                .map(|disks| bytes(disks.iter().map(|disk| disk.log_bytes).sum()))
+                .unwrap_or_default(),
             full: disks.and_then(|disks| disks.iter().filter_map(Disk::used_part).max()),
         }
     });
@@ -165,8 +183,9 @@ pub(crate) async fn show(app: App) -> Result<Response, Failure> {
         partitions: count(topics.iter().map(|topic| topic.partitions.len() as u64).sum::<u64>()),
         problems,
         rows,
-        rate: app.sampler().cluster_rate(topics),
-        age: age_text(disks.map_or(snapshot.age, |disks| disks.age.max(snapshot.age))),
+        rate: snapshot.is_complete.then(|| app.sampler().cluster_rate(topics)).flatten(),
+        is_complete: snapshot.is_complete,
+        freshness,
     }))
 }
 

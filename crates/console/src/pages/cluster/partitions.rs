@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::extract::Query;
 use axum::response::Response;
-use klamm_client::{FollowerLags, PartitionDescription, TopicDescription};
+use klamm_client::FollowerLags;
 use klamm_types::BrokerId;
 use serde::Deserialize;
 
@@ -11,8 +11,8 @@ use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Cut, Frame, Section};
 use crate::html::text::{count, urlencoded};
-use crate::state::cached::age_text;
-use crate::state::health::{Partition, PartitionState, broker_list, partitions};
+use crate::state::cached::Freshness;
+use crate::state::health::{Partition, PartitionState, broker_list, description, partitions};
 
 /// What the list shows; an empty field means all.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -39,7 +39,9 @@ struct PartitionsPage<'a> {
     link: String,
     cut: Cut,
     rows: Vec<Row<'a>>,
-    age: Option<String>,
+    /// Whether all topics are loaded.
+    is_complete: bool,
+    freshness: Freshness,
 }
 
 /// `GET /partitions`
@@ -49,7 +51,9 @@ pub(crate) async fn list(app: App, Query(query): Query<ListQuery>) -> Result<Res
         id => Some(BrokerId(id.parse().map_err(|_| Failure::form("Broker", "write its id, or nothing"))?)),
     };
     let state = PartitionState::ALL.into_iter().find(|state| state.key() == query.state);
-    let snapshot = app.snapshot().topics().await?;
+    let Some(snapshot) = app.snapshot().topics().await? else {
+        return Ok(page::loading(app.frame(Section::Cluster), "Partitions"));
+    };
     let mut shown: Vec<_> = partitions(&snapshot.value).collect();
     shown.retain(|one| {
         state.is_none_or(|state| one.state == state)
@@ -71,22 +75,9 @@ pub(crate) async fn list(app: App, Query(query): Query<ListQuery>) -> Result<Res
         query,
         cut,
         rows: rows.collect(),
-        age: age_text(snapshot.age),
+        is_complete: snapshot.is_complete,
+        freshness: Freshness::of("the rest of the partitions", &snapshot),
     }))
-}
-
-fn description(partition: &Partition<'_>) -> TopicDescription {
-    let Partition { topic, view, .. } = *partition;
-    TopicDescription {
-        name: topic.name.clone(),
-        topic_id: topic.topic_id,
-        is_internal: topic.is_internal,
-        partitions: vec![PartitionDescription {
-            view: view.clone(),
-            eligible_leader_replicas: None,
-            last_known_elr: None,
-        }],
-    }
 }
 
 /// Apache Kafka's leaders do not report the lag, and no leader does for a follower that has not fetched from it.

@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::html::page::{self, Cut, Frame, Section};
 use crate::html::picture::Picture;
 use crate::html::text::{count, now, span};
-use crate::state::cached::age_text;
+use crate::state::cached::Freshness;
 use crate::state::group_kinds::SHARE;
 use crate::state::lag::LagSum;
 
@@ -72,23 +72,72 @@ struct GroupPage<'a> {
     members: Vec<MemberRow<'a>>,
     topic_count: usize,
     topics: Vec<(TopicName, LagSum)>,
-    age: Option<String>,
+    /// Whether the sums are loaded.
+    is_complete: bool,
+    freshness: Freshness,
 }
 
 /// `GET /group?id=`
 pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Response, Failure> {
     let id = query.id;
-    let snapshot = app.snapshot().group(&id).await?;
-    let (all, group) = (&snapshot.value, &snapshot.value.group);
+    let Some(snapshot) = app.snapshot().group(&id).await? else {
+        return Ok(page::loading(app.frame(Section::Groups), &format!("Group {id}")));
+    };
+    let (all, group, sums) = (&snapshot.value, &snapshot.value.group, &snapshot.value.sums);
     let mut shown: Vec<_> = all.partitions.iter().collect();
     let cut = Cut::of(&mut shown, query.page);
-    let (mut lags, owners): (Vec<_>, Vec<_>) = shown.into_iter().cloned().unzip();
+    let mut shown: Vec<_> = shown.into_iter().cloned().collect();
+    // The lag in time is computed for the moment of the offsets.
+    let mut now = now();
+    if all.is_large() {
+        all.refresh(app.admin(), &id, &mut shown).await?;
+    } else {
+        now.0 -= i64::try_from(snapshot.age.as_millis()).unwrap_or(0);
+    }
+    let (mut lags, owners): (Vec<_>, Vec<_>) = shown.into_iter().unzip();
     PartitionLag::find_unread(app.cluster(), &mut lags).await;
-    // The offsets are as old as the snapshot, so the lag in time is computed for that moment.
-    let now = Timestamp(now().0 - i64::try_from(snapshot.age.as_millis()).unwrap_or(0));
     let row = |(lag, owner): (&PartitionLag, Option<usize>)| {
-        let owner = owner.and_then(|index| group.members.get(index));
-        Row {
+        Row::new(lag, owner.and_then(|index| group.members.get(index)), now)
+    };
+    let members = group.members.iter().enumerate().take(MEMBERS_MAX).map(|(index, member)| MemberRow {
+        member,
+        partitions: member.partitions.len(),
+        lag: sums.members.get(index).map_or_else(|| "–".to_owned(), LagSum::text),
+    });
+    let is_share = group.kind == SHARE;
+    let partitions = all.partitions.iter().map(|(lag, _)| lag.partition.clone());
+    Ok(page::show(&GroupPage {
+        frame: app.frame(Section::Groups),
+        kind: group.kind,
+        is_share,
+        assignor: group.assignor.clone(),
+        lag: (sums.total.unknown < sums.total.partitions).then(|| count(sums.total.records)),
+        lag_time: lags
+            .iter()
+            .filter_map(|lag| lag.millis(now))
+            .max()
+            .filter(|millis| *millis > 0)
+            .map(span)
+            .unwrap_or_default(),
+        uncommitted: sums.uncommitted,
+        unavailable: sums.unavailable,
+        picture: if is_share { None } else { app.sampler().group_lag(&id, partitions) },
+        rows: lags.iter().zip(owners).map(row).collect(),
+        topic_count: sums.topics.len(),
+        topics: sums.topics.iter().take(TOPICS_MAX).cloned().collect(),
+        is_complete: snapshot.is_complete,
+        freshness: Freshness::of("the total lag", &snapshot),
+        cut,
+        member_count: group.members.len(),
+        members: members.collect(),
+        state: group.state.clone(),
+        id,
+    }))
+}
+
+impl Row {
+    fn new(lag: &PartitionLag, owner: Option<&GroupMember>, now: Timestamp) -> Self {
+        Self {
             topic: lag.partition.topic.to_string(),
             partition: lag.partition.partition.0,
             committed: lag.committed.as_ref().map(|committed| count(committed.offset.0)),
@@ -100,38 +149,7 @@ pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Re
             member: owner.map(|member| member.client_id.clone()),
             host: owner.map(|member| member.host.trim_start_matches('/').to_owned()).unwrap_or_default(),
         }
-    };
-    let members = group.members.iter().zip(&all.members).take(MEMBERS_MAX);
-    let members =
-        members.map(|(member, lag)| MemberRow { member, partitions: lag.partitions, lag: lag.text() });
-    let is_share = group.kind == SHARE;
-    let partitions = all.partitions.iter().map(|(lag, _)| lag.partition.clone());
-    Ok(page::show(&GroupPage {
-        frame: app.frame(Section::Groups),
-        kind: group.kind,
-        is_share,
-        assignor: group.assignor.clone(),
-        lag: (all.total.unknown < all.total.partitions).then(|| count(all.total.records)),
-        lag_time: lags
-            .iter()
-            .filter_map(|lag| lag.millis(now))
-            .max()
-            .filter(|millis| *millis > 0)
-            .map(span)
-            .unwrap_or_default(),
-        uncommitted: all.uncommitted,
-        unavailable: all.unavailable,
-        picture: if is_share { None } else { app.sampler().group_lag(&id, partitions) },
-        rows: lags.iter().zip(owners).map(row).collect(),
-        topic_count: all.topics.len(),
-        topics: all.topics.iter().take(TOPICS_MAX).cloned().collect(),
-        age: age_text(snapshot.age),
-        cut,
-        member_count: group.members.len(),
-        members: members.collect(),
-        state: group.state.clone(),
-        id,
-    }))
+    }
 }
 
 fn read_part(lag: &PartitionLag) -> u64 {

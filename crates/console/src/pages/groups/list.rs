@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Cut, Frame, Section};
-use crate::state::cached::age_text;
+use crate::state::cached::Freshness;
 use crate::state::lag::LagSum;
 
 /// The query parameters of the list.
@@ -35,24 +35,26 @@ struct GroupsPage {
     rows: Vec<Row>,
     bootstrap: String,
     total: usize,
-    age: Option<String>,
+    freshness: Freshness,
 }
 
 /// `GET /groups`
 pub(crate) async fn show(app: App, Query(query): Query<ListQuery>) -> Result<Response, Failure> {
-    let groups = app.snapshot().group_list().await?;
+    let Some(groups) = app.snapshot().group_list().await? else {
+        return Ok(page::loading(app.frame(Section::Groups), "Groups"));
+    };
     let mut rows: Vec<_> = groups.value.iter().collect();
     let total = rows.len();
     let wanted = query.name.trim().to_lowercase();
     rows.retain(|group| group.group.to_lowercase().contains(&wanted));
     let cut = Cut::of(&mut rows, query.page);
-    let readers = app.snapshot().readers_if_ready().await;
+    let mut freshness = Freshness::of("groups", &groups);
+    let readers = freshness.note("topics and lags", app.snapshot().readers().await);
     let row = |group: &GroupSummary| Row {
         group: group.clone(),
         reads: readers.as_ref().and_then(|readers| readers.value.of_group(&group.group)),
     };
     let rows = rows.into_iter().map(row).collect();
-    let age = age_text(readers.map_or(groups.age, |readers| readers.age.max(groups.age)));
     let bootstrap = app
         .snapshot()
         .admin()
@@ -61,5 +63,13 @@ pub(crate) async fn show(app: App, Query(query): Query<ListQuery>) -> Result<Res
         .first()
         .map(|(_, endpoint)| endpoint.to_string())
         .unwrap_or_default();
-    Ok(page::show(&GroupsPage { frame: app.frame(Section::Groups), query, cut, rows, bootstrap, total, age }))
+    Ok(page::show(&GroupsPage {
+        frame: app.frame(Section::Groups),
+        query,
+        cut,
+        rows,
+        bootstrap,
+        total,
+        freshness,
+    }))
 }

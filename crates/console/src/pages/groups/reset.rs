@@ -96,7 +96,10 @@ pub(crate) async fn preview(app: App, Query(form): Query<ResetForm>) -> Result<R
     if group.kind == group_kinds::SHARE {
         return Err(Failure::form("Group", "reset the offsets of a share group with kafka-share-groups.sh"));
     }
-    let known = app.snapshot().group(&form.id).await?.value;
+    let Some(known) = app.snapshot().group(&form.id).await? else {
+        return Ok(page::loading(app.frame(Section::Groups), "Reset offsets"));
+    };
+    let known = known.value;
     let (mut changes, mut notes) = (Vec::new(), Vec::new());
     if !form.to.is_empty() {
         if form.topic.is_empty() && known.partitions.len() > CHANGES_MAX {
@@ -112,7 +115,7 @@ pub(crate) async fn preview(app: App, Query(form): Query<ResetForm>) -> Result<R
     Ok(page::show(&ResetPage {
         frame: app.frame(Section::Groups),
         token: app.token(),
-        topics: known.topics.iter().take(SHOWN_MAX).map(|(topic, _)| topic.to_string()).collect(),
+        topics: known.sums.topics.iter().take(SHOWN_MAX).map(|(topic, _)| topic.to_string()).collect(),
         members: group.members.len(),
         offsets,
         change_count: changes.len(),

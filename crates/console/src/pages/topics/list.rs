@@ -20,7 +20,7 @@ use crate::html::picture::Picture;
 use crate::html::text::{bytes, count, span};
 use crate::html::token::Token;
 use crate::state::bounds::{Bounds, partitions_of};
-use crate::state::cached::age_text;
+use crate::state::cached::Freshness;
 
 /// The most partitions whose offsets are requested for one page.
 const ASKED_MAX: usize = 2_000;
@@ -73,7 +73,9 @@ struct TopicsPage {
     rows: Vec<Row>,
     /// How many topics there are, internal ones aside.
     own: usize,
-    age: Option<String>,
+    /// Whether all topics are loaded.
+    is_complete: bool,
+    freshness: Freshness,
 }
 
 /// `GET /topics`
@@ -82,7 +84,10 @@ pub(crate) async fn show(
     headers: HeaderMap,
     Query(query): Query<ListQuery>,
 ) -> Result<Response, Failure> {
-    let snapshot = app.snapshot().topics().await?;
+    let Some(snapshot) = app.snapshot().topics().await? else {
+        return Ok(page::loading(app.frame(Section::Topics), "Topics"));
+    };
+    let mut freshness = Freshness::of("the rest of the topics", &snapshot);
     let topics = &snapshot.value.all;
     let stars = stars(&headers);
     let wanted = query.name.trim().to_lowercase();
@@ -95,21 +100,23 @@ pub(crate) async fn show(
     if query.sort == "partitions" {
         shown.sort_by_key(|topic| std::cmp::Reverse(topic.partitions.len()));
     } else if query.sort == "size"
-        && let Some(disks) = app.snapshot().disks().await
+        && let Ok(Some(disks)) = app.snapshot().disks(&snapshot).await
     {
         shown
             .sort_by_cached_key(|topic| std::cmp::Reverse(disks.value.topic_bytes.get(&topic.name).copied()));
     }
     let cut = Cut::of(&mut shown, query.page);
-    let (records, kept) = tokio::join!(records(&app, &shown), kept(&app, &shown));
-    // Last, so that the loads that these may start do not delay the requests above.
-    let (disks, readers, subjects) = tokio::join!(
-        app.snapshot().disks(),
-        app.snapshot().readers_if_ready(),
+    // The list of topics gets the budget for loads first.
+    let readers = async { if snapshot.is_complete { app.snapshot().readers().await } else { Ok(None) } };
+    let (records, kept, disks, readers, subjects) = tokio::join!(
+        records(&app, &shown),
+        kept(&app, &shown),
+        app.snapshot().disks(&snapshot),
+        readers,
         app.snapshot().subjects(app.schemas().registry())
     );
-    let ages = [disks.as_ref().map(|disks| disks.age), readers.as_ref().map(|readers| readers.age)];
-    let age = age_text(ages.into_iter().flatten().fold(snapshot.age, Ord::max));
+    let (disks, readers) = (freshness.note("sizes", disks), freshness.note("groups", readers));
+    let subjects = freshness.note("schemas", subjects);
     let rows = shown.iter().map(|topic| Row {
         name: topic.name.clone(),
         is_internal: topic.is_internal,
@@ -135,7 +142,8 @@ pub(crate) async fn show(
         query,
         cut,
         own,
-        age,
+        is_complete: snapshot.is_complete,
+        freshness,
     }))
 }
 

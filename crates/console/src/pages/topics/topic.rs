@@ -1,5 +1,6 @@
 //! One topic: its partitions, the groups that read it, and its deletion.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use askama::Template;
@@ -17,9 +18,10 @@ use crate::html::page::{self, Cut, Frame, Section};
 use crate::html::picture::Picture;
 use crate::html::text::count;
 use crate::html::token::Token;
-use crate::state::bounds::{Bounds, partitions_of};
-use crate::state::cached::age_text;
+use crate::state::bounds::{Bounds, RecordCount, partitions_of};
+use crate::state::cached::{Aged, Freshness};
 use crate::state::health::{PartitionState, broker_list};
+use crate::state::loader::SLICE_PARTITIONS;
 use crate::state::readers::Readers;
 use crate::state::topic::Topic;
 
@@ -135,8 +137,8 @@ pub(crate) async fn partitions(
 struct GroupsPage {
     frame: Frame,
     head: Head,
-    readers: Readers,
-    age: Option<String>,
+    readers: Option<Readers>,
+    freshness: Freshness,
 }
 
 /// `GET /topics/{name}/groups`
@@ -146,12 +148,13 @@ pub(crate) async fn groups(
     Query(query): Query<PageQuery>,
 ) -> Result<Response, Failure> {
     let topic = app.topic(&name).await?;
-    let readers = app.snapshot().readers().await?;
+    let mut freshness = Freshness::default();
+    let readers = freshness.note("the groups that read it", Ok(app.snapshot().readers().await?));
     Ok(page::show(&GroupsPage {
         frame: app.frame(Section::Topics),
         head: Head::new(&topic, "groups"),
-        readers: readers.value.of_topic(&name, query.page),
-        age: age_text(readers.age),
+        readers: readers.map(|readers| readers.value.of_topic(&name, query.page)),
+        freshness,
     }))
 }
 
@@ -179,25 +182,31 @@ struct DeletePage {
     frame: Frame,
     head: Head,
     token: Token,
-    records: String,
-    notes: Vec<String>,
-    readers: Readers,
-    age: Option<String>,
+    count: Option<Arc<RecordCount>>,
+    readers: Option<Readers>,
+    freshness: Freshness,
 }
 
 /// `GET /topics/{name}/delete`
 pub(crate) async fn ask_delete(app: App, Path(name): Path<String>) -> Result<Response, Failure> {
     let topic = app.changeable(&name).await?;
-    let bounds = Bounds::of(app.cluster(), &partitions_of(&topic)).await;
-    let readers = app.snapshot().readers().await?;
+    let count = async {
+        if topic.partitions.len() > SLICE_PARTITIONS {
+            return app.snapshot().record_count(&topic).await;
+        }
+        Ok(Some(Aged::current(Bounds::of(app.cluster(), &partitions_of(&topic)).await.record_count())))
+    };
+    let (count, readers) = tokio::join!(count, app.snapshot().readers());
+    let mut freshness = Freshness::default();
+    let count = freshness.note("the number of records", Ok(count?)).map(|count| count.value);
+    let readers = freshness.note("the groups that read it", Ok(readers?));
     Ok(page::show(&DeletePage {
         frame: app.frame(Section::Topics),
         head: Head::new(&topic, "delete"),
         token: app.token(),
-        records: count(bounds.records()),
-        notes: bounds.notes(),
-        readers: readers.value.of_topic(&name, 1),
-        age: age_text(readers.age),
+        count,
+        readers: readers.map(|readers| readers.value.of_topic(&name, 1)),
+        freshness,
     }))
 }
 

@@ -1,0 +1,120 @@
+//! The metadata of all topics, requested in slices.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_client::{Admin, ApiError, Cluster, ConfigEntry, PartitionView, TopicView};
+use klamm_protocol::messages::DescribeTopicPartitionsRequest;
+use klamm_protocol::messages::describe_topic_partitions_request::Cursor;
+use klamm_protocol::messages::describe_topic_partitions_response::{
+    DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
+};
+use klamm_protocol::{ApiKey, ErrorCode};
+use klamm_types::{BrokerId, LeaderEpoch, PartitionId};
+
+use crate::failure::Failure;
+use crate::state::cached::Load;
+
+/// Partitions in one DescribeTopicPartitions response. A broker visits all topics for each, so they are not smaller.
+const PARTITIONS_PER_RESPONSE: usize = 1_000;
+/// Topics in one DescribeConfigs request.
+const TOPICS_PER_REQUEST: usize = 100;
+/// The settings of a topic cost a broker about as much as this many partitions.
+const SETTINGS_COST: usize = 10;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Topics {
+    /// Sorted by name.
+    pub(crate) all: Vec<Arc<TopicView>>,
+    /// `min.insync.replicas` of the topics that lack replicas.
+    pub(crate) minimums: BTreeMap<String, usize>,
+}
+
+impl Topics {
+    pub(crate) async fn load(admin: Admin, load: Load<Self>) -> Result<Self, Failure> {
+        let cluster = admin.cluster();
+        // Learns the brokers, so that another one is tried if this one fails.
+        cluster.metadata(Some(&[])).await?;
+        let all = if cluster.any_broker().await?.versions(ApiKey::DescribeTopicPartitions).is_some() {
+            load_in_slices(cluster, &load).await?
+        } else {
+            let all: Vec<_> =
+                admin.list_topics().await?.into_iter().map(|topic| Arc::new(topic.view)).collect();
+            load.pace.count(all.iter().map(|topic| topic.partitions.len()).sum());
+            all
+        };
+        let under_replicated: Vec<String> = all
+            .iter()
+            .filter(|topic| {
+                topic.partitions.iter().any(|one| one.in_sync_replicas.len() < one.replicas.len())
+            })
+            .map(|topic| topic.name.clone())
+            .collect();
+        let mut minimums = BTreeMap::new();
+        for names in under_replicated.chunks(TOPICS_PER_REQUEST) {
+            for (topic, entries) in ConfigEntry::of_topics(&admin, names, &["min.insync.replicas"]).await? {
+                if let Some(minimum) = entries.first().and_then(|entry| entry.value.as_ref()?.parse().ok()) {
+                    minimums.insert(topic, minimum);
+                }
+            }
+            load.pace.pause_after(names.len() * SETTINGS_COST).await;
+        }
+        Ok(Self { all, minimums })
+    }
+}
+
+async fn load_in_slices(cluster: &Cluster, load: &Load<Topics>) -> Result<Vec<Arc<TopicView>>, Failure> {
+    let mut request = DescribeTopicPartitionsRequest {
+        response_partition_limit: PARTITIONS_PER_RESPONSE as i32,
+        ..Default::default()
+    };
+    let mut all = Vec::new();
+    loop {
+        let response = cluster.ask_any(&request, cluster.options().request_timeout).await?;
+        for topic in response.topics {
+            add(&mut all, topic)?;
+        }
+        let Some(next) = response.next_cursor else { return Ok(all) };
+        // The topic of the cursor still lacks partitions.
+        let whole = all.partition_point(|topic| topic.name < next.topic_name);
+        load.publish(|| Topics { all: all[..whole].to_vec(), ..Topics::default() });
+        request.cursor = Some(Cursor { topic_name: next.topic_name, partition_index: next.partition_index });
+        load.pace.pause_after(PARTITIONS_PER_RESPONSE).await;
+    }
+}
+
+/// Adds a topic, or continues the last one.
+fn add(all: &mut Vec<Arc<TopicView>>, topic: DescribeTopicPartitionsResponseTopic) -> Result<(), ApiError> {
+    match ApiError::check(topic.error_code, None) {
+        Err(ApiError {
+            code: ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed,
+            ..
+        }) => return Ok(()),
+        result => result?,
+    }
+    let mut partitions: Vec<_> = topic.partitions.iter().map(partition).collect();
+    partitions.sort_unstable_by_key(|one| one.partition);
+    let name = topic.name.unwrap_or_default();
+    match all.last_mut().filter(|last| last.name == name) {
+        Some(last) => Arc::make_mut(last).partitions.extend(partitions),
+        None => all.push(Arc::new(TopicView {
+            name,
+            topic_id: topic.topic_id,
+            is_internal: topic.is_internal,
+            partitions,
+        })),
+    }
+    Ok(())
+}
+
+fn partition(partition: &DescribeTopicPartitionsResponsePartition) -> PartitionView {
+    let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
+    PartitionView {
+        partition: PartitionId(partition.partition_index),
+        leader: (partition.leader_id >= 0).then_some(BrokerId(partition.leader_id)),
+        leader_epoch: LeaderEpoch(partition.leader_epoch),
+        replicas: ids(&partition.replica_nodes),
+        in_sync_replicas: ids(&partition.isr_nodes),
+        offline_replicas: ids(&partition.offline_replicas),
+    }
+}
