@@ -150,11 +150,11 @@ pub enum EncodeError {
         /// The version asked for.
         version: i16,
     },
-    /// A text, array or byte field longer than its length prefix can tell.
+    /// A text, array or byte field longer than its length prefix allows.
     #[error("value of length {length}, at most {max} can be written")]
     TooLong {
         length: usize,
-        /// The most that the prefix can tell.
+        /// The maximum length for the prefix.
         max: usize,
     },
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::{DecodeError, Records, Uuid};
 
-/// The longest text of the protocol, in bytes, whatever its length prefix could tell.
+/// The longest text of the protocol, in bytes, even if its length prefix would allow more.
 pub(crate) const STRING_LEN_MAX: usize = i16::MAX as usize;
 /// How many tagged fields of one structure may be unknown to us.
 const UNKNOWN_TAGS_MAX: usize = 64;

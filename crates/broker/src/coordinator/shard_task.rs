@@ -262,12 +262,12 @@ impl<'a, S: Shard> ShardTask<'a, S> {
     /// Handles a request and those that wait behind it, and appends their records together.
     fn on_event(&mut self, first: ShardEvent<S>) {
         self.advance();
-        let refusal = match self.loading_since {
+        let error = match self.loading_since {
             Some(_) if mutant!("G36") => CoordinatorError::NotCoordinator,
             Some(_) => CoordinatorError::Loading,
             None => CoordinatorError::NotCoordinator,
         };
-        let Phase::Active(active) = &mut self.phase else { return refuse(first, refusal) };
+        let Phase::Active(active) = &mut self.phase else { return reject(first, error) };
         let mut first = Some(first);
         for _ in 0..EVENTS_PER_APPEND_MAX {
             let Some(event) = first.take().or_else(|| self.mailbox.try_recv().ok()) else { break };
@@ -341,7 +341,7 @@ async fn sleep_until(at: Option<Instant>) {
     }
 }
 
-fn refuse<S: Shard>(event: ShardEvent<S>, error: CoordinatorError) {
+fn reject<S: Shard>(event: ShardEvent<S>, error: CoordinatorError) {
     fn send<R>(responder: Responder<R>, error: CoordinatorError) {
         // The client may have disconnected.
         let _ = responder.send(Err(error));
