@@ -193,6 +193,8 @@ fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use std::net::{Ipv4Addr, TcpListener};
 
     use super::*;
