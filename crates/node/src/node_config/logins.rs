@@ -92,7 +92,7 @@ mod tests {
             "KafkaServer { ScramLoginModule required from=scram; PlainLoginModule required from=general; };
                     a.KafkaServer { PlainLoginModule required from=a; };
                     b.KafkaServer { PlainLoginModule required from=b; };";
-        config.jaas_sections = jaas::parse_file(file).unwrap();
+        config.jaas_sections = JaasSections(jaas::parse_file(file).unwrap());
         let from = |listener| {
             config.login_module(listener, SaslMechanism::Plain).unwrap().unwrap().options["from"].clone()
         };
