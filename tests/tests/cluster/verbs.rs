@@ -182,7 +182,8 @@ async fn an_open_transaction_is_explained_and_aborted() {
     let why = verbs.run(&["txn", "why", "orders-0"]).await;
     assert_eq!(why.status.code(), Some(1), "{why:?}");
     let text = String::from_utf8(why.stdout).unwrap();
-    for part in ["transactional.id=billing", "open since  2", "last write  1970", "klamm txn abort billing"] {
+    let client = "transactional.id=billing, client.id=rdkafka, from 127.";
+    for part in [client, "open since  2", "last write  1970", "klamm txn abort billing"] {
         assert!(text.contains(part), "{text}");
     }
     assert_eq!(verbs.rows("txn abort billing").await[0]["aborted"], true);
