@@ -273,6 +273,8 @@ impl ScramExchange {
 
 #[cfg(test)]
 mod tests {
+    use ring::pbkdf2;
+
     use super::*;
 
     const MECHANISM: ScramMechanism = ScramMechanism::Sha256;
