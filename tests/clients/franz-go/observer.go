@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// read stands for the consecutive records of a partition that have the same key.
-type read struct {
+// observedRun stands for the consecutive records of a partition that have the same key.
+type observedRun struct {
 	Partition int32  `json:"partition"`
 	Key       string `json:"key"`
 }
@@ -17,7 +17,7 @@ type read struct {
 // observer reads the committed records of a copy job's target, so that the job's transactions depend on each other.
 type observer struct {
 	lock  sync.Mutex
-	reads []read
+	reads []observedRun
 }
 
 // observe starts at the end of the topic, and reads until running is done.
@@ -45,7 +45,7 @@ func (d *driver) observe(running context.Context, topic string) (*observer, erro
 func (o *observer) add(record *kgo.Record) {
 	o.lock.Lock()
 	defer o.lock.Unlock()
-	next := read{record.Partition, string(record.Key)}
+	next := observedRun{record.Partition, string(record.Key)}
 	if len(o.reads) == 0 || o.reads[len(o.reads)-1] != next {
 		o.reads = append(o.reads, next)
 	}
@@ -54,7 +54,7 @@ func (o *observer) add(record *kgo.Record) {
 // report emits what was read since the last call as the reads of this transaction.
 func (o *observer) report(d *driver, transaction string) error {
 	o.lock.Lock()
-	reads := append([]read{}, o.reads...)
+	reads := append([]observedRun{}, o.reads...)
 	o.reads = nil
 	o.lock.Unlock()
 	if err := d.emit(map[string]any{"transaction": transaction, "reads": reads}); err != nil {

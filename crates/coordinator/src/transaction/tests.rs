@@ -256,7 +256,8 @@ fn the_completion_shares_the_append_of_the_next_add() {
     bed.add(first, true);
     let next = bed.end(first, true, true).unwrap();
     let records = bed.log.len();
-    bed.ask(report(bed.shard.pending_markers().next().unwrap()));
+    let pending = bed.shard.pending_markers().next().unwrap();
+    bed.ask(report(pending));
     bed.wait(COMPLETION_DELAY_MS - 1);
     assert_eq!(bed.log.len(), records);
     assert_eq!(bed.add(next, true), ErrorCode::None);
