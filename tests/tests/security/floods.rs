@@ -8,14 +8,17 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::counter;
 use crate::hostile::FAILED;
 use crate::node::{Node, PASSWORD, login};
 use crate::pki::Pki;
 use crate::socket::Socket;
 
 const STALLED: usize = 2_000;
-/// A failed login waits 100 ms for its response, so each client makes ten a second at most.
+/// A failed login waits 100 ms for its response, so the flood needs many clients at a time.
 const GUESSING_CLIENTS: u16 = 400;
+/// The time between two guesses of the flood: a little more than 1,000 a second, if the machine is fast enough.
+const GUESS_INTERVAL: Duration = Duration::from_micros(930);
 /// The pause between two good clients. Without it, their TLS handshakes would take a core from the flood.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -24,7 +27,12 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 async fn clients_are_served_beside_1_000_bad_logins_a_second() {
     let node = Node::start(Pki::new(), &[]).await.with_alice().await;
     println!("without a flood, a new client is served in {:?}", served_in(&node).await);
-    assert!(guess_passwords(&node, 25).await >= 1_000.0);
+    let cpu_seconds = async || counter(&node.cluster, 1, "process_cpu_seconds").await.unwrap();
+    let before = cpu_seconds().await;
+    let rate = guess_passwords(&node, 25).await;
+    let micros = (cpu_seconds().await - before) * 1e6 / f64::from(25 * GUESSING_CLIENTS);
+    println!("the node needs {micros:.0} us of processor time for each, including the good clients");
+    assert!(rate >= 1_000.0, "this needs an idle machine");
 }
 
 pub(crate) async fn send_all(node: &Arc<Node>) {
@@ -57,13 +65,17 @@ async fn served_in(node: &Node) -> Duration {
 /// Lets many clients fail to log in `each` times, and returns the failures per second.
 ///
 /// They use 40 addresses, so that each stays within its limit of failures and every password is checked. They skip
-/// ApiVersions, whose large response costs a debug build of the client far more than the login costs the node.
+/// ApiVersions: in a debug build processor time limits the rate, and that request would add half to it.
 async fn guess_passwords(node: &Node, each: u16) -> f64 {
-    let mut running = JoinSet::new();
+    let (mut running, started) = (JoinSet::new(), Instant::now());
     for client in 0..GUESSING_CLIENTS {
         let (host, endpoint) = (10 + u8::try_from(client % 40).unwrap(), node.endpoint("SASL_PLAINTEXT"));
         running.spawn(async move {
-            for _ in 0..each {
+            for round in 0..each {
+                tokio::time::sleep_until(
+                    started + GUESS_INTERVAL * (round * GUESSING_CLIENTS + client).into(),
+                )
+                .await;
                 let mut socket = Socket::open_from(host, &endpoint).await;
                 assert_eq!(socket.try_plain("alice", "wrong").await, Some(FAILED));
             }

@@ -84,14 +84,19 @@ async fn assert_replicates(client: &klamm_client::Cluster, name: &str, replicas:
     assert!(logs.values().all(|log| log.len() == 1));
 }
 
-/// Waits until the counter `klamm_NAME_total` of a node has reached `least`.
+/// The counter `klamm_NAME_total` of a node.
+async fn counter(cluster: &Cluster, node: u16, name: &str) -> Result<f64, String> {
+    let page =
+        admin_page(&cluster.admin_endpoint(node), "/metrics").await.map_err(|error| error.to_string())?;
+    let sample = format!("klamm_{name}_total ");
+    page.lines().find_map(|line| line.strip_prefix(&sample)?.parse().ok()).ok_or(format!("no {sample}"))
+}
+
 async fn wait_for_counter(cluster: &Cluster, node: u16, name: &str, least: usize) {
-    let (endpoint, sample) = (cluster.admin_endpoint(node), format!("klamm_{name}_total "));
     let what = format!("{name} reaches {least}");
     let reached = wait_for(&what, PATIENCE, async || {
-        let page = admin_page(&endpoint, "/metrics").await.map_err(|error| error.to_string())?;
-        let value = page.lines().find_map(|line| line.strip_prefix(&sample)?.parse::<usize>().ok());
-        if value >= Some(least) { Ok(()) } else { Err(format!("{value:?}")) }
+        let value = counter(cluster, node, name).await?;
+        if value >= least as f64 { Ok(()) } else { Err(value.to_string()) }
     });
     reached.await.unwrap();
 }
