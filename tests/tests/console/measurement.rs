@@ -1,6 +1,5 @@
 //! Measures the pages of `klamm console` for a large cluster, and their effect on a producer.
 
-use std::env;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -31,9 +30,10 @@ struct Size {
 impl Size {
     /// A debug build gets a small cluster, which only shows that the measurement works.
     fn chosen() -> Self {
-        match env::var_os("KLAMM_BIN") {
-            Some(_) => Self { topics: 10_000, phase: Duration::from_secs(30) },
-            None => Self { topics: 100, phase: Duration::from_secs(2) },
+        if binary().unwrap().parent().is_some_and(|dir| dir.ends_with("debug")) {
+            Self { topics: 100, phase: Duration::from_secs(2) }
+        } else {
+            Self { topics: 10_000, phase: Duration::from_secs(30) }
         }
     }
 
