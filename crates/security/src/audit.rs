@@ -1,4 +1,5 @@
-//! The audit log: one JSON object per line for each login, denial and administrative change.
+//! The audit log: one JSON object per line for each login, denial, administrative change and unclean
+//! election.
 //!
 //! Recording an event only appends to a bounded buffer, which a thread writes out. A slow or full disk therefore loses
 //! events instead of delaying requests, and the log then says how many.
@@ -50,6 +51,16 @@ pub enum AuditEvent<'a> {
     },
 }
 
+/// The line for an election of a leader that may lack committed records. It has no client.
+#[derive(Debug, Serialize)]
+#[serde(tag = "event", rename = "unclean_election")]
+pub struct ElectionEntry<'a> {
+    pub time_ms: i64,
+    pub topic: &'a str,
+    pub partition: i32,
+    pub leader: i32,
+}
+
 /// Clones write to the same log. Its thread ends with the last of them.
 #[derive(Clone, Debug)]
 pub struct AuditLog {
@@ -88,7 +99,14 @@ impl AuditLog {
     }
 
     pub fn record(&self, entry: &AuditEntry<'_>) {
-        let line = serde_json::to_vec(entry);
+        self.push(serde_json::to_vec(entry));
+    }
+
+    pub fn record_election(&self, entry: &ElectionEntry<'_>) {
+        self.push(serde_json::to_vec(entry));
+    }
+
+    fn push(&self, line: serde_json::Result<Vec<u8>>) {
         let mut buffer = self.buffer.lock();
         match line {
             Ok(line) if buffer.lines.len() + line.len() < BUFFER_BYTES_MAX => {
