@@ -244,6 +244,9 @@ fn journaled() -> Vec<Step> {
     let append = |value_len| Step::Append { records: 1, value_len, producer: None, transactional: false };
     let flushed = |value_len, times| [append(value_len), Step::Flush].repeat(times);
     let mut steps = vec![Step::StartEpoch { by: 1 }];
+    steps.extend(flushed(30, 2));
+    steps.push(Step::Restart { ahead: 0 });
+    steps.push(Step::StartEpoch { by: 1 });
     steps.extend(flushed(300, 9));
     steps.push(Step::Truncate { batches: 1, inside: false });
     steps.extend(flushed(100, 3));
@@ -251,7 +254,6 @@ fn journaled() -> Vec<Step> {
     steps.extend(flushed(400, 3));
     steps.extend([Step::AdvanceHighWatermark, Step::Compact]);
     steps.extend(flushed(50, 2));
-    steps.extend([Step::Restart { ahead: 0 }, append(200), Step::Flush, append(30), Step::Flush]);
     steps
 }
 
@@ -294,7 +296,7 @@ fn crash_enumeration_short() {
 /// The mutants of the journal need only this part.
 #[test]
 fn crashes_with_a_journal_lose_and_resurrect_nothing() {
-    let search = Search { effort: Effort::SAMPLE, ..Search::SHORT };
+    let search = Search { effort: Effort::SAMPLE, nested_one_in: 1_000, second_life_one_in: 1_000 };
     search.enumerate("journaled", &journaled(), 2, &mut Tally::default());
 }
 
