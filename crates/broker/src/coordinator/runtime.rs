@@ -317,11 +317,17 @@ impl<S: Shard> CoordinatorRuntime<S> {
         self.0.work_committed.notified().await;
     }
 
+    /// Waits for room in full mailboxes: the marker sender takes a transaction that is missing here for complete.
     async fn committed_shards_where(&self, is_wanted: fn(&ShardHost<S>) -> bool) -> Vec<(LeaderEpoch, S)> {
-        let partitions: Vec<_> =
-            self.shards().iter().filter(|(_, shard)| is_wanted(&shard.host)).map(|(id, _)| *id).collect();
-        let pending: Vec<_> =
-            partitions.into_iter().filter_map(|partition| self.snapshot(partition).ok()).collect();
+        let mailbox = |shard: &ShardHandle<S>| is_wanted(&shard.host).then(|| shard.mailbox.clone());
+        let mailboxes: Vec<_> = self.shards().values().filter_map(mailbox).collect();
+        let mut pending = Vec::new();
+        for mailbox in mailboxes {
+            let (responder, response) = oneshot::channel();
+            if mailbox.send(ShardEvent::Snapshot(responder)).await.is_ok() {
+                pending.push(PendingReply(Ok(response)));
+            }
+        }
         let mut shards = Vec::new();
         for pending in pending {
             shards.extend(pending.done().await);
