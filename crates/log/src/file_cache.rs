@@ -176,16 +176,6 @@ impl CachedFile {
         std::mem::take(&mut self.lock().created)
     }
 
-    /// Asks the disk to start writing what is dirty.
-    pub(crate) fn start_writeback(&self) {
-        let state = self.lock();
-        let handle = if state.dirty { state.handle.clone() } else { None };
-        drop(state);
-        if let Some(handle) = handle {
-            handle.start_writeback();
-        }
-    }
-
     /// Makes everything written before this call durable. A failure ends the directory's service.
     pub(crate) fn sync(&self) -> Result<(), StorageError> {
         let _syncing = self.syncing.lock();

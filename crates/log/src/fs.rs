@@ -192,10 +192,6 @@ pub trait LogFile: Send + Sync + Debug {
     /// Final; see the module's promises.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Asks the disk to start writing this file's changed pages, without waiting, and to drop the others from the
-    /// cache. A hint: it makes nothing durable, and it cannot fail.
-    fn start_writeback(&self) {}
-
     /// The operating system's file, if there is one, for sending its bytes to a socket without a copy.
     fn as_std_file(&self) -> Option<&std::fs::File> {
         None

@@ -50,9 +50,11 @@ impl SecuredListener {
         let [klamm_port, kafka_port] = ports::free(2)?.try_into().ok().context("no ports are free")?;
         let listener = Self { security, nodes, klamm_port, kafka_port, files: TempDir::new()? };
         if security == Security::Tls {
-            let own = rcgen::generate_simple_self_signed((1..=nodes).map(host).collect::<Vec<_>>())?;
-            fs::write(listener.path("certificate.pem"), own.cert.pem())?;
-            fs::write(listener.path("key-store.pem"), own.signing_key.serialize_pem() + &own.cert.pem())?;
+            let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+            let names: Vec<_> = (1..=nodes).map(host).collect();
+            let certificate = rcgen::CertificateParams::new(names)?.self_signed(&key)?.pem();
+            fs::write(listener.path("certificate.pem"), &certificate)?;
+            fs::write(listener.path("key-store.pem"), key.serialize_pem() + &certificate)?;
             fs::write(listener.path("secret"), SECRET)?;
         }
         for user in [SUPER_USER, ORDINARY_USER] {

@@ -15,8 +15,9 @@ use crate::log::Log;
 use crate::recovery::seal_times;
 use crate::segment::Segment;
 
-/// The size of one write.
-const CHUNK: usize = 1 << 20;
+/// The size of one write, which is synced before the next. The flushes of producers wait for what the disk has queued,
+/// so a long write at the end, or writeback in the background, would delay them by tens of milliseconds.
+const CHUNK: usize = 256 << 10;
 
 /// A segment that is being written, beside the log.
 pub(super) struct NewSegment<'l> {
@@ -47,10 +48,10 @@ impl<'l> NewSegment<'l> {
         self.guard(indexed)?;
         self.buffer.extend_from_slice(batch);
         if self.buffer.len() >= CHUNK {
+            let len = self.buffer.len() as u64;
             self.write()?;
-            // Starts writing early, in small portions: one long write at the end would delay all other flushes.
-            self.segment.log().start_writeback();
-            throttle.on_bytes(CHUNK as u64)?;
+            self.guard(self.segment.log().sync())?;
+            throttle.on_bytes(len)?;
         }
         Ok(())
     }

@@ -144,12 +144,6 @@ impl LogFile for RealFile {
         self.0.sync_data()
     }
 
-    fn start_writeback(&self) {
-        // Linux starts to write the dirty pages, and drops only those that are clean (mm/fadvise.c).
-        #[cfg(target_os = "linux")]
-        let _ = rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed);
-    }
-
     fn as_std_file(&self) -> Option<&File> {
         Some(&self.0)
     }

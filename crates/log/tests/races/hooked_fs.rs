@@ -218,8 +218,4 @@ impl LogFile for HookedFile {
         self.hooks.reach(Moment::Sync, &self.path);
         self.inner.sync_data()
     }
-
-    fn start_writeback(&self) {
-        self.inner.start_writeback();
-    }
 }
