@@ -75,8 +75,5 @@ pub enum TlsError {
     reason = "the other provider needs a C library of its own; ring lacks only post-quantum key exchange"
 )]
 pub fn provider() -> Arc<CryptoProvider> {
-    use rustls::crypto::ring::{default_provider, kx_group};
-    // The library prefers P-384, which has no assembly code in ring and costs milliseconds per handshake.
-    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
-    Arc::new(CryptoProvider { kx_groups, ..default_provider() })
+    Arc::new(rustls::crypto::ring::default_provider())
 }
