@@ -55,11 +55,17 @@ pub(crate) fn ends_of_transactions(batches: &[PlainBatch]) -> BTreeMap<i64, (i64
 }
 
 /// Whether `found` is what compaction may leave of `history`, a part of `plain` below the end of what it has looked at.
-/// Nothing need have been removed.
-pub(crate) fn check(found: &[PlainBatch], history: &[PlainBatch], plain: &PlainLog) -> Result<(), Broken> {
+/// Nothing need have been removed. `later` are compacted batches after `history`, which may supersede its records.
+pub(crate) fn check(
+    found: &[PlainBatch],
+    history: &[PlainBatch],
+    later: &[PlainBatch],
+    plain: &PlainLog,
+) -> Result<(), Broken> {
     let ends = ends_of_transactions(&plain.batches);
     let is_aborted = |base| ends.get(&base).is_some_and(|(_, result)| *result == TransactionResult::Abort);
-    let newest = newest_of_keys(history, plain);
+    let mut newest = newest_of_keys(history, plain);
+    newest.extend(newest_of_keys(later, plain));
     let mut left = found.iter().peekable();
     let mut needed_markers = BTreeSet::new();
     for batch in history {
@@ -67,19 +73,26 @@ pub(crate) fn check(found: &[PlainBatch], history: &[PlainBatch], plain: &PlainL
             if needed_markers.contains(&batch.base) {
                 return Err(format!("the marker at {} was removed before its transaction", batch.base));
             }
-            check_missing(batch, &[], is_aborted(batch.base), &newest)?;
+            check_missing(batch, &[], is_aborted(batch.base), &newest, &plain.removed)?;
             continue;
         };
         check_header(found, batch)?;
         if found.view().attributes().is_transactional() {
             needed_markers.extend(ends.get(&batch.base).map(|(marker, _)| *marker));
         }
-        check_missing(batch, &records_of(found), is_aborted(batch.base), &newest)?;
+        check_missing(batch, &records_of(found), is_aborted(batch.base), &newest, &plain.removed)?;
     }
     match left.next() {
         Some(stray) => Err(format!("a batch at {} was never appended", stray.base)),
         None => Ok(()),
     }
+}
+
+/// The offsets of the records of `history` that are not in `found`.
+pub(crate) fn missing_offsets(found: &[PlainBatch], history: &[PlainBatch]) -> Vec<i64> {
+    let found: BTreeSet<_> = found.iter().flat_map(records_of).map(|record| record.offset).collect();
+    let offsets = history.iter().flat_map(records_of).map(|record| record.offset);
+    offsets.filter(|offset| !found.contains(offset)).collect()
 }
 
 /// Checks that everything superseded in `history` was removed; `found` is the result of a complete pass.
@@ -131,6 +144,7 @@ fn check_missing(
     found: &[PlainRecord],
     is_aborted: bool,
     newest: &BTreeMap<Option<Vec<u8>>, i64>,
+    removed: &[i64],
 ) -> Result<(), Broken> {
     let mut left = found.iter().peekable();
     for record in records_of(batch) {
@@ -139,7 +153,7 @@ fn check_missing(
         }
         let is_superseded = newest.get(&record.key).is_some_and(|newest| *newest > record.offset);
         let may_go = is_aborted || is_superseded || record.value.is_none() || is_control(batch);
-        if !may_go {
+        if !may_go && !removed.contains(&record.offset) {
             return Err(format!("the newest record of a key, at {}, is missing", record.offset));
         }
     }

@@ -254,6 +254,7 @@ fn journaled() -> Vec<Step> {
     steps.extend(flushed(400, 3));
     steps.extend([Step::AdvanceHighWatermark, Step::Compact]);
     steps.extend(flushed(50, 2));
+    steps.extend([Step::Restart { ahead: 0 }, append(200), Step::Flush]);
     steps
 }
 

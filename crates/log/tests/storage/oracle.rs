@@ -48,7 +48,17 @@ pub(crate) fn check_contents(log: &Log, expected: &Expectation<'_>) -> Result<Pr
     let allowed = start..=expected.high_watermark_max.max(start).min(end);
     ensure!(allowed.contains(&high_watermark), "high watermark {high_watermark} is not in {allowed:?}");
     check_epochs(log, &batches, expected)?;
-    check_producers(log, plain)?;
+    let removed = match end < plain.compacted_end {
+        true => compacted::missing_offsets(&batches, plain.between(start, end)),
+        false => plain.removed.clone(),
+    };
+    match check_producers(log, plain) {
+        // Compaction has kept the last batches of each producer, but these were discarded: it has those that are left.
+        Err(_) if !removed.is_empty() => {
+            check_producers(log, &PlainLog { batches: batches.clone(), ..(*plain).clone() })?;
+        }
+        checked => checked?,
+    }
     check_lookups(log, plain, &batches)?;
     let epochs: Vec<_> =
         log.leader_epochs().entries().iter().map(|entry| (entry.epoch.0, entry.start_offset.0)).collect();
@@ -57,7 +67,7 @@ pub(crate) fn check_contents(log: &Log, expected: &Expectation<'_>) -> Result<Pr
     // The checkpoint may be above the log end. It applies again as the log grows.
     let high_watermark = expected.high_watermark_max;
     let compacted_end = plain.compacted_end.min(end);
-    let log = PlainLog { batches, start, end, epochs, compacted_end };
+    let log = PlainLog { batches, start, end, epochs, compacted_end, removed };
     Ok(Promise { log, flushed_end: end, durable_epochs, assigned_epochs, high_watermark })
 }
 
@@ -98,7 +108,9 @@ fn is_prefix(
         |batches: &[PlainBatch]| batches.partition_point(|batch| batch.next <= plain.compacted_end);
     let (found_compacted, batches) = batches.split_at(compacted(batches));
     let (history, wanted) = wanted.split_at(compacted(wanted));
-    compacted::check(found_compacted, history, plain)?;
+    // Not empty only after an interrupted restart of the log; otherwise the check of `flushed_end` below fails.
+    let discarded = plain.between(end, plain.compacted_end);
+    compacted::check(found_compacted, history, &discarded[..compacted(discarded)], plain)?;
     for (found, wanted) in batches.iter().zip(wanted) {
         ensure!(found == wanted, "batch {}..{} differs from what was appended", wanted.base, wanted.next);
     }

@@ -45,11 +45,20 @@ pub(crate) struct PlainLog {
     pub(crate) epochs: Vec<(i32, i64)>,
     /// Below this, compaction may have removed records. They are in `batches` nevertheless.
     pub(crate) compacted_end: i64,
+    /// Offsets that compaction removed because of later batches, which an interrupted restart of the log then discarded.
+    pub(crate) removed: Vec<i64>,
 }
 
 impl PlainLog {
     pub(crate) fn new(start: i64) -> Self {
-        Self { batches: Vec::new(), start, end: start, epochs: Vec::new(), compacted_end: start }
+        Self {
+            batches: Vec::new(),
+            start,
+            end: start,
+            epochs: Vec::new(),
+            compacted_end: start,
+            removed: Vec::new(),
+        }
     }
 
     pub(crate) fn append(&mut self, batch: PlainBatch) {
@@ -85,6 +94,7 @@ impl PlainLog {
         let cut = self.batches.last().map_or(cut, |last| last.next.min(cut));
         self.end = cut;
         self.compacted_end = self.compacted_end.min(cut);
+        self.removed.retain(|offset| *offset < cut);
         self.epochs.retain(|entry| entry.1 < cut);
     }
 

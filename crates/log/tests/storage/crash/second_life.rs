@@ -7,7 +7,7 @@ use super::{Tally, recover};
 use crate::oracle::Broken;
 use crate::random::Random;
 use crate::timeline::Promise;
-use crate::workload::{Run, Step, random_steps};
+use crate::workload::{Run, random_steps};
 
 const STEPS: usize = 8;
 
@@ -20,11 +20,7 @@ pub(crate) fn crash_again(
 ) -> Result<(), Broken> {
     disk.record();
     let seed = random.next();
-    let mut steps = random_steps(STEPS, random);
-    if promise.log.compacted_end > promise.log.start || steps.contains(&Step::Compact) {
-        // An interrupted restart leaves the first segments, in which the oracle would miss the newest record of a key.
-        steps.retain(|step| !matches!(step, Step::Restart { .. }));
-    }
+    let steps = random_steps(STEPS, random);
     let mut run = Run::start(disk, promise, seed, super::AFTER_THE_CRASH.0);
     for step in &steps {
         run.step(*step);
