@@ -188,7 +188,7 @@ async fn an_open_transaction_is_explained_and_aborted() {
     }
     assert_eq!(verbs.rows("txn abort billing").await[0]["aborted"], true);
     assert_eq!(verbs.rows("txn why orders-0").await[0]["transaction"], Value::Null);
-    assert!(verbs.rejected(&["txn", "abort", "nobody"]).await.contains("TRANSACTIONAL_ID_NOT_FOUND"));
+    assert!(verbs.rejected(&["txn", "abort", "unknown-id"]).await.contains("TRANSACTIONAL_ID_NOT_FOUND"));
 
     verbs.rows("topic produce orders --value plain").await;
     let mut consumer = Command::new(binary().unwrap());
