@@ -201,6 +201,7 @@ impl<'l> Pass<'l> {
         log.checkpoint()?;
         log.dir.log_dir.raise_recovery_point(log.partition(), || log.recovery_point())?;
         let Some(found) = log.cleanable_range(now)? else { return Ok(None) };
+        log.store_log_start()?;
         let all = log.segments();
         let bound = found.first_uncleanable_offset.min(log.recovery_point());
         let ends: Vec<_> = all.iter().skip(1).map(|next| next.base_offset()).collect();

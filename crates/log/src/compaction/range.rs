@@ -106,6 +106,21 @@ impl Log {
         }
     }
 
+    /// Makes the log start durable. A pass does not read the keys before it, and later ones take those records for clean.
+    /// If a crash lowered the log start, they would be visible again, and a value would outlive its tombstone.
+    pub(super) fn store_log_start(&self) -> Result<(), LogError> {
+        self.dir.log_dir.update_offsets(OffsetKind::LogStart, |stored| {
+            // Read it under the checkpoint's lock, since a truncation may lower it.
+            let start = self.log_start_offset();
+            let is_higher = start > stored.0.get(self.partition()).copied().unwrap_or(Offset::ZERO);
+            (is_higher && !self.dir.is_deleted()).then(|| {
+                let mut next = stored.clone();
+                next.0.insert(self.partition().clone(), start);
+                next
+            })
+        })
+    }
+
     /// Durably resets a checkpoint past the log end, as a crash in a restart of the log leaves it. Otherwise it would
     /// count again once the log has grown, and the records before it would be taken for clean.
     pub(crate) fn reset_cleaned_offset_past_end(&self) -> Result<(), LogError> {

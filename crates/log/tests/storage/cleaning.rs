@@ -581,6 +581,22 @@ fn what_comes_after_an_interrupted_restart_is_cleaned() {
     assert!(shortened > 0, "no crash has left a log that ends before its checkpoint");
 }
 
+/// A pass ignores the keys before the log start, so a crash must not lower the log start again.
+#[test]
+fn what_a_pass_has_skipped_stays_before_the_log_start_after_a_power_cut() {
+    let mut bed = Bed::new(config());
+    bed.append(batch(&[("k", "1"), ("k", "")]));
+    let kept = bed.put("other", "1");
+    bed.roll();
+    bed.log().advance_log_start(kept).unwrap();
+    bed.clean();
+    bed.fs = bed.fs.crash_point().power_cut(&CrashPlan::nothing_pending());
+    bed.node = Node::open(&bed.fs, config(), bed.now).unwrap();
+    // The tombstone would expire, and its key would have a value again.
+    bed.roll_and_clean();
+    assert_eq!(bed.rows(), [row(2, "other", "1")]);
+}
+
 /// More keys than fit into the offset map: the next pass continues where it was full.
 #[test]
 fn a_full_map_ends_a_pass_and_not_the_cleaning() {

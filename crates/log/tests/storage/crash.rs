@@ -305,16 +305,25 @@ fn crashes_with_a_journal_lose_and_resurrect_nothing() {
 #[test]
 #[ignore = "takes minutes; `cargo test --profile ci -p klamm-log --test storage -- --ignored crash_enumeration_full`"]
 fn crash_enumeration_full() {
+    let scripted = scripted().map(|(name, steps)| (name, steps, 1));
+    let random = (1..=8).map(|seed| ("random", random_steps(60, &mut Random::new(seed)), seed));
+    let enumerate = |(name, steps, seed): (&str, Vec<Step>, u64)| {
+        let mut tally = Tally::default();
+        Search::FULL.enumerate(name, &steps, seed, &mut tally);
+        tally.print(&format!("{name}, seed {seed}"));
+        tally
+    };
     let mut tally = Tally::default();
-    for (name, steps) in scripted() {
-        Search::FULL.enumerate(name, &steps, 1, &mut tally);
-        tally.print(name);
-    }
-    for seed in 1..=8 {
-        let steps = random_steps(60, &mut Random::new(seed));
-        Search::FULL.enumerate("random", &steps, seed, &mut tally);
-        tally.print(&format!("random, seed {seed}"));
-    }
+    // A thread for each, so that a workload that fails does not hide the results of the others.
+    std::thread::scope(|scope| {
+        let workloads = scripted.into_iter().chain(random);
+        let threads: Vec<_> = workloads.map(|workload| scope.spawn(move || enumerate(workload))).collect();
+        for done in threads.into_iter().map(|thread| thread.join().unwrap()) {
+            tally.states += done.states;
+            tally.nested += done.nested;
+            tally.disks.extend(done.disks);
+        }
+    });
     tally.print("crash_enumeration_full");
     assert!(tally.states >= 50_000, "{} states", tally.states);
     assert!(tally.nested >= 10_000, "{} crashes within recoveries", tally.nested);
