@@ -1,6 +1,6 @@
 //! The state that the writer of a log shares with the threads that flush it.
 
-use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset};
@@ -9,6 +9,11 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use crate::error::StorageError;
 use crate::journal::Journal;
 use crate::segment::Segment;
+
+/// A flush was requested and has not started.
+const REQUESTED: u8 = 1;
+/// The log is in a queue of the flusher, or one of its threads flushes it.
+const IN_FLUSHER: u8 = 2;
 
 /// What a flush must do besides syncing the active segment.
 #[derive(Debug, Default)]
@@ -63,8 +68,8 @@ pub(crate) struct FlushState {
     pub(crate) journal: OnceLock<Arc<Journal>>,
     /// The newest leader epoch in the file; -1 if there is none. Changes only under `running`.
     stored_epoch: AtomicI32,
-    /// A flush was requested and has not started.
-    requested: AtomicBool,
+    /// [`REQUESTED`] and [`IN_FLUSHER`].
+    request: AtomicU8,
     /// A deferred flush was requested and has not been passed on.
     soon: AtomicBool,
     /// A background task was requested and has not started.
@@ -92,7 +97,7 @@ impl FlushState {
             tail: Mutex::default(),
             journal: OnceLock::new(),
             stored_epoch: AtomicI32::default(),
-            requested: AtomicBool::default(),
+            request: AtomicU8::default(),
             soon: AtomicBool::default(),
             chore_requested: AtomicBool::default(),
             listener: Mutex::default(),
@@ -115,16 +120,22 @@ impl FlushState {
         self.unflushed.lock()
     }
 
-    /// Marks a flush as requested. Returns whether it already was.
-    pub(crate) fn set_requested(&self) -> bool {
-        self.requested.swap(true, Ordering::AcqRel)
+    /// Marks a flush as requested. Returns whether the caller must queue the log: not if the flusher has it already.
+    pub(crate) fn request(&self) -> bool {
+        self.request.fetch_or(REQUESTED | IN_FLUSHER, Ordering::AcqRel) & IN_FLUSHER == 0
     }
 
-    pub(crate) fn clear_requested(&self) {
-        self.requested.store(false, Ordering::Release);
+    /// Called before a requested flush reads the log end. A later request needs another flush.
+    pub(crate) fn start_requested(&self) {
+        self.request.fetch_and(!REQUESTED, Ordering::AcqRel);
     }
 
-    /// Like [`set_requested`](Self::set_requested), for a deferred flush.
+    /// Called after a requested flush. Returns whether the caller must queue the log again, for a request meanwhile.
+    pub(crate) fn finish_requested(&self) -> bool {
+        self.request.compare_exchange(IN_FLUSHER, 0, Ordering::AcqRel, Ordering::Acquire).is_err()
+    }
+
+    /// Marks a deferred flush as requested. Returns whether it already was.
     pub(crate) fn set_soon(&self) -> bool {
         self.soon.swap(true, Ordering::AcqRel)
     }

@@ -5,7 +5,7 @@
 //! in parallel, so that the file system commits them together: with 64 written files, 16 threads are 15 to 30 times
 //! faster than one.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use klamm_types::{DurationCounts, DurationHistogram};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use crate::group_flush::GroupFlush;
+use crate::group_flush::{GroupFlush, LeftOver};
 use crate::journal::Journal;
 use crate::log::Log;
 
@@ -135,19 +135,35 @@ impl FlushQueue {
     /// listener and [`Log::flushed_end_offset`] report its completion. Repeated requests before it starts have no
     /// effect.
     pub fn request(&self, log: &Arc<Log>) {
-        if log.flush.set_requested() {
-            return;
+        if log.flush.request() {
+            self.enqueue(Arc::clone(log)).notify_one();
         }
+    }
+
+    /// Queues a flush for the journal or for the log's own files, and returns what wakes a thread for it.
+    ///
+    /// A request during a flush is queued when that has ended. Before, it would occupy a second thread, and could not
+    /// use the journal: under steady load a log would never return to it.
+    fn enqueue(&self, log: Arc<Log>) -> &Condvar {
         let is_small = log.flusher().journal_range().is_some();
         let mut state = self.lock();
         if is_small && state.uses_journal {
-            state.small_flushes.push(Arc::clone(log));
-            drop(state);
-            self.0.wake_journal.notify_one();
+            state.small_flushes.push(log);
+            &self.0.wake_journal
         } else {
-            state.flushes.push_back(Arc::clone(log));
-            drop(state);
-            self.0.wake.notify_one();
+            state.flushes.push_back(log);
+            &self.0.wake
+        }
+    }
+
+    /// Ends a requested flush on a thread that waits for `own` when it is idle.
+    fn finish(&self, log: Arc<Log>, own: &Condvar) {
+        if log.flush.finish_requested() {
+            let wake = self.enqueue(log);
+            // This thread is about to look at its own queue.
+            if !std::ptr::eq(wake, own) {
+                wake.notify_one();
+            }
         }
     }
 
@@ -188,14 +204,17 @@ impl FlushQueue {
     /// Flushes all waiting small flushes together, again and again.
     fn run_journal(&self, journal: &Arc<Journal>) {
         let mut group = GroupFlush::new(Arc::clone(journal));
-        while let Some(logs) = self.next_small_flushes() {
-            logs.iter().for_each(|log| log.flush.clear_requested());
-            // The directory's listener reports an error.
-            let Ok(left_over) = self.measured(|| group.flush(&logs)) else {
+        while let Some(mut logs) = self.next_small_flushes() {
+            logs.iter().for_each(|log| log.flush.start_requested());
+            let left_over = self.measured(|| group.flush(&logs)).unwrap_or_else(|_| {
+                // The directory's listener reports the error.
                 logs.iter().for_each(|log| log.wake_flush_waiters());
-                continue;
-            };
-            self.flush_directly(left_over.logs.into_iter().filter(|log| !log.flush.set_requested()));
+                LeftOver::default()
+            });
+            let unflushed: HashSet<_> = left_over.logs.iter().map(Arc::as_ptr).collect();
+            logs.retain(|log| !unflushed.contains(&Arc::as_ptr(log)));
+            self.flush_directly(left_over.logs.into_iter());
+            logs.into_iter().for_each(|log| self.finish(log, &self.0.wake_journal));
             if left_over.is_full {
                 let mut state = self.lock();
                 state.uses_journal = false;
@@ -218,7 +237,7 @@ impl FlushQueue {
         state.uses_journal.then(|| std::mem::take(&mut state.small_flushes))
     }
 
-    /// Queues flushes, which are marked as requested, for the threads that sync the logs' own files.
+    /// Passes flushes on to the threads that sync the logs' own files.
     fn flush_directly(&self, logs: impl Iterator<Item = Arc<Log>>) {
         for log in logs {
             self.lock().flushes.push_back(log);
@@ -248,7 +267,7 @@ impl FlushQueue {
             // woken.
             let done = match task {
                 Task::Flush => {
-                    log.flush.clear_requested();
+                    log.flush.start_requested();
                     self.measured(|| log.flush().is_ok())
                 }
                 Task::Checkpoint => {
@@ -262,6 +281,9 @@ impl FlushQueue {
             };
             if !done {
                 log.wake_flush_waiters();
+            }
+            if task == Task::Flush {
+                self.finish(log, &self.0.wake);
             }
         }
     }

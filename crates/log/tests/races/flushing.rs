@@ -11,7 +11,7 @@ use klamm_types::Offset;
 use parking_lot::Mutex;
 
 use crate::bed::{
-    Disk, NOW, append, append_many, batch, create, eventually, open_in, produced, small_segments,
+    Disk, NOW, append, append_many, batch, create, eventually, large_batch, open_in, produced, small_segments,
 };
 use crate::hooked_fs::Moment;
 
@@ -136,6 +136,60 @@ fn flushes_are_done_in_the_order_in_which_they_were_asked_for() {
     drop(release);
     eventually(|| order.lock().len() == 6);
     assert_eq!(*order.lock(), [0, 1, 2, 3, 4, 5]);
+}
+
+/// A request during a sync of the segment was passed on to the next such sync, so steady load never used the journal.
+#[test]
+fn a_small_flush_that_is_requested_during_a_large_one_uses_the_journal() {
+    let disk = Disk::new(LogConfig::default());
+    let manager = disk.manage();
+    let [log, other] = [0, 1].map(|number| create(&manager, number, &disk.config));
+    let queue = manager.flush_queue(&log).unwrap().clone();
+    for log in [&log, &other] {
+        append_many(log, 1, 1);
+        log.flush().unwrap();
+    }
+    let (syncing, begun) = mpsc::channel();
+    let (release, gate) = mpsc::channel::<()>();
+    disk.hooks.within(Moment::Sync, "orders-0", move || {
+        syncing.send(()).unwrap();
+        let _ = gate.recv_timeout(LONG);
+    });
+    append(&log, large_batch(100_000)).unwrap();
+    queue.request(&log);
+    begun.recv_timeout(LONG).unwrap();
+    for log in [&log, &other] {
+        append_many(log, 1, 1);
+        queue.request(log);
+    }
+    assert!(other.wait_flushed(Offset(2), LONG), "other logs do not wait");
+    assert_eq!(log.flushed_end_offset(), Offset(1));
+    disk.hooks.within(Moment::Sync, "orders-0", || {});
+    drop(release);
+    assert!(log.wait_flushed(Offset(3), LONG));
+    assert!(disk.hooks.clear(), "the segment was synced again");
+}
+
+/// Each request comes at some moment of the flush before it, and none may be forgotten.
+#[test]
+fn every_request_is_followed_by_a_flush() {
+    let disk = Disk::new(LogConfig::default());
+    let manager = disk.manage();
+    let log = create(&manager, 0, &disk.config);
+    let queue = manager.flush_queue(&log).unwrap();
+    thread::scope(|scope| {
+        for writer in 0..3 {
+            let (log, queue) = (&log, &queue);
+            scope.spawn(move || {
+                for round in 0..300 {
+                    let bytes = if (writer + round) % 20 == 0 { 70_000 } else { 100 };
+                    let first = append(log, large_batch(bytes)).unwrap().first_offset;
+                    queue.request(log);
+                    assert!(log.wait_flushed(Offset(first.0 + 1), LONG), "offset {first} is not flushed");
+                }
+            });
+        }
+    });
 }
 
 /// A failed sync of a checkpoint file is a failed sync: the content of the disk is unknown afterwards.
