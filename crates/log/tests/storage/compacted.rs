@@ -88,6 +88,14 @@ pub(crate) fn check(
     }
 }
 
+/// The end of the batches because of which compaction may have removed records: the compacted ones, and the markers that
+/// abort any of them.
+pub(crate) fn end_of_reasons(plain: &PlainLog) -> i64 {
+    let ends = ends_of_transactions(&plain.batches);
+    let aborted = ends.range(..plain.compacted_end).filter(|(_, end)| end.1 == TransactionResult::Abort);
+    aborted.map(|(_, (marker, _))| marker + 1).fold(plain.compacted_end, i64::max)
+}
+
 /// The offsets of the records of `history` that are not in `found`.
 pub(crate) fn missing_offsets(found: &[PlainBatch], history: &[PlainBatch]) -> Vec<i64> {
     let found: BTreeSet<_> = found.iter().flat_map(records_of).map(|record| record.offset).collect();
