@@ -121,6 +121,10 @@ impl Log {
         let listing = names::pass(&dir, &mut report)?;
         let tail = tail::pass(&dir, &options, &listing, &mut report)?;
         let log_start = options.log_start_offset.clamp(tail.segments[0].base_offset(), tail.log_end);
+        if log_start < options.log_start_offset {
+            // After another crash, the stored start would hide the records that are appended below it.
+            options.log_dir.lower_log_start(&options.partition, log_start)?;
+        }
         let (epochs, epochs_changed) = epochs::pass(&dir, &tail, log_start)?;
         let mut producers = Producers::new(options.producers.count_max);
         let listed = listing.snapshots.len();

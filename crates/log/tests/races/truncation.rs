@@ -65,6 +65,32 @@ fn a_checkpoint_vouches_for_nothing_that_came_after_a_truncation() {
     assert_eq!(log.aborted_between(Offset::ZERO, end).unwrap().len(), 2, "{report:?}");
 }
 
+/// With `write.caching=true` the log start can be stored before the records below it are flushed. After a power cut it
+/// stayed in its file, and after the next one it hid the records that had been flushed at those offsets since.
+#[test]
+fn a_stored_log_start_past_the_log_end_does_not_hide_later_records() {
+    let disk = Disk::new(LogConfig::default());
+    let manager = disk.manage();
+    let log = create(&manager, 0, &disk.config);
+    append_many(&log, 2, 1);
+    log.flush().unwrap();
+    append_many(&log, 8, 1);
+    log.advance_high_watermark(Offset(10));
+    log.advance_log_start(Offset(8)).unwrap();
+    manager.tick(NOW.plus_millis(5_000)).unwrap();
+
+    let disk = disk.cut(&CrashPlan::nothing_pending());
+    let manager = disk.manage();
+    let log = &manager.logs()[0];
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(2), Offset(2)));
+    append_many(log, 3, 1);
+    log.flush().unwrap();
+
+    let manager = disk.cut(&CrashPlan::nothing_pending()).manage();
+    let log = &manager.logs()[0];
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(2), Offset(5)));
+}
+
 /// The manager took the recovery points, a log was truncated, and the points were written.
 #[test]
 fn a_truncation_in_the_middle_of_a_tick_leaves_no_recovery_point_past_the_log_end() {

@@ -48,7 +48,9 @@ pub(crate) fn check_contents(log: &Log, expected: &Expectation<'_>) -> Result<Pr
     let allowed = start..=expected.high_watermark_max.max(start).min(end);
     ensure!(allowed.contains(&high_watermark), "high watermark {high_watermark} is not in {allowed:?}");
     check_epochs(log, &batches, expected)?;
-    let removed = match end < compacted::end_of_reasons(plain) {
+    // Only a restart of the log gives up flushed batches.
+    let is_restart = expected.flushed_end < plain.compacted_end;
+    let removed = match is_restart && end < compacted::end_of_reasons(plain) {
         true => compacted::missing_offsets(&batches, plain.between(start, end)),
         false => plain.removed.clone(),
     };
