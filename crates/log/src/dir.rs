@@ -324,6 +324,21 @@ impl LogDir {
         }
     }
 
+    /// Like [`update_offsets`](Self::update_offsets), for one partition. `next` gets its stored offset, if any.
+    pub(crate) fn update_offset(
+        &self,
+        kind: OffsetKind,
+        partition: &TopicPartition,
+        next: impl FnOnce(Option<Offset>) -> Option<Offset>,
+    ) -> Result<(), LogError> {
+        self.update_offsets(kind, |stored| {
+            let offset = next(stored.0.get(partition).copied())?;
+            let mut next = stored.clone();
+            next.0.insert(partition.clone(), offset);
+            Some(next)
+        })
+    }
+
     /// Like [`update_offsets`](Self::update_offsets), but also creates the file if it is missing or damaged.
     ///
     /// # Errors

@@ -142,8 +142,8 @@ impl FlushQueue {
 
     /// Queues a flush for the journal or for the log's own files, and returns what wakes a thread for it.
     ///
-    /// A request during a flush is queued when that has ended. Before, it would occupy a second thread, and could not
-    /// use the journal: under steady load a log would never return to it.
+    /// A request during a flush is queued when that has ended. If it were queued at once, it would occupy a second
+    /// thread and could not use the journal: under steady load a log would never return to it.
     fn enqueue(&self, log: Arc<Log>) -> &Condvar {
         let is_small = log.flusher().journal_range().is_some();
         let mut state = self.lock();

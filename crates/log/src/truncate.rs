@@ -168,14 +168,9 @@ impl<'a> LogWriter<'a> {
 
     /// Durably lowers the cleaner's checkpoint to `end`, since records appended after it are dirty.
     fn lower_cleaned_offset(&self, end: Offset) -> Result<(), LogError> {
-        self.dir.log_dir.update_offsets(OffsetKind::Cleaned, |cleaned| {
-            let is_past = cleaned.0.get(self.partition()).is_some_and(|cleaned| *cleaned > end);
-            is_past.then(|| {
-                let mut next = cleaned.clone();
-                next.0.insert(self.partition().clone(), end);
-                next
-            })
-        })
+        self.dir
+            .log_dir
+            .update_offset(OffsetKind::Cleaned, self.partition(), |cleaned| (cleaned? > end).then_some(end))
     }
 
     /// Syncs the renames of a compaction. Otherwise a crash would restore the old segments, including the records that

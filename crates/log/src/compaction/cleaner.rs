@@ -235,14 +235,9 @@ impl<'l> Pass<'l> {
 
     /// Records up to where the log is clean, unless it was truncated or deleted meanwhile.
     fn store_end(&self, end: Offset) -> Result<(), LogError> {
-        self.log.dir.log_dir.update_offsets(OffsetKind::Cleaned, |stored| {
-            let partition = self.log.partition();
+        self.log.dir.log_dir.update_offset(OffsetKind::Cleaned, self.log.partition(), |stored| {
             let is_valid = self.log.truncations() == self.truncations && !self.log.dir.is_deleted();
-            (is_valid && stored.0.get(partition) != Some(&end)).then(|| {
-                let mut next = stored.clone();
-                next.0.insert(partition.clone(), end);
-                next
-            })
+            (is_valid && stored != Some(end)).then_some(end)
         })
     }
 }

@@ -109,15 +109,10 @@ impl Log {
     /// Makes the log start durable. A pass does not read the keys before it, and later ones take those records for clean.
     /// If a crash lowered the log start, they would be visible again, and a value would outlive its tombstone.
     pub(super) fn store_log_start(&self) -> Result<(), LogError> {
-        self.dir.log_dir.update_offsets(OffsetKind::LogStart, |stored| {
+        self.dir.log_dir.update_offset(OffsetKind::LogStart, self.partition(), |stored| {
             // Read it under the checkpoint's lock, since a truncation may lower it.
             let start = self.log_start_offset();
-            let is_higher = start > stored.0.get(self.partition()).copied().unwrap_or(Offset::ZERO);
-            (is_higher && !self.dir.is_deleted()).then(|| {
-                let mut next = stored.clone();
-                next.0.insert(self.partition().clone(), start);
-                next
-            })
+            (start > stored.unwrap_or(Offset::ZERO) && !self.dir.is_deleted()).then_some(start)
         })
     }
 
@@ -125,12 +120,9 @@ impl Log {
     /// count again once the log has grown, and the records before it would be taken for clean.
     pub(crate) fn reset_cleaned_offset_past_end(&self) -> Result<(), LogError> {
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
-        self.dir.log_dir.update_offsets(OffsetKind::Cleaned, |cleaned| {
-            cleaned.0.get(self.partition()).filter(|cleaned| **cleaned > end)?;
-            let mut next = cleaned.clone();
-            next.0.insert(self.partition().clone(), start);
-            Some(next)
-        })
+        self.dir
+            .log_dir
+            .update_offset(OffsetKind::Cleaned, self.partition(), |cleaned| (cleaned? > end).then_some(start))
     }
 
     /// Rolls the active segment if it has expired, as the next append would. Otherwise the last records of an idle
