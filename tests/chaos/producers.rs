@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_tests::cluster::wait_for;
-use klamm_tests::tools::{self, GoProgram, Jars, PythonEnvironment, ToolError};
+use klamm_tests::tools::{self, GoProgram, Jars, JavaProgram, PythonEnvironment, ToolError};
 use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
@@ -22,12 +22,8 @@ use super::{PARTITIONS, TOPIC};
 
 /// How many records each producer sends in a second, to all partitions together.
 const RATE: u32 = 300;
-/// The number of keys that Java's hash spreads best over three partitions: 5, 5 and 4 of them.
-const JAVA_KEYS: &str = "14";
 /// How long a producer may take until it has sent its first record, and to end.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Settings that differ from the client's defaults. In particular, the pauses between retries are the default ones.
-const JAVA_SETTINGS: &str = "enable.idempotence=true\nacks=all\nretries=2147483647\n";
 
 /// The clients; the place of each is the prefix of its values.
 pub(crate) const CLIENTS: [&str; 4] = ["librdkafka", "kafka-python", "java", "franz-go"];
@@ -37,6 +33,7 @@ pub(crate) const CLIENTS: [&str; 4] = ["librdkafka", "kafka-python", "java", "fr
 pub(crate) struct Tools {
     python: PythonEnvironment,
     pub(crate) jars: Jars,
+    java: JavaProgram,
     go: GoProgram,
 }
 
@@ -47,7 +44,9 @@ impl Tools {
             let python = PythonEnvironment::with("clients", &packages)?;
             let pom = tools::workspace().join("tests/interop/java/pom.xml");
             let go = GoProgram::build("franz-go", &tools::workspace().join("tests/clients/franz-go"))?;
-            Ok(Self { python, jars: Jars::of_pom("interop", &pom)?, go })
+            let jars = Jars::of_pom("interop", &pom)?;
+            let source = tools::workspace().join("tests/clients/java/SteadyProducer.java");
+            Ok(Self { python, java: JavaProgram::compile(jars.clone(), &source)?, jars, go })
         };
         tokio::task::spawn_blocking(install).await.unwrap()
     }
@@ -63,13 +62,8 @@ impl Tools {
         let nodes: Vec<_> = server.bootstrap().iter().map(|at| format!("{}:{}", at.host, at.port)).collect();
         let (nodes, prefix) = (nodes.join(","), place.to_string());
         if CLIENTS[place] == "java" {
-            let settings = server.path().join("java-producer.properties");
-            fs::write(&settings, java_settings()).unwrap();
-            let machine = ["-Xmx256m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"];
-            let mut command = self.jars.command_with(&machine, "org.apache.kafka.tools.VerifiableProducer");
-            command.args(["--bootstrap-server", &nodes, "--topic", TOPIC, "--value-prefix", &prefix]);
-            command.args(["--throughput", &RATE.to_string(), "--repeating-keys", JAVA_KEYS]);
-            command.arg("--command-config").arg(settings);
+            let mut command = self.java.command();
+            command.args([&nodes, TOPIC, &PARTITIONS.to_string(), &prefix, &RATE.to_string()]);
             return command;
         }
         if CLIENTS[place] == "franz-go" {
@@ -85,14 +79,6 @@ impl Tools {
         command.args([CLIENTS[place], &nodes, TOPIC, &PARTITIONS.to_string(), &prefix, &RATE.to_string()]);
         command
     }
-}
-
-/// The other clients read `KLAMM_CHAOS_TIMEOUT_MS` themselves.
-#[expect(clippy::disallowed_methods, reason = "a long run that is started by hand has parameters")]
-fn java_settings() -> String {
-    let timeout =
-        std::env::var("KLAMM_CHAOS_TIMEOUT_MS").map(|millis| format!("request.timeout.ms={millis}\n"));
-    JAVA_SETTINGS.to_owned() + &timeout.unwrap_or_default()
 }
 
 /// An acknowledgement as reported by the client.
