@@ -33,6 +33,7 @@ mod waiters;
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::ops::Deref;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -196,7 +197,12 @@ impl PartitionHandle {
         let weak = Arc::downgrade(&shared);
         let listener = move |_: Offset| {
             if let Some(shared) = weak.upgrade() {
-                Self { shared }.on_flushed();
+                let partition = Self { shared };
+                // The thread also flushes other partitions, which a panic in this step does not concern.
+                if catch_unwind(AssertUnwindSafe(|| partition.on_flushed())).is_err() {
+                    // Finds the lock poisoned, and fails the waiting requests.
+                    drop(partition.enter());
+                }
             }
         };
         shared.log.set_flush_listener(FlushListener(Arc::new(listener)));

@@ -10,7 +10,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use cluster::{Cluster, TOPIC, ZERO, batch, options, read_request, setting, topic, until};
-use klamm_broker::partition::{Acks, AppendError, AppendFailure, NotServing, ReadFailure};
+use klamm_broker::partition::{
+    Acks, AppendError, AppendFailure, Interest, NotServing, PartitionHandle, ReadFailure, WakeTarget,
+};
 use klamm_broker::{BrokerConfig, LogDirs, PartitionUnavailable, RecoveryVerdict, ReplicaManager};
 use klamm_log::fs::{FaultKind, FaultRule, MemoryFs, Operation};
 use klamm_metadata::{MetadataDelta, MetadataImage, MetadataRecord, PartitionRegistration};
@@ -74,17 +76,45 @@ async fn a_leader_without_a_session_rejects_requests() {
     cluster.append(1, Acks::Leader, &["b"]).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_fails_takes_its_partitions_along_and_no_others() {
+/// Creates the partition of a second topic on broker 1.
+async fn other_partition(cluster: &Cluster) -> PartitionHandle {
     let other_id = TopicId([8; 16]);
-    let cluster = Cluster::with_dirs(&[1], &["/one", "/two"]).await;
-    cluster.create_topic(&[1], &[]).await;
     let other = TopicName::new("others").unwrap();
     let registration = PartitionRegistration::new(vec![BrokerId(1)], vec![BrokerId(1)]);
     let created = MetadataRecord::PartitionCreated { topic: other_id, partition: ZERO, registration };
     cluster.publish(vec![MetadataRecord::TopicCreated { id: other_id, name: other }, created]).await;
+    cluster.nodes[&1].manager.partition(other_id, ZERO).unwrap()
+}
+
+/// The step after a flush runs on the thread that writes the journal for all partitions of the directory.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_panics_after_a_flush_takes_no_others_along() {
+    #[derive(Debug)]
+    struct Bug;
+    impl WakeTarget for Bug {
+        fn wake(&self) {
+            panic!("a bug");
+        }
+    }
+    let cluster = Cluster::of(&[1]).await;
+    cluster.create_topic(&[1], &[]).await;
+    let other = other_partition(&cluster).await;
+    cluster.append(1, Acks::All, &["a"]).await.unwrap();
+    let _watch = cluster.partition(1).watch_with(Interest::Committed, Arc::new(Bug));
+    let failed = tokio::time::timeout(Duration::from_secs(30), cluster.append(1, Acks::All, &["b"])).await;
+    let error = failed.expect("the waiting append fails").unwrap_err();
+    assert!(!error.is_definite(), "{error}");
+    for value in ["x", "y", "z"] {
+        other.append(batch(&[value]), &options(Acks::All)).done().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disk_that_fails_takes_its_partitions_along_and_no_others() {
+    let cluster = Cluster::with_dirs(&[1], &["/one", "/two"]).await;
+    cluster.create_topic(&[1], &[]).await;
     let manager = &cluster.nodes[&1].manager;
-    let (first, second) = (cluster.partition(1), manager.partition(other_id, ZERO).unwrap());
+    let (first, second) = (cluster.partition(1), other_partition(&cluster).await);
     let (lost, kept) = (first.describe().log_dir, second.describe().log_dir);
     assert_ne!(lost, kept, "partitions are spread over the directories");
     let fault = FaultRule::always(Operation::SyncData, FaultKind::Io);

@@ -6,6 +6,8 @@
 //! faster than one.
 
 use std::collections::{HashSet, VecDeque};
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -13,6 +15,8 @@ use std::time::{Duration, Instant};
 use klamm_types::{DurationCounts, DurationHistogram};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use crate::dir::LogDir;
+use crate::error::StorageError;
 use crate::group_flush::{GroupFlush, LeftOver};
 use crate::journal::Journal;
 use crate::log::Log;
@@ -79,7 +83,7 @@ impl Flusher {
     ///
     /// # Errors
     /// If a thread cannot be created.
-    pub fn start(name: &str, threads: usize, journal: Option<&Arc<Journal>>) -> std::io::Result<Self> {
+    pub fn start(name: &str, threads: usize, journal: Option<&Arc<Journal>>) -> io::Result<Self> {
         let mut flusher = Self {
             queue: FlushQueue(Arc::default()),
             threads: Vec::new(),
@@ -206,7 +210,8 @@ impl FlushQueue {
         let mut group = GroupFlush::new(Arc::clone(journal));
         while let Some(mut logs) = self.next_small_flushes() {
             logs.iter().for_each(|log| log.flush.start_requested());
-            let left_over = self.measured(|| group.flush(&logs)).unwrap_or_else(|_| {
+            let flushed = self.measured(|| succeeds(journal.dir(), || group.flush(&logs)));
+            let left_over = flushed.unwrap_or_else(|| {
                 // The directory's listener reports the error.
                 logs.iter().for_each(|log| log.wake_flush_waiters());
                 LeftOver::default()
@@ -222,7 +227,7 @@ impl FlushQueue {
                 drop(state);
                 self.flush_directly(waiting.into_iter());
                 // After an error the journal stays full, and the next flush tries again.
-                let _ = journal.reset();
+                succeeds(journal.dir(), || journal.reset());
                 self.lock().uses_journal = true;
             }
         }
@@ -265,18 +270,19 @@ impl FlushQueue {
             // Clear the flag first: a request after this point needs another run, since this one may miss its
             // appends. An error is reported by the directory's listener, and threads that wait for this log are
             // woken.
+            let dir = log.log_dir();
             let done = match task {
                 Task::Flush => {
                     log.flush.start_requested();
-                    self.measured(|| log.flush().is_ok())
+                    self.measured(|| succeeds(dir, || log.flush()).is_some())
                 }
                 Task::Checkpoint => {
                     log.flush.clear_chore_requested();
-                    log.checkpoint().is_ok()
+                    succeeds(dir, || log.checkpoint()).is_some()
                 }
                 Task::Release => {
                     log.flush.clear_chore_requested();
-                    log.release().is_ok()
+                    succeeds(dir, || log.release()).is_some()
                 }
             };
             if !done {
@@ -316,4 +322,15 @@ impl FlushQueue {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.state.lock()
     }
+}
+
+/// The result of `work` on the files of `dir`, or `None` if it fails. After a panic it is unknown what is durable, as
+/// after a failed sync, so the directory goes out of service. Otherwise its logs would wait for this thread forever.
+fn succeeds<T, E>(dir: &LogDir, work: impl FnOnce() -> Result<T, E>) -> Option<T> {
+    let panicked = |_| {
+        let source = io::Error::other("a thread panicked, which is a bug");
+        dir.fail(StorageError { verb: "flush", path: dir.path().to_owned(), source });
+        None
+    };
+    catch_unwind(AssertUnwindSafe(work)).map_or_else(panicked, Result::ok)
 }

@@ -109,6 +109,10 @@ impl Journal {
         dir.watch(dir.fs().sync_dir(dir.path()).describe("sync", dir.path()))
     }
 
+    pub(crate) fn dir(&self) -> &LogDir {
+        &self.dir
+    }
+
     pub(crate) fn limits(&self) -> &JournalLimits {
         &self.limits
     }

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use klamm_log::fs::{CrashPlan, FaultKind, FaultRule, LogFs, MemoryFs, Operation};
-use klamm_log::{FileCache, FlushListener, LogConfig, LogDir};
+use klamm_log::{FileCache, FlushListener, JOURNAL_FILE, LogConfig, LogDir};
 use klamm_types::Offset;
 use parking_lot::Mutex;
 
@@ -190,6 +190,24 @@ fn every_request_is_followed_by_a_flush() {
             });
         }
     });
+}
+
+/// The thread ended, and the logs that it had taken were never flushed again, although they looked healthy.
+#[test]
+fn a_panic_in_a_flush_ends_the_service_of_its_directory() {
+    for (bytes, file) in [(100, JOURNAL_FILE), (100_000, "orders-0")] {
+        let disk = Disk::new(LogConfig::default());
+        let manager = disk.manage();
+        let log = create(&manager, 0, &disk.config);
+        append_many(&log, 1, 1);
+        log.flush().unwrap();
+        disk.hooks.within(Moment::Sync, file, || panic!("a bug"));
+        append(&log, large_batch(bytes)).unwrap();
+        manager.flush_queue(&log).unwrap().request(&log);
+        assert!(!log.wait_flushed(Offset(2), LONG));
+        let reason = log.log_dir().check().unwrap_err().to_string();
+        assert!(reason.contains("panicked"), "{file}: {reason}");
+    }
 }
 
 /// A failed sync of a checkpoint file is a failed sync: the content of the disk is unknown afterwards.
