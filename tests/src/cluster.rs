@@ -29,6 +29,8 @@ pub struct ClusterSpec {
     pub settings: Vec<(String, String)>,
     /// Whether each node's data is on its own [`Disk`], whose power can be cut.
     pub on_disks: bool,
+    /// For each node, a directory on the disk that is to have its data. Empty if the data is with the node's other files.
+    pub data_disks: Vec<PathBuf>,
     /// Whether the nodes reach each other through a [`Network`] that can be cut.
     pub has_network: bool,
     /// A known bug with which the nodes run, in builds with debug assertions (see `klamm_types::mutant`).
@@ -79,7 +81,14 @@ impl HarnessError {
 
 impl Default for ClusterSpec {
     fn default() -> Self {
-        Self { nodes: 3, settings: Vec::new(), on_disks: false, has_network: false, mutant: None }
+        Self {
+            nodes: 3,
+            settings: Vec::new(),
+            on_disks: false,
+            data_disks: Vec::new(),
+            has_network: false,
+            mutant: None,
+        }
     }
 }
 
@@ -227,6 +236,7 @@ impl Cluster {
         for id in ids {
             let home = cluster.home(id);
             fs::create_dir_all(&home).map_err(HarnessError::io("make a node's directory"))?;
+            disk::link_data(&spec.data_disks, id, &home.join("data"))?;
             if spec.on_disks {
                 let disk = Disk::make(cluster.path().join(format!("disk{id}")), home.join("data"))?;
                 cluster.disks.insert(id, disk);

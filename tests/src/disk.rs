@@ -98,6 +98,14 @@ impl Drop for Disk {
     }
 }
 
+/// Makes `data` a link to a new directory on the disk of node `id`, if `disks` has one. The first is that of node 1. The
+/// directory stays until its disk is removed.
+pub(crate) fn link_data(disks: &[PathBuf], id: u16, data: &Path) -> Result<(), HarnessError> {
+    let Some(disk) = usize::from(id).checked_sub(1).and_then(|index| disks.get(index)) else { return Ok(()) };
+    let linked = tempfile::tempdir_in(disk).and_then(|dir| std::os::unix::fs::symlink(dir.keep(), data));
+    linked.map_err(HarnessError::io(format!("make a directory in {}", disk.display())))
+}
+
 /// Makes an ext4 file system of `size` bytes in the sparse file `image`.
 ///
 /// # Errors

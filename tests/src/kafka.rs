@@ -10,8 +10,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::cluster::{HarnessError, fill, wait_for};
-use crate::ports;
 use crate::tools::Jars;
+use crate::{disk, ports};
 
 /// The cluster id of every Kafka of tests.
 pub const CLUSTER_ID: &str = "kAfKaTeStClUsTeRiD0001";
@@ -26,6 +26,8 @@ pub struct KafkaSpec {
     pub machine_options: Vec<String>,
     /// Settings beyond those that every node needs.
     pub settings: Vec<(String, String)>,
+    /// As [`ClusterSpec::data_disks`](crate::cluster::ClusterSpec::data_disks).
+    pub data_disks: Vec<PathBuf>,
 }
 
 impl KafkaSpec {
@@ -53,7 +55,7 @@ impl KafkaSpec {
 
     fn with_machine_options(nodes: u16, options: &[&str]) -> Self {
         let machine_options = options.iter().map(|option| (*option).to_owned()).collect();
-        Self { nodes, machine_options, settings: Vec::new() }
+        Self { nodes, machine_options, settings: Vec::new(), data_disks: Vec::new() }
     }
 
     /// With one more setting, whose value may have the placeholders of [`ClusterSpec::with`](crate::cluster::ClusterSpec::with).
@@ -152,6 +154,7 @@ impl Kafka {
             fs::write(home.join("server.properties"), self.properties(id))
         };
         write().map_err(HarnessError::io("write properties"))?;
+        disk::link_data(&self.spec.data_disks, id, &self.data(id))?;
         let mut command = self.command(id, "kafka.tools.StorageTool", &["format", "-t", CLUSTER_ID, "-c"])?;
         let status = command.status().map_err(HarnessError::io("format a node of Kafka"))?;
         if status.success() { Ok(()) } else { Err(self.ended(id, status)) }

@@ -53,6 +53,8 @@ pub(crate) struct BedSpec<'a> {
     pub(crate) kafka: Option<&'a Jars>,
     /// The program of another build of Klamm.
     pub(crate) baseline: Option<&'a Path>,
+    /// As [`ClusterSpec::data_disks`].
+    pub(crate) data_disks: &'a [PathBuf],
 }
 
 /// A cluster of each system, all with the same number of nodes.
@@ -84,7 +86,8 @@ impl Bed {
             .with("offsets.topic.replication.factor", &replicas)
             .with("default.replication.factor", &replicas)
             .with(FIRST_TASK_DELAY.0, FIRST_TASK_DELAY.1);
-        let mut ours = ClusterSpec { nodes, ..ClusterSpec::default() };
+        theirs.data_disks = spec.data_disks.to_vec();
+        let mut ours = ClusterSpec { nodes, data_disks: spec.data_disks.to_vec(), ..ClusterSpec::default() };
         for (name, value) in [REBALANCE_DELAY, ASSIGNMENT_INTERVAL, DELETE_DELAY, LISTEN_BACKLOG] {
             (ours, theirs) = (ours.with(name, value), theirs.with(name, value));
         }

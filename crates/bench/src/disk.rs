@@ -9,7 +9,7 @@ pub(crate) mod device;
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
@@ -37,9 +37,32 @@ const MIB_PER_SYNC: usize = 16;
 const KIB_PER_SMALL_SYNC: usize = 80;
 const SYNCS: u64 = 200;
 
-/// A slow disk that holds all temporary directories of this process. It is removed with this value, or when the process
-/// dies.
-pub(crate) struct SlowDisk {
+/// The slow disks of a run. The first also holds all temporary directories of this process.
+pub(crate) struct SlowDisks(Vec<SlowDisk>);
+
+impl SlowDisks {
+    /// Sets up `count` disks, or none if there are no limits.
+    pub(crate) fn set_up(limits: &Limits, count: u16) -> anyhow::Result<Self> {
+        let count = if limits.is_slow() { count } else { 0 };
+        let disks = (0..count).map(|_| SlowDisk::set_up(limits)).collect::<anyhow::Result<_>>();
+        let disks = Self(disks.map_err(|error| {
+            let reason = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+            anyhow!("cannot set up a slow disk, which needs root, FUSE, loop devices and mkfs.ext4: {reason}")
+        })?);
+        if let Some(first) = disks.directories().first() {
+            tempfile::env::override_temp_dir(first).map_err(|_| anyhow!("there is a slow disk already"))?;
+        }
+        Ok(disks)
+    }
+
+    /// Where the disks are mounted.
+    pub(crate) fn directories(&self) -> Vec<PathBuf> {
+        self.0.iter().flat_map(|disk| &disk.mounted).map(|disk| disk.at().to_owned()).collect()
+    }
+}
+
+/// A slow disk. It is removed with this value, or when the process dies.
+struct SlowDisk {
     mounted: Option<Disk>,
     /// Ends when the loop device releases its file, which is when the file system is unmounted.
     server: Option<Child>,
@@ -47,14 +70,7 @@ pub(crate) struct SlowDisk {
 }
 
 impl SlowDisk {
-    pub(crate) fn set_up(limits: &Limits) -> anyhow::Result<Self> {
-        Self::try_set_up(limits).map_err(|error| {
-            let reason = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
-            anyhow!("cannot set up a slow disk, which needs root, FUSE, loop devices and mkfs.ext4: {reason}")
-        })
-    }
-
-    fn try_set_up(limits: &Limits) -> anyhow::Result<Self> {
+    fn set_up(limits: &Limits) -> anyhow::Result<Self> {
         let fuse = File::options().read(true).write(true).open("/dev/fuse");
         let fuse = fuse.map_err(|error| anyhow!("/dev/fuse: {error}"))?;
         let mut slow =
@@ -72,8 +88,7 @@ impl SlowDisk {
             .and_then(|()| Ok(Disk::of_image(device.clone(), at, EXT4_OPTIONS)?));
         // From here on, only the loop device keeps the FUSE mount alive.
         run(Command::new("umount").args(["--lazy", "--no-canonicalize"]).arg(&device))?;
-        let at = slow.mounted.insert(mounted?).at();
-        tempfile::env::override_temp_dir(at).map_err(|_| anyhow!("there is a slow disk already"))?;
+        slow.mounted = Some(mounted?);
         Ok(slow)
     }
 

@@ -88,6 +88,9 @@ pub(crate) struct Options {
     no_fill: bool,
     #[command(flatten)]
     disk: disk::device::Limits,
+    /// Give each node its own slow disk, instead of one for all
+    #[arg(long, requires = "Limits")]
+    disk_per_node: bool,
     /// The file for all samples, as lines of JSON
     #[arg(long, value_name = "FILE", default_value = "target/bench.jsonl")]
     samples: PathBuf,

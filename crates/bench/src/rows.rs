@@ -26,10 +26,11 @@ use crate::Options;
 use crate::ballast::Ballast;
 use crate::bed::security::Security;
 use crate::bed::{Bed, BedSpec, Side};
-use crate::disk::{self, SlowDisk};
+use crate::disk::{self, SlowDisks};
 use crate::load::{Tool, Tools};
 use crate::report::{Figures, Line, Report, Table};
 
+const NODES_MAX: u16 = 3;
 const TOPIC_PREFIX: &str = "bench-";
 /// CPU time is counted in ticks of 10 ms, so shorter times say little.
 const WATCH_TIME_MIN: Duration = Duration::from_secs(2);
@@ -177,7 +178,7 @@ const ROWS: &[Row] = &[
 ];
 
 const fn replicated(id: &'static str, what: &'static str, work: Work) -> Row {
-    Row { id, what, nodes: 3, security: None, work }
+    Row { id, what, nodes: NODES_MAX, security: None, work }
 }
 
 const fn single(id: &'static str, what: &'static str, work: Work) -> Row {
@@ -202,7 +203,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     ensure!(options.passes > 0 && options.scale > 0.0, "nothing would be measured");
     raise_open_files()?;
     // Dropped last, after the clusters that have their files on it.
-    let _disk = options.disk.is_slow().then(|| SlowDisk::set_up(&options.disk)).transpose()?;
+    let disks = SlowDisks::set_up(&options.disk, if options.disk_per_node { NODES_MAX } else { 1 })?;
+    let data_disks = disks.directories();
     let has_kafka = !options.without.contains(&Contender::Kafka);
     let needs = |tool| {
         options.tools.contains(&tool)
@@ -222,6 +224,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             nodes: first.nodes,
             security: first.security,
             kafka: has_kafka.then(|| &*tools.jars),
+            data_disks: &data_disks,
             // An older build may lack the settings.
             baseline: options.baseline.as_deref().filter(|_| first.security.is_none()),
         };
