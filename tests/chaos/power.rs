@@ -5,6 +5,7 @@
 //! exist.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
 use klamm_client::{Admin, Isolation, NewTopic, OffsetSpec, ProducerOptions};
@@ -128,12 +129,7 @@ async fn what_was_acknowledged_survives_a_power_cut_unless_writes_are_cached() {
     let [flushed, cached] = writers;
     let (flushed, cached) = (flushed.stop().await, cached.stop().await);
 
-    let ids: Vec<u16> = cluster.ids().collect();
-    cluster.cut_power(&ids).unwrap();
-    for id in ids {
-        cluster.node(id).restart().unwrap();
-    }
-    cluster.wait_ready().await.unwrap();
+    cut_and_restart_all(&mut cluster).await;
     for name in ["flushed", "cached"] {
         cluster.admin().wait_for_leaders(name).await.unwrap();
     }
@@ -147,6 +143,46 @@ async fn what_was_acknowledged_survives_a_power_cut_unless_writes_are_cached() {
         "{lost:#?}"
     );
     eprintln!("of {} records whose writes were cached, {} are lost", lost.acknowledged, lost.finding_count);
+}
+
+/// The power fails while a segment has disk blocks past its end. Batches above and below the limit of the journal.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_was_acknowledged_in_preallocated_blocks_survives_a_power_cut() {
+    let test = "what_was_acknowledged_in_preallocated_blocks_survives_a_power_cut";
+    let Some(()) = skip::unless(test, disk::available()) else { return };
+    let mut cluster = Cluster::start(&three().on_disks()).await.unwrap();
+    let partitions = topic(&cluster.admin(), "large", "false").await;
+    let (client, options) = (cluster.client(), ProducerOptions::default());
+    let start = |partitions, bytes, millis| {
+        Writers::with_values_of(bytes, &client, &options, partitions, Duration::from_millis(millis))
+    };
+    let writers = [start(&partitions[..1], 200_000, 20), start(&partitions[1..2], 20_000, 1)];
+    let segments = [0, 1].map(|number| cluster.home(1).join(format!("data/large-{number}/{:020}.log", 0)));
+    let preallocated = wait_for("blocks are allocated ahead", Duration::from_secs(120), async || {
+        segments.iter().try_for_each(|segment| {
+            let file = segment.metadata().map_err(|error| error.to_string())?;
+            let (len, allocated) = (file.len(), file.blocks() * 512);
+            let is_ahead = len > 17 << 20 && allocated > len + (256 << 10);
+            is_ahead.then_some(()).ok_or_else(|| format!("{len} bytes in {allocated}"))
+        })
+    });
+    preallocated.await.unwrap();
+
+    cut_and_restart_all(&mut cluster).await;
+    for writers in writers {
+        let kept = verify(&client, &writers.stop().await).await.unwrap();
+        assert_eq!((kept.finding_count, kept.rejected, kept.unknown), (0, 0, 0), "{kept:#?}");
+        assert!(kept.acknowledged > 85, "{kept:?}");
+    }
+}
+
+async fn cut_and_restart_all(cluster: &mut Cluster) {
+    let ids: Vec<u16> = cluster.ids().collect();
+    cluster.cut_power(&ids).unwrap();
+    for id in ids {
+        cluster.node(id).restart().unwrap();
+    }
+    cluster.wait_ready().await.unwrap();
 }
 
 async fn topic(admin: &Admin, name: &str, write_caching: &str) -> Vec<TopicPartition> {

@@ -145,7 +145,7 @@ fn read_scope(text: &str) -> Option<Scope> {
 }
 
 /// The reasons why settings have no effect or cannot be used, by the keyword in the table.
-const REASONS: [(&str, &str); 28] = [
+const REASONS: [(&str, &str); 29] = [
     ("threads", "work is spread over the machine's cores; there is no pool of this kind to size"),
     (
         "metrics",
@@ -178,6 +178,7 @@ const REASONS: [(&str, &str); 28] = [
     ("plugin", "plug-in classes are not supported"),
     ("steady", "leaderships move back continuously, at the rate of klamm.leader.rebalance.moves.per.second"),
     ("checkpoints", "this checkpoint is written at log.flush.offset.checkpoint.interval.ms"),
+    ("preallocation", "on ext4, large segments get their disk space in steps ahead of the writes"),
     ("asked", "the timeout of the client's request applies"),
     ("internals", "it configures an internal component of Kafka that Klamm does not have"),
 ];

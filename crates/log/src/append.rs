@@ -15,8 +15,11 @@ use crate::index::AbortedTxn;
 use crate::indexing::index_batch;
 use crate::log::Log;
 use crate::offsets::Offsets;
+use crate::preallocation::range_to_allocate;
 use crate::producers::{BatchMetadata, Producers, SequenceCheck, TransactionGuard};
 use crate::ready::{Assigned, Place, Ready, marker_of};
+use crate::room::can_spare;
+use crate::segment::Segment;
 use crate::writer::LogWriter;
 
 /// The most bytes that a client's compressed batch may become.
@@ -316,6 +319,7 @@ impl LogWriter<'_> {
         self.dir.log_dir.take_room(bytes).map_err(|error| self.write_error(error))?;
         self.maybe_roll(bytes, ready, now)?;
         let active = self.active_segment();
+        self.preallocate(&active, bytes);
         if let Err(error) = active.write(records) {
             return Err(self.write_error(error));
         }
@@ -339,6 +343,16 @@ impl LogWriter<'_> {
         Offsets::store(&self.offsets.log_end, last.header.next_offset());
         self.check_invariants();
         Ok(())
+    }
+
+    /// Allocates disk blocks ahead of an append of `bytes`, if it is time for that. The write reports any error.
+    fn preallocate(&self, active: &Segment, bytes: u64) {
+        if let Some(range) = range_to_allocate(active.size(), bytes)
+            && can_spare(self.dir.fs(), self.dir.log_dir.path(), range.end - range.start)
+            && let Ok(file) = active.open_log()
+        {
+            file.preallocate(range);
+        }
     }
 }
 

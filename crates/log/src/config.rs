@@ -63,7 +63,7 @@ pub struct LogConfig {
     pub min_compaction_lag_ms: i64,
     /// `min.insync.replicas`: replicas that must have a record before `acks=all` is answered, from 1.
     pub min_insync_replicas: u32,
-    /// `preallocate`: whether a new segment takes its whole space at once.
+    /// `preallocate`: accepted for Kafka's tools, without effect.
     pub preallocate: bool,
     /// `retention.bytes`: size above which the oldest segments of a partition go; `None` for no limit.
     pub retention_bytes: Option<u64>,

@@ -16,6 +16,7 @@
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -178,6 +179,10 @@ pub trait LogFile: Send + Sync + Debug {
         let whole: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
         self.write_at(&whole, position)
     }
+
+    /// Allocates disk blocks for `range`, which is about to be written, if that makes the writes cheaper. Changes
+    /// neither the length nor the content. A failure only leaves the allocation to the writes.
+    fn preallocate(&self, _range: Range<u64>) {}
 
     /// Truncates the file, or extends it with zeros.
     ///

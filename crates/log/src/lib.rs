@@ -40,6 +40,7 @@ mod manager;
 mod names;
 mod offsets;
 mod parallel;
+mod preallocation;
 mod producers;
 mod read;
 mod reader;

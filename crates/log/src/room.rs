@@ -13,8 +13,15 @@ use crate::fs::{LogFs, Space};
 const RESERVE: u64 = 64 << 20;
 /// A smaller disk leaves this part of itself free.
 const RESERVE_PART: u64 = 20;
+/// Blocks are allocated ahead of writes only while this many bytes are free, so that they never take the reserve.
+const PLENTY: u64 = 4 * RESERVE;
 /// The maximum number of bytes written before the free space is checked again.
 const UNCHECKED_MAX: u64 = 16 << 20;
+
+/// Whether the disk of `dir` can spare `bytes` that no records need yet.
+pub(crate) fn can_spare(fs: &dyn LogFs, dir: &Path, bytes: u64) -> bool {
+    matches!(fs.space(dir), Ok(Some(space)) if space.available >= PLENTY + bytes)
+}
 
 /// Rejects records before the disk is completely full. The metadata log and the checkpoints, which may be on the same
 /// disk, need space as well, and without it the node would fail.

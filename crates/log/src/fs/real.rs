@@ -2,18 +2,21 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use klamm_types::Timestamp;
-use rustix::fs::FlockOperation;
+use rustix::fs::{FallocateFlags, FlockOperation, FsWord};
 
 use super::{DirEntry, FileStat, LogFile, LogFs, OpenMode, Space};
 
 /// The most parts that Linux writes in one call (`UIO_MAXIOV`).
 const PARTS_MAX: usize = 1024;
+/// The type of ext4, from statfs(2).
+const EXT4_SUPER_MAGIC: FsWord = 0xEF53;
 
 /// Files of the operating system. Data files are created readable by their owner alone (mode 0600, directories 0700).
 #[derive(Clone, Copy, Debug, Default)]
@@ -134,6 +137,14 @@ impl LogFile for RealFile {
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let parts = &parts[..parts.len().min(PARTS_MAX)];
         Ok(rustix::io::pwritev(&self.0, parts, position)?)
+    }
+
+    /// Only on ext4, where the gain is measured. Elsewhere it may do harm: Btrfs does not compress such a file.
+    fn preallocate(&self, range: Range<u64>) {
+        if rustix::fs::fstatfs(&self.0).is_ok_and(|found| found.f_type == EXT4_SUPER_MAGIC) {
+            let len = range.end.saturating_sub(range.start);
+            let _ = rustix::fs::fallocate(&self.0, FallocateFlags::KEEP_SIZE, range.start, len);
+        }
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
