@@ -2,8 +2,8 @@
 //!
 //! Appending and flushing are separate. A flush reads the log end, syncs every file with bytes below it, and then
 //! publishes that end as the *flushed end offset*. Before that it also syncs the names of new files, the leader
-//! epochs, and the producer snapshots at segment starts. Small flushes without such work may use the journal instead
-//! ([`group_flush`](crate::group_flush)).
+//! epochs, and the producer snapshots at segment starts. Small flushes may use the journal instead
+//! ([`group_flush`](crate::group_flush)) if they have no such work, or only leader epochs, which they leave to a later flush.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -133,9 +133,9 @@ impl LogFlusher<'_> {
         Ok(end)
     }
 
-    /// Whether a flush has nothing to do.
+    /// Whether all records are durable.
     pub(crate) fn is_flushed(&self) -> bool {
-        self.log_end_offset() <= self.flushed_end_offset() && self.flush.lock().is_empty()
+        self.log_end_offset() <= self.flushed_end_offset() && !self.flush.lock().is_urgent()
     }
 
     /// What a flush through the journal would copy now: the active segment from the returned position on. Also returns
@@ -144,11 +144,11 @@ impl LogFlusher<'_> {
         let limits = self.flush.journal.get()?.limits();
         let unflushed = self.flush.lock();
         let active = self.active_segment();
-        // Read the size while no roll or new epoch can be recorded, so that it covers no batch that needs them.
+        // Read the size while no roll can be recorded, so that it covers no batch that needs one.
         let size = active.size();
         // The name of the segment's file is durable once one of its records is.
         let has_durable_name = self.flushed_end_offset() > active.base_offset();
-        if !unflushed.is_empty() || !has_durable_name || self.dir.is_deleted() {
+        if unflushed.is_urgent() || !has_durable_name || self.dir.is_deleted() {
             return None;
         }
         let tail = self.flush.tail.lock().filter(|tail| tail.base_offset == active.base_offset())?;

@@ -39,6 +39,12 @@ impl Unflushed {
         self.is_blank() && !self.created
     }
 
+    /// Whether records are durable only with this work. New leader epochs may wait for a checkpoint, because recovery
+    /// finds them in the batches after the recovery point.
+    pub(crate) fn is_urgent(&self) -> bool {
+        !self.sealed.is_empty() || !self.snapshots.is_empty() || self.created
+    }
+
     /// Whether there is nothing to do but to make the log's existence durable.
     pub(crate) fn is_blank(&self) -> bool {
         self.sealed.is_empty() && self.snapshots.is_empty() && !self.epochs_changed

@@ -73,8 +73,8 @@ impl LogWriter<'_> {
         self.offsets.first_unstable.store(unstable, Ordering::Release);
     }
 
-    /// Records the epoch of a batch written at `base`. If it is the first batch of its epoch, the next flush writes the
-    /// epoch file.
+    /// Records the epoch of a batch written at `base`. If it is the first batch of its epoch, the next flush of the
+    /// log's own files writes the epoch file.
     pub(crate) fn note_epoch_of_batch(&mut self, epoch: LeaderEpoch, base: Offset) {
         let is_new = self.epochs.write().assign(epoch, base);
         if is_new | std::mem::take(&mut self.state.has_silent_epoch) {

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_log::checkpoint::{LEADER_EPOCH_FILE, read_epochs};
 use klamm_log::fs::{CrashPlan, LogFs as _, MemoryFs, Operation, read_file, write_file};
 use klamm_log::{AppendOrigin, JOURNAL_FILE, JournalLimits, JournalReplay, Log, LogManager, ManagerOptions};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
@@ -42,7 +43,8 @@ fn append_durably(manager: &LogManager, logs: &[Arc<Log>], len: usize) {
     builder.append(&NewRecord::new(NOW, None, Some(&vec![b'v'; len]))).unwrap();
     let batch = builder.build().unwrap();
     for log in logs {
-        log.append_as_leader(&batch, LeaderEpoch(0), AppendOrigin::Client, NOW).unwrap();
+        let epoch = log.leader_epochs().latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
+        log.append_as_leader(&batch, epoch, AppendOrigin::Client, NOW).unwrap();
         manager.flush_queue(log).unwrap().request(log);
     }
     for log in logs {
@@ -78,6 +80,32 @@ fn small_flushes_survive_a_power_cut_although_their_segments_were_not_synced() {
     let disk = after_power_cut(&fs);
     disk.remove_file(&Path::new(DIR).join(JOURNAL_FILE)).unwrap();
     assert_eq!(ends(&open(&disk, JournalLimits::default()).0), [1; 20], "only the journal was synced");
+}
+
+/// After a failover, every partition has a new epoch, and a file for each would delay its first records.
+#[test]
+fn a_new_leader_epoch_costs_no_sync_until_the_next_checkpoint() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    let log = create(&manager, 0);
+    let checkpoint = || {
+        let point = log.checkpoint().unwrap();
+        log.log_dir().store_recovery_points([(partition(0), Some(point))]).unwrap();
+    };
+    let epochs_after_power_cut = || {
+        let disk = after_power_cut(&fs);
+        let stored = read_epochs(&disk, &Path::new(DIR).join("orders-0").join(LEADER_EPOCH_FILE)).unwrap();
+        (stored, open(&disk, JournalLimits::default()).0.logs()[0].leader_epochs())
+    };
+    append_durably(&manager, &[Arc::clone(&log)], 100);
+    checkpoint();
+    let (old, syncs) = (log.leader_epochs(), fs.calls(Operation::SyncData));
+    assert!(log.assign_epoch_start(LeaderEpoch(4)));
+    append_durably(&manager, &[Arc::clone(&log)], 100);
+    assert_eq!(fs.calls(Operation::SyncData) - syncs, 1);
+    assert_eq!(epochs_after_power_cut(), (old, log.leader_epochs()));
+    checkpoint();
+    assert_eq!(epochs_after_power_cut(), (log.leader_epochs(), log.leader_epochs()));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The third pass: recovers the leader epochs.
 //!
-//! The file may lack epochs (it is written by the flush that makes the batches durable), have epochs whose batches
+//! The file may lack epochs (those of batches after the recovery point), have epochs whose batches
 //! were lost, or contradict the batches (after a truncation followed by other epochs). The batches take precedence;
 //! the file only adds epochs without batches.
 

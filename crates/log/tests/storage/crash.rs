@@ -247,9 +247,14 @@ fn journaled() -> Vec<Step> {
     steps.extend(flushed(30, 2));
     steps.push(Step::Restart { ahead: 0 });
     steps.push(Step::StartEpoch { by: 1 });
-    steps.extend(flushed(300, 9));
+    steps.extend(flushed(300, 4));
+    // An epoch that only the batches in the journal show.
+    steps.push(Step::StartEpoch { by: 2 });
+    steps.extend(flushed(300, 5));
     steps.push(Step::Truncate { batches: 1, inside: false });
-    steps.extend(flushed(100, 3));
+    steps.extend(flushed(100, 1));
+    steps.push(Step::StartEpoch { by: 1 });
+    steps.extend(flushed(100, 2));
     steps.extend([Step::Truncate { batches: 2, inside: false }, append(900), Step::Flush]);
     steps.extend(flushed(400, 3));
     steps.extend([Step::AdvanceHighWatermark, Step::Compact]);
