@@ -145,7 +145,7 @@ async fn what_was_acknowledged_survives_a_power_cut_unless_writes_are_cached() {
     eprintln!("of {} records whose writes were cached, {} are lost", lost.acknowledged, lost.finding_count);
 }
 
-/// The power fails while a segment has disk blocks past its end. Batches above and below the limit of the journal.
+/// The power fails while a segment has disk blocks past its end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_acknowledged_in_preallocated_blocks_survives_a_power_cut() {
     let test = "what_was_acknowledged_in_preallocated_blocks_survives_a_power_cut";

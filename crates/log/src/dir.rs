@@ -53,6 +53,19 @@ pub struct LogDir {
     room: Option<Room>,
 }
 
+/// Takes a directory out of service if it is dropped by a panic. It is then unknown what is durable, as after a failed
+/// sync.
+pub(crate) struct FailOnPanic<'a>(pub(crate) &'a LogDir);
+
+impl Drop for FailOnPanic<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let source = std::io::Error::other("a thread panicked, which is a bug");
+            self.0.fail(StorageError { verb: "flush", path: self.0.path.clone(), source });
+        }
+    }
+}
+
 /// The offset checkpoints of a directory, one file each. Each is cached as last read or written. Its lock is held
 /// from determining the new content until that is durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

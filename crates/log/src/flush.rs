@@ -13,6 +13,7 @@ use std::time::Duration;
 use klamm_types::{Offset, Timestamp, mutant};
 
 use crate::checkpoint::{LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, render_topic_id, write_epochs};
+use crate::dir::FailOnPanic;
 use crate::error::{Describe as _, LogError};
 use crate::flush_state::{FlushListener, FlushState, FlushedTail, Unflushed};
 use crate::fs::{put_file, write_file};
@@ -112,6 +113,8 @@ impl LogFlusher<'_> {
         if self.dir.is_deleted() {
             return Ok(self.flushed_end_offset());
         }
+        // A panic would drop the work, and the next flush would publish its end without it.
+        let _guard = FailOnPanic(&self.dir.log_dir);
         let (end, work, active) = self.begin_flush();
         let is_synced = self.flush.tail.lock().is_none_or(|tail| tail.synced_bytes == tail.flushed_bytes);
         if end <= self.flushed_end_offset() && work.is_empty() && is_synced {

@@ -15,8 +15,7 @@ use std::time::{Duration, Instant};
 use klamm_types::{DurationCounts, DurationHistogram};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use crate::dir::LogDir;
-use crate::error::StorageError;
+use crate::dir::{FailOnPanic, LogDir};
 use crate::group_flush::{GroupFlush, LeftOver};
 use crate::journal::Journal;
 use crate::log::Log;
@@ -324,13 +323,12 @@ impl FlushQueue {
     }
 }
 
-/// The result of `work` on the files of `dir`, or `None` if it fails. After a panic it is unknown what is durable, as
-/// after a failed sync, so the directory goes out of service. Otherwise its logs would wait for this thread forever.
+/// The result of `work` on the files of `dir`, or `None` if it fails. A panic takes the directory out of service instead
+/// of ending this thread, for which its logs would wait forever.
 fn succeeds<T, E>(dir: &LogDir, work: impl FnOnce() -> Result<T, E>) -> Option<T> {
-    let panicked = |_| {
-        let source = io::Error::other("a thread panicked, which is a bug");
-        dir.fail(StorageError { verb: "flush", path: dir.path().to_owned(), source });
-        None
+    let guarded = || {
+        let _guard = FailOnPanic(dir);
+        work().ok()
     };
-    catch_unwind(AssertUnwindSafe(work)).map_or_else(panicked, Result::ok)
+    catch_unwind(AssertUnwindSafe(guarded)).ok()?
 }

@@ -46,7 +46,8 @@ impl GroupFlush {
         Self { journal, frame: Frame::default() }
     }
 
-    /// Like [`Log::flush`] for each of `logs` whose flush is small. The logs must [use](Log::use_journal) this journal.
+    /// Like [`Log::flush`] for each of `logs` whose flush is small, except that new leader epochs are not written to
+    /// their file. The logs must [use](Log::use_journal) this journal.
     ///
     /// # Errors
     /// Errors of the disk; the directory is then out of service.

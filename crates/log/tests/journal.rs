@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use klamm_log::checkpoint::{LEADER_EPOCH_FILE, read_epochs};
 use klamm_log::fs::{CrashPlan, LogFs as _, MemoryFs, Operation, read_file, write_file};
+use klamm_log::inspect::{Finding, Problem, verify};
 use klamm_log::{AppendOrigin, JOURNAL_FILE, JournalLimits, JournalReplay, Log, LogManager, ManagerOptions};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_types::{
@@ -104,6 +105,9 @@ fn a_new_leader_epoch_costs_no_sync_until_the_next_checkpoint() {
     append_durably(&manager, &[Arc::clone(&log)], 100);
     assert_eq!(fs.calls(Operation::SyncData) - syncs, 1);
     assert_eq!(epochs_after_power_cut(), (old, log.leader_epochs()));
+    let findings = verify(&fs, Path::new(DIR)).unwrap().findings;
+    let disagrees = |finding: &Finding| matches!(finding.problem, Problem::EpochDisagrees { .. });
+    assert!(!findings.iter().any(disagrees), "{findings:?}");
     checkpoint();
     assert_eq!(epochs_after_power_cut(), (log.leader_epochs(), log.leader_epochs()));
 }

@@ -12,7 +12,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
  * Writes at a steady rate until SIGTERM, with the client's defaults (idempotence and acks=all):
- * SteadyProducer BOOTSTRAP TOPIC PARTITIONS PREFIX RATE. The arguments and lines are those of verifiable_producer.py.
+ * SteadyProducer BOOTSTRAP TOPIC PARTITIONS PREFIX RATE. It prints the same lines as verifiable_producer.py.
  *
  * <p>Kafka's VerifiableProducer cannot do this job: its shutdown hook closes the producer while the main thread may be
  * in send(), and that record then fails whatever the brokers do. Here the thread that sends also closes.

@@ -206,7 +206,10 @@ impl Walk<'_> {
             // The history does not cover offsets before its first entry, since the log start has moved.
             let is_before = offset < self.state.epochs_from
                 && epochs.entries().first().is_some_and(|first| offset < first.start_offset);
-            (checkpoint != Some(epoch) && !is_before).then_some((offset, checkpoint))
+            // After the recovery point, the file need not have the newest epochs yet.
+            let is_unwritten =
+                !self.settled.covers(offset) && epochs.latest().is_some_and(|latest| latest.epoch < epoch);
+            (checkpoint != Some(epoch) && !is_before && !is_unwritten).then_some((offset, checkpoint))
         };
         let found = disagreeing(header.base_offset()).or_else(|| disagreeing(header.last_offset()));
         let Some((offset, checkpoint)) = found else { return };

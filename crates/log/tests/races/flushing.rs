@@ -210,6 +210,18 @@ fn a_panic_in_a_flush_ends_the_service_of_its_directory() {
     }
 }
 
+/// Retention and compaction flush on their own threads. The next flush left out the segments that this one had taken.
+#[test]
+fn no_flush_succeeds_after_one_has_panicked() {
+    let disk = Disk::new(small_segments());
+    let (log, _) = disk.open();
+    append_many(&log, 30, 5);
+    disk.hooks.within(Moment::Sync, ".log", || panic!("a bug"));
+    thread::scope(|scope| scope.spawn(|| log.flush()).join()).unwrap_err();
+    log.flush().unwrap_err();
+    assert_eq!(log.flushed_end_offset(), Offset::ZERO);
+}
+
 /// A failed sync of a checkpoint file is a failed sync: the content of the disk is unknown afterwards.
 #[test]
 fn a_failed_sync_of_a_checkpoint_file_ends_the_service_of_its_directory() {
