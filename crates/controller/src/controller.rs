@@ -35,6 +35,8 @@ const FOUNDING_STAGGER: Duration = Duration::from_millis(200);
 const FOREIGN_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a leader that shuts down waits for a successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long Raft may take to say why it has stopped.
+const REASON_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running controller. Dropping it ends its tasks at once, like a crash; [`shutdown`](Self::shutdown) stops it in
 /// order.
@@ -428,8 +430,12 @@ async fn report(
             changed = committed.changed() => changed.is_ok(),
         };
         if !goes_on {
+            // The state machine may end before Raft has published why it stops.
+            let stopped = wait_until(&mut metrics, |metrics| metrics.running_state.is_err());
+            let _ = tokio::time::timeout(REASON_TIMEOUT, stopped).await;
+            let reason = metrics.borrow_watched().running_state.as_ref().err().map(ToString::to_string);
             status.send_modify(|status| {
-                status.failure.get_or_insert_with(|| "raft has stopped".to_owned());
+                status.failure.get_or_insert_with(|| reason.unwrap_or_else(|| "raft has stopped".to_owned()));
             });
             return;
         }
