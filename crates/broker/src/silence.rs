@@ -64,7 +64,12 @@ impl SilenceWatch {
             // Responses are collected here, which saves a wake-up for each.
             while let Some(ended) = calls.pings.try_join_next() {
                 match ended {
-                    Ok((peer, Some(timeout_ms))) => detector.on_response(peer, timeout_ms),
+                    Ok((peer, Some(timeout_ms))) => {
+                        if timeout_ms > 0 && !detector.may_report(peer) {
+                            tracing::debug!(broker = %peer.0, "broker responds to pings; it is reported if it stops");
+                        }
+                        detector.on_response(peer, timeout_ms);
+                    }
                     Ok((peer, None)) => detector.on_error(peer, self.clock.now()),
                     // Only when the runtime shuts down.
                     Err(_) => {}

@@ -9,7 +9,7 @@ use klamm_protocol::messages::ProduceRequest;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_protocol::{ApiKey, ErrorCode, Records};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
-use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_types::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -105,21 +105,35 @@ async fn a_broker_that_is_held_beyond_its_session_is_fenced_and_acknowledges_not
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_broker_is_fenced_within_its_session_and_acknowledges_nothing_as_leader() {
-    let cluster = Cluster::start(&with_endless_sessions()).await.unwrap();
+    let cluster = start_with_endless_sessions().await;
     let held = follower(&cluster).await;
     hold_until_replaced(cluster, held).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_active_controller_is_fenced_within_its_session_and_acknowledges_nothing_as_leader() {
-    let cluster = Cluster::start(&with_endless_sessions()).await.unwrap();
+    let cluster = start_with_endless_sessions().await;
     let held = cluster.active_controller().await.unwrap();
     hold_until_replaced(cluster, held).await;
 }
 
-/// Only the silence timeout can fence a broker or end its lease.
-fn with_endless_sessions() -> ClusterSpec {
-    three().with("broker.session.timeout.ms", "3600000").with("klamm.broker.silence.timeout.ms", "600")
+/// Only the silence timeout can fence a broker or end its lease. It applies once the broker has responded to a ping, so
+/// this waits for that.
+async fn start_with_endless_sessions() -> Cluster {
+    let spec = three()
+        .with("broker.session.timeout.ms", "3600000")
+        .with("klamm.broker.silence.timeout.ms", "600")
+        .with("klamm.log.level", "info,klamm_broker::silence=debug");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    for (id, peer) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
+        let line = format!("it is reported if it stops broker={peer}");
+        let pinged = wait_for("the first response to a ping", 30 * SECOND, async || {
+            let log = cluster.node(id).log_end(1_000);
+            if log.contains(&line) { Ok(()) } else { Err(log) }
+        });
+        pinged.await.unwrap();
+    }
+    cluster
 }
 
 /// Sends a request with `acks=1` to a paused leader, and lets it continue when another broker leads.

@@ -165,6 +165,11 @@ impl SilenceDetector {
         }
     }
 
+    /// Whether the peer has responded with its silence timeout. Before that, only its session can end.
+    pub(super) fn may_report(&self, id: PeerId) -> bool {
+        self.peers.get(&id).is_some_and(|peer| peer.timeout_ms.is_some())
+    }
+
     pub(super) fn is_silent(&self, id: PeerId) -> bool {
         self.peers.get(&id).is_some_and(|peer| peer.stage == Stage::Silent)
     }
