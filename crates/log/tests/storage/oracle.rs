@@ -165,7 +165,14 @@ fn check_producers(log: &Log, plain: &PlainLog) -> Result<(), Broken> {
         log.producers().iter().map(|(id, entry)| (id.0, PlainProducer::of(entry))).collect();
     let whole = producers_of(plain.between(i64::MIN, end));
     // Records below a requested log start may be missing, even if a crash undid the request.
-    let left = producers_of(plain.between(plain.start, end));
+    let mut left = producers_of(plain.between(plain.start, end));
+    // Compaction removes a batch once its producer has sent five newer ones, because it will not be sent again. It
+    // stays removed if a crash then takes some of those.
+    let before_crash = producers_of(plain.between(plain.start, plain.end));
+    for (id, producer) in &mut left {
+        let Some(latest) = before_crash.get(id) else { continue };
+        producer.batches.retain(|batch| batch.1 >= plain.compacted_end || latest.batches.contains(batch));
+    }
     for (id, producer) in &found {
         let right = is_between(producer, left.get(id), whole.get(id));
         ensure!(right, "producer {id} is {producer:?}, not {:?} or {:?}", whole.get(id), left.get(id));
