@@ -99,7 +99,9 @@ impl Hosts {
         settings: &str,
     ) -> Result<Self, HarnessError> {
         let dir = TempDir::with_prefix("klamm-hosts-").map_err(HarnessError::io("make a directory"))?;
-        let (nodes, holders, router) = (BTreeMap::new(), Vec::new(), Router::new());
+        let nodes = BTreeMap::new();
+        let holders = Vec::new();
+        let router = Router::new();
         let mut hosts = Self { nodes, brokers: brokers.to_vec(), holders, router, dir };
         hosts.connect(CLIENTS, std::process::id()).map_err(HarnessError::io("connect the clients"))?;
         for &id in controllers.iter().chain(brokers.iter().filter(|id| !controllers.contains(id))) {
@@ -124,7 +126,8 @@ impl Hosts {
         let mut holder = Command::new("unshare");
         holder.args(["--net", "sh", "-c", "echo && exec cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut holder = holder.spawn()?;
-        let (pid, output) = (holder.id(), holder.stdout.take());
+        let pid = holder.id();
+        let output = holder.stdout.take();
         self.holders.push(holder);
         // The line comes from within the new namespace.
         output.ok_or(io::ErrorKind::BrokenPipe)?.read_exact(&mut [0])?;

@@ -497,7 +497,8 @@ impl Links {
     fn start_producer_ids(&self, lifecycle: &BrokerLifecycle, tasks: &mut JoinSet<()>) -> Arc<ProducerIds> {
         let blocks = ControllerBlocks { client: self.controller.clone(), lifecycle: lifecycle.clone() };
         let producer_ids = Arc::new(ProducerIds::new(Arc::new(blocks)));
-        let (ids, lifecycle) = (Arc::clone(&producer_ids), lifecycle.clone());
+        let ids = Arc::clone(&producer_ids);
+        let lifecycle = lifecycle.clone();
         tasks.spawn(async move { ids.prefetch(&lifecycle).await });
         producer_ids
     }

@@ -96,7 +96,8 @@ impl Disk {
     /// One line for operators, if the disk is hung or demoted.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
-        let (health, dir) = (self.health(), self.path.display());
+        let health = self.health();
+        let dir = self.path.display();
         match (health.demoted_for, health.symptom) {
             (Some(_), Some(symptom)) => Some(format!("the disk of {dir} is {symptom}, and is demoted")),
             (Some(was), None) => {

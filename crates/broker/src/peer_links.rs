@@ -152,7 +152,8 @@ impl LinkMonitor {
         peer: (BrokerId, BrokerEpoch),
         times: ResponseTimes,
     ) -> ((BrokerId, BrokerEpoch), Timestamp, Option<Result<Duration, RpcError>>) {
-        let (sent, begin) = (self.clock.now(), Instant::now());
+        let sent = self.clock.now();
+        let begin = Instant::now();
         let timeout = times.patience(PING_TIMEOUT);
         let result = match ping(&self.brokers, peer.0, times.hedge_interval(), timeout).await {
             // A broker of an older version does not know the call.
@@ -197,7 +198,8 @@ impl LinkMonitor {
         let mut dead = self.brokers.links.0.subscribe();
         let mut informed = BTreeSet::new();
         loop {
-            let (now, renewed_at) = (self.clock.now(), self.lease.renewed_at());
+            let now = self.clock.now();
+            let renewed_at = self.lease.renewed_at();
             // A broker that the controller does not answer may be the one that is cut off. If it shrank its in-sync sets to
             // itself, no other replica could take over.
             let counts = |link: &DeadLink| {

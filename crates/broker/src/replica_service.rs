@@ -229,7 +229,8 @@ impl Replication for ReplicaService {
         let (peer, request) = LinkPeer::split(request);
         let caller = self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
         let Context { me, hosted, .. } = &*self.shared.context;
-        let (broker_epoch, image) = (hosted.broker_epoch().0, hosted.image());
+        let broker_epoch = hosted.broker_epoch().0;
+        let image = hosted.image();
         let metadata_offset = image.provenance.last_offset.0;
         let mut partitions = Vec::new();
         if request.known_offset != Some(metadata_offset) {

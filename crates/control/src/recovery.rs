@@ -159,7 +159,8 @@ impl ReplicationControl<'_> {
             false => self.longest_log(located, reports, wait_for_all),
         };
         let leader = leader.ok_or(ElectionError::EligibleNotAvailable)?;
-        let (may_lead, may_stay) = (|broker| broker == leader, |_| false);
+        let may_lead = |broker| broker == leader;
+        let may_stay = |_| false;
         let mut builder =
             self.builder(located, &LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay });
         builder.election = Election::Unclean;

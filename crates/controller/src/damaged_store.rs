@@ -74,7 +74,8 @@ fn is_damage(error: &StartError) -> bool {
 /// Renames the log's directory, and returns the new name. After a crash in between, the recovery point makes the
 /// empty log look damaged, and this is repeated.
 fn set_aside(log_dir: &LogDir) -> Result<String, LogError> {
-    let (fs, parent) = (log_dir.fs(), log_dir.path());
+    let fs = log_dir.fs();
+    let parent = log_dir.path();
     let failed =
         |source| StorageError { verb: "set aside the metadata log in", path: parent.to_owned(), source };
     let taken = fs.list(parent).map_err(failed)?;

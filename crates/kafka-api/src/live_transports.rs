@@ -22,7 +22,8 @@ pub(crate) struct LiveTransport {
 
 impl LiveTransports {
     pub(crate) fn register(&self, connection: ConnectionId, transport: Transport) -> LiveTransport {
-        let (id, transport) = (connection.get(), Arc::new(transport));
+        let id = connection.get();
+        let transport = Arc::new(transport);
         self.0.lock().insert(id, Arc::clone(&transport));
         LiveTransport { id, transport, all: self.clone() }
     }

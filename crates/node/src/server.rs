@@ -419,7 +419,9 @@ impl Node {
         tokio::spawn(async move {
             let mut kept = None;
             loop {
-                let (quorum_id, config, fs) = (quorum.changed_from(kept).await, config.clone(), fs.clone());
+                let quorum_id = quorum.changed_from(kept).await;
+                let config = config.clone();
+                let fs = fs.clone();
                 // An error means that the runtime has ended.
                 let _ = tokio::task::spawn_blocking(move || keep_quorum(&*fs, &config, quorum_id)).await;
                 kept = Some(quorum_id);

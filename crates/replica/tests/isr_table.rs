@@ -507,7 +507,8 @@ fn confirmed_at(solo: &Solo, answers: &[(i32, i64, i64, i32)]) -> Option<i64> {
 
 #[test]
 fn a_leader_is_confirmed_by_all_members_of_its_maximal_set() {
-    let (two, three) = ((2, 8_000, 12, 1), (3, 7_000, 13, 1));
+    let two = (2, 8_000, 12, 1);
+    let three = (3, 7_000, 13, 1);
     let mut solo = Solo::leading(&[1, 2]);
     assert_eq!(confirmed_at(&solo, &[two]), Some(8_000));
     assert_eq!(confirmed_at(&solo, &[three]), None);

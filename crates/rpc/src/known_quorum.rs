@@ -150,7 +150,9 @@ mod tests {
 
     #[test]
     fn only_a_node_without_a_log_follows_the_quorum_that_replaced_its_own() {
-        let (lost, new, other) = (QuorumId([1; 16]), QuorumId([2; 16]), QuorumId([3; 16]));
+        let lost = QuorumId([1; 16]);
+        let new = QuorumId([2; 16]);
+        let other = QuorumId([3; 16]);
         let broker = KnownQuorum::new(Some(lost));
         assert!(broker.follow(new, &[other]).is_err());
         assert_eq!((broker.follow(new, &[lost]), broker.get()), (Ok(()), Some(new)));

@@ -120,7 +120,8 @@ impl State {
         let end = |host: usize, port: usize| {
             (u16::from(headers[host]), u16::from_be_bytes([headers[port], headers[port + 1]]))
         };
-        let (from, to) = (end(15, 20), end(19, 22));
+        let from = end(15, 20);
+        let to = end(19, 22);
         let link = Arc::clone(self.links.get(&to.0)?);
         if from.0 == CLIENTS || to.0 == CLIENTS {
             return Some((link, Duration::ZERO));

@@ -157,7 +157,8 @@ async fn latest_offset_gets(hosts: &Hosts, at: &TopicPartition, code: ErrorCode)
 /// Cuts the link between the two nodes that are not the active controller, until clients go on and alarms show.
 async fn cut_pair(hosts: &mut Hosts, load: &Load) {
     let active = active_controller(hosts).await;
-    let (one, other) = (active % 3 + 1, (active + 1) % 3 + 1);
+    let one = active % 3 + 1;
+    let other = (active + 1) % 3 + 1;
     hosts.router().cut(one, other);
     load.goes_on().await;
     logs(hosts, one, &format!("broker {other} cannot be reached from the leader")).await;
@@ -205,7 +206,9 @@ async fn under_load(namespace: Namespace, faults: impl AsyncFnOnce(&mut Hosts, &
     let client = hosts.client();
     let orders = create(&Admin::new(client.clone()), "orders", 6).await;
     let copies = create_assigned(&hosts, "copies", &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]]).await;
-    let (load, stop, producers) = (Load(Default::default()), CancellationToken::new(), LocalSet::new());
+    let load = Load(Default::default());
+    let stop = CancellationToken::new();
+    let producers = LocalSet::new();
     let mut running = Vec::new();
     for (id, commits) in NODES.into_iter().zip(&load.0) {
         let producer = Transactions::coordinated_by(&hosts.client(), broker(id)).await;

@@ -22,7 +22,8 @@ impl Links {
         lease: &SessionLease,
         tasks: &mut JoinSet<()>,
     ) {
-        let (brokers, clock) = (self.peers(options), self.clock);
+        let brokers = self.peers(options);
+        let clock = self.clock;
         let monitor = LinkMonitor {
             brokers: brokers.clone(),
             clock,

@@ -121,7 +121,8 @@ impl DiskWatch {
     }
 
     async fn peer_latencies(&self) -> Vec<Option<u64>> {
-        let (image, me) = (self.brokers.metadata.image(), self.brokers.identity.node_id());
+        let image = self.brokers.metadata.image();
+        let me = self.brokers.identity.node_id();
         let others = image.cluster.brokers().filter(|broker| broker.is_active() && broker.id != me);
         let asked: Vec<_> = others.map(|broker| self.peer_latency(broker.id)).collect();
         join_all(asked).await

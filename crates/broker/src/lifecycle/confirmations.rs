@@ -52,7 +52,8 @@ impl ConfirmationTask {
 
     async fn ask_while_needed(&self) {
         let mut answers: BTreeMap<BrokerId, PeerEpochs> = BTreeMap::new();
-        let (mut asked, mut questions) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut asked = BTreeSet::new();
+        let mut questions = FuturesUnordered::new();
         let mut ticks = tokio::time::interval(ASK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut is_logged = false;

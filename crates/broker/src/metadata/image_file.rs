@@ -55,7 +55,8 @@ mod tests {
 
     #[test]
     fn every_changed_or_missing_byte_is_noticed() {
-        let (fs, path) = (MemoryFs::new(), Path::new("/image"));
+        let fs = MemoryFs::new();
+        let path = Path::new("/image");
         let image = MetadataImage { quorum_id: Some(QuorumId([1; 16])), ..MetadataImage::empty() };
         let file = ImageFile { cluster_id: "c".to_owned(), image };
         let read = |bytes: &[u8]| write_file(&fs, path, bytes).and_then(|()| ImageFile::read(&fs, path));

@@ -138,7 +138,8 @@ pub(super) fn write<T: Send + 'static>(
     };
     let (sender, result) = mpsc::sync_channel(1);
     let unclaimed = Arc::new(Mutex::new(Some(step)));
-    let (partition, claim) = (handle.clone(), Arc::clone(&unclaimed));
+    let partition = handle.clone();
+    let claim = Arc::clone(&unclaimed);
     threads.spawn(move || {
         let Ok(mut state) = partition.enter() else { return };
         // Claimed under the partition's lock: a step that was given up never runs after the partition has resumed.
@@ -177,7 +178,8 @@ pub(super) fn write_fetched(handle: &PartitionHandle, work: impl FnOnce(&Partiti
 
 /// Whether this replica has got records that are not on its disk yet, or cannot handle any.
 pub(crate) fn awaits_disk(handle: &PartitionHandle) -> bool {
-    let (lock, log) = (&handle.shared.lock, &handle.shared.log);
+    let lock = &handle.shared.lock;
+    let log = &handle.shared.log;
     lock.pending_writes.load(Ordering::Relaxed) > 0
         || lock.is_suspended.load(Ordering::Relaxed)
         || log.flushed_end_offset() < log.log_end_offset()

@@ -86,7 +86,8 @@ impl PartitionReader {
     /// The lease for an append, and when to acknowledge it. A confirmation is about the past, so without a session a
     /// successor may lead already. Then `acks=1` waits for the followers too, and loses nothing.
     pub(super) fn lease_for(&self, acks: Acks) -> (Acks, Timestamp) {
-        let (now, session) = (self.now(), self.context.lease.until());
+        let now = self.now();
+        let session = self.context.lease.until();
         if now < session {
             return (acks, session);
         }

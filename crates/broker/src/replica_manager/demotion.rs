@@ -8,7 +8,9 @@ use crate::partition::{awaits_disk, is_on};
 ///
 /// A follower that has all records stays until it gets another one: its leader would add it again at once.
 pub(crate) fn leave_in_sync_sets(manager: &ReplicaManager, disk: &Disk) {
-    let (image, me, health) = (manager.image(), manager.node_id(), disk.health());
+    let image = manager.image();
+    let me = manager.node_id();
+    let health = disk.health();
     let mut is_any = false;
     for partition in manager.partitions().iter().filter(|partition| is_on(partition, disk)) {
         let known = image.topics.partition(partition.topic_id(), partition.partition().partition);

@@ -97,7 +97,8 @@ impl ReplicaManager {
 /// Each directory has its own turns, so that a hung disk does not delay the others.
 async fn maintain_logs(manager: &ReplicaManager) {
     let of_dirs = manager.logs().directories().into_iter().map(|(dir, _)| {
-        let (dir, clock) = (Arc::clone(dir), manager.context.clock);
+        let dir = Arc::clone(dir);
+        let clock = manager.context.clock;
         repeat_blocking(manager, move |dirs| dirs.manager.tick_dir(&dir, clock.wall()))
     });
     let remember = |dirs: &LogDirs| {
@@ -114,7 +115,8 @@ async fn repeat_blocking(
     let mut ticks = ticks();
     loop {
         next_turn(manager, &mut ticks).await;
-        let (dirs, work) = (Arc::clone(&manager.dirs), work.clone());
+        let dirs = Arc::clone(&manager.dirs);
+        let work = work.clone();
         match tokio::task::spawn_blocking(move || work(&dirs)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::error!(%error, "log maintenance failed"),

@@ -114,7 +114,8 @@ impl<'a> Merge<'a> {
         id: PartitionId,
         assignment: PartitionRegistration,
     ) -> PartitionRegistration {
-        let (ours, theirs) = (self.ours.topics.partition(topic, id), self.theirs.topics.partition(topic, id));
+        let ours = self.ours.topics.partition(topic, id);
+        let theirs = self.theirs.topics.partition(topic, id);
         let serves_again = |ours: &PartitionRegistration| {
             theirs.is_none_or(|theirs| {
                 ours.leader_epoch > theirs.leader_epoch && !ours.is_restored_without_leader()
@@ -165,7 +166,8 @@ fn has_own_edits(image: &MetadataImage, other: &MetadataImage) -> bool {
 
 fn add_settings(draft: &mut Draft, source: &MetadataImage, resource: &ConfigResource) {
     for (key, value) in source.configs.resource(resource).into_iter().flat_map(|settings| settings.iter()) {
-        let (key, value) = (key.clone(), Some(value.clone()));
+        let key = key.clone();
+        let value = Some(value.clone());
         draft.push(MetadataRecord::ConfigChanged { resource: resource.clone(), key, value });
     }
 }

@@ -46,7 +46,8 @@ fn leader(cluster: &mut Cluster, logs: &[(i32, i32, i64)], wait_for_all: bool) -
     let leader_epoch = cluster.partition("t", 0).leader_epoch;
     let report = |&(id, last_epoch, end): &(i32, i32, i64)| {
         assert!(!cluster.heartbeat(id).fenced);
-        let (last_epoch, log_end_offset) = (LeaderEpoch(last_epoch), Offset(end));
+        let last_epoch = LeaderEpoch(last_epoch);
+        let log_end_offset = Offset(end);
         (b(id), LogReport { leader_epoch, broker_epoch: cluster.epoch(id), last_epoch, log_end_offset })
     };
     let reports = logs.iter().map(report).collect();
@@ -68,7 +69,8 @@ fn the_lost_edits_return_and_no_counter_repeats() {
     cluster.restart(1, RecoveryVerdict::Clean);
     let block = ProducerIdControl::new(&cluster.image).allocate(b(1), cluster.epoch(1)).unwrap();
     cluster.commit(block);
-    let (before, epoch) = (cluster.partition("t", 0), cluster.epoch(1));
+    let before = cluster.partition("t", 0);
+    let epoch = cluster.epoch(1);
     let lost = restore(&mut cluster, &copy);
     assert!(cluster.image.producer_ids.end() > lost.producer_ids.end(), "even before a broker connects");
     assert!(!cluster.image.history.includes(lost.history.position()));

@@ -174,7 +174,8 @@ fn put_bytes(output: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 fn take_bytes<'a>(input: &mut &'a [u8]) -> &'a [u8] {
-    let (short, mut rest) = (input[0], &input[1..]);
+    let short = input[0];
+    let mut rest = &input[1..];
     let len = if short == u8::MAX { rest.get_u64() as usize } else { usize::from(short) };
     let (bytes, rest) = rest.split_at(len);
     *input = rest;
@@ -213,7 +214,8 @@ mod tests {
         fn the_pages_hold_what_a_map_holds(
             steps in prop::collection::vec((0..150_usize, 0..5_u8, 0..1_000_000_i64), 1..400),
         ) {
-            let (mut idle, mut model) = (IdleIds::default(), BTreeMap::new());
+            let mut idle = IdleIds::default();
+            let mut model = BTreeMap::new();
             for (key, kind, number) in steps {
                 // Some ids are longer than a page, or have lengths around the limit of the short form.
                 let id = format!("{key}{}", "é".repeat(match key { 0 => 3_000, 1..=12 => 120 + key, _ => key % 20 }));

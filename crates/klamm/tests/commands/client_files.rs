@@ -19,7 +19,8 @@ fn start() -> (Cluster, String) {
     let listeners = format!(
         "PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller},SASL_PLAINTEXT://127.0.0.1:{login}"
     );
-    let (voters, users) = (format!("1@127.0.0.1:{controller}"), format!("{MODULE} user_bob=\"secret\";"));
+    let voters = format!("1@127.0.0.1:{controller}");
+    let users = format!("{MODULE} user_bob=\"secret\";");
     let settings = [
         ("listeners", listeners.as_str()),
         ("controller.quorum.voters", &voters),

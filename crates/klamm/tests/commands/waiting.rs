@@ -10,7 +10,8 @@ use crate::{Cluster, words};
 
 /// A command that keeps running. The function returns what it has printed so far to stdout and stderr.
 fn watched(mut command: Command, path: &Path) -> (Reaped, impl Fn() -> String + use<>) {
-    let (file, path) = (File::create(path).unwrap(), path.to_owned());
+    let file = File::create(path).unwrap();
+    let path = path.to_owned();
     let child = command.stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap();
     (Reaped(child), move || fs::read_to_string(&path).unwrap())
 }

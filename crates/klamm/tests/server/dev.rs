@@ -65,7 +65,8 @@ fn logs(dir: &Path) -> String {
 #[test]
 #[ignore = "needs an idle machine: a node that is starved warns for good reasons"]
 fn a_healthy_cluster_under_load_logs_no_warning() {
-    let (dir, port) = (tempfile::tempdir().unwrap(), dev_port());
+    let dir = tempfile::tempdir().unwrap();
+    let port = dev_port();
     let dev = Dev::start(dir.path(), port, &[]);
     for line in [
         "klamm perf produce --topic load --create 12 --replication-factor 3 --duration 5 --rate 2000",
@@ -92,7 +93,8 @@ fn a_healthy_cluster_under_load_logs_no_warning() {
 #[test]
 fn what_a_local_cluster_prints_works_after_a_kill_and_at_the_second_start() {
     const PATIENT: &str = "--timeout 60";
-    let (dir, port) = (tempfile::tempdir().unwrap(), dev_port());
+    let dir = tempfile::tempdir().unwrap();
+    let port = dev_port();
     let first = Dev::start(dir.path(), port, &["--set", "log.retention.ms=7654321"]);
     assert_eq!(first.words_after("  pid ").len(), 3);
     first.paste("topic create", PATIENT);

@@ -54,7 +54,8 @@ fn a_restored_controller_loses_no_record() {
     nodes.verify();
     let epoch = |nodes: &Nodes| highest(nodes, "klamm partition list orders --json", "leader_epoch");
     let offset = |nodes: &Nodes| highest(nodes, "klamm cluster quorum --json", "high_watermark");
-    let (epoch_before, offset_before) = (epoch(&nodes), offset(&nodes));
+    let epoch_before = epoch(&nodes);
+    let offset_before = offset(&nodes);
 
     nodes.kill(&[1, 2, 3]);
     nodes.on(1, blocks(RESTORING)[0]);

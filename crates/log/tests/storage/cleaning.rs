@@ -310,7 +310,8 @@ fn consumers_get_no_empty_batches_in_a_row_and_none_alone() {
             for (from, bytes_max) in
                 (0..13).flat_map(|from| [1, 150, 300, 1 << 20].map(|bytes| (from, bytes)))
             {
-                let (mut at, mut rows) = (Offset(from), Vec::new());
+                let mut at = Offset(from);
+                let mut rows = Vec::new();
                 while let Some(slice) =
                     bed.log().read_for_consumer(at, bytes_max, FetchIsolation::HighWatermark).unwrap().slice
                 {

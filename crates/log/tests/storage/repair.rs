@@ -98,7 +98,8 @@ fn survive_random_damage(rounds: u64, compact: bool) {
                     fetched_bytes +=
                         repaired.unwrap_or_else(|error| panic!("{story}{i}: {error}")).fetched_bytes;
                 };
-                let (mut next, mut records) = (0, Records::new());
+                let mut next = 0;
+                let mut records = Records::new();
                 for attempt in 0.. {
                     let read = consume(log, &mut next, &mut records);
                     assert!(records.iter().eq(expected.range(..next)), "{story}{i} served wrong records");

@@ -118,7 +118,8 @@ pub(super) fn write_demotions(broker: &Broker, samples: &mut Samples<'_, '_>) ->
             ConstGauge::new(i64::from(is_set(disk))).encode(family.encode_family(&labels(disk))?)?;
         }
     }
-    let (name, help) = ("broker_disk_demotions", "How often the disk of a log directory was demoted");
+    let name = "broker_disk_demotions";
+    let help = "How often the disk of a log directory was demoted";
     let mut family = samples.encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
     disks
         .iter()

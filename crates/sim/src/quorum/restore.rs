@@ -40,7 +40,8 @@ impl Quorum {
     /// A broker sends its newest image.
     pub(crate) fn adopt(&mut self, offered: &MetadataImage, now: Timestamp) {
         loop {
-            let (image, next_offset) = (self.latest(), self.next_offset());
+            let image = self.latest();
+            let next_offset = self.next_offset();
             let state = (&mut self.liveness, &self.config, now);
             let result = RestoreControl::new(&image, next_offset).adopt(offered, state, &mut self.randomness);
             let result = result.expect("every broker is ahead of the copy, so none serves from it");

@@ -111,7 +111,8 @@ fn repair(world: &World, victim: BrokerId, partition: PartitionId, log: &Log) ->
     if !log.needs_repair() {
         return true;
     }
-    let (from, now_us) = (Address::Broker(victim), world.scheduler.now_us());
+    let from = Address::Broker(victim);
+    let now_us = world.scheduler.now_us();
     let reach = |id: BrokerId| {
         let is_cut = world.network.is_cut_between(from, Address::Broker(id), now_us);
         running_log(world, id, partition).filter(|_| !is_cut)

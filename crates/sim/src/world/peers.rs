@@ -13,14 +13,16 @@ const HEAD_START_MS: i64 = 400;
 
 /// The periodic work of a running broker.
 pub(super) fn watch_peers(world: &mut World, id: BrokerId) {
-    let (now, now_us) = (world.scheduler.now(), world.scheduler.now_us());
+    let now = world.scheduler.now();
+    let now_us = world.scheduler.now_us();
     let others = (1..=world.scenario.brokers).map(BrokerId).filter(move |other| *other != id);
     let is_cut = |from, to| world.network.is_cut_between(Address::Broker(from), Address::Broker(to), now_us);
     let unreachable: BTreeSet<_> =
         others.clone().filter(|other| is_cut(id, *other) || is_cut(*other, id)).collect();
     let broker = world.broker(id);
     let Some(process) = &broker.process else { return };
-    let (life, is_expiring) = (broker.life, process.lease_until < now.plus_millis(HEAD_START_MS));
+    let life = broker.life;
+    let is_expiring = process.lease_until < now.plus_millis(HEAD_START_MS);
     let outdated = process.replicas.iter().filter(|(_, hosted)| *hosted.replica.unreachable() != unreachable);
     for partition in outdated.map(|(partition, _)| *partition).collect::<Vec<_>>() {
         let event = Event::ReachabilityChanged { unreachable: unreachable.clone() };
@@ -34,7 +36,8 @@ pub(super) fn watch_peers(world: &mut World, id: BrokerId) {
 pub(super) fn list_epochs(world: &mut World, id: BrokerId, from: Address, life: Life, asked_at: Timestamp) {
     let Some(process) = &world.broker(id).process else { return };
     let answers = process.replicas.iter().map(|(partition, hosted)| {
-        let (broker_epoch, leader_epoch) = (hosted.replica.broker_epoch(), hosted.replica.leader_epoch());
+        let broker_epoch = hosted.replica.broker_epoch();
+        let leader_epoch = hosted.replica.leader_epoch();
         (*partition, Confirmation { asked_at, broker_epoch, leader_epoch })
     });
     let message = Message::Epochs { life, answers: answers.collect() };

@@ -34,7 +34,8 @@ pub(super) fn has_all_metadata(world: &World) -> bool {
 
 /// Whether the quorum serves a call of this broker. If not, the broker sends its image instead.
 pub(super) fn admit(world: &mut World, id: BrokerId) -> bool {
-    let (stored, now) = (world.broker(id).stored.clone(), world.scheduler.now());
+    let stored = world.broker(id).stored.clone();
+    let now = world.scheduler.now();
     let is_admitted = world.quorum.includes(&stored);
     if !is_admitted && world.broker(id).process.is_some() {
         world.decide(|quorum| quorum.adopt(&stored, now));

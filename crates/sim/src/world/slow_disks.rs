@@ -94,7 +94,8 @@ pub(super) fn sample_disks(world: &mut World) {
         let broker = world.broker_mut(id);
         let monitor = broker.syncs.sample(now_us, broker.life);
         interval_ms = monitor.interval_ms();
-        let (wants_probe, wants_comparison) = (monitor.wants_probe(), monitor.wants_comparison());
+        let wants_probe = monitor.wants_probe();
+        let wants_comparison = monitor.wants_comparison();
         if !is_running(world, id) {
             continue;
         }
@@ -117,7 +118,8 @@ fn is_running(world: &World, id: BrokerId) -> bool {
 }
 
 fn peer_latencies(world: &mut World, id: BrokerId) -> Vec<Option<u64>> {
-    let (image, now_us) = (world.quorum.image(world.quorum.committed()), world.scheduler.now_us());
+    let image = world.quorum.image(world.quorum.committed());
+    let now_us = world.scheduler.now_us();
     let peers = image.cluster.brokers().filter(|peer| peer.is_active() && peer.id != id);
     let latency = |peer: BrokerId| {
         let is_cut = world.network.is_cut_between(Address::Broker(id), Address::Broker(peer), now_us);
@@ -197,7 +199,8 @@ mod tests {
     /// Runs for a time. Returns the last moment at which a batch had been waiting for half a second.
     fn run(world: &mut World, for_us: u64) -> u64 {
         let begin = world.scheduler.now_us();
-        let (mut stalled_us, mut seen) = (0, vec![(None, begin); world.producers.len()]);
+        let mut stalled_us = 0;
+        let mut seen = vec![(None, begin); world.producers.len()];
         while world.scheduler.now_us() < begin + for_us && world.step() {
             let now_us = world.scheduler.now_us();
             for (producer, (batch, since)) in world.producers.iter().zip(&mut seen) {

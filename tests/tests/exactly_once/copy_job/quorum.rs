@@ -11,8 +11,10 @@ use super::{Campaign, Fault};
 impl Campaign {
     pub(super) async fn lose_quorum(&mut self, fault: Fault) {
         let ids: Vec<_> = self.cluster.ids().collect();
-        let (chosen, other) = (ids[self.chance.place(ids.len())], ids[self.chance.place(ids.len())]);
-        let (home, copy) = (self.cluster.home(chosen), self.cluster.path().join("metadata-copy"));
+        let chosen = ids[self.chance.place(ids.len())];
+        let other = ids[self.chance.place(ids.len())];
+        let home = self.cluster.home(chosen);
+        let copy = self.cluster.path().join("metadata-copy");
         if fault == Fault::QuorumRestore {
             self.cluster.node(chosen).pause().unwrap();
             run(Command::new("cp").arg("-a").arg(home.join("data/metadata")).arg(&copy));
