@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn licences_sources_and_bans_are_checked_against_the_policy() {
-        let policy = include_str!("../../../../deny.toml");
+        let policy = include_str!("../../../../../deny.toml");
         let crates = [
             ("own", Some("Apache-2.0"), None),
             ("flate2", Some("MIT"), Some(DEFAULT_REGISTRY)),

@@ -18,7 +18,7 @@ const CHANGE_SECONDS: u64 = 24 * 60 * 60;
 /// One of this many other mutants runs. Which ones depends on the time of the newest commit.
 const SAMPLE_ONE_IN: u64 = 8;
 /// A change to one of these may affect the mutants of every package.
-const AFFECTING_ALL: [&str; 5] = ["Cargo.toml", "Cargo.lock", "rust-toolchain.toml", "proto", "crates/xtask"];
+const AFFECTING_ALL: [&str; 5] = ["Cargo.toml", "Cargo.lock", "rust-toolchain.toml", "proto", "crates/tools/xtask"];
 
 /// The mutants for the current change; all of them if git does not have its history.
 pub(super) fn for_change(workspace: &Workspace) -> Vec<&'static Mutant> {

@@ -122,7 +122,7 @@ pub(super) fn check(workspace: &Workspace) -> Vec<Finding> {
 fn check_package(package: &Package, members: &BTreeSet<&str>) -> Vec<Finding> {
     let path = format!("{} (manifest)", package.name);
     let Some(row) = TABLE.iter().find(|row| row.package == package.name) else {
-        let what = "no such crate in the layer table: give it a row in crates/xtask/src/tidy/layers.rs";
+        let what = "no such crate in the layer table: give it a row in crates/tools/xtask/src/tidy/layers.rs";
         return vec![Finding::new(&path, 0, what)];
     };
     let mut findings = Vec::new();

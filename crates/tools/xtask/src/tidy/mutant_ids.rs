@@ -6,12 +6,12 @@ use crate::mutants::{MUTANTS, ids_in};
 
 /// Checks the sources of all crates but this one, which only talks of mutants.
 pub(super) fn check(files: &[TrackedFile]) -> Vec<Finding> {
-    let is_source = |path: &str| path.ends_with(".rs") && !path.starts_with("crates/xtask/");
+    let is_source = |path: &str| path.ends_with(".rs") && !path.starts_with("crates/tools/xtask/");
     let mut findings = Vec::new();
     for file in files.iter().filter(|file| is_source(&file.path)) {
         for (id, line) in ids_in(file.text.as_deref().unwrap_or_default()) {
             if !MUTANTS.iter().any(|mutant| mutant.id == id) {
-                let what = format!("mutant {id} has no row in crates/xtask/src/mutants/table.rs: add one");
+                let what = format!("mutant {id} has no row in crates/tools/xtask/src/mutants/table.rs: add one");
                 findings.push(Finding::new(&file.path, line, what));
             }
         }

@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn every_name_in_the_table_is_that_of_a_long_test() {
         let mut search = Command::new("git");
-        search.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+        search.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.."));
         let found = stdout_of(search.args(["grep", "-h", "-A4", "^ *#\\[ignore", "--", "*.rs"])).unwrap();
         let long_tests: Vec<_> = found.lines().filter_map(|line| line.split_once("fn ")).collect();
         for campaign in CAMPAIGNS {

@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn the_page_lists_all_mutants() {
-        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/mutants.md");
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/mutants.md");
         check(&fs::read_to_string(page).unwrap()).unwrap();
     }
 }

@@ -28,7 +28,7 @@ use self::source::Sources;
 use crate::workspace::Workspace;
 
 /// The exceptions from the size limits, relative to the root.
-const RATCHET: &str = "crates/xtask/ratchet.txt";
+const RATCHET: &str = "crates/tools/xtask/ratchet.txt";
 
 /// The command line of `tidy`.
 #[derive(Args)]

@@ -53,7 +53,7 @@ fn a_package_is_named_once_and_only_if_something_of_it_is_missing() {
 
 #[test]
 fn the_tests_are_there() {
-    let tests = include_str!("../../../../tests/chaos/containers.rs");
+    let tests = include_str!("../../../../../tests/chaos/containers.rs");
     for test in [COMPILED_INSIDE, COMPILED_HERE] {
         assert!(tests.contains(&format!("async fn {test}()")), "{test}");
     }

@@ -58,7 +58,7 @@ impl Workspace {
     /// Asks cargo about the workspace that this program was built from.
     pub(crate) fn load() -> anyhow::Result<Self> {
         let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let root = here.ancestors().nth(2).context("the xtask package lies two levels below the root")?;
+        let root = here.ancestors().nth(3).context("the xtask package lies three levels below the root")?;
         Self::of_manifest(root, &root.join("Cargo.toml"))
     }
 

@@ -22,7 +22,7 @@ pub(crate) struct Options {
 }
 
 /// The names of Kafka's tools, without `kafka-` and `.sh`. The image has the same.
-const KAFKA_TOOLS: &str = include_str!("../../../deploy/kafka-tools");
+const KAFKA_TOOLS: &str = include_str!("../../../../deploy/kafka-tools");
 
 /// Where shells look for completions, below `usr/share`.
 const COMPLETIONS: [(&str, &str); 3] = [

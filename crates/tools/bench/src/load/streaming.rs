@@ -72,7 +72,7 @@ impl Streaming {
     }
 
     fn java(&self, tools: &Tools, side: &Side, topic: &str) -> anyhow::Result<Command> {
-        let source = tools::workspace().join("crates/bench/java/StreamingLoad.java");
+        let source = tools::workspace().join("crates/tools/bench/java/StreamingLoad.java");
         let mut command = JavaProgram::compile(tools.jars.clone(), &source)?.command();
         let batch_size = if self.rate.is_some() { LATENCY_BATCH } else { THROUGHPUT_BATCH };
         let numbers =

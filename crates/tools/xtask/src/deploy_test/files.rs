@@ -26,7 +26,7 @@ pub(super) fn check(workspace: &Workspace, program: &Path) -> anyhow::Result<()>
     let checker = workspace.target.join("tools/deploy-check");
     write_checker(&checker, program)?;
     let mut settings = Command::new(python.join("python"));
-    settings.arg("crates/xtask/src/deploy_test/settings.py").arg(&checker).args([MANIFEST, COMPOSE]);
+    settings.arg("crates/tools/xtask/src/deploy_test/settings.py").arg(&checker).args([MANIFEST, COMPOSE]);
     command::run(settings.current_dir(root))?;
 
     let promtool = tools::prometheus(workspace)?.join("promtool");
@@ -58,8 +58,8 @@ fn check_unit(root: &Path, program: &Path, directory: &Path) -> anyhow::Result<(
 
 #[test]
 fn each_alert_has_a_paragraph_of_what_to_do() {
-    let rules = include_str!("../../../../deploy/monitoring/alerts.yml");
-    let page = include_str!("../../../../docs/operations/monitoring.md");
+    let rules = include_str!("../../../../../deploy/monitoring/alerts.yml");
+    let page = include_str!("../../../../../docs/operations/monitoring.md");
     let alerts: Vec<_> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(!alerts.is_empty());
     for alert in alerts {
