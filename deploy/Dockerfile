@@ -2,9 +2,9 @@
 #
 #   docker build -f deploy/Dockerfile -t klamm .
 #
-# docs/operations/containers.md shows how to build behind a proxy, and with an old builder.
+# docs/operate/containers.md shows how to build behind a proxy, and with an old builder.
 #
-# Settings are Kafka's, as KAFKA_* variables; docs/configuration.md has them all.
+# Settings are Kafka's, as KAFKA_* variables; docs/reference/settings.md has them all.
 
 ARG BUILD_IMAGE=rust:1.95-slim-bookworm
 ARG RUN_IMAGE=debian:bookworm-slim

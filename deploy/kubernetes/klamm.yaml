@@ -5,7 +5,7 @@
 #   kubectl rollout status statefulset/klamm
 #
 # Clients inside the Kubernetes cluster begin at klamm:9092, or at klamm.NAMESPACE.svc:9092 from other namespaces.
-# docs/operations/containers.md says what to change, and what to leave alone.
+# docs/operate/containers.md says what to change, and what to leave alone.
 
 # The bootstrap address for clients: any ready node. It returns the addresses of all nodes.
 apiVersion: v1
@@ -101,7 +101,7 @@ spec:
               value: 0@klamm-0.klamm-nodes:9093,1@klamm-1.klamm-nodes:9093,2@klamm-2.klamm-nodes:9093
             # With it, the nodes authenticate and encrypt their links. Without it, any pod could call the controllers.
             - {name: KAFKA_KLAMM_NODE_SECRET_FILE, value: /run/klamm/secret}
-            # To secure a running open cluster node by node, see docs/operations/containers.md.
+            # To secure a running open cluster node by node, see docs/operate/containers.md.
             - {name: KAFKA_KLAMM_NODE_TLS, value: enforced}
             # Not the root of the volume, where a file system may have its lost+found.
             - {name: KAFKA_LOG_DIRS, value: /var/lib/klamm/data}

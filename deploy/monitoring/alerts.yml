@@ -1,4 +1,4 @@
-# What to do about each is in docs/operations/monitoring.md, under the name of the alert.
+# What to do about each is in docs/operate/monitoring.md, under the name of the alert.
 groups:
   - name: klamm
     rules:

@@ -7,7 +7,7 @@
 //!
 //! Then the same with power cuts of several nodes at once, so that unflushed data is lost.
 //!
-//! `docs/development.md` describes the long forms.
+//! `docs/internals/testing.md` describes the long forms.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -70,7 +70,7 @@ async fn clients_leave_a_leader_that_is_cut_off_in_one_direction() {
     run_on_klamm(&tools, plan(Counts::of(&[(Kind::Mute, 1), (Kind::Deaf, 1), (Kind::Pair, 1)]))).await;
 }
 
-/// The figures of `docs/benchmarks.md`.
+/// The figures of `docs/concepts/performance.md`.
 #[ignore = "takes half an hour"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_lose_nothing_to_silent_nodes() {
@@ -117,7 +117,7 @@ async fn run_on_klamm(tools: &Tools, plan: Plan) {
     run(Server::Klamm(Cluster::start(&spec).await.unwrap()), tools, plan).await;
 }
 
-/// The figures of `docs/benchmarks.md`.
+/// The figures of `docs/concepts/performance.md`.
 #[ignore = "takes half an hour"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_lose_nothing_in_four_hundred_faults() {

@@ -7,7 +7,7 @@ use crate::broker::Broker;
 use crate::partition::PartitionHandle;
 use crate::replica_manager::ReplicaManager;
 
-/// The kind of an alarm. Its name is stable, and has a row in `docs/operations/monitoring.md`.
+/// The kind of an alarm. Its name is stable, and has a row in `docs/operate/monitoring.md`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum AlarmCode {
     /// A listener has never loaded the keys of its OAuth issuer.

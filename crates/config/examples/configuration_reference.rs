@@ -1,4 +1,4 @@
-//! Prints the configuration reference: `docs/configuration.md`.
+//! Prints the configuration reference: `docs/reference/settings.md`.
 
 use std::io::{self, Write};
 

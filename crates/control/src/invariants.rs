@@ -1,4 +1,4 @@
-//! Invariants of every partition after every decision. See `docs/invariants.md`.
+//! Invariants of every partition after every decision. See `docs/internals/invariants.md`.
 
 use klamm_metadata::{MetadataImage, PartitionRegistration};
 

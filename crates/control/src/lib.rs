@@ -16,7 +16,7 @@
 //!                                     commit, replay, answer
 //! ```
 //!
-//! **Invariants** (`docs/invariants.md`), asserted for every decision: INV7, INV8, R-9.
+//! **Invariants** (`docs/internals/invariants.md`), asserted for every decision: INV7, INV8, R-9.
 
 mod alter_partition;
 mod balancer;

@@ -400,11 +400,11 @@ async fn the_table_is_written_down() {
     }
     let record = fs::read_to_string(crate_dir.join("../../tests/requests.txt")).unwrap();
     let expected = protocol_page::page(&whole.table, &record);
-    let found = fs::read_to_string(crate_dir.join("../../docs/protocol.md")).unwrap_or_default();
+    let found = fs::read_to_string(crate_dir.join("../../docs/reference/apis.md")).unwrap_or_default();
     if found != expected {
         let copy = std::env::temp_dir().join("klamm-protocol.md");
         fs::write(&copy, &expected).unwrap();
-        panic!("docs/protocol.md differs from the facts; what it should be is in {}", copy.display());
+        panic!("docs/reference/apis.md differs from the facts; what it should be is in {}", copy.display());
     }
 }
 

@@ -1,4 +1,4 @@
-//! Generates `docs/protocol.md` from the table of handlers and from the recorded requests of clients.
+//! Generates `docs/reference/apis.md` from the table of handlers and from the recorded requests of clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -54,7 +54,7 @@ The second command fails and prints the path of the new page.
 
 const FOOT: &str = "
 Produce is advertised from version 0 on, as Kafka does, and rejected below 3. Requests that Kafka's brokers send to
-each other and to controllers over this protocol are sent over gRPC here (`docs/protocol/node-to-node.md`).
+each other and to controllers over this protocol are sent over gRPC here (`docs/internals/protocols/node-to-node.md`).
 ";
 
 /// The recorded versions by client and API.

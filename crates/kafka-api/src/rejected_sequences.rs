@@ -1,4 +1,4 @@
-//! Keeps the batches of an idempotent producer in order after its first one was rejected (docs/adr/0006).
+//! Keeps the batches of an idempotent producer in order after its first one was rejected (docs/internals/decisions/0006).
 //!
 //! A log without state for a producer accepts any sequence from it (KIP-360), since the state may have expired, or
 //! the topic may have been deleted and created again. Suppose that several batches are in flight to a broker that

@@ -12,7 +12,7 @@
 //!
 //! **Called by:** `control`, `controller`, `broker`, `kafka-api`. **Calls:** `pb`, `types`.
 //!
-//! **Invariants** (`docs/invariants.md`): R-9 (epochs only increase), R-10 (the image depends only on the replayed
+//! **Invariants** (`docs/internals/invariants.md`): R-9 (epochs only increase), R-10 (the image depends only on the replayed
 //! records), INV7 (the replica sets of a partition are disjoint).
 
 mod convert;

@@ -13,7 +13,7 @@ pub enum LeaderRecovery {
 
 /// The state of one partition: its replicas, its leader, and the replicas that may become leader.
 ///
-/// Invariants (`docs/invariants.md`), checked by [`check`](Self::check):
+/// Invariants (`docs/internals/invariants.md`), checked by [`check`](Self::check):
 /// - `replicas` is not empty and names no broker twice; the other sets are duplicate-free parts of it;
 /// - INV7: ISR and ELR are disjoint, and neither meets the last known ELR;
 /// - a leader is in the ISR, and a partition without ISR has no leader;

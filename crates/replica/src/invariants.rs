@@ -1,4 +1,4 @@
-//! Invariants, asserted after every step, also in release builds. `docs/invariants.md` lists the ids.
+//! Invariants, asserted after every step, also in release builds. `docs/internals/invariants.md` lists the ids.
 
 use klamm_types::Offset;
 

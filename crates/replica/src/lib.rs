@@ -21,7 +21,7 @@
 //! set), R-4 (acknowledgements), R-5 (no truncation of what was committed), R-6 (one change at a time), R-7 (fetches
 //! with a stale broker epoch do not count), R-9 (epochs only increase), INV3, INV9, INV10, INV11, INV12. Those that
 //! span several replicas (R-3, R-8, R-11, INV1, INV2, INV5, INV13) are checked by the world and the search in
-//! `tests/`. `docs/protocol/replication.md` explains the rules.
+//! `tests/`. `docs/internals/protocols/replication.md` explains the rules.
 
 mod acks;
 mod disk;

@@ -9,7 +9,7 @@ const VARIABLE: &str = "KLAMM_MUTANT";
 ///
 /// `KLAMM_MUTANT=B28` switches it on, in builds with debug assertions. In all other builds this is `false` at compile
 /// time, so the compiler removes the bug. `cargo xtask mutants` checks that the tests fail with each bug;
-/// `docs/mutants.md` lists them.
+/// `docs/internals/mutants.md` lists them.
 #[macro_export]
 macro_rules! mutant {
     ($id:literal) => {

@@ -1,4 +1,4 @@
-//! Files are damaged or lost. The commands are those of `docs/operations/damaged-files.md`, as printed there.
+//! Files are damaged or lost. The commands are those of `docs/operate/damaged-files.md`, as printed there.
 
 use std::fs;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use super::lag::metric;
 use super::verbs::Verbs;
 use super::{SECOND, broker, three};
 
-const MANUAL: &str = include_str!("../../../docs/operations/damaged-files.md");
+const MANUAL: &str = include_str!("../../../docs/operate/damaged-files.md");
 /// Three records fill a segment.
 const VALUE_BYTES: usize = 300_000;
 const RECORDS: u8 = 14;

@@ -1,5 +1,5 @@
 //! A new producer's batches are under way when the partition begins to take records: none may overtake another
-//! (docs/adr/0006).
+//! (docs/internals/decisions/0006).
 
 use std::process::Stdio;
 

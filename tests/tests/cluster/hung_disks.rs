@@ -219,7 +219,7 @@ async fn a_disk_with_slow_syncs_is_demoted() {
     survive(&mut cluster, &disks, Fault::SlowSyncs, hurt).await;
 }
 
-/// The figures of `docs/operations/hung-disks.md`.
+/// The figures of `docs/operate/hung-disks.md`.
 #[ignore = "takes three minutes, and its times need an idle machine"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stalls_with_the_default_timeout() {

@@ -171,7 +171,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         steps: "config-broker-describe-all",
         kafka: &[],
         klamm: &[" klamm.*"],
-        why: "Klamm's own settings ([configuration](configuration.md))",
+        why: "Klamm's own settings ([configuration](settings.md))",
     },
     Difference {
         steps: "api-versions",

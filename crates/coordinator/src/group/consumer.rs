@@ -22,7 +22,7 @@
 //! | `embedded` | the encoding of subscriptions and assignments for classic members |
 //! | `conversion` | upgrades from classic groups, and downgrades to them |
 //!
-//! **Invariants** (`docs/invariants.md`): G-1 a partition has at most one owner, also while it is being revoked; G-2
+//! **Invariants** (`docs/internals/invariants.md`): G-1 a partition has at most one owner, also while it is being revoked; G-2
 //! member epoch <= assignment epoch <= group epoch; G-5 replaying the log gives the same group.
 
 mod classic_member;

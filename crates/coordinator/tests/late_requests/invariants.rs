@@ -1,4 +1,4 @@
-//! Checks the invariants that must hold after each step, by their ids in `docs/invariants.md`.
+//! Checks the invariants that must hold after each step, by their ids in `docs/internals/invariants.md`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The procedures of `docs/operations/recovery.md` for lost and restored controllers.
+//! The procedures of `docs/operate/recovery.md` for lost and restored controllers.
 
 mod nodes;
 

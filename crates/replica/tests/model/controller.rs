@@ -1,5 +1,5 @@
 //! The controller as one ordered log of metadata images for one partition: in-sync sets, eligible replicas and
-//! elections as in `docs/protocol/replication.md`.
+//! elections as in `docs/internals/protocols/replication.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};

@@ -1,7 +1,7 @@
 //! Verifies the certificates of clients and servers against a trust store, and accepts none that Java refuses.
 //!
 //! `webpki` builds and verifies the path ([`path`], [`stand_in`]). [`rules`] adds what it leaves unchecked. See
-//! `docs/adr/0017-ring-and-webpki.md`.
+//! `docs/internals/decisions/0017-ring-and-webpki.md`.
 
 mod flaw;
 mod path;

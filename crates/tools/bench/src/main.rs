@@ -1,6 +1,6 @@
 //! Klamm beside Apache Kafka, and beside the bare work, on one machine in one run.
 //!
-//! **For:** the rows of `docs/benchmarks.md` that compare brokers: throughput, CPU per GiB, latency, memory, start.
+//! **For:** the rows of `docs/concepts/performance.md` that compare brokers: throughput, CPU per GiB, latency, memory, start.
 //! Contenders take turns, so that a neighbour who makes the machine slower makes it slower for all of them; what counts
 //! are the ratios of one pass.
 //!

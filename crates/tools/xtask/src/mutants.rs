@@ -36,7 +36,7 @@ pub(crate) struct Options {
     /// Prints the table and runs nothing
     #[arg(long)]
     list: bool,
-    /// Simulates clusters with each mutant, too, and writes docs/mutants.md
+    /// Simulates clusters with each mutant, too, and writes docs/internals/mutants.md
     #[arg(long, conflicts_with = "list")]
     table: bool,
 }

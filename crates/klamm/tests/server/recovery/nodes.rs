@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::fixture::{Reaped, get, klamm, ports, wait_for};
 
-pub(super) const PAGE: &str = include_str!("../../../../../docs/operations/recovery.md");
+pub(super) const PAGE: &str = include_str!("../../../../../docs/operate/recovery.md");
 
 /// The blocks of commands under a heading of the page.
 pub(super) fn blocks(heading: &str) -> Vec<&'static str> {

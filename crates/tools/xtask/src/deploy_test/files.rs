@@ -59,7 +59,7 @@ fn check_unit(root: &Path, program: &Path, directory: &Path) -> anyhow::Result<(
 #[test]
 fn each_alert_has_a_paragraph_of_what_to_do() {
     let rules = include_str!("../../../../../deploy/monitoring/alerts.yml");
-    let page = include_str!("../../../../../docs/operations/monitoring.md");
+    let page = include_str!("../../../../../docs/operate/monitoring.md");
     let alerts: Vec<_> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(!alerts.is_empty());
     for alert in alerts {

@@ -41,7 +41,7 @@ pub(super) fn main_panic(panics: &[String]) -> Option<&str> {
     named.or(panics.first()).map(String::as_str)
 }
 
-/// The id of the first invariant that a text names, as `docs/invariants.md` has it: `R-4`, `INV10`, `RAFT-1`.
+/// The id of the first invariant that a text names, as `docs/internals/invariants.md` has it: `R-4`, `INV10`, `RAFT-1`.
 pub(super) fn invariant(text: &str) -> Option<&str> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
     words.into_iter().find(|word| {

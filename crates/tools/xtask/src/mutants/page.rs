@@ -1,4 +1,4 @@
-//! `docs/mutants.md`: which test catches each mutant, and after how many seeds.
+//! `docs/internals/mutants.md`: which test catches each mutant, and after how many seeds.
 
 use std::fs;
 
@@ -9,12 +9,12 @@ use super::simulated::{SEEDS_MAX, Simulated};
 use super::table::{MUTANTS, Mutant};
 use crate::workspace::Workspace;
 
-const PATH: &str = "docs/mutants.md";
+const PATH: &str = "docs/internals/mutants.md";
 
 const HEAD: &str = "\
 # Mutants, and the tests that catch them
 
-Each is a bug that a real system had, kept behind a switch ([development](development.md#mutants)). `cargo xtask mutants` runs the tests
+Each is a bug that a real system had, kept behind a switch ([development](testing.md#mutants)). `cargo xtask mutants` runs the tests
 with each of them and checks that they fail. This page is written by
 
 ```sh
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn the_page_lists_all_mutants() {
-        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/mutants.md");
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/internals/mutants.md");
         check(&fs::read_to_string(page).unwrap()).unwrap();
     }
 }

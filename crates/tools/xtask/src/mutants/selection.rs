@@ -18,7 +18,8 @@ const CHANGE_SECONDS: u64 = 24 * 60 * 60;
 /// One of this many other mutants runs. Which ones depends on the time of the newest commit.
 const SAMPLE_ONE_IN: u64 = 8;
 /// A change to one of these may affect the mutants of every package.
-const AFFECTING_ALL: [&str; 5] = ["Cargo.toml", "Cargo.lock", "rust-toolchain.toml", "proto", "crates/tools/xtask"];
+const AFFECTING_ALL: [&str; 5] =
+    ["Cargo.toml", "Cargo.lock", "rust-toolchain.toml", "proto", "crates/tools/xtask"];
 
 /// The mutants for the current change; all of them if git does not have its history.
 pub(super) fn for_change(workspace: &Workspace) -> Vec<&'static Mutant> {
@@ -70,7 +71,8 @@ mod tests {
     #[test]
     fn a_change_touches_its_packages_and_all_that_depend_on_them() {
         let workspace = Workspace::load().unwrap();
-        let touched = touched_packages(&workspace, "crates/replica/src/leader.rs\0docs/storage.md\0");
+        let touched =
+            touched_packages(&workspace, "crates/replica/src/leader.rs\0docs/internals/storage.md\0");
         assert!(["klamm-replica", "klamm-broker", "klamm-node"].iter().all(|name| touched.contains(name)));
         assert!(!touched.contains("klamm-log") && !touched.contains("klamm-control"), "{touched:?}");
         assert_eq!(touched_packages(&workspace, "README.md\0crates/log.md\0"), BTreeSet::new());

@@ -1,4 +1,4 @@
-//! Rule: imports point down. The table is the diagram of layers in `docs/architecture.md`.
+//! Rule: imports point down. The table is the diagram of layers in `docs/internals/architecture.md`.
 
 use std::collections::BTreeSet;
 

@@ -11,7 +11,8 @@ pub(super) fn check(files: &[TrackedFile]) -> Vec<Finding> {
     for file in files.iter().filter(|file| is_source(&file.path)) {
         for (id, line) in ids_in(file.text.as_deref().unwrap_or_default()) {
             if !MUTANTS.iter().any(|mutant| mutant.id == id) {
-                let what = format!("mutant {id} has no row in crates/tools/xtask/src/mutants/table.rs: add one");
+                let what =
+                    format!("mutant {id} has no row in crates/tools/xtask/src/mutants/table.rs: add one");
                 findings.push(Finding::new(&file.path, line, what));
             }
         }
