@@ -42,7 +42,7 @@ x-settings: &settings
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
   KAFKA_KLAMM_NODE_SECRET_FILE: /run/klamm/secret
-  # To secure a running open cluster node by node, see docs/operate/security.md.
+  # To secure a running open cluster node by node, see docs/operate/tls-and-logins.md.
   KAFKA_KLAMM_NODE_TLS: ${KLAMM_NODE_TLS:-enforced}
   KAFKA_KLAMM_ADMIN_LISTENER: ${KLAMM_METRICS:-127.0.0.1}:9190
 

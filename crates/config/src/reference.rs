@@ -17,7 +17,7 @@ is given more than once, the last value applies. `klamm server FILE --check` val
 
 The file may be in UTF-8, UTF-16 or Latin-1, with the line ends of any system. Values are taken literally: quotes are not removed, and
 variables such as `${HOME}` are not expanded, except for the references of
-[`config.providers`](../operate/security.md#secrets-in-settings). `KLAMM_DATA_DIR` is the default of `log.dirs`;
+[`config.providers`](../operate/tls-and-logins.md#secrets-in-settings). `KLAMM_DATA_DIR` is the default of `log.dirs`;
 the image sets it to `/var/lib/klamm`. Likewise, `KLAMM_OPEN_LISTENERS` is the default of `klamm.open.listeners`. In the
 variable of a Kafka setting, a backslash is an escape as in a file.
 

@@ -2,7 +2,7 @@
 //! those of the same commands against Apache Kafka 4.4.0.
 //!
 //! The output with Kafka is in `kafka-4.4.0.txt`, a recording that an ignored test compares with a live Kafka. Every
-//! difference must be in the table in `differences.rs`, from which a part of `docs/reference/compatibility.md` is generated.
+//! difference must be in the table in `differences.rs`, from which a part of `docs/reference/differences.md` is generated.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -102,14 +102,14 @@ fn names_of_nodes(cluster: &Cluster) -> BTreeMap<String, String> {
 
 #[test]
 fn the_page_lists_every_difference() {
-    let path = klamm_tests::tools::workspace().join("docs/reference/compatibility.md");
+    let path = klamm_tests::tools::workspace().join("docs/reference/differences.md");
     let page = fs::read_to_string(&path).unwrap();
     let wanted = page::with_differences(&page);
     if page != wanted {
-        let copy = std::env::temp_dir().join("klamm-compatibility.md");
+        let copy = std::env::temp_dir().join("klamm-differences.md");
         fs::write(&copy, wanted).unwrap();
         panic!(
-            "docs/reference/compatibility.md differs from the table; what it should be is in {}",
+            "docs/reference/differences.md differs from the table; what it should be is in {}",
             copy.display()
         );
     }

@@ -1,4 +1,4 @@
-//! Generates the list of differences in `docs/reference/compatibility.md`.
+//! Generates the list of differences in `docs/reference/differences.md`.
 
 use std::fmt::Write as _;
 
