@@ -20,7 +20,7 @@ async fn leaderships_of_a_killed_broker_go_to_others() {
     assert!(times.max() < 20 * SECOND, "{times}");
 }
 
-/// The figures of `docs/concepts/performance.md`.
+/// A measurement of `docs/internals/benchmarking.md`.
 #[ignore = "takes minutes"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fifty_brokers_are_killed() {

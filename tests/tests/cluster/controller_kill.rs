@@ -18,7 +18,7 @@ async fn no_accepted_change_is_lost_when_active_controllers_are_killed() {
     assert!(times.max() < 20 * SECOND, "{times}");
 }
 
-/// The figures of `docs/concepts/performance.md`.
+/// A measurement of `docs/internals/benchmarking.md`.
 #[ignore = "takes minutes"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fifty_active_controllers_are_killed() {

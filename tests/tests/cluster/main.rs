@@ -1,6 +1,6 @@
 //! Tests with three real nodes and real faults.
 //!
-//! Each case runs in a short form; the long forms, whose figures are in `docs/concepts/performance.md`, are ignored by default:
+//! Each case runs in a short form; the long forms are ignored by default:
 //! `cargo test --release -p klamm-tests --test cluster -- --ignored --nocapture`.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]

@@ -31,7 +31,7 @@ async fn no_acknowledged_offset_goes_back_when_the_coordinator_is_killed() {
     assert!(gaps.max() < PATIENCE);
 }
 
-/// The figures of `docs/concepts/performance.md`.
+/// A measurement of `docs/internals/benchmarking.md`.
 #[ignore = "takes minutes"]
 #[tokio::test(flavor = "multi_thread")]
 async fn fifty_coordinators_are_killed() {

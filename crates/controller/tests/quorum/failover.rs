@@ -1,4 +1,4 @@
-//! Measures the failover time for `docs/concepts/performance.md`; run by hand on an idle machine.
+//! Measures the failover time for `docs/internals/benchmarking.md`; run by hand on an idle machine.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Measures a quorum with 100,000 partitions for `docs/concepts/performance.md`; run by hand on an idle machine.
+//! Measures a quorum with 100,000 partitions for `docs/internals/benchmarking.md`; run by hand on an idle machine.
 
 use std::time::Duration;
 
