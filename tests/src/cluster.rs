@@ -192,17 +192,11 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts all nodes, and waits until they serve.
-    ///
-    /// # Errors
-    /// [`HarnessError`] if a node ends, or if they do not all serve within a minute.
     pub async fn start(spec: &ClusterSpec) -> Result<Self, HarnessError> {
         Self::start_program(spec, binary()?).await
     }
 
     /// Starts a cluster of another build than the one under test.
-    ///
-    /// # Errors
-    /// As [`start`](Self::start).
     pub async fn start_program(spec: &ClusterSpec, program: PathBuf) -> Result<Self, HarnessError> {
         let turn = tokio::task::spawn_blocking(take_turn).await;
         let turn = turn.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()));
@@ -211,9 +205,6 @@ impl Cluster {
     }
 
     /// Starts another cluster of `program`, which runs at the same time as this one.
-    ///
-    /// # Errors
-    /// As [`start`](Self::start).
     pub async fn start_beside(&self, spec: &ClusterSpec, program: PathBuf) -> Result<Self, HarnessError> {
         let turn = self.turn.try_clone().map_err(HarnessError::io("share the turn of a cluster"))?;
         Self::start_in_turn(spec, program, turn).await
@@ -336,9 +327,6 @@ impl Cluster {
     /// Cuts the power of these nodes at one instant: they are killed, and what they had not flushed is lost. They can be
     /// started again when this returns.
     ///
-    /// # Errors
-    /// [`HarnessError::Io`] if one of them does not run, or if the disks cannot be had back.
-    ///
     /// # Panics
     /// If the cluster has no disks.
     pub fn cut_power(&mut self, ids: &[u16]) -> Result<(), HarnessError> {
@@ -421,9 +409,6 @@ impl Cluster {
     }
 
     /// The active controller according to any node, if it is one of the running nodes.
-    ///
-    /// # Errors
-    /// [`HarnessError::Late`] if there is none for half a minute.
     pub async fn active_controller(&self) -> Result<u16, HarnessError> {
         let admin = self.admin();
         let nodes = &self.nodes;
@@ -478,9 +463,6 @@ pub(crate) async fn ready(admin: &Admin, running: &[u16]) -> Result<(), String> 
 }
 
 /// Tries until `attempt` succeeds, with a pause of 5 ms between two tries.
-///
-/// # Errors
-/// [`HarnessError::Late`] with the last obstacle, when `limit` is over.
 pub async fn wait_for<T>(
     what: &str,
     limit: Duration,

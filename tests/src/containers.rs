@@ -37,9 +37,6 @@ pub struct Engine {
 }
 
 /// Whether this machine can run containers.
-///
-/// # Errors
-/// [`ToolError`] with what is missing.
 pub fn available() -> Result<(), ToolError> {
     if !rustix::process::geteuid().is_root() {
         let what = "root, for containers".to_owned();
@@ -56,9 +53,6 @@ pub fn available() -> Result<(), ToolError> {
 
 impl Engine {
     /// Starts the engine, and waits until it responds.
-    ///
-    /// # Errors
-    /// [`HarnessError`] if it cannot be started, or does not respond within a minute.
     pub fn start() -> Result<Self, HarnessError> {
         let dir = TempDir::with_prefix("klamm-engine-").map_err(HarnessError::io("make a directory"))?;
         let log = File::create(dir.path().join("log")).map_err(HarnessError::io("make the engine's log"))?;
@@ -111,9 +105,6 @@ impl Engine {
     }
 
     /// Runs `docker` with these arguments, and returns its output.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] with its error output.
     pub fn docker(&self, arguments: impl IntoIterator<Item: AsRef<OsStr>>) -> Result<String, HarnessError> {
         run(self.command("docker").args(arguments))
     }

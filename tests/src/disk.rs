@@ -52,18 +52,12 @@ pub struct Disk {
 
 impl Disk {
     /// Makes a file system in the file `image`, and mounts it on the directory `at`, which is made for it.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] without the rights of root, and if ext4 or loop devices are not to be had.
     pub fn make(image: PathBuf, at: PathBuf) -> Result<Self, HarnessError> {
         format(&image, SIZE)?;
         Self::of_image(image, at, OPTIONS)
     }
 
     /// Mounts the file system in `image` with these options of `mount`, on the directory `at`, which is made for it.
-    ///
-    /// # Errors
-    /// As [`make`](Self::make).
     pub fn of_image(image: PathBuf, at: PathBuf, options: &'static str) -> Result<Self, HarnessError> {
         fs::create_dir_all(&at).map_err(HarnessError::io("make a directory to mount on"))?;
         let mut keep = Command::new("sh");
@@ -80,9 +74,6 @@ impl Disk {
     }
 
     /// Unmounts the disk and mounts it again, after its power was cut and all processes that used it have ended.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] if a file is still open there, or if it cannot be mounted.
     pub fn mount_again(&self) -> Result<(), HarnessError> {
         run(administration("umount").arg(&self.at))?;
         self.mount()
@@ -116,9 +107,6 @@ pub(crate) fn link_data(disks: &[PathBuf], id: u16, data: &Path) -> Result<(), H
 }
 
 /// Makes an ext4 file system of `size` bytes in the sparse file `image`.
-///
-/// # Errors
-/// [`HarnessError::Io`] if the file cannot be written, or without `mkfs.ext4`.
 pub fn format(image: &Path, size: u64) -> Result<(), HarnessError> {
     let file = File::create(image).and_then(|file| file.set_len(size));
     file.map_err(HarnessError::io(format!("make {}", image.display())))?;
@@ -127,9 +115,6 @@ pub fn format(image: &Path, size: u64) -> Result<(), HarnessError> {
 
 /// Simulates a power cut: kills the processes with these ids, and loses all unflushed data on the disks. The disks
 /// reject all writes until they are mounted again.
-///
-/// # Errors
-/// [`HarnessError::Io`] if the file systems cannot be shut down, or a process does not exist.
 pub fn cut<'a>(
     disks: impl IntoIterator<Item = &'a Disk>,
     processes: impl IntoIterator<Item = u32>,
@@ -141,9 +126,6 @@ pub fn cut<'a>(
 }
 
 /// Checks whether this machine supports such disks.
-///
-/// # Errors
-/// [`ToolError`] with the missing tool, or the system's error.
 pub fn available() -> Result<(), ToolError> {
     python3()?;
     let unavailable = |reason: String| ToolError::Unavailable {

@@ -47,9 +47,6 @@ impl GroupLoad {
     }
 
     /// Has so many groups without members commit an offset for each of the first `partitions`.
-    ///
-    /// # Errors
-    /// [`HarnessError::Late`] with the last response, if a commit keeps failing.
     pub async fn commit(&self, groups: usize, partitions: usize) -> Result<(), HarnessError> {
         let partition = |partition_index| OffsetCommitRequestPartition {
             partition_index,
@@ -73,9 +70,6 @@ impl GroupLoad {
     }
 
     /// Has members join consumer groups of ten. They send no further heartbeats, so they stay for one session timeout.
-    ///
-    /// # Errors
-    /// As for [`commit`](Self::commit).
     pub async fn join(&self, members: usize) -> Result<(), HarnessError> {
         let topic = self.topic.clone();
         let request = move |number| ConsumerGroupHeartbeatRequest {
@@ -99,9 +93,6 @@ impl GroupLoad {
     }
 
     /// Waits until the coordinator returns what the first [`SAMPLED_GROUPS`] have committed for `partitions`.
-    ///
-    /// # Errors
-    /// [`HarnessError::Late`] with the last obstacle.
     pub async fn until_served(&self, partitions: usize) -> Result<(), HarnessError> {
         let partition_indexes = (0..).take(partitions).last().into_iter().collect();
         let topic =

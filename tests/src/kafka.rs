@@ -86,9 +86,6 @@ pub struct Kafka {
 
 impl Kafka {
     /// Formats and starts all nodes, and waits until they serve.
-    ///
-    /// # Errors
-    /// [`HarnessError`] if a node cannot be formatted or started, or if they do not all serve within two minutes.
     pub async fn start(jars: &Jars, spec: &KafkaSpec) -> Result<Self, HarnessError> {
         let dir = TempDir::with_prefix("kafka-cluster-").map_err(HarnessError::io("make a directory"))?;
         let free = ports::free(usize::from(spec.nodes) * 2)?;
@@ -173,9 +170,6 @@ impl Kafka {
     }
 
     /// Ends a node at once, as a crash would, and waits until the system has taken it away.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] if it cannot be ended.
     pub fn kill(&mut self, id: u16) -> Result<(), HarnessError> {
         let Some(mut child) = self.slot(id).take() else { return Ok(()) };
         child.kill().and_then(|()| child.wait()).map_err(HarnessError::io("kill a node of Kafka"))?;
@@ -183,9 +177,6 @@ impl Kafka {
     }
 
     /// Asks all nodes to end in order, and waits until they have.
-    ///
-    /// # Errors
-    /// [`HarnessError::Late`] if one still runs after `limit`.
     pub async fn terminate_all(&mut self, limit: Duration) -> Result<(), HarnessError> {
         for child in self.nodes.iter().flatten() {
             let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
@@ -207,9 +198,6 @@ impl Kafka {
     }
 
     /// Starts a node again that was [killed](Self::kill), without waiting until it serves.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] if it cannot be started.
     ///
     /// # Panics
     /// If it still runs.
@@ -271,9 +259,6 @@ impl Kafka {
     }
 
     /// Waits until every running node responds and reports all running nodes as unfenced.
-    ///
-    /// # Errors
-    /// [`HarnessError`] if a node ends, or after two minutes.
     pub async fn wait_ready(&mut self) -> Result<(), HarnessError> {
         let running: Vec<u16> = self.ids().filter(|id| self.slot(*id).is_some()).collect();
         for id in &running {

@@ -121,9 +121,6 @@ pub async fn leave_all(members: Vec<Running>) {
 
 impl LightGroup {
     /// A group on a topic that exists.
-    ///
-    /// # Errors
-    /// [`HarnessError::Client`] if the topic cannot be found.
     pub async fn new(
         client: Client,
         id: String,
@@ -156,9 +153,6 @@ impl LightGroup {
     }
 
     /// Waits until this many members share the partitions.
-    ///
-    /// # Errors
-    /// [`HarnessError::Late`] with the owners, after a minute and a half.
     pub async fn shared(&self, partitions: usize, members: usize) -> Result<(), HarnessError> {
         let mut views = self.view.subscribe();
         let shared = views.wait_for(|view| view.is_shared(partitions, members));
@@ -478,9 +472,6 @@ impl Member {
 }
 
 /// A new connection to the group's coordinator.
-///
-/// # Errors
-/// [`ClientError`] if there is none at the moment, or if it does not respond.
 pub async fn coordinator(client: &Client, group: &str) -> Result<Connection, ClientError> {
     let request = FindCoordinatorRequest { coordinator_keys: vec![group.to_owned()], ..Default::default() };
     let answer = client.ask_any(&request, Duration::from_secs(10)).await?;

@@ -95,9 +95,6 @@ impl NodeProcess {
 
     /// Starts it again, after it was ended.
     ///
-    /// # Errors
-    /// [`HarnessError::Io`] if it cannot be started.
-    ///
     /// # Panics
     /// If it still runs.
     pub fn restart(&mut self) -> Result<(), HarnessError> {
@@ -106,9 +103,6 @@ impl NodeProcess {
     }
 
     /// Ends it at once, as a crash would, and waits until the system has taken it away.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] if it does not run.
     pub fn kill(&mut self) -> Result<(), HarnessError> {
         let Some(mut child) = self.child.take() else { return Ok(()) };
         child.kill().and_then(|()| child.wait()).map_err(HarnessError::io("kill a node"))?;
@@ -116,34 +110,22 @@ impl NodeProcess {
     }
 
     /// Sends it a signal to end at once, without waiting for the end. [`kill`](Self::kill) must follow.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] if it does not run.
     pub fn send_kill(&self) -> Result<(), HarnessError> {
         self.signal(Signal::KILL)
     }
 
     /// Asks it to end in order, and waits until it has.
-    ///
-    /// # Errors
-    /// [`HarnessError::Late`] if it still runs after `limit`, [`HarnessError::Ended`] if it ends with a failure.
     pub async fn terminate(&mut self, limit: Duration) -> Result<(), HarnessError> {
         self.send_terminate()?;
         self.ended(limit).await
     }
 
     /// Asks it to end in order, without waiting for the end.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] if it does not run.
     pub fn send_terminate(&self) -> Result<(), HarnessError> {
         self.signal(Signal::TERM)
     }
 
     /// Waits until it has ended in order.
-    ///
-    /// # Errors
-    /// [`HarnessError::Late`] if it still runs after `limit`, [`HarnessError::Ended`] if it ends with a failure.
     pub async fn ended(&mut self, limit: Duration) -> Result<(), HarnessError> {
         let deadline = Instant::now() + limit;
         loop {
@@ -167,9 +149,6 @@ impl NodeProcess {
     }
 
     /// Pauses the process until [`resume`](Self::resume).
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] if it is not running.
     pub fn pause(&self) -> Result<(), HarnessError> {
         self.signal(Signal::STOP)?;
         // Its threads stop one after the other, and the last may still serve a request. The system reports the end of that.
@@ -183,9 +162,6 @@ impl NodeProcess {
     }
 
     /// Lets it go on.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] if it does not run.
     pub fn resume(&self) -> Result<(), HarnessError> {
         self.signal(Signal::CONT)
     }
@@ -232,9 +208,6 @@ impl Drop for NodeProcess {
 }
 
 /// The program under test: what `KLAMM_BIN` names, or what the build of these tests has made beside them.
-///
-/// # Errors
-/// [`HarnessError`] if it cannot be built.
 pub fn binary() -> Result<PathBuf, HarnessError> {
     static BINARY: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     BINARY.get_or_init(find_or_build).clone().map_err(|output| HarnessError::Build { output })

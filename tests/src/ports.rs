@@ -58,9 +58,6 @@ fn is_free(port: u16) -> bool {
 }
 
 /// Finds this many free ports on loopback that no other caller gets, in this process or in one that runs beside it.
-///
-/// # Errors
-/// [`HarnessError::Io`] if there are not enough.
 pub fn free(count: usize) -> Result<Vec<u16>, HarnessError> {
     let mut claimed = CLAIMED.lock();
     (0..count).map(|_| claimed.next()).collect()

@@ -35,9 +35,6 @@ pub struct Requests(BTreeMap<(String, i16), u64>);
 
 impl Requests {
     /// The current counts of all nodes.
-    ///
-    /// # Errors
-    /// [`HarnessError`] if a node does not respond.
     pub async fn answered(cluster: &Cluster) -> Result<Self, HarnessError> {
         let mut sum = Self::default();
         for id in cluster.ids() {
@@ -47,9 +44,6 @@ impl Requests {
     }
 
     /// The counts of all nodes once no client is connected, so that no request is in flight.
-    ///
-    /// # Errors
-    /// [`HarnessError`] if a node does not respond, or a client stays connected for a minute.
     pub async fn settled(cluster: &Cluster) -> Result<Self, HarnessError> {
         wait_for("all clients part", PARTING_TIME_MAX, async || {
             for id in cluster.ids() {
@@ -98,9 +92,6 @@ async fn metrics(cluster: &Cluster, id: u16) -> Result<String, HarnessError> {
 }
 
 /// The response of a node's admin listener for `path`, including the HTTP header.
-///
-/// # Errors
-/// Errors of the socket.
 pub async fn admin_page(at: &Endpoint, path: &str) -> std::io::Result<String> {
     let mut socket = TcpStream::connect((at.host.as_str(), at.port)).await?;
     let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
@@ -168,9 +159,6 @@ impl Record {
     }
 
     /// Compares the requests of `client` with the record, or writes the record.
-    ///
-    /// # Errors
-    /// [`RecordError`] if the record has requests that did not occur, or none for this client.
     pub fn check(client: &str, seen: &Versions) -> Result<(), RecordError> {
         let path = Self::path();
         let io = |source| RecordError::Io { path: path.clone(), source };

@@ -67,9 +67,6 @@ pub enum ToolError {
 }
 
 /// Finds an executable on `PATH`.
-///
-/// # Errors
-/// [`ToolError::NotOnPath`].
 pub fn on_path(tool: &str) -> Result<PathBuf, ToolError> {
     let path = env::var_os("PATH").unwrap_or_default();
     let found =
@@ -78,9 +75,6 @@ pub fn on_path(tool: &str) -> Result<PathBuf, ToolError> {
 }
 
 /// Finds an administration program, whose directory may be missing in `PATH`.
-///
-/// # Errors
-/// [`ToolError::NotOnPath`].
 pub fn administration(tool: &str) -> Result<PathBuf, ToolError> {
     let places = ["/usr/sbin", "/sbin"].map(|place| Path::new(place).join(tool));
     on_path(tool).or_else(|missing| places.into_iter().find(|file| is_executable(file)).ok_or(missing))
@@ -98,9 +92,6 @@ fn is_executable(file: &Path) -> bool {
 }
 
 /// Finds Python 3.9 or later.
-///
-/// # Errors
-/// [`ToolError::NotOnPath`] or [`ToolError::TooOld`].
 pub fn python3() -> Result<PathBuf, ToolError> {
     let python = on_path("python3")?;
     let version = version_of(Command::new(&python).arg("--version"));
@@ -108,9 +99,6 @@ pub fn python3() -> Result<PathBuf, ToolError> {
 }
 
 /// Finds a Java runtime of at least the `major` version (17 for Kafka 4).
-///
-/// # Errors
-/// [`ToolError::NotOnPath`] or [`ToolError::TooOld`].
 pub fn java(major: u32) -> Result<PathBuf, ToolError> {
     let java = on_path("java")?;
     let version = version_of(Command::new(&java).arg("-version"));
@@ -118,9 +106,6 @@ pub fn java(major: u32) -> Result<PathBuf, ToolError> {
 }
 
 /// Finds Go of at least this version.
-///
-/// # Errors
-/// [`ToolError::NotOnPath`] or [`ToolError::TooOld`].
 pub fn go(major: u32, minor: u32) -> Result<PathBuf, ToolError> {
     let go = on_path("go")?;
     let version = version_of(Command::new(&go).arg("version"));
@@ -129,9 +114,6 @@ pub fn go(major: u32, minor: u32) -> Result<PathBuf, ToolError> {
 }
 
 /// Finds Node of at least the `major` version.
-///
-/// # Errors
-/// [`ToolError::NotOnPath`] or [`ToolError::TooOld`].
 pub fn node(major: u32) -> Result<PathBuf, ToolError> {
     let node = on_path("node")?;
     let version = version_of(Command::new(&node).arg("--version"));
@@ -139,17 +121,11 @@ pub fn node(major: u32) -> Result<PathBuf, ToolError> {
 }
 
 /// Finds Maven.
-///
-/// # Errors
-/// [`ToolError::NotOnPath`].
 pub fn mvn() -> Result<PathBuf, ToolError> {
     on_path("mvn")
 }
 
 /// Finds a C++ compiler.
-///
-/// # Errors
-/// [`ToolError::NotOnPath`], which names `g++`.
 pub fn cxx() -> Result<PathBuf, ToolError> {
     on_path("g++").or_else(|missing| on_path("c++").or(Err(missing)))
 }

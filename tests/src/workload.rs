@@ -234,9 +234,6 @@ pub async fn verify(cluster: &Cluster, ledger: &Ledger) -> Result<Verification, 
 }
 
 /// All records of the partitions, up to the ends that they have now.
-///
-/// # Errors
-/// [`HarnessError`] if a partition cannot be read, or not within two minutes.
 pub async fn read_all(
     cluster: &Cluster,
     partitions: impl Iterator<Item = TopicPartition>,
@@ -245,9 +242,6 @@ pub async fn read_all(
 }
 
 /// Reads partitions from the beginning to the end that `isolation` shows now.
-///
-/// # Errors
-/// As [`read_all`].
 pub async fn read_logs(
     cluster: &Cluster,
     partitions: impl Iterator<Item = TopicPartition>,

@@ -162,17 +162,11 @@ impl Broker {
     /// broker is registered; [`lifecycle`](Self::lifecycle) shows when it serves.
     ///
     /// The server for other brokers must route to [`replica_service`](Self::replica_service).
-    ///
-    /// # Errors
-    /// [`BrokerStartError`].
     pub async fn start(options: BrokerOptions) -> Result<Self, BrokerStartError> {
         Self::start_on(Arc::new(RealFs), options).await
     }
 
     /// Like [`start`](Self::start), on a given file system.
-    ///
-    /// # Errors
-    /// As for [`start`](Self::start).
     #[inline(never)]
     pub fn start_on(
         fs: Arc<dyn LogFs>,

@@ -57,9 +57,6 @@ impl LogDirs {
     /// Opens the directories and recovers every log in them. This may take long, so call it on a blocking thread.
     ///
     /// The topics' settings are not known yet; the logs get them with the first metadata image.
-    ///
-    /// # Errors
-    /// [`ManagerError`] if no directory can be brought into service.
     pub fn open(mut fs: Arc<dyn LogFs>, config: &BrokerConfig, now: Timestamp) -> Result<Self, ManagerError> {
         let mut options =
             ManagerOptions::new(config.log_dirs.clone(), config.node_id, config.cluster_id.as_str());

@@ -161,9 +161,6 @@ impl fmt::Debug for PartitionHandle {
 
 impl PartitionHandle {
     /// The replica with this log in the current broker epoch. It has no role before its first registration.
-    ///
-    /// # Errors
-    /// [`LogPositionError`] if the log's offsets are inconsistent.
     pub(crate) fn open(
         topic: TopicId,
         log: Arc<Log>,

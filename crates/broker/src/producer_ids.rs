@@ -73,9 +73,6 @@ impl ProducerIds {
     }
 
     /// An id that was never used before.
-    ///
-    /// # Errors
-    /// [`ProducerIdError`].
     pub async fn next(&self, timeout: Duration) -> Result<ProducerId, ProducerIdError> {
         let deadline = Deadline::after(timeout);
         let locked = tokio::time::timeout_at(deadline.instant(), self.left.lock());

@@ -107,9 +107,6 @@ impl ReplicaManager {
     }
 
     /// The replica of a partition.
-    ///
-    /// # Errors
-    /// [`PartitionUnavailable`].
     pub fn partition(
         &self,
         topic: TopicId,
@@ -131,9 +128,6 @@ impl ReplicaManager {
     }
 
     /// The replica of a partition, by the topic's name.
-    ///
-    /// # Errors
-    /// [`PartitionUnavailable`].
     pub fn partition_by_name(
         &self,
         topic: &TopicName,

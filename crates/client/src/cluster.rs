@@ -45,9 +45,6 @@ struct Shared {
 impl Cluster {
     /// Requests the list of brokers from the first reachable server in `bootstrap`. Retries until the operation times
     /// out.
-    ///
-    /// # Errors
-    /// [`ClientError::NoBroker`] if no broker responds, [`ClientError::NoBootstrap`] if the list is empty.
     pub async fn connect(bootstrap: Vec<Endpoint>, options: ClientOptions) -> Result<Self, ClientError> {
         let cluster = Self::new(bootstrap, options);
         let mut backoff = Backoff::for_operation(&cluster.shared.options);
@@ -105,9 +102,6 @@ impl Cluster {
 
     /// Requests the list of brokers and the given topics (all topics for `None`) from the first broker that responds.
     /// Tries each broker once. Never creates topics.
-    ///
-    /// # Errors
-    /// [`ClientError::NoBroker`] if no broker responds within [`ClientOptions::metadata_timeout`].
     pub async fn metadata(&self, topics: Option<&[String]>) -> Result<MetadataResponse, ClientError> {
         let topic = |name: &String| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
         let request = MetadataRequest {
@@ -156,9 +150,6 @@ impl Cluster {
     }
 
     /// Returns a connection to the first reachable broker. Tries each broker once.
-    ///
-    /// # Errors
-    /// [`ClientError::NoBroker`] if none can be reached.
     pub async fn any_broker(&self) -> Result<Connection, ClientError> {
         let mut last = ClientError::NoBootstrap;
         for endpoint in self.candidates() {
@@ -172,9 +163,6 @@ impl Cluster {
     }
 
     /// Returns the connection to a broker, and opens it if necessary.
-    ///
-    /// # Errors
-    /// [`ClientError`] if the broker cannot be reached, or is unknown even after a metadata request.
     pub async fn broker(&self, id: BrokerId) -> Result<Connection, ClientError> {
         let known = self.view().brokers.get(&id).cloned();
         let endpoint = match known {

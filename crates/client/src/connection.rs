@@ -69,9 +69,6 @@ pub struct PendingResponse<A> {
 
 impl Connection {
     /// Connects to `endpoint` and requests the supported versions.
-    ///
-    /// # Errors
-    /// [`ClientError::Connect`] if the broker cannot be reached in time, or the error of the version request.
     pub async fn open(endpoint: Endpoint, options: &ClientOptions) -> Result<Self, ClientError> {
         let deadline = Instant::now() + options.connect_timeout;
         let rejected =
@@ -155,9 +152,6 @@ impl Connection {
     }
 
     /// The newest version of `api` up to `max` that both the client and the broker support.
-    ///
-    /// # Errors
-    /// [`ClientError::Unsupported`] if there is none.
     pub fn newest(&self, api: ApiKey, max: i16) -> Result<i16, ClientError> {
         let unsupported = || ClientError::Unsupported { endpoint: self.shared.endpoint.clone(), api };
         let range = self.versions(api).ok_or_else(unsupported)?;
@@ -165,9 +159,6 @@ impl Connection {
     }
 
     /// Queues a request behind earlier ones. Waits only while too many requests are pending.
-    ///
-    /// # Errors
-    /// [`ClientError::Encode`], [`ClientError::Disconnected`], or [`ClientError::Timeout`] if the queue stays full.
     pub async fn start<R: ApiRequest>(
         &self,
         request: &R,
@@ -178,9 +169,6 @@ impl Connection {
     }
 
     /// Queues a request that has no response, such as Produce with acks=0.
-    ///
-    /// # Errors
-    /// The same as for [`start`](Self::start).
     pub async fn send_one_way<R: ApiRequest>(&self, request: &R, version: i16) -> Result<(), ClientError> {
         let (_, frame) = self.shared.encode(request, version)?;
         let deadline = Instant::now() + self.shared.request_timeout;

@@ -160,9 +160,6 @@ pub struct Delivery {
 
 impl Delivery {
     /// Waits for the acknowledgement.
-    ///
-    /// # Errors
-    /// [`ProduceError`] if the record was not, or may not have been, written.
     pub async fn wait(self) -> Result<Delivered, ProduceError> {
         self.outcome.await.unwrap_or(Err(ProduceError::Closed))
     }
@@ -195,9 +192,6 @@ impl Producer {
     }
 
     /// Queues a record for a partition, in order. Waits while the buffer is full.
-    ///
-    /// # Errors
-    /// [`ProduceError::Closed`] if the partition's task has ended, which only a bug can cause.
     pub async fn send(&self, at: &TopicPartition, record: OwnedRecord) -> Result<Delivery, ProduceError> {
         let size = record.size().min(self.shared.options.buffer_bytes);
         let permits = u32::try_from(size).unwrap_or(u32::MAX);

@@ -20,9 +20,6 @@ pub enum EncodingError {
 
 /// The text, without a byte-order mark: UTF-8, UTF-16 or, for bytes that are neither, the Latin letters of Windows
 /// (code page 1252, which has those of ISO 8859-1).
-///
-/// # Errors
-/// [`EncodingError`].
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
     let marked = Encoding::for_bom(bytes);
     let text = match marked {

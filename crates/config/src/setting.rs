@@ -114,9 +114,6 @@ impl Setting {
     }
 
     /// Parses a value, and checks its type and range.
-    ///
-    /// # Errors
-    /// [`ValueError`], which lists the valid values.
     pub fn parse(&self, text: &str) -> Result<Value, ValueError> {
         let value = Value::read(self.kind, text).ok_or_else(|| self.invalid(text))?;
         if self.allows(&value) { Ok(value) } else { Err(self.invalid(text)) }

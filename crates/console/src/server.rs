@@ -85,9 +85,6 @@ pub struct Console {
 
 impl ConsoleOptions {
     /// Whether the console may listen there; whether it can, only [`Console::bind`] finds out.
-    ///
-    /// # Errors
-    /// [`ConsoleError::NotLoopback`].
     pub fn check(&self) -> Result<(), ConsoleError> {
         let listen = self.listen;
         if listen.ip().is_loopback() || self.allow_remote || self.has_login {
@@ -100,9 +97,6 @@ impl ConsoleOptions {
 
 impl Console {
     /// Listens. The cluster need not run yet.
-    ///
-    /// # Errors
-    /// [`ConsoleError`] if the address is not available, or is open to others.
     pub async fn bind(options: ConsoleOptions) -> Result<Self, ConsoleError> {
         options.check()?;
         let listen = options.listen;

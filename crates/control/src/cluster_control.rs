@@ -257,9 +257,6 @@ impl<'a> ClusterControl<'a> {
 
     /// Handles the heartbeat of a broker to which no other broker responds. It keeps the session alive, but neither
     /// refutes a report that the broker is unresponsive nor unfences it.
-    ///
-    /// # Errors
-    /// As for [`heartbeat`](Self::heartbeat).
     pub fn heartbeat_of_isolated(
         &self,
         liveness: &mut Liveness,
@@ -367,9 +364,6 @@ impl<'a> ClusterControl<'a> {
 
     /// Removes the registration of `broker`. It leaves every ISR and every ELR, since it is not expected to return,
     /// and remains a replica of its partitions until they are reassigned.
-    ///
-    /// # Errors
-    /// [`LifecycleError::NotRegistered`].
     pub fn unregister(
         &self,
         liveness: &mut Liveness,

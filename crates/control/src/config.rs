@@ -71,9 +71,6 @@ pub struct ControlConfigError {
 
 impl ControlConfig {
     /// Checks every bound.
-    ///
-    /// # Errors
-    /// [`ControlConfigError`] for the first setting outside its bounds.
     pub fn validate(&self) -> Result<(), ControlConfigError> {
         let from_one = [
             ("num_partitions", self.num_partitions),

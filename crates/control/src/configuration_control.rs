@@ -18,15 +18,9 @@ const VALUE_BYTES_MAX: usize = 32_767;
 /// settings.
 pub trait ConfigSchema {
     /// Checks a value of a setting of `resource`.
-    ///
-    /// # Errors
-    /// [`ConfigValueError`] if the setting does not exist, or the value is invalid.
     fn validate(&self, resource: &ConfigResource, key: &str, value: &str) -> Result<(), ConfigValueError>;
 
     /// Checks rules between the settings of a resource, each of which is valid by itself. By default there are none.
-    ///
-    /// # Errors
-    /// [`ConfigValueError`] if two settings contradict each other.
     fn validate_together(
         &self,
         _resource: &ConfigResource,

@@ -121,9 +121,6 @@ impl<'a> FeatureControl<'a> {
     }
 
     /// Sets levels, all or none. Returns the features whose level changes.
-    ///
-    /// # Errors
-    /// [`FeatureError`] of the first invalid update.
     pub fn update_features(
         &self,
         updates: &[FeatureUpdate],

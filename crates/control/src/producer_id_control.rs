@@ -56,9 +56,6 @@ impl<'a> ProducerIdControl<'a> {
 
     /// Allocates the next block to `broker`. A repeated call gets another block; the first stays unused, which is
     /// harmless.
-    ///
-    /// # Errors
-    /// [`ProducerIdError`].
     pub fn allocate(
         &self,
         broker: BrokerId,

@@ -82,9 +82,6 @@ impl<'a> RestoreControl<'a> {
     }
 
     /// Adopts what the quorum lacks of `offered`, the newest image of a broker.
-    ///
-    /// # Errors
-    /// [`RestoreError::AnotherHistory`] if most brokers have gone on without it.
     pub fn adopt(
         &self,
         offered: &MetadataImage,
@@ -124,9 +121,6 @@ impl<'a> RestoreControl<'a> {
     }
 
     /// The first image of a quorum that replaces the lost one of this image. It has a new id.
-    ///
-    /// # Errors
-    /// [`RestoreError::Unsupported`].
     pub fn recover(&self, randomness: &mut dyn Randomness) -> Result<MetadataImage, RestoreError> {
         for broker in self.image.cluster.brokers() {
             if broker.feature(METADATA_VERSION).is_none_or(|range| range.level_max < HISTORY_LEVEL) {

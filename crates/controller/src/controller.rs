@@ -59,9 +59,6 @@ impl Controller {
     ///
     /// Returns before a leader is elected; see [`status`](Self::status). The caller must serve
     /// [`routes`](Self::routes) soon, since the other voters need them. Must be called within a tokio runtime.
-    ///
-    /// # Errors
-    /// [`StartError`].
     pub async fn start(options: ControllerOptions) -> Result<Self, StartError> {
         options.validate()?;
         let (store, snapshots) = open(&options).await?;

@@ -185,9 +185,6 @@ impl ControllerOptions {
     }
 
     /// Checks every bound.
-    ///
-    /// # Errors
-    /// [`OptionsError`] for the first invalid option.
     pub fn validate(&self) -> Result<(), OptionsError> {
         let ids = self.voters.iter().map(|voter| voter.id).chain([self.node_id]);
         if let Some(id) = ids.into_iter().find(|id| id.0 < 0) {

@@ -1,42 +1,46 @@
 //! The APIs that a broker serves. All handlers are registered here.
 
+#[cfg(test)]
+pub(crate) mod protocol_page;
+
 use std::sync::Arc;
 
 use klamm_broker::Groups;
 use klamm_broker::transactions::TransactionApi;
 use klamm_metadata::FeatureRange;
 
-use crate::alarms::Alarms;
-use crate::cluster::Cluster;
-use crate::config_change::{ConfigChanges, KeyStores};
-use crate::data_apis::DataDependencies;
+use crate::dispatch::table::ApiTable;
 use crate::errors::TableError;
-use crate::features::ClusterFeatures;
-use crate::group_apis::add_group_apis;
-use crate::handlers::add_raft_voter::AddRaftVoterHandler;
-use crate::handlers::alter_configs::AlterConfigsHandler;
-use crate::handlers::alter_partition_reassignments::AlterPartitionReassignmentsHandler;
-use crate::handlers::create_partitions::CreatePartitionsHandler;
-use crate::handlers::create_topics::CreateTopicsHandler;
-use crate::handlers::delete_topics::DeleteTopicsHandler;
-use crate::handlers::describe_cluster::DescribeClusterHandler;
-use crate::handlers::describe_configs::DescribeConfigsHandler;
-use crate::handlers::describe_quorum::DescribeQuorumHandler;
-use crate::handlers::describe_topic_partitions::DescribeTopicPartitionsHandler;
-use crate::handlers::elect_leaders::ElectLeadersHandler;
-use crate::handlers::incremental_alter_configs::IncrementalAlterConfigsHandler;
-use crate::handlers::list_config_resources::ListConfigResourcesHandler;
-use crate::handlers::list_partition_reassignments::ListPartitionReassignmentsHandler;
-use crate::handlers::metadata::MetadataHandler;
-use crate::handlers::remove_raft_voter::RemoveRaftVoterHandler;
-use crate::handlers::unregister_broker::UnregisterBrokerHandler;
-use crate::handlers::unregister_controller::UnregisterControllerHandler;
-use crate::handlers::update_features::UpdateFeaturesHandler;
-use crate::log_levels::LogLevels;
-use crate::security_apis::add_security_apis;
-use crate::table::ApiTable;
-use crate::transaction_apis::add_transaction_apis;
-use crate::transaction_requests::TransactionDependencies;
+use crate::handlers::cluster::Cluster;
+use crate::handlers::cluster::add_raft_voter::AddRaftVoterHandler;
+use crate::handlers::cluster::describe_cluster::DescribeClusterHandler;
+use crate::handlers::cluster::describe_quorum::DescribeQuorumHandler;
+use crate::handlers::cluster::features::ClusterFeatures;
+use crate::handlers::cluster::remove_raft_voter::RemoveRaftVoterHandler;
+use crate::handlers::cluster::unregister_broker::UnregisterBrokerHandler;
+use crate::handlers::cluster::unregister_controller::UnregisterControllerHandler;
+use crate::handlers::cluster::update_features::UpdateFeaturesHandler;
+use crate::handlers::configs::alarms::Alarms;
+use crate::handlers::configs::alter_configs::AlterConfigsHandler;
+use crate::handlers::configs::change::ConfigChanges;
+use crate::handlers::configs::change::KeyStores;
+use crate::handlers::configs::describe_configs::DescribeConfigsHandler;
+use crate::handlers::configs::incremental_alter_configs::IncrementalAlterConfigsHandler;
+use crate::handlers::configs::list_config_resources::ListConfigResourcesHandler;
+use crate::handlers::configs::log_levels::LogLevels;
+use crate::handlers::groups::add_group_apis;
+use crate::handlers::records::DataDependencies;
+use crate::handlers::security::add_security_apis;
+use crate::handlers::topics::alter_partition_reassignments::AlterPartitionReassignmentsHandler;
+use crate::handlers::topics::create_partitions::CreatePartitionsHandler;
+use crate::handlers::topics::create_topics::CreateTopicsHandler;
+use crate::handlers::topics::delete_topics::DeleteTopicsHandler;
+use crate::handlers::topics::describe_topic_partitions::DescribeTopicPartitionsHandler;
+use crate::handlers::topics::elect_leaders::ElectLeadersHandler;
+use crate::handlers::topics::list_partition_reassignments::ListPartitionReassignmentsHandler;
+use crate::handlers::topics::metadata::MetadataHandler;
+use crate::handlers::transactions::add_transaction_apis;
+use crate::handlers::transactions::requests::TransactionDependencies;
 
 /// The components that the handlers need.
 pub struct ApiDependencies {
@@ -54,9 +58,6 @@ pub struct ApiDependencies {
 }
 
 /// Builds the table for a broker's listeners.
-///
-/// # Errors
-/// [`TableError`] if an API has two handlers, or a handler has versions that do not exist.
 pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> {
     let ApiDependencies {
         cluster,
@@ -106,5 +107,5 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
 }
 
 #[cfg(test)]
-#[path = "api_table_test.rs"]
+#[path = "api_table/api_table_test.rs"]
 mod tests;

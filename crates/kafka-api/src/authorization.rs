@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use klamm_protocol::{ApiRequest, ErrorCode};
 
-use crate::response::Response;
+use crate::dispatch::response::Response;
 
 pub(crate) mod access_check;
 mod cluster;

@@ -11,6 +11,12 @@
 //! of unsent responses) and memory is free. It writes whenever the socket accepts bytes. After the end of input, an
 //! invalid request or a shutdown it stops reading, answers the requests that it has accepted, and closes.
 
+pub(crate) mod deadlines;
+pub(crate) mod file_payload;
+pub(crate) mod request_reader;
+pub(crate) mod response_writer;
+pub(crate) mod transport;
+
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -24,20 +30,28 @@ use klamm_protocol::FrameError;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::as_u64;
-use crate::context::Peer;
-use crate::deadlines::{ProgressWindow, Timer};
+use crate::connection::deadlines::ProgressWindow;
+use crate::connection::deadlines::Timer;
+use crate::connection::request_reader::Frame;
+use crate::connection::request_reader::ReadOutcome;
+use crate::connection::request_reader::RequestReader;
+use crate::connection::response_writer::ResponseWriter;
+use crate::connection::transport::Transport;
+use crate::dispatch::context::Peer;
+use crate::dispatch::table::BoxFuture;
+use crate::dispatch::table::Dispatched;
+use crate::dispatch::table::EncodeResult;
+use crate::dispatch::table::EncodedResponseFuture;
+use crate::dispatch::table::ServedVersion;
 use crate::dispatch::{decode_bytes_of, dispatch};
 use crate::errors::{CloseCause, RequestError};
-use crate::live_transports::LiveTransport;
-use crate::login_limits::LoginTracker;
-use crate::memory::{Acquire, MemoryPermit};
-use crate::metrics::Served;
-use crate::request_reader::{Frame, ReadOutcome, RequestReader};
-use crate::response_writer::ResponseWriter;
-use crate::socket_server::SocketServer;
-use crate::table::{BoxFuture, Dispatched, EncodeResult, EncodedResponseFuture, ServedVersion};
-use crate::transport::Transport;
+use crate::login::limits::LoginTracker;
+use crate::server::config::as_u64;
+use crate::server::live_transports::LiveTransport;
+use crate::server::memory::Acquire;
+use crate::server::memory::MemoryPermit;
+use crate::server::metrics::Served;
+use crate::server::socket_server::SocketServer;
 
 /// How long an idle connection keeps its read buffer.
 const BUFFER_KEPT: Duration = Duration::from_secs(1);

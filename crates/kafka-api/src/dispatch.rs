@@ -1,15 +1,22 @@
 //! Decodes requests and passes them to the handlers.
 
+pub(crate) mod context;
+pub(crate) mod response;
+pub(crate) mod table;
+
 use klamm_protocol::{ApiKey, Budget, HeaderError, Reader, RequestHead, Writer};
 
-use crate::config::decode_bytes;
-use crate::context::Peer;
-use crate::context::{RequestContext, RequestMemory};
+use crate::connection::request_reader::Frame;
+use crate::dispatch::context::Peer;
+use crate::dispatch::context::RequestContext;
+use crate::dispatch::context::RequestMemory;
+use crate::dispatch::table::ApiTable;
+use crate::dispatch::table::Dispatched;
+use crate::dispatch::table::EncodedResponseFuture;
 use crate::errors::{RequestError, ResponseError};
-use crate::handlers::api_versions::answer_to_unknown_version;
-use crate::memory::MemoryPermit;
-use crate::request_reader::Frame;
-use crate::table::{ApiTable, Dispatched, EncodedResponseFuture};
+use crate::handlers::cluster::api_versions::answer_to_unknown_version;
+use crate::server::config::decode_bytes;
+use crate::server::memory::MemoryPermit;
 
 /// The most bytes that decoding may allocate for a request that keeps its frame, whatever its length.
 const KEPT_DECODE_BYTES_MAX: usize = 1 << 20;

@@ -4,8 +4,8 @@ use std::io;
 
 use klamm_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, FrameError, HeaderError, VersionRange};
 
-use crate::config::ConfigError;
-use crate::handshake::HandshakeError;
+use crate::login::handshake::HandshakeError;
+use crate::server::config::ConfigError;
 
 /// An invalid or unsupported request. It closes the connection, since the client would not understand any response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -31,94 +31,40 @@
     )
 )]
 
-mod acl_filter;
-mod alarms;
 mod api_table;
 mod audit;
 mod authorization;
-mod blocking;
-mod closest_replica;
-mod cluster;
-mod config;
-mod config_change;
-mod config_resource;
-mod config_view;
 mod connection;
-mod context;
-mod controller_request;
-mod data_apis;
-mod data_plane;
-mod deadlines;
-mod delegation_tokens;
 mod dispatch;
 mod errors;
-mod features;
-mod fetch_session;
-mod file_payload;
-mod group_apis;
-mod group_requests;
+#[cfg(test)]
+mod fixtures;
 mod handlers;
-mod handshake;
-mod leader_hints;
-mod listener;
-mod live_transports;
-mod log_levels;
-mod login_limits;
-#[cfg(test)]
-mod malformed;
-mod memory;
-mod metrics;
-mod open_connections;
-mod partition_errors;
-mod pending_connections;
-#[cfg(test)]
-mod protocol_page;
+mod login;
 mod quotas;
-mod rejected_sequences;
-mod replica_states;
-mod request_reader;
-mod response;
-mod response_writer;
-mod security_apis;
-mod security_change;
-mod session;
-mod socket_server;
-#[cfg(test)]
-mod socket_test;
-mod table;
-#[cfg(test)]
-mod test_broker;
-#[cfg(test)]
-mod test_cluster;
-#[cfg(test)]
-mod test_groups;
-#[cfg(test)]
-mod test_transactions;
-mod transaction_apis;
-mod transaction_requests;
-mod transport;
+mod server;
 
-pub use alarms::Alarms;
 pub use api_table::{ApiDependencies, api_table};
 pub use authorization::{AccessCheck, Authorize, Decision};
-pub use blocking::CLIENT_BLOCKING_THREADS_MAX;
-pub use cluster::Cluster;
-pub use config::{ConfigError, SocketServerConfig};
-pub use config_change::KeyStores;
-pub use context::{ConnectionId, RequestContext, RequestMemory};
-pub use data_apis::DataDependencies;
-pub use data_plane::{DataConfig, DataPlane};
-pub use delegation_tokens::token_issuer;
+pub use connection::file_payload::FilePayloads;
+pub use dispatch::context::{ConnectionId, RequestContext, RequestMemory};
+pub use dispatch::table::{ApiTable, ApiTableBuilder, BoxFuture, Handler, PendingResponse, Response, Row};
 pub use errors::{CloseCause, ListenerError, RequestError, ResponseError, TableError};
-pub use file_payload::FilePayloads;
 pub use handlers::api_versions::{FeatureSource, Features, FinalizedFeature, SupportedFeature};
-pub use handshake::HandshakeError;
-pub use listener::{Drained, Listener, ProtocolRouter, RunningListener};
-pub use log_levels::{LogLevelError, LogLevels};
-pub use metrics::{SocketServerCounts, SocketServerMetrics};
-pub use pending_connections::{PendingConnection, PendingConnections};
+pub use handlers::cluster::Cluster;
+pub use handlers::configs::alarms::Alarms;
+pub use handlers::configs::change::KeyStores;
+pub use handlers::configs::log_levels::{LogLevelError, LogLevels};
+pub use handlers::delegation_tokens::token_issuer;
+pub use handlers::records::DataDependencies;
+pub use handlers::records::data_plane::{DataConfig, DataPlane};
+pub use handlers::transactions::requests::ProducerIdSource;
+pub use login::handshake::HandshakeError;
+pub use login::session::{ListenerSasl, ListenerSecurity, ListenerTls};
 pub use quotas::ThrottleTime;
-pub use session::{ListenerSasl, ListenerSecurity, ListenerTls};
-pub use socket_server::{MemoryUse, SocketServer};
-pub use table::{ApiTable, ApiTableBuilder, BoxFuture, Handler, PendingResponse, Response, Row};
-pub use transaction_requests::ProducerIdSource;
+pub use server::blocking::CLIENT_BLOCKING_THREADS_MAX;
+pub use server::config::{ConfigError, SocketServerConfig};
+pub use server::listener::{Drained, Listener, ProtocolRouter, RunningListener};
+pub use server::metrics::{SocketServerCounts, SocketServerMetrics};
+pub use server::pending_connections::{PendingConnection, PendingConnections};
+pub use server::socket_server::{MemoryUse, SocketServer};

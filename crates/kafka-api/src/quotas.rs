@@ -18,9 +18,9 @@ use parking_lot::Mutex;
 
 use self::request_quota::RequestQuota;
 use self::sensors::Sensors;
-use crate::cluster::Cluster;
-use crate::context::RequestContext;
-use crate::controller_request::ApiError;
+use crate::dispatch::context::RequestContext;
+use crate::handlers::cluster::Cluster;
+use crate::handlers::cluster::controller_request::ApiError;
 
 pub use throttle_time::ThrottleTime;
 

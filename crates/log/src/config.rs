@@ -246,9 +246,6 @@ impl LogConfig {
     }
 
     /// Checks one property of a broker by itself, if it gives topics a default.
-    ///
-    /// # Errors
-    /// [`ConfigError`].
     pub fn check_broker_property(name: &str, value: &str) -> Result<(), ConfigError> {
         for def in definitions() {
             for synonym in def.broker_synonyms.iter().filter(|synonym| synonym.name == name) {
@@ -387,5 +384,5 @@ impl fmt::Display for ThrottledReplicas {
 }
 
 #[cfg(test)]
-#[path = "config_test.rs"]
+#[path = "config/config_test.rs"]
 mod tests;

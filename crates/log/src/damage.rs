@@ -34,8 +34,8 @@ use klamm_types::Offset;
 use parking_lot::Mutex;
 
 use crate::log::Log;
-use crate::offsets::DamagedRange;
-use crate::reader::LogReader;
+use crate::read::offsets::DamagedRange;
+use crate::read::reader::LogReader;
 use crate::segment::floor_segment;
 
 /// The steps that examine and repair a log.

@@ -8,8 +8,8 @@ use rustix::io::Errno;
 
 use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition};
 
-use crate::offsets::DamagedRange;
-use crate::sequence::comes_after;
+use crate::producers::sequence::comes_after;
+use crate::read::offsets::DamagedRange;
 
 /// A disk operation failed.
 #[derive(Debug, thiserror::Error)]

@@ -3,7 +3,12 @@
 //! Appending and flushing are separate. A flush reads the log end, syncs every file with bytes below it, and then
 //! publishes that end as the *flushed end offset*. Before that it also syncs the names of new files, the leader
 //! epochs, and the producer snapshots at segment starts. Small flushes may use the journal instead
-//! ([`group_flush`](crate::group_flush)) if they have no such work, or only leader epochs, which they leave to a later flush.
+//! ([`group_flush`](crate::flush::group_flush)) if they have no such work, or only leader epochs, which they leave to a later flush.
+
+pub(crate) mod flusher;
+pub(crate) mod group_flush;
+pub(crate) mod journal;
+pub(crate) mod state;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -12,18 +17,26 @@ use std::time::Duration;
 
 use klamm_types::{Offset, Timestamp, mutant};
 
-use crate::checkpoint::{LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, render_topic_id, write_epochs};
-use crate::dir::FailOnPanic;
+use crate::disk::checkpoint::LEADER_EPOCH_FILE;
+use crate::disk::checkpoint::PARTITION_METADATA_FILE;
+use crate::disk::checkpoint::render_topic_id;
+use crate::disk::checkpoint::write_epochs;
+use crate::disk::fs::put_file;
+use crate::disk::fs::write_file;
+use crate::disk::log_dir::FailOnPanic;
+use crate::disk::names::FileKind;
+use crate::disk::names::segment_file_name;
 use crate::error::{Describe as _, LogError};
-use crate::flush_state::{FlushListener, FlushState, FlushedTail, Unflushed};
-use crate::fs::{put_file, write_file};
-use crate::journal::Journal;
+use crate::flush::journal::Journal;
+use crate::flush::state::FlushListener;
+use crate::flush::state::FlushState;
+use crate::flush::state::FlushedTail;
+use crate::flush::state::Unflushed;
 use crate::log::Log;
-use crate::names::{FileKind, segment_file_name};
-use crate::offsets::Offsets;
-use crate::reader::LogReader;
+use crate::read::offsets::Offsets;
+use crate::read::reader::LogReader;
 use crate::segment::Segment;
-use crate::writer::LogWriter;
+use crate::write::writer::LogWriter;
 
 impl Log {
     /// Makes everything appended before this call durable in the log's own files, and returns the flushed end offset.

@@ -17,70 +17,46 @@
 //! - Damage below the flush point is reported, never truncated. It raises no log start and is not served; see
 //!   [`Log::repair`].
 
-pub mod checkpoint;
-pub mod fs;
 pub mod inspect;
 
-mod active_segment;
-mod append;
-mod compaction;
+mod cleanup;
 mod config;
 mod damage;
-mod dir;
+mod disk;
 mod error;
-mod file_cache;
 mod flush;
-mod flush_state;
-mod flusher;
-mod group_flush;
-mod index;
-mod indexing;
-mod journal;
 mod log;
-mod maintenance;
 mod manager;
-mod names;
-mod offsets;
-mod parallel;
-mod preallocation;
 mod producers;
 mod read;
-mod reader;
-mod ready;
 mod recovery;
-mod retention;
-mod roll;
-mod room;
-mod scan;
 mod segment;
-mod sequence;
-mod time_lookup;
-mod truncate;
-mod writer;
+mod write;
 
-pub use append::{AppendInfo, AppendOrigin, Duplicate, PreparedAppend};
-pub use compaction::{
+pub use cleanup::compaction::{
     Aborted, Candidate, CleanableRange, Cleaner, CleanerSchedule, CleanerStats, CleaningError, Throttle,
     Uncleanable,
 };
 pub use config::*;
 pub use damage::{RangeRead, RepairError, RepairSource, Repaired, SCRUB_POSITION_FILE, ScrubPosition};
-pub use dir::{CLEANED_FILE, FailureListener, LOG_START_FILE, LogDir, RECOVERY_POINT_FILE};
+pub use disk::file_cache::FileCache;
+pub use disk::log_dir::{CLEANED_FILE, FailureListener, LOG_START_FILE, LogDir, RECOVERY_POINT_FILE};
+pub use disk::names::{FileKind, segment_file_name};
+pub use disk::{checkpoint, fs};
 pub use error::{AppendError, DirOffline, LogError, ProducerError, ReadError, StorageError};
-pub use file_cache::FileCache;
-pub use flush_state::FlushListener;
-pub use flusher::{FlushQueue, Flusher};
-pub use group_flush::{GroupFlush, LeftOver};
-pub use index::{AbortedTxn, OffsetEntry, TimeEntry};
-pub use journal::{JOURNAL_FILE, Journal, JournalLimits, JournalReplay};
+pub use flush::flusher::{FlushQueue, Flusher};
+pub use flush::group_flush::{GroupFlush, LeftOver};
+pub use flush::journal::{JOURNAL_FILE, Journal, JournalLimits, JournalReplay};
+pub use flush::state::FlushListener;
 pub use log::{Log, ProducerLimits};
 pub use manager::{
     DirContent, DirStart, HIGH_WATERMARK_FILE, LogManager, LogStart, METADATA_DIR, ManagerError,
     ManagerOptions, StartReport, make_log_dir,
 };
-pub use names::{FileKind, segment_file_name};
-pub use offsets::DamagedRange;
 pub use producers::{BatchMetadata, ProducerEntry, TransactionGuard};
+pub use read::offsets::DamagedRange;
+pub use read::reader::LogReader;
 pub use read::{FetchIsolation, LogSlice, ReadOutcome, TimestampedOffset};
-pub use reader::LogReader;
 pub use recovery::{FlushPoint, OpenOptions, RecoveryReport};
+pub use segment::index::{AbortedTxn, OffsetEntry, TimeEntry};
+pub use write::append::{AppendInfo, AppendOrigin, Duplicate, PreparedAppend};

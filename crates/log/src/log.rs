@@ -7,15 +7,17 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset, ProducerId, Timestamp, TopicId};
 use parking_lot::{Mutex, RwLock};
 
-use crate::active_segment::ActiveSegment;
 use crate::config::LogConfig;
-use crate::dir::PartitionDir;
-use crate::flush_state::FlushState;
-use crate::offsets::{DamagedRange, Offsets};
+use crate::disk::partition_dir::PartitionDir;
+use crate::flush::state::FlushState;
 use crate::producers::{ProducerEntry, Producers};
-use crate::reader::LogReader;
+use crate::read::offsets::DamagedRange;
+use crate::read::offsets::Offsets;
+use crate::read::reader::LogReader;
 use crate::segment::Segment;
-use crate::writer::{LogWriter, WriterState};
+use crate::write::active_segment::ActiveSegment;
+use crate::write::writer::LogWriter;
+use crate::write::writer::WriterState;
 
 /// The log of one partition: one writer at a time, many readers.
 ///

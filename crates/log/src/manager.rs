@@ -8,14 +8,18 @@ use std::sync::Arc;
 use klamm_types::{BrokerEpoch, BrokerId, DurationCounts, Offset, Timestamp, TopicId, TopicPartition};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
-use crate::checkpoint::{CleanShutdown, MetaProperties, Siblings};
 use crate::config::LogConfig;
-use crate::dir::LogDir;
+use crate::disk::checkpoint::CleanShutdown;
+use crate::disk::checkpoint::MetaProperties;
+use crate::disk::checkpoint::Siblings;
+use crate::disk::file_cache::FileCache;
+use crate::disk::fs::LogFs;
+use crate::disk::log_dir::LogDir;
 use crate::error::{Describe as _, DirOffline, LogError};
-use crate::file_cache::FileCache;
-use crate::flusher::{FlushQueue, Flusher};
-use crate::fs::LogFs;
-use crate::journal::{Journal, JournalLimits};
+use crate::flush::flusher::FlushQueue;
+use crate::flush::flusher::Flusher;
+use crate::flush::journal::Journal;
+use crate::flush::journal::JournalLimits;
 use crate::log::{Log, ProducerLimits};
 use crate::recovery::{FlushPoint, OpenOptions, RecoveryReport};
 
@@ -24,7 +28,7 @@ mod housekeeping;
 mod missing_logs;
 mod startup;
 
-pub use crate::dir::HIGH_WATERMARK_FILE;
+pub use crate::disk::log_dir::HIGH_WATERMARK_FILE;
 pub use startup::{DirContent, DirStart, METADATA_DIR, StartReport, make_log_dir};
 
 use deletion::DeletedDir;
@@ -283,9 +287,6 @@ impl LogManager {
 
     /// Like [`shut_down`](Self::shut_down), for a manager with other references. Its logs must not be used
     /// afterwards: records appended after this call may be lost although the directory is marked as cleanly closed.
-    ///
-    /// # Errors
-    /// As [`shut_down`](Self::shut_down).
     pub fn close(&self, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
         let mut result = Ok(());
         for managed in &self.dirs {

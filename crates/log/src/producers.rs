@@ -10,11 +10,12 @@ use klamm_record::{BatchHeader, EndTxnMarker, TransactionResult};
 use klamm_types::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, mutant};
 
 use crate::error::ProducerError;
-use crate::index::AbortedTxn;
-use crate::sequence::comes_after;
+use crate::producers::sequence::comes_after;
+use crate::segment::index::AbortedTxn;
 
 mod entry;
 mod replay;
+pub(crate) mod sequence;
 pub(crate) mod snapshot;
 mod verification;
 
@@ -347,5 +348,5 @@ impl Default for ProducerEntry {
 }
 
 #[cfg(test)]
-#[path = "producers_test.rs"]
+#[path = "producers/producers_test.rs"]
 mod tests;

@@ -1,6 +1,9 @@
 //! Reading by offset. No reader ever takes the writer's lock.
 
 mod empty_batches;
+pub(crate) mod offsets;
+pub(crate) mod reader;
+pub(crate) mod time_lookup;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,10 +11,13 @@ use std::sync::Arc;
 use klamm_types::{Offset, Timestamp, mutant};
 
 use crate::damage::Checked;
+use crate::disk::fs::LogFile;
+use crate::disk::fs::read_up_to_at;
 use crate::error::{Describe as _, ReadError};
-use crate::fs::{LogFile, read_up_to_at};
-use crate::index::AbortedTxn;
-use crate::reader::{BoundPosition, BoundPositions, LogReader};
+use crate::read::reader::BoundPosition;
+use crate::read::reader::BoundPositions;
+use crate::read::reader::LogReader;
+use crate::segment::index::AbortedTxn;
 use crate::segment::{Segment, floor_segment};
 
 /// How far a read may see.
@@ -64,9 +70,6 @@ impl LogSlice {
 
     /// Reads the bytes into `buffer`, replacing its content. Returns fewer bytes than [`len`](Self::len) only if the
     /// log has been truncated since.
-    ///
-    /// # Errors
-    /// Errors of the disk.
     pub fn read_into(&self, buffer: &mut Vec<u8>) -> Result<(), ReadError> {
         buffer.resize(self.len, 0);
         let read = read_up_to_at(self.file.as_ref(), buffer, self.position);
@@ -75,9 +78,6 @@ impl LogSlice {
     }
 
     /// The bytes, in a buffer of their own.
-    ///
-    /// # Errors
-    /// As [`read_into`](Self::read_into).
     pub fn to_vec(&self) -> Result<Vec<u8>, ReadError> {
         let mut buffer = Vec::new();
         self.read_into(&mut buffer)?;
@@ -287,9 +287,6 @@ impl LogReader {
     }
 
     /// The aborted transactions with records in `start..end`, by first offset.
-    ///
-    /// # Errors
-    /// The disk's errors.
     pub fn aborted_between(&self, start: Offset, end: Offset) -> Result<Vec<AbortedTxn>, ReadError> {
         aborted_in(&self.segments(), start, end)
     }

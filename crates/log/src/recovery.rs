@@ -22,23 +22,28 @@ use std::sync::Arc;
 
 use klamm_types::{Offset, Timestamp, TopicId, TopicPartition};
 
-use crate::active_segment::ActiveSegment;
-use crate::checkpoint::{
-    LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, check_partition, read_topic_id, render_topic_id, write_epochs,
-};
 use crate::config::LogConfig;
 use crate::damage::segment_list::SegmentList;
 use crate::damage::{Repairer, restore_first_segment};
-use crate::dir::{LogDir, PartitionDir};
+use crate::disk::checkpoint::LEADER_EPOCH_FILE;
+use crate::disk::checkpoint::PARTITION_METADATA_FILE;
+use crate::disk::checkpoint::check_partition;
+use crate::disk::checkpoint::read_topic_id;
+use crate::disk::checkpoint::render_topic_id;
+use crate::disk::checkpoint::write_epochs;
+use crate::disk::fs::write_file;
+use crate::disk::log_dir::LogDir;
+use crate::disk::names::FileKind;
+use crate::disk::names::segment_file_name;
+use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
-use crate::fs::write_file;
 use crate::log::{Log, ProducerLimits, RecoveredState};
-use crate::names::{FileKind, segment_file_name};
-use crate::offsets::DamagedRange;
 use crate::producers::{Producers, rebuild_producers};
-use crate::reader::LogReader;
-use crate::scan::BatchScanner;
+use crate::read::offsets::DamagedRange;
+use crate::read::reader::LogReader;
+use crate::segment::scan::BatchScanner;
 use crate::segment::{MaxTimestamp, Segment};
+use crate::write::active_segment::ActiveSegment;
 
 mod epochs;
 pub(crate) mod names;
@@ -114,9 +119,6 @@ impl Log {
     /// Opens the log of a partition, recovering it if need be. Its directory is created if it does not exist.
     ///
     /// On return everything in the log is durable.
-    ///
-    /// # Errors
-    /// [`LogError::Damaged`] if the directory belongs to another topic; the disk's errors.
     pub fn open(options: OpenOptions) -> Result<(Arc<Self>, RecoveryReport), LogError> {
         options.log_dir.check()?;
         let dir = PartitionDir::new(Arc::clone(&options.log_dir), options.partition.clone());
@@ -310,7 +312,7 @@ impl LogReader {
         let mut removed = false;
         for offset in names::snapshots(&self.dir)?.into_iter().filter(|offset| unwanted(*offset)) {
             let path = self.dir.file(&segment_file_name(offset, FileKind::Snapshot));
-            self.dir.log_dir.watch(self.dir.fs().remove_file(&path).describe("remove", &path))?;
+            self.dir.log_dir.fail_on_error(self.dir.fs().remove_file(&path).describe("remove", &path))?;
             removed = true;
         }
         Ok(removed)

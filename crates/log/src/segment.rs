@@ -3,6 +3,10 @@
 //! A segment can append, read, look up and truncate. It does not know about leaders, watermarks or recovery. One
 //! writer appends, and readers see everything below the published [`size`](Segment::size).
 
+pub(crate) mod index;
+pub(crate) mod indexing;
+pub(crate) mod scan;
+
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,13 +16,25 @@ use klamm_types::{LeaderEpoch, Offset, Timestamp};
 use parking_lot::Mutex;
 
 use crate::damage::Condition;
-use crate::dir::PartitionDir;
+use crate::disk::cached_file::CachedFile;
+use crate::disk::fs::LogFile;
+use crate::disk::fs::OpenMode;
+use crate::disk::fs::write_all_vectored_at;
+use crate::disk::names::Ending;
+use crate::disk::names::FileKind;
+use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError, ReadError, StorageError};
-use crate::file_cache::CachedFile;
-use crate::fs::{LogFile, OpenMode, write_all_vectored_at};
-use crate::index::{AbortedTxn, Index, OffsetEntry, TimeEntry};
-use crate::names::{Ending, FileKind};
-use crate::scan::{BatchScanner, Fit, Promise, ScanError, Scanned, Sound, SoundScanner};
+use crate::segment::index::AbortedTxn;
+use crate::segment::index::Index;
+use crate::segment::index::OffsetEntry;
+use crate::segment::index::TimeEntry;
+use crate::segment::scan::BatchScanner;
+use crate::segment::scan::Fit;
+use crate::segment::scan::Promise;
+use crate::segment::scan::ScanError;
+use crate::segment::scan::Scanned;
+use crate::segment::scan::Sound;
+use crate::segment::scan::SoundScanner;
 
 /// The index of the first of `segments` that may contain `offset` or a later one.
 pub(crate) fn floor_segment(segments: &[Arc<Segment>], offset: Offset) -> usize {

@@ -82,9 +82,6 @@ pub fn encode_batch(records: &[MetadataRecord]) -> Bytes {
 }
 
 /// Decodes the records of one entry: all of them or none.
-///
-/// # Errors
-/// [`RecordError`] for the first invalid record or field.
 pub fn decode_batch(bytes: Bytes) -> Result<Vec<MetadataRecord>, RecordError> {
     if bytes.len() > BATCH_BYTES_MAX {
         return Err(RecordError::TooLong { bytes: bytes.len() });
@@ -100,9 +97,6 @@ pub fn to_batch(records: &[MetadataRecord]) -> pb::RecordBatch {
 }
 
 /// The records in the message of one entry.
-///
-/// # Errors
-/// As [`decode_batch`].
 pub fn from_batch(batch: pb::RecordBatch) -> Result<Vec<MetadataRecord>, RecordError> {
     batch.records.into_iter().map(from_envelope).collect()
 }
@@ -284,9 +278,6 @@ pub fn endpoint_to_pb(endpoint: &Endpoint) -> pb::Endpoint {
 }
 
 /// The endpoint in a record or a registration request.
-///
-/// # Errors
-/// [`RecordError::BadField`] for a port past 65535 or an unknown security protocol.
 pub fn endpoint_from_pb(message: pb::Endpoint) -> Result<Endpoint, RecordError> {
     let bad = |value| RecordError::BadField { field: "security_protocol", value: i64::from(value) };
     let number = message.security_protocol;
@@ -313,9 +304,6 @@ pub fn feature_to_pb(range: &FeatureRange) -> pb::FeatureRange {
 }
 
 /// The feature range in a record or a registration request.
-///
-/// # Errors
-/// [`RecordError::BadField`] for a level past 65535 or an empty range.
 pub fn feature_from_pb(message: pb::FeatureRange) -> Result<FeatureRange, RecordError> {
     let level_min = level("level_min", message.level_min)?;
     let level_max = level("level_max", message.level_max)?;
@@ -504,9 +492,6 @@ pub fn recovery_to_pb(recovery: LeaderRecovery) -> pb::LeaderRecovery {
 }
 
 /// The recovery state in a record or a proposal.
-///
-/// # Errors
-/// [`RecordError::BadField`] for an unknown number.
 pub fn recovery_from_pb(number: i32) -> Result<LeaderRecovery, RecordError> {
     match pb::LeaderRecovery::try_from(number) {
         Ok(pb::LeaderRecovery::Recovered) => Ok(LeaderRecovery::Recovered),

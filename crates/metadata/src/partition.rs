@@ -147,9 +147,6 @@ impl PartitionRegistration {
     }
 
     /// Checks everything that needs no other knowledge.
-    ///
-    /// # Errors
-    /// [`PartitionError`] with the first rule that is broken.
     pub fn check(&self) -> Result<(), PartitionError> {
         if self.replicas.is_empty() {
             return Err(PartitionError::NoReplicas);

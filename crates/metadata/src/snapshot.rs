@@ -169,9 +169,6 @@ impl SnapshotReader {
     }
 
     /// The same for a part that came inside another message.
-    ///
-    /// # Errors
-    /// As [`push`](Self::push).
     pub fn push_message(&mut self, part: pb::SnapshotPart) -> Result<Option<MetadataImage>, SnapshotError> {
         use pb::snapshot_part::Part;
         match (part.part, self.header) {

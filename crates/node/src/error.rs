@@ -7,9 +7,9 @@ use std::{fmt, io};
 use klamm_broker::broker::{BrokerFailure, BrokerStartError};
 use klamm_kafka_api::{ListenerError, TableError};
 
-use crate::config_error::ConfigError;
-use crate::origin::Origin;
-use crate::storage_error::StorageError;
+use crate::settings::error::ConfigError;
+use crate::settings::origin::Origin;
+use crate::storage::error::StorageError;
 
 /// Why a node does not start, or stops by itself. Each error is one line with a solution, if there is one.
 #[derive(Debug, thiserror::Error)]

@@ -17,54 +17,32 @@
 //! - Every wrong setting stops the start, with its name, where it was written, and what is allowed.
 #![forbid(unsafe_code)]
 
-mod admin_http;
-mod audit;
-mod broker_role;
-mod checked_settings;
-mod client_listeners;
-mod config_error;
-mod controller_role;
-mod derived;
-mod endpoint;
 mod error;
-mod first_user;
-mod handlers;
-mod listener_security;
-mod listener_settings;
-mod metadata_tool;
-mod metrics;
-mod node_config;
-mod node_links;
-mod open_listeners;
-mod origin;
+mod monitoring;
 mod panics;
-mod refresh;
-mod schema;
+mod roles;
+mod security;
 mod server;
+mod settings;
 mod signals;
-mod sockets;
-mod sources;
 mod storage;
-mod storage_error;
-mod storage_tool;
-mod telemetry;
-#[cfg(test)]
-mod test_node;
 
-pub use admin_http::{AdminListener, NodeView};
-pub use checked_settings::CheckedSettings;
-pub use config_error::ConfigError;
-pub use derived::DerivedSettings;
-pub use endpoint::{Endpoint, Voter, host_and_port};
 pub use error::{ConfigErrors, ForeignDirectories, NodeError};
-pub use metadata_tool::{MetadataReport, MetadataToolError, back_up_metadata, recover_quorum};
-pub use node_config::{AdminAddress, InitialControllers, ListenerPlan, LogFormat, NodeConfig, Quorum, Roles};
-pub use origin::Origin;
-pub use schema::TableSchema;
+pub use monitoring::admin_http::{AdminListener, NodeView};
+pub use monitoring::telemetry::{LevelError, Levels, Telemetry};
 pub use server::{ServerOptions, run};
+pub use settings::checked::CheckedSettings;
+pub use settings::derived::DerivedSettings;
+pub use settings::endpoint::{Endpoint, Voter, host_and_port};
+pub use settings::error::ConfigError;
+pub use settings::node_config::{
+    AdminAddress, InitialControllers, ListenerPlan, LogFormat, NodeConfig, Quorum, Roles,
+};
+pub use settings::origin::Origin;
+pub use settings::schema::TableSchema;
+pub use settings::sources::{LoadedSettings, Sources, environment};
 pub use signals::{EXIT_FORCED, StopReason, stop_reason, stop_requests};
-pub use sources::{LoadedSettings, Sources, environment};
+pub use storage::error::StorageError;
+pub use storage::metadata_tool::{MetadataReport, MetadataToolError, back_up_metadata, recover_quorum};
+pub use storage::storage_tool::{StorageReport, format_storage};
 pub use storage::{StoredIdentity, controller_dir, format_directories, random_cluster_id};
-pub use storage_error::StorageError;
-pub use storage_tool::{StorageReport, format_storage};
-pub use telemetry::{LevelError, Levels, Telemetry};

@@ -18,23 +18,33 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::admin_http::{AdminListener, NodeView};
-use crate::audit;
-use crate::broker_role::{BrokerRole, BrokerStart, Runtimes};
-use crate::checked_settings::CheckedSettings;
-use crate::controller_role::{ControllerRole, ControllerStart};
-use crate::derived::DerivedSettings;
 use crate::error::{ForeignDirectories, NodeError};
-use crate::metrics::{BrokerView, ControllerView, Observed};
-use crate::node_config::{AdminAddress, NodeConfig};
-use crate::node_links::NodeLinks;
-use crate::open_listeners;
+use crate::monitoring::admin_http::AdminListener;
+use crate::monitoring::admin_http::NodeView;
+use crate::monitoring::metrics::BrokerView;
+use crate::monitoring::metrics::ControllerView;
+use crate::monitoring::metrics::Observed;
+use crate::monitoring::telemetry::Telemetry;
 use crate::panics::{self, CONTROL_THREAD, DATA_THREAD};
+use crate::roles::broker::BrokerRole;
+use crate::roles::broker::BrokerStart;
+use crate::roles::broker::Runtimes;
+use crate::roles::controller::ControllerRole;
+use crate::roles::controller::ControllerStart;
+use crate::roles::sockets::BACKLOG;
+use crate::roles::sockets::ListenAt;
+use crate::roles::sockets::is_missing;
+use crate::security::audit;
+use crate::security::node_links::NodeLinks;
+use crate::security::open_listeners;
+use crate::settings::checked::CheckedSettings;
+use crate::settings::derived::DerivedSettings;
+use crate::settings::node_config::AdminAddress;
+use crate::settings::node_config::NodeConfig;
+use crate::settings::sources::LoadedSettings;
+use crate::settings::sources::Sources;
 use crate::signals::stop_reason;
-use crate::sockets::{BACKLOG, ListenAt, is_missing};
-use crate::sources::{LoadedSettings, Sources};
 use crate::storage::{StoredIdentity, format_directories, keep_quorum, keep_to_owner, take_back};
-use crate::telemetry::Telemetry;
 
 /// Threads for the quorum, the broker's session and the admin listener. They have little to do, and must never wait
 /// for those that serve clients.

@@ -1,5 +1,9 @@
 //! Creates and checks `meta.properties` in the node's directories.
 
+pub(crate) mod error;
+pub(crate) mod metadata_tool;
+pub(crate) mod storage_tool;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -9,8 +13,8 @@ use klamm_log::{LogError, METADATA_DIR, make_log_dir};
 use klamm_types::QuorumId;
 use uuid::Uuid;
 
-use crate::node_config::NodeConfig;
-use crate::storage_error::StorageError;
+use crate::settings::node_config::NodeConfig;
+use crate::storage::error::StorageError;
 
 /// The directory of Kafka's metadata, next to the partitions. Klamm never uses it.
 const KAFKA_METADATA_DIR: &str = "__cluster_metadata-0";
@@ -214,5 +218,5 @@ fn cluster_id(
 }
 
 #[cfg(test)]
-#[path = "storage_test.rs"]
+#[path = "storage/storage_test.rs"]
 mod tests;

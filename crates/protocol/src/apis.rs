@@ -133,9 +133,6 @@ macro_rules! any {
             }
 
             /// Reads the body from the whole of `reader`.
-            ///
-            /// # Errors
-            /// A version that is not served, a malformed message, or bytes left behind it.
             pub fn decode(
                 key: ApiKey,
                 version: i16,
@@ -149,9 +146,6 @@ macro_rules! any {
             }
 
             /// Writes the body.
-            ///
-            /// # Errors
-            /// A version that is not served, or that cannot carry the message.
             pub fn encode(
                 &self,
                 version: i16,

@@ -87,9 +87,6 @@ impl<'a> Reader<'a> {
     }
 
     /// Ends the message.
-    ///
-    /// # Errors
-    /// [`DecodeError::TrailingBytes`] if something is left, beyond what is ignored.
     pub fn finish(self) -> Result<(), DecodeError> {
         match self.rest.len() {
             ignored if ignored <= self.ignored_max => Ok(()),

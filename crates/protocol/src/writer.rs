@@ -108,9 +108,6 @@ impl Writer {
     }
 
     /// Ends the message.
-    ///
-    /// # Errors
-    /// [`EncodeError::TooLong`] if a framed message is longer than its prefix allows.
     pub fn finish(mut self) -> Result<Encoded, EncodeError> {
         let len = self.len();
         if self.framed {

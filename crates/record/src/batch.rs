@@ -52,9 +52,6 @@ impl<'a> RecordBatch<'a> {
     }
 
     /// Computes the CRC-32C of the batch and compares it with the stored one. Reads every byte.
-    ///
-    /// # Errors
-    /// [`BatchError::Crc`] with both values.
     pub fn verify_crc(&self) -> Result<(), BatchError> {
         let computed = crc32c::crc32c(self.bytes.get(ATTRIBUTES_AT..).unwrap_or_default());
         let stored = self.header.crc();

@@ -264,9 +264,6 @@ impl BatchBuilder {
     ///
     /// A batch without records is valid in a log, since compaction creates such batches; its last offset delta is 0.
     /// Brokers reject it from clients.
-    ///
-    /// # Errors
-    /// [`BuildError::Compress`], or [`BuildError::Size`] if compression made the batch too large.
     pub fn build(mut self) -> Result<Vec<u8>, BuildError> {
         if self.compression.codec() != Codec::None {
             let records = self.bytes.get(HEADER_LEN..).unwrap_or_default();

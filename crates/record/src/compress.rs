@@ -34,9 +34,6 @@ enum Engine {
 
 impl Compressor {
     /// Starts with `output`, which the compressed bytes are appended to.
-    ///
-    /// # Errors
-    /// [`CompressError`] if the library cannot set up its state.
     pub fn new(compression: Compression, output: Vec<u8>) -> Result<Self, CompressError> {
         let codec = compression.codec();
         let level = compression.level();
@@ -63,9 +60,6 @@ impl Compressor {
 
     /// Sets the total number of bytes that will be written, so that zstd uses no larger window than necessary. Call
     /// it before the first write, or not at all.
-    ///
-    /// # Errors
-    /// [`CompressError`] if the library fails.
     pub fn expect(&mut self, len: u64) -> Result<(), CompressError> {
         let codec = self.codec;
         match &mut self.engine {
@@ -77,9 +71,6 @@ impl Compressor {
     }
 
     /// Compresses `bytes`.
-    ///
-    /// # Errors
-    /// [`CompressError`] if the library fails.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), CompressError> {
         let codec = self.codec;
         self.write_all(bytes).map_err(|_| CompressError { codec })
@@ -99,9 +90,6 @@ impl Compressor {
     }
 
     /// Ends the stream and returns the output.
-    ///
-    /// # Errors
-    /// [`CompressError`] if the library fails, or fewer bytes were written than [`expect`](Self::expect)ed.
     pub fn finish(self) -> Result<Vec<u8>, CompressError> {
         let codec = self.codec;
         let output = match self.engine {

@@ -88,9 +88,6 @@ impl Compression {
     ///
     /// This LZ4 library has only one level. All levels of Kafka's range are accepted, and compress like the fastest
     /// one.
-    ///
-    /// # Errors
-    /// [`CompressionError::Level`] outside [`Codec::levels`].
     pub fn new(codec: Codec, level: i32) -> Result<Self, CompressionError> {
         match codec.levels() {
             None => Ok(Self { codec, level: 0 }),

@@ -77,9 +77,6 @@ pub enum ControlError {
 
 impl ControlRecord {
     /// Reads a record of a control batch.
-    ///
-    /// # Errors
-    /// [`ControlError`].
     pub fn parse(record: &Record<'_>) -> Result<Self, ControlError> {
         let key = record.key.unwrap_or_default();
         let Some(&[v0, v1, k0, k1]) = key.first_chunk() else {

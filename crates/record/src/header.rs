@@ -56,9 +56,6 @@ impl Attributes {
     pub(crate) const UNUSED_MASK: i16 = !0x7f;
 
     /// How the records are compressed.
-    ///
-    /// # Errors
-    /// [`BatchError::UnknownCodec`] for the numbers 5, 6 and 7.
     pub fn compression(self) -> Result<Codec, BatchError> {
         match self.0 & Self::CODEC_MASK {
             0 => Ok(Codec::None),

@@ -100,9 +100,6 @@ pub struct RecordBatchMut<'a> {
 
 impl<'a> RecordBatchMut<'a> {
     /// Takes the batch at the start of `bytes`; the bytes after it are ignored.
-    ///
-    /// # Errors
-    /// As for [`RecordBatch::parse`].
     pub fn parse(bytes: &'a mut [u8]) -> Result<Self, BatchError> {
         let batch = RecordBatch::parse(bytes)?;
         let (patched, size) = (PatchedHeader::of(&batch), batch.size());
@@ -126,9 +123,6 @@ impl<'a> RecordBatchMut<'a> {
     }
 
     /// [`PatchedHeader::assign`].
-    ///
-    /// # Errors
-    /// As there.
     pub fn assign(&mut self, base_offset: Offset, leader_epoch: LeaderEpoch) -> Result<(), BatchError> {
         self.patched.assign(base_offset, leader_epoch)?;
         self.put_header();

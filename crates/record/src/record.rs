@@ -100,10 +100,6 @@ impl<'a> RecordBatch<'a> {
     /// The records, whatever the codec.
     ///
     /// `decompressed_bytes_max` limits the decompressed size; it does not apply to uncompressed batches.
-    ///
-    /// # Errors
-    /// [`BatchError::UnknownCodec`], [`BatchError::RecordCount`] if the count is negative, and [`BatchError::Codec`]
-    /// if the start of the payload is invalid for the codec.
     pub fn records(&self, decompressed_bytes_max: u64) -> Result<Records<'a>, BatchError> {
         if self.record_count() < 0 {
             return Err(BatchError::RecordCount { count: self.record_count() });

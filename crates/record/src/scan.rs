@@ -130,9 +130,6 @@ pub(crate) struct Shape {
 }
 
 /// Walks over the next record.
-///
-/// # Errors
-/// [`RecordError::Missing`] at the end of the records, among the others.
 #[inline]
 pub(crate) fn next<S: Source>(source: &mut S) -> Result<Shape, Fault> {
     if let Some(layout) = quick::next(source.at_hand()) {
@@ -153,9 +150,6 @@ pub(crate) struct Keyed {
 }
 
 /// Reads the next record and passes its key to `on_key`, in one or more pieces, each with whether it is the last.
-///
-/// # Errors
-/// As for [`next`].
 #[inline]
 pub(crate) fn next_keyed<S: Source>(
     source: &mut S,

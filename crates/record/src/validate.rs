@@ -235,9 +235,6 @@ pub fn validate<'a>(
 }
 
 /// Like [`validate`], with memory that it leaves to the next call: worth it for small zstd and LZ4 batches.
-///
-/// # Errors
-/// As [`validate`].
 pub fn validate_with<'a>(
     records: &'a [u8],
     options: &ValidationOptions,

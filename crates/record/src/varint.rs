@@ -16,9 +16,6 @@ pub(crate) enum Decoded<T> {
 }
 
 /// Decodes an `i32` at the start of `bytes`.
-///
-/// # Errors
-/// [`RecordError::Varint`] if it takes more than five bytes, or has bits past the 32nd, which decoders disagree about.
 #[inline]
 pub(crate) fn decode_varint(bytes: &[u8]) -> Result<Decoded<i32>, RecordError> {
     if let Some(&byte) = bytes.first()
@@ -34,9 +31,6 @@ pub(crate) fn decode_varint(bytes: &[u8]) -> Result<Decoded<i32>, RecordError> {
 }
 
 /// Decodes an `i64` at the start of `bytes`.
-///
-/// # Errors
-/// [`RecordError::Varint`] if it takes more than ten bytes, or has bits past the 64th.
 #[inline]
 pub(crate) fn decode_varlong(bytes: &[u8]) -> Result<Decoded<i64>, RecordError> {
     match decode_long(bytes, VARLONG_LEN_MAX)? {

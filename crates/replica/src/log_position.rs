@@ -69,9 +69,6 @@ impl LogPosition {
 
     /// A recovered log. Recovery ends with a flush, so all of it is on disk. The checkpointed `high_watermark` may
     /// lie outside the log and is clamped to it.
-    ///
-    /// # Errors
-    /// [`LogPositionError`] if the ends contradict each other.
     pub fn recovered(
         log_start_offset: Offset,
         high_watermark: Offset,
@@ -98,9 +95,6 @@ impl LogPosition {
 
     /// The same log with only the part before `flushed_end_offset` on disk, for a caller whose recovery does not
     /// flush (`write.caching=true`).
-    ///
-    /// # Errors
-    /// [`LogPositionError::FlushedPastEnd`].
     pub fn with_flushed_end(mut self, flushed_end_offset: Offset) -> Result<Self, LogPositionError> {
         let log_end_offset = self.log_end_offset;
         if flushed_end_offset > log_end_offset {

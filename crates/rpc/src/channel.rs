@@ -58,9 +58,6 @@ impl ChannelPool {
     }
 
     /// The channel to `address` in `traffic_class`. Must be called within a tokio runtime.
-    ///
-    /// # Errors
-    /// [`AddressError`] if the host is not valid in an address.
     pub fn channel(
         &self,
         address: &NodeAddress,

@@ -56,9 +56,6 @@ impl Deadline {
     }
 
     /// Waits for `call` until the deadline.
-    ///
-    /// # Errors
-    /// The error in the response's status, or [`RpcError::TimedOut`].
     pub async fn run<T>(
         self,
         call: impl Future<Output = Result<Response<T>, Status>>,

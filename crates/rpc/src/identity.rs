@@ -101,9 +101,6 @@ impl NodeIdentity {
     }
 
     /// The number of the node that follows the metadata.
-    ///
-    /// # Errors
-    /// As [`admit`](Self::admit).
     pub fn admit_follower(&self, peer: LinkPeer, request: &FollowRequest) -> Result<BrokerId, Status> {
         let node = self.admit_node(peer, &request.cluster_id, request.node_id)?;
         self.admit_taker(&request.quorum_id)?;
@@ -131,9 +128,6 @@ impl NodeIdentity {
 
     /// Like [`admit_controller`](Self::admit_controller), for a question that controllers of a replaced quorum may ask
     /// too. The response tells them of the new one.
-    ///
-    /// # Errors
-    /// As [`admit_controller`](Self::admit_controller).
     pub fn admit_recall(&self, peer: LinkPeer, header: Option<&RaftHeader>) -> Result<u64, Status> {
         let mut header = header.cloned();
         if let Some(header) = header.as_mut().filter(|header| self.has_replaced(&header.quorum_id)) {

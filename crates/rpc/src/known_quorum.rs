@@ -51,9 +51,6 @@ impl KnownQuorum {
     }
 
     /// Binds the node to `quorum`, whose metadata it is about to apply.
-    ///
-    /// # Errors
-    /// [`ForeignQuorum`] if it belongs to another one.
     pub fn settle(&self, quorum: QuorumId) -> Result<(), ForeignQuorum> {
         self.0.send_if_modified(|known| {
             let is_new = known.is_none();
@@ -68,9 +65,6 @@ impl KnownQuorum {
 
     /// Like [`settle`](Self::settle), but a node of one of the quorums that `quorum` has `replaced` changes over. A
     /// node whose controller has a log does not: with the new id, two such controllers could elect each other.
-    ///
-    /// # Errors
-    /// [`ForeignQuorum`] if it stays in another one.
     pub fn follow(&self, quorum: QuorumId, replaced: &[QuorumId]) -> Result<(), ForeignQuorum> {
         let lineage = self.1.lock();
         if !lineage.has_log {
@@ -80,9 +74,6 @@ impl KnownQuorum {
     }
 
     /// Binds the node to `quorum`, whose log its controller has.
-    ///
-    /// # Errors
-    /// [`ForeignQuorum`] if it belongs to another one, which `quorum` has not `replaced`.
     pub fn settle_by_log(&self, quorum: QuorumId, replaced: Vec<QuorumId>) -> Result<(), ForeignQuorum> {
         let mut lineage = self.1.lock();
         self.change_over(quorum, &replaced);

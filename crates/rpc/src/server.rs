@@ -61,9 +61,6 @@ pub struct ServeError(#[from] tonic::transport::Error);
 /// The caller may have peeked at the first bytes of a connection ([`first_bytes`](crate::first_bytes)), but must not
 /// have read any. A failed connection does not affect the others. Malformed and misdirected calls are logged
 /// ([`RejectionLog`]).
-///
-/// # Errors
-/// [`ServeError`] if the server cannot be set up.
 pub fn serve(
     routes: Routes,
     incoming: impl Stream<Item = io::Result<impl Into<Link> + 'static>> + Send + 'static,

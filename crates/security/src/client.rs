@@ -77,9 +77,6 @@ impl Login {
 
 impl LoginExchange {
     /// Takes the server's next message, and returns the response; `None` at the end.
-    ///
-    /// # Errors
-    /// [`SaslError::Malformed`] if the server does not know the user, or sends an invalid message.
     pub fn step(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
         match self {
             Self::Plain => Ok(None),

@@ -44,9 +44,6 @@ enum Token {
 }
 
 /// The modules of a property; usually one.
-///
-/// # Errors
-/// [`JaasError`].
 pub fn parse(text: &str) -> Result<Vec<JaasModule>, JaasError> {
     let mut tokens = tokens(text)?.into_iter().peekable();
     let mut modules = Vec::new();
@@ -57,9 +54,6 @@ pub fn parse(text: &str) -> Result<Vec<JaasModule>, JaasError> {
 }
 
 /// The sections of a JAAS file, such as `KafkaServer { ... };`.
-///
-/// # Errors
-/// [`JaasError`].
 pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<JaasModule>>, JaasError> {
     let mut tokens = tokens(text)?.into_iter().peekable();
     let mut sections = BTreeMap::new();

@@ -62,8 +62,6 @@ impl EntityType {
         }
     }
 
-    /// # Errors
-    /// [`QuotaError::UnknownType`].
     pub fn from_name(name: &str) -> Result<Self, QuotaError> {
         let known = [Self::User, Self::ClientId, Self::Ip].into_iter().find(|known| known.name() == name);
         known.ok_or(QuotaError::UnknownType)
@@ -98,9 +96,6 @@ pub struct QuotaEntity(BTreeMap<EntityType, Option<String>>);
 
 impl QuotaEntity {
     /// From entity types and names, as requests have them.
-    ///
-    /// # Errors
-    /// [`QuotaError`].
     pub fn new<'a>(parts: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) -> Result<Self, QuotaError> {
         let mut entity = BTreeMap::new();
         for (entity_type, name) in parts {
@@ -123,9 +118,6 @@ impl QuotaEntity {
     }
 
     /// Checks that this entity can have the quota `key`, and its value unless it is removed.
-    ///
-    /// # Errors
-    /// [`QuotaError`].
     pub fn check(&self, key: &str, value: Option<f64>) -> Result<(), QuotaError> {
         let is_address = self.0.contains_key(&EntityType::Ip);
         let fits = |kind: &QuotaKind| kind.key() == key && (*kind == QuotaKind::Connections) == is_address;

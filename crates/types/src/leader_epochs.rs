@@ -52,9 +52,6 @@ impl LeaderEpochCache {
     }
 
     /// Takes over a stored history.
-    ///
-    /// # Errors
-    /// [`EpochOrderError`] if the entries are not strictly increasing in both fields.
     pub fn from_entries(entries: Vec<EpochEntry>) -> Result<Self, EpochOrderError> {
         let out_of_order = |pair: &&[EpochEntry]| {
             pair[1].epoch <= pair[0].epoch || pair[1].start_offset <= pair[0].start_offset

@@ -30,9 +30,6 @@ impl TopicName {
     pub const LEN_MAX: usize = 249;
 
     /// Checks `name` by Kafka's rules.
-    ///
-    /// # Errors
-    /// [`TopicNameError`] with the first rule that `name` breaks.
     pub fn new(name: &str) -> Result<Self, TopicNameError> {
         if name.is_empty() {
             return Err(TopicNameError::Empty);

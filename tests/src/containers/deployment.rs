@@ -27,10 +27,6 @@ pub struct Deployment {
 
 impl Deployment {
     /// Starts an engine, and builds the image on it.
-    ///
-    /// # Errors
-    /// [`HarnessError`] if the ports of the compose file are in use, if the engine does not start, or if the image
-    /// cannot be built.
     pub fn build(builder: &Builder) -> Result<Self, HarnessError> {
         for port in PORTS {
             let what =
@@ -53,17 +49,11 @@ impl Deployment {
     }
 
     /// Runs `docker-compose` on the compose file.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] with its error output.
     pub fn compose(&self, arguments: &[&str]) -> Result<String, HarnessError> {
         self.compose_with(&[], arguments)
     }
 
     /// The same, with values for variables of the compose file.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] with its error output.
     pub fn compose_with(
         &self,
         variables: &[(&str, &str)],
@@ -103,51 +93,33 @@ impl Deployment {
     }
 
     /// The id of the container of a service.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] if the engine does not respond.
     pub fn container(&self, service: &str) -> Result<String, HarnessError> {
         let label = format!("label=com.docker.compose.service={service}");
         self.engine.docker(["ps", "--all", "--quiet", "--no-trunc", "--filter", &label])
     }
 
     /// Inspects a service's container, with an output format of `docker inspect`.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] if there is no such container.
     pub fn inspect(&self, service: &str, format: &str) -> Result<String, HarnessError> {
         self.engine.docker(["inspect", "--format", format, &self.container(service)?])
     }
 
     /// Runs a command in the container of a node, and returns its output.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] with its error output, if it fails.
     pub fn exec(&self, id: u16, command: &[&str]) -> Result<String, HarnessError> {
         let container = self.container(&service(id))?;
         self.engine.docker(["exec", &container].iter().chain(command))
     }
 
     /// Kills the container of a node, and waits until it has ended.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] if it does not run.
     pub fn kill(&self, id: u16) -> Result<(), HarnessError> {
         self.engine.docker(["kill", &self.container(&service(id))?]).map(|_| ())
     }
 
     /// Starts the container of a node again.
-    ///
-    /// # Errors
-    /// [`HarnessError::Io`] if it cannot be started.
     pub fn restart(&self, id: u16) -> Result<(), HarnessError> {
         self.engine.docker(["start", &self.container(&service(id))?]).map(|_| ())
     }
 
     /// Waits until every node that runs is healthy and no broker is fenced.
-    ///
-    /// # Errors
-    /// [`HarnessError::Late`] after two minutes.
     pub async fn wait_ready(&self) -> Result<(), HarnessError> {
         let admin = self.admin();
         wait_for("the nodes in containers serve", READY_TIME_MAX, async || {
@@ -168,9 +140,6 @@ impl Deployment {
     }
 
     /// Waits until the service `ready` has ended, which means that all nodes serve.
-    ///
-    /// # Errors
-    /// [`HarnessError::Late`] after two minutes.
     pub async fn wait_for_ready_service(&self) -> Result<(), HarnessError> {
         wait_for("the service `ready` ends with 0", READY_TIME_MAX, async || {
             let format = "{{.State.Status}} {{.State.ExitCode}}";

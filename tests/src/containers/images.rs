@@ -25,9 +25,6 @@ pub enum Builder {
 
 impl Engine {
     /// Makes the images that `dockerfile` begins with, and [`WORKBENCH`].
-    ///
-    /// # Errors
-    /// [`HarnessError`] if Debian's packages cannot be had, or an image cannot be made.
     pub fn make_bases(&self, dockerfile: &Path, builder: &Builder) -> Result<(), HarnessError> {
         let text = fs::read_to_string(dockerfile).map_err(HarnessError::io("read the Dockerfile"))?;
         let name = |argument| default_of(&text, argument);

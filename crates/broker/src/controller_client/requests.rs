@@ -39,9 +39,6 @@ pub trait ControllerRequest: Clone + Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<Response<Self::Response>, Status>>;
 
     /// Extracts the result from the response.
-    ///
-    /// # Errors
-    /// The error in the response, if the controller rejected the whole request.
     fn output(response: Self::Response) -> Result<Self::Output, ControllerError>;
 }
 

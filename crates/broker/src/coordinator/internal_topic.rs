@@ -56,9 +56,6 @@ impl InternalTopic {
     }
 
     /// Creates the topic if it does not exist in `image`. This broker may apply the change a little later.
-    ///
-    /// # Errors
-    /// [`CoordinatorError::NotAvailable`] if it cannot be created by `deadline`.
     pub(super) async fn create(
         &self,
         image: impl Fn() -> Arc<MetadataImage>,

@@ -99,9 +99,6 @@ impl OutgoingBatches {
     }
 
     /// The bytes to append.
-    ///
-    /// # Errors
-    /// [`BuildError`], if a batch exceeds the limits of the format.
     pub(super) fn build(&self) -> Result<Bytes, BuildError> {
         let mut bytes = Vec::with_capacity(self.size_max());
         for batch in &self.batches {

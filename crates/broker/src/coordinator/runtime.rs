@@ -79,9 +79,6 @@ impl<R> PendingReply<R> {
     }
 
     /// Waits for the response.
-    ///
-    /// # Errors
-    /// [`CoordinatorError`].
     pub async fn done(self) -> Result<R, CoordinatorError> {
         // The task ended without a response and was restarted.
         self.0?.await.unwrap_or(Err(CoordinatorError::NotCoordinator))
@@ -118,9 +115,6 @@ impl<S: Shard> CoordinatorRuntime<S> {
     }
 
     /// The partition that `key` belongs to.
-    ///
-    /// # Errors
-    /// [`CoordinatorError::NotCoordinator`] if there is no such topic yet.
     pub fn partition_of(&self, key: &str) -> Result<PartitionId, CoordinatorError> {
         let image = self.0.replicas.image();
         // Use the real number of partitions: the topic may have been created with other settings.
@@ -152,9 +146,6 @@ impl<S: Shard> CoordinatorRuntime<S> {
     }
 
     /// Reads the committed state of the shard of `key`.
-    ///
-    /// # Errors
-    /// [`CoordinatorError`].
     pub async fn query(&self, key: &str, query: S::Query) -> Result<S::Response, CoordinatorError> {
         let partition = self.partition_of(key)?;
         let (_, state) = self.snapshot(partition)?.done().await?;
@@ -162,9 +153,6 @@ impl<S: Shard> CoordinatorRuntime<S> {
     }
 
     /// Reads the committed state of every shard that this broker leads.
-    ///
-    /// # Errors
-    /// [`CoordinatorError::Loading`] if one of them is loading.
     pub async fn query_all(
         &self,
         query: impl Fn() -> S::Query,

@@ -107,9 +107,6 @@ impl TransactionCoordinator {
     }
 
     /// The broker that coordinates the transactional id `id`. Creates `__transaction_state` if it does not exist yet.
-    ///
-    /// # Errors
-    /// [`CoordinatorError::NotAvailable`] if there is no coordinator by `deadline`.
     pub async fn find(&self, id: &str, deadline: Deadline) -> Result<BrokerId, CoordinatorError> {
         self.finder().find(id, deadline).await
     }

@@ -185,9 +185,6 @@ impl<P> InFlightFetches<P> {
     }
 
     /// Adds the bytes of a part of a response.
-    ///
-    /// # Errors
-    /// [`WireError`] if the parts exceed one batch.
     pub(crate) fn receive(
         &mut self,
         wire_id: u64,

@@ -52,9 +52,6 @@ impl Registrar {
     }
 
     /// Registers; waits for a controller, and for the end of the session of a former process with the same id.
-    ///
-    /// # Errors
-    /// [`ControllerError`] if the broker is rejected permanently.
     pub(super) async fn register(
         &mut self,
         client: &ControllerClient,

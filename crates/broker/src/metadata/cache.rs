@@ -78,9 +78,6 @@ impl MetadataCache {
     }
 
     /// Waits until everything up to `offset` (inclusive) is applied.
-    ///
-    /// # Errors
-    /// [`NotApplied`] if it is not applied by the deadline.
     pub async fn wait_for(&self, offset: Offset, deadline: Deadline) -> Result<(), NotApplied> {
         let mut applied = self.applied.subscribe();
         let reached = applied.wait_for(|applied| *applied >= offset);
@@ -92,9 +89,6 @@ impl MetadataCache {
     }
 
     /// Waits until an image that satisfies `condition` is applied, and returns it.
-    ///
-    /// # Errors
-    /// [`NotApplied`] with the next offset if there is none by the deadline.
     pub async fn wait_until(
         &self,
         mut condition: impl FnMut(&MetadataImage) -> bool,

@@ -118,9 +118,6 @@ impl MetadataLoader {
     }
 
     /// Follows until `shutdown` completes.
-    ///
-    /// # Errors
-    /// [`LoaderFault`] if the metadata cannot be decoded or applied.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<(), LoaderFault> {
         tokio::select! {
             biased;

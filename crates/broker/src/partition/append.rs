@@ -145,9 +145,6 @@ impl PartitionHandle {
     /// Must be called before a producer appends to this partition within a transaction. Returns `None` if the
     /// transaction already has records here. Otherwise the caller must verify with the transaction coordinator that the
     /// partition belongs to the transaction, and then pass the guard to the append in [`AppendOrigin::Transaction`].
-    ///
-    /// # Errors
-    /// [`AppendFailure::Log`] if the producer has already written with a newer epoch.
     pub fn begin_transaction(
         &self,
         producer: ProducerId,

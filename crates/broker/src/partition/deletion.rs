@@ -35,9 +35,6 @@ impl Waiting {
 impl PendingDeletion {
     /// Waits until the logs of all live replicas start at the offset or later; the new log start. No longer than the
     /// deletion's timeout.
-    ///
-    /// # Errors
-    /// [`DeletionFailure`].
     pub async fn done(self) -> Result<Offset, DeletionFailure> {
         match self.0 {
             Outcome::Known(outcome) => outcome,

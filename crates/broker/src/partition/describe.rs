@@ -23,9 +23,6 @@ pub struct PartitionDescription {
 impl PartitionHandle {
     /// The state of each producer in this replica's log (DescribeProducers, KIP-664). Followers respond too, since
     /// comparing the replicas helps to find a transaction that hangs on one of them.
-    ///
-    /// # Errors
-    /// [`NotServing`], if the log is out of service or the replica is no longer assigned to this broker.
     pub fn describe_producers(&self) -> Result<Vec<(ProducerId, ProducerEntry)>, NotServing> {
         let role = self.role.load();
         if role.is_failed {

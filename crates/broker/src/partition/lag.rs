@@ -59,9 +59,6 @@ impl LeaderView {
 
 impl PartitionHandle {
     /// The state of the partition and its followers, if this replica is leader. Takes the partition's lock.
-    ///
-    /// # Errors
-    /// [`NotServing`], if this replica is not leader or its log has failed.
     pub fn leader_view(&self) -> Result<LeaderView, NotServing> {
         self.role.load().check(None, ReadFrom::Leader)?;
         let state = self.enter().map_err(|_| NotServing::LogFailed)?;

@@ -88,9 +88,6 @@ impl PartitionReader {
     }
 
     /// The end of `epoch` in this log (OffsetForLeaderEpoch, KIP-101, KIP-279); `None` if unknown.
-    ///
-    /// # Errors
-    /// [`ReadFailure::NotServing`].
     pub fn epoch_end_offset(
         &self,
         epoch: LeaderEpoch,

@@ -19,9 +19,6 @@ impl PartitionHandle {
     /// [`read_for_follower`](Self::read_for_follower). If there is nothing to read, hold the response, and get new
     /// bounds from [`check_follower_fetch`](Self::check_follower_fetch) when the partition has changed
     /// ([`watch`](Self::watch) with [`Interest::Anything`](super::Interest::Anything)).
-    ///
-    /// # Errors
-    /// [`FetchError`], to be sent to the follower.
     pub fn on_follower_fetch(&self, fetch: &FollowerFetch) -> Result<FetchBounds, FetchError> {
         let Ok(mut state) = self.enter() else { return Err(FetchError::LogFailed) };
         state.last_id += 1;
@@ -41,9 +38,6 @@ impl PartitionHandle {
     }
 
     /// New bounds for a fetch whose response was held, without recording the fetch again.
-    ///
-    /// # Errors
-    /// [`FetchError`], to be sent to the follower.
     pub fn check_follower_fetch(&self, fetch: &FollowerFetch) -> Result<FetchBounds, FetchError> {
         match self.enter() {
             Ok(state) => state.replica.check_fetch(fetch),

@@ -84,9 +84,6 @@ impl Role {
     }
 
     /// Fails if the caller has another leader epoch, or if this replica may not serve it.
-    ///
-    /// # Errors
-    /// [`NotServing`], with the first check that fails.
     pub fn check(&self, leader_epoch: Option<LeaderEpoch>, from: ReadFrom) -> Result<(), NotServing> {
         let current = self.leader_epoch;
         if self.is_failed {

@@ -53,9 +53,6 @@ fn field_error(what: &'static str, text: impl AsRef<[u8]>) -> LineError {
 impl LineArgs {
     /// Reads line `number` (from 1) of an input that may be a file from an editor. `None` for a blank line that cannot
     /// be a record. With another record separator than the line end, the input is not taken for text.
-    ///
-    /// # Errors
-    /// [`LineError`], as the end of a sentence that begins with the line.
     pub(crate) fn read_input(
         &self,
         number: u64,

@@ -31,9 +31,6 @@ pub struct BrokerDescription {
 
 impl Admin {
     /// Describes the cluster. Includes fenced brokers if the responding broker supports that (KIP-1073).
-    ///
-    /// # Errors
-    /// [`ClientError`] if no broker responds, or if it returns an error.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, ClientError> {
         let connection = self.cluster.any_broker().await?;
         let version = connection.newest(klamm_protocol::ApiKey::DescribeCluster, i16::MAX)?;

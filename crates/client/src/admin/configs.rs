@@ -149,9 +149,6 @@ impl ConfigOperation {
 
 impl ConfigEntry {
     /// Returns the named settings of several topics. Topics that do not exist or may not be seen are left out.
-    ///
-    /// # Errors
-    /// [`ClientError`] if no broker responds.
     pub async fn of_topics(
         admin: &Admin,
         topics: &[String],
@@ -198,9 +195,6 @@ impl ConfigSynonym {
 impl Admin {
     /// Returns all settings of a resource. For a broker, the request goes to that broker, since no other one knows
     /// its properties.
-    ///
-    /// # Errors
-    /// [`ClientError`] if no broker responds, or if it returns an error.
     pub async fn describe_configs(&self, resource: &ConfigResource) -> Result<Vec<ConfigEntry>, ClientError> {
         let (resource_type, resource_name) = resource.to_wire();
         let resources =
@@ -214,9 +208,6 @@ impl Admin {
     }
 
     /// Changes settings of a resource. Applies either all changes or none.
-    ///
-    /// # Errors
-    /// [`ClientError`] if there is no response, [`ClientError::Api`] if the cluster rejects the change.
     pub async fn alter_configs(
         &self,
         resource: &ConfigResource,
@@ -226,9 +217,6 @@ impl Admin {
     }
 
     /// Checks whether [`alter_configs`](Self::alter_configs) would succeed.
-    ///
-    /// # Errors
-    /// The same as for [`alter_configs`](Self::alter_configs).
     pub async fn check_configs(
         &self,
         resource: &ConfigResource,

@@ -63,9 +63,6 @@ type PerPartition = Vec<(TopicPartition, Result<(), ApiError>)>;
 
 impl CommittedOffset {
     /// Like [`Admin::committed_offsets`], but only for the given partitions.
-    ///
-    /// # Errors
-    /// [`ClientError`] if the coordinator does not respond or returns an error.
     pub async fn of_partitions(
         admin: &Admin,
         group: &str,
@@ -95,9 +92,6 @@ impl CommittedOffset {
 impl Admin {
     /// Returns all groups of the cluster, sorted by id. Requests them from all brokers, since each one lists only the
     /// groups that it coordinates.
-    ///
-    /// # Errors
-    /// [`ClientError`] if any broker does not respond, since the list would be incomplete.
     pub async fn list_groups(&self) -> Result<Vec<GroupSummary>, ClientError> {
         self.cluster.metadata(Some(&[])).await?;
         let brokers = self.cluster.brokers();
@@ -134,9 +128,6 @@ impl Admin {
     }
 
     /// Returns the committed offsets of a group. Empty if the group has none or does not exist.
-    ///
-    /// # Errors
-    /// [`ClientError`] if the coordinator does not respond or returns an error.
     pub async fn committed_offsets(
         &self,
         group: &str,
@@ -158,9 +149,6 @@ impl Admin {
 
     /// Sets committed offsets of a group, with empty metadata. Returns a result for each partition. All fail if the
     /// group has active members.
-    ///
-    /// # Errors
-    /// [`ClientError`] if there is no response.
     pub async fn alter_committed_offsets(
         &self,
         group: &str,
@@ -212,9 +200,6 @@ impl Admin {
 
     /// Deletes committed offsets of partitions that the group no longer subscribes to. Returns a result for each
     /// partition.
-    ///
-    /// # Errors
-    /// [`ClientError`] if there is no response, or if the coordinator rejects the whole request.
     pub async fn delete_committed_offsets(
         &self,
         group: &str,
@@ -245,9 +230,6 @@ impl Admin {
     }
 
     /// Deletes a group without members, including its offsets.
-    ///
-    /// # Errors
-    /// [`ClientError`] if the coordinator does not respond or returns an error.
     pub async fn delete_group(&self, group: &str) -> Result<(), ClientError> {
         let request = DeleteGroupsRequest { groups_names: vec![group.to_owned()] };
         self.ask_coordinator(
@@ -300,9 +282,6 @@ impl Admin {
     }
 
     /// Returns the broker that coordinates a group.
-    ///
-    /// # Errors
-    /// [`ClientError`], for example if there is no coordinator at the moment.
     pub async fn group_coordinator(&self, group: &str) -> Result<BrokerId, ClientError> {
         self.coordinator(KeyType::Group, group).await
     }

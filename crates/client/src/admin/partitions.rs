@@ -31,9 +31,6 @@ pub struct Reassignment {
 impl Admin {
     /// Deletes all records below `before` (`None`: below the high watermark) and returns the new log start offset.
     /// Retries until the operation times out, since repeating this is safe.
-    ///
-    /// # Errors
-    /// [`ClientError`], for example if `before` is above the high watermark.
     pub async fn delete_records(
         &self,
         at: &TopicPartition,
@@ -78,9 +75,6 @@ impl Admin {
     /// Elects the preferred leaders of the given partitions, or of all partitions. With `unclean`, any replica may be
     /// elected, which may lose records. Returns a result for each partition. A partition that needs no election is a
     /// success.
-    ///
-    /// # Errors
-    /// [`ClientError`] if there is no response, or if the whole request is rejected.
     pub async fn elect_leaders(
         &self,
         unclean: bool,
@@ -112,9 +106,6 @@ impl Admin {
 
     /// Starts to move partitions to the given brokers, with the preferred leader first. `None` cancels a
     /// reassignment.
-    ///
-    /// # Errors
-    /// [`ClientError`] if there is no response, or the error of the first rejected partition.
     pub async fn reassign(
         &self,
         moves: &[(TopicPartition, Option<Vec<BrokerId>>)],
@@ -138,9 +129,6 @@ impl Admin {
     }
 
     /// Returns the reassignments in progress.
-    ///
-    /// # Errors
-    /// [`ClientError`] if no broker responds, or if it returns an error.
     pub async fn list_reassignments(&self) -> Result<Vec<Reassignment>, ClientError> {
         let request = ListPartitionReassignmentsRequest { timeout_ms: self.timeout_ms(), topics: None };
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();

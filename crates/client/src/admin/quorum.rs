@@ -63,9 +63,6 @@ impl QuorumDescription {
     }
 
     /// Like [`Admin::describe_quorum`], but a Klamm broker also describes a quorum without a leader.
-    ///
-    /// # Errors
-    /// [`ClientError`] if no broker responds.
     pub async fn survey(admin: &Admin) -> Result<Self, ClientError> {
         Self::ask(admin, false).await
     }
@@ -108,9 +105,6 @@ impl QuorumDescription {
 
 impl Admin {
     /// Describes the metadata quorum.
-    ///
-    /// # Errors
-    /// [`ClientError`] if no broker responds, or if there is no active controller.
     pub async fn describe_quorum(&self) -> Result<QuorumDescription, ClientError> {
         QuorumDescription::ask(self, true).await
     }

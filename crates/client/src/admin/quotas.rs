@@ -11,9 +11,6 @@ use crate::error::{ApiError, ClientError};
 
 impl SecurityAdmin<'_> {
     /// All quotas, by entity and key.
-    ///
-    /// # Errors
-    /// [`ClientError`] if no broker responds, or if it returns an error.
     pub async fn list_quotas(&self) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>, ClientError> {
         let request = DescribeClientQuotasRequest::default();
         let found = self.0.look_up(&request, |answer| {
@@ -30,9 +27,6 @@ impl SecurityAdmin<'_> {
     }
 
     /// Sets quotas of an entity, and removes those without a value.
-    ///
-    /// # Errors
-    /// [`ClientError`] if there is no response, or the cluster returns an error.
     pub async fn alter_quotas(
         &self,
         entity: &QuotaEntity,
@@ -42,9 +36,6 @@ impl SecurityAdmin<'_> {
     }
 
     /// Checks whether [`alter_quotas`](Self::alter_quotas) would succeed.
-    ///
-    /// # Errors
-    /// The same as for [`alter_quotas`](Self::alter_quotas).
     pub async fn check_quotas(
         &self,
         entity: &QuotaEntity,

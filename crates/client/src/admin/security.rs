@@ -43,9 +43,6 @@ impl<'a> SecurityAdmin<'a> {
     }
 
     /// All users with a password in the metadata, by name.
-    ///
-    /// # Errors
-    /// [`ClientError`] if no broker responds, or if it returns an error.
     pub async fn list_users(&self) -> Result<Vec<UserDescription>, ClientError> {
         let request = DescribeUserScramCredentialsRequest { users: None };
         let found = self.0.look_up(&request, |answer| {
@@ -69,9 +66,6 @@ impl<'a> SecurityAdmin<'a> {
     }
 
     /// Gives a user this password for both mechanisms of SCRAM. Only what is derived from it is sent.
-    ///
-    /// # Errors
-    /// [`ClientError`] if there is no response, or the cluster returns an error.
     pub async fn set_password(&self, user: &str, password: &Secret) -> Result<(), ClientError> {
         for mechanism in ScramMechanism::ALL {
             let salt = random::<24>().map_err(|error| {
@@ -124,9 +118,6 @@ impl<'a> SecurityAdmin<'a> {
     }
 
     /// All ACLs, by resource.
-    ///
-    /// # Errors
-    /// [`ClientError`] if no broker responds, or if it returns an error.
     pub async fn list_acls(&self) -> Result<Vec<AclBinding>, ClientError> {
         let request = DescribeAclsRequest {
             resource_type_filter: ANY,
@@ -162,8 +153,6 @@ impl<'a> SecurityAdmin<'a> {
         Ok(acls)
     }
 
-    /// # Errors
-    /// [`ClientError`] if there is no response, or the cluster returns an error.
     pub async fn create_acls(&self, acls: &[AclBinding]) -> Result<(), ClientError> {
         let creations = acls.iter().map(|AclBinding { pattern, entry }| AclCreation {
             resource_type: pattern.resource.code(),
@@ -180,8 +169,6 @@ impl<'a> SecurityAdmin<'a> {
         Ok(())
     }
 
-    /// # Errors
-    /// [`ClientError`] if there is no response, or the cluster returns an error.
     pub async fn delete_acls(&self, acls: &[AclBinding]) -> Result<(), ClientError> {
         let filters = acls.iter().map(|AclBinding { pattern, entry }| DeleteAclsFilter {
             resource_type_filter: pattern.resource.code(),

@@ -129,9 +129,6 @@ impl Admin {
 
     /// Increases the number of a topic's partitions to `count`. `assignment` has the brokers of each new partition,
     /// or is empty.
-    ///
-    /// # Errors
-    /// [`ClientError`] if there is no response, [`ClientError::Api`] if the cluster rejects the change.
     pub async fn create_partitions(
         &self,
         name: &str,
@@ -142,9 +139,6 @@ impl Admin {
     }
 
     /// Checks whether [`create_partitions`](Self::create_partitions) would succeed.
-    ///
-    /// # Errors
-    /// The same as for [`create_partitions`](Self::create_partitions).
     pub async fn check_partitions(
         &self,
         name: &str,
@@ -177,9 +171,6 @@ impl Admin {
     }
 
     /// Returns all topics that the client may see, sorted by name.
-    ///
-    /// # Errors
-    /// [`ClientError`] if no broker responds.
     pub async fn list_topics(&self) -> Result<Vec<TopicSummary>, ClientError> {
         let request = klamm_protocol::messages::MetadataRequest {
             topics: None,
@@ -197,9 +188,6 @@ impl Admin {
     /// Describes topics. Sends several requests if there are many partitions. If the broker does not support
     /// DescribeTopicPartitions, uses Metadata, which has no eligible leader replicas. Returns a result for each
     /// topic.
-    ///
-    /// # Errors
-    /// [`ClientError`] if no broker responds.
     pub async fn describe_topics(
         &self,
         names: &[String],

@@ -60,9 +60,6 @@ pub struct PartitionProducer {
 
 impl Admin {
     /// Returns all transactional ids of the cluster, sorted.
-    ///
-    /// # Errors
-    /// [`ClientError`] if any broker does not respond, since the list would be incomplete.
     pub async fn list_transactions(&self) -> Result<Vec<TransactionSummary>, ClientError> {
         self.cluster.metadata(Some(&[])).await?;
         let brokers = self.cluster.brokers();
@@ -116,9 +113,6 @@ impl Admin {
     }
 
     /// Aborts the open transaction of a transactional id, and fences its producer.
-    ///
-    /// # Errors
-    /// The same as for [`describe_transaction`](Self::describe_transaction).
     pub async fn abort_transaction(&self, id: &str) -> Result<(), ClientError> {
         let known = self.describe_transaction(id).await?;
         let request = InitProducerIdRequest {
@@ -135,9 +129,6 @@ impl Admin {
 
     /// Aborts the open transaction of a producer in one partition, without its coordinator. This is only for a hanging
     /// transaction: any other would lose a part of its records.
-    ///
-    /// # Errors
-    /// [`ClientError`] if the leader does not respond or returns an error.
     pub async fn abort_in_partition(
         &self,
         at: &TopicPartition,
@@ -164,9 +155,6 @@ impl Admin {
     }
 
     /// Returns the active producers of a partition, as known by its leader.
-    ///
-    /// # Errors
-    /// [`ClientError`] if the leader does not respond or returns an error.
     pub async fn describe_producers(
         &self,
         at: &TopicPartition,

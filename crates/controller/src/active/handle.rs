@@ -101,9 +101,6 @@ impl ControllerHandle {
 
     /// Calls `decide` on the newest image and appends its records. Returns the response once they are committed and
     /// applied, with the offset up to which a reader must have applied the log to see the change.
-    ///
-    /// # Errors
-    /// [`ControllerError`].
     pub(crate) async fn change<T: Send + 'static>(
         &self,
         decide: impl FnOnce(&mut DecisionContext<'_>) -> ControlResult<T> + Send + 'static,
@@ -112,9 +109,6 @@ impl ControllerHandle {
     }
 
     /// Like [`change`](Self::change), for heartbeats and registrations.
-    ///
-    /// # Errors
-    /// [`ControllerError`].
     pub(crate) async fn lifecycle<T: Send + 'static>(
         &self,
         decide: impl FnOnce(&mut DecisionContext<'_>) -> ControlResult<T> + Send + 'static,
@@ -133,9 +127,6 @@ impl ControllerHandle {
     }
 
     /// Appends empty entries until the log ends at `end` or later.
-    ///
-    /// # Errors
-    /// As for [`change`](Self::change).
     pub(crate) async fn pad_to(&self, end: Offset) -> Result<(), ControllerError> {
         loop {
             let (reply, answer) = oneshot::channel();
@@ -147,17 +138,11 @@ impl ControllerHandle {
     }
 
     /// Reports that a session stream has started or ended.
-    ///
-    /// # Errors
-    /// [`ControllerError::Overloaded`] or [`ControllerError::Stopped`].
     pub(crate) fn session(&self, event: SessionEvent) -> Result<(), ControllerError> {
         self.send(Urgency::Lifecycle, Command::Session(event))
     }
 
     /// Reports evidence that a broker is dead or alive.
-    ///
-    /// # Errors
-    /// [`ControllerError::Overloaded`] or [`ControllerError::Stopped`].
     pub(crate) fn evidence(
         &self,
         broker: BrokerId,
@@ -168,9 +153,6 @@ impl ControllerHandle {
     }
 
     /// Changes the voters; returns when the change is committed.
-    ///
-    /// # Errors
-    /// [`ControllerError`].
     pub(crate) async fn change_voters(&self, change: VoterChange) -> Result<(), ControllerError> {
         let (reply, answer) = oneshot::channel();
         self.send(Urgency::Change, Command::ChangeVoters(change, reply))?;
@@ -178,9 +160,6 @@ impl ControllerHandle {
     }
 
     /// The voters and the progress of all replicas.
-    ///
-    /// # Errors
-    /// [`ControllerError`].
     pub(crate) async fn describe(&self) -> Result<QuorumView, ControllerError> {
         let (reply, answer) = oneshot::channel();
         self.send(Urgency::Change, Command::Describe(reply))?;

@@ -51,9 +51,6 @@ pub(crate) struct LostRecord {
 
 impl LostRecord {
     /// Saves it; durable on return.
-    ///
-    /// # Errors
-    /// [`LogStoreError::Stopped`], and errors of the disk.
     pub(crate) async fn save(&self, lost: Lost) -> Result<(), LogStoreError> {
         let commands = self.commands.upgrade().ok_or(LogStoreError::Stopped)?;
         let (done, answer) = oneshot::channel();

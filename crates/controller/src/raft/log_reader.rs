@@ -26,9 +26,6 @@ impl LogReader {
     }
 
     /// The newest entry, flushed or not; the last purged one if the log is empty.
-    ///
-    /// # Errors
-    /// Errors of the disk.
     pub(crate) fn last_log_id(&self) -> Result<Option<LogId>, LogStoreError> {
         let _cut = self.shared.cut.read();
         self.shared.last_log_id()

@@ -8,7 +8,7 @@ use klamm_security::Principal;
 use klamm_security::audit::AuditEvent;
 
 use super::{ConnectionAudit, changes};
-use crate::context::RequestContext;
+use crate::dispatch::context::RequestContext;
 
 /// An administrative request in progress. It is recorded on drop, so a client cannot hide it by disconnecting.
 pub(crate) struct AuditedChange {

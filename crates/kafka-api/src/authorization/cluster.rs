@@ -14,8 +14,8 @@ use klamm_protocol::messages::*;
 use klamm_security::{Operation, ResourcePattern, ResourceType};
 
 use super::{AccessCheck, Authorize, CLUSTER_DENIED, Decision, message};
-use crate::controller_request::ApiError;
-use crate::handlers::alter_client_quotas;
+use crate::handlers::cluster::controller_request::ApiError;
+use crate::handlers::security::alter_client_quotas;
 
 /// Rules for requests that need one permission on the cluster, each with the response to a client without it.
 macro_rules! need_cluster {

@@ -13,7 +13,7 @@ use klamm_security::Operation;
 use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, message, remove_denied,
 };
-use crate::alarms;
+use crate::handlers::configs::alarms;
 
 /// Kafka's numbers of resource types in these requests.
 const TOPIC: i8 = 2;

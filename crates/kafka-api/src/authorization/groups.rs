@@ -26,8 +26,10 @@ use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED,
     message, remove_denied,
 };
-use crate::handlers::find_coordinator::{BATCHED_SINCE, GROUP, TRANSACTION};
-use crate::handlers::join_group::failed_join;
+use crate::handlers::groups::find_coordinator::BATCHED_SINCE;
+use crate::handlers::groups::find_coordinator::GROUP;
+use crate::handlers::groups::find_coordinator::TRANSACTION;
+use crate::handlers::groups::join_group::failed_join;
 
 /// Rules for the requests of members of classic groups.
 macro_rules! need_group {

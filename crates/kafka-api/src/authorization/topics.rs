@@ -28,7 +28,7 @@ use klamm_record::BatchHeader;
 use klamm_security::{Operation, ResourcePattern, ResourceType};
 
 use super::{AccessCheck, Authorize, Decision, TOPIC_DENIED, TRANSACTION_DENIED, message, remove_denied};
-use crate::response::Response;
+use crate::dispatch::response::Response;
 
 impl Authorize for ProduceRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<ProduceResponse> {

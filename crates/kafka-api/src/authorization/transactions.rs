@@ -23,7 +23,7 @@ use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED,
     remove_denied,
 };
-use crate::handlers::add_partitions_to_txn::BATCHED_SINCE;
+use crate::handlers::transactions::add_partitions_to_txn::BATCHED_SINCE;
 
 impl AccessCheck {
     /// Idempotent writes need no permission of their own if the client may write to any topic (KIP-679).

@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::sensors::Sensor;
-use crate::response::BoxFuture;
-use crate::session::Session;
+use crate::dispatch::response::BoxFuture;
+use crate::login::session::Session;
 
 /// The quotas of one request.
 #[derive(Debug)]

@@ -6,11 +6,11 @@ use std::ops::Range;
 use klamm_record::{BatchError, BatchHeader, HEADER_LEN, RecordBatch};
 use klamm_types::{LeaderEpochCache, Offset};
 
+use crate::disk::fs::read_up_to_at;
 use crate::error::{Describe as _, ReadError};
-use crate::fs::read_up_to_at;
-use crate::offsets::DamagedRange;
-use crate::reader::LogReader;
-use crate::scan::Scanned;
+use crate::read::offsets::DamagedRange;
+use crate::read::reader::LogReader;
+use crate::segment::scan::Scanned;
 use crate::segment::{Segment, is_out_of_reach};
 
 /// A thread keeps no larger buffer between reads.

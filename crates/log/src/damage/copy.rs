@@ -8,11 +8,12 @@ use klamm_record::{BatchHeader, Batches, HEADER_LEN, LOG_OVERHEAD};
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset, Timestamp};
 
 use super::RepairError;
-use crate::compaction::{CleaningError, NewSegment};
+use crate::cleanup::compaction::CleaningError;
+use crate::cleanup::compaction::NewSegment;
 use crate::error::ReadError;
 use crate::log::Log;
-use crate::offsets::DamagedRange;
-use crate::reader::LogReader;
+use crate::read::offsets::DamagedRange;
+use crate::read::reader::LogReader;
 use crate::segment::{Segment, is_out_of_reach};
 
 /// The size of one read, unless its first batch is larger.

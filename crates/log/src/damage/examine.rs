@@ -12,13 +12,20 @@ use rustix::io::Errno;
 
 use super::Repairer;
 use super::checked_read::has_epoch_of;
-use crate::compaction::{CleaningError, Throttle};
+use crate::cleanup::compaction::CleaningError;
+use crate::cleanup::compaction::Throttle;
+use crate::disk::fs::LogFile;
 use crate::error::{Describe as _, LogError, StorageError};
-use crate::fs::LogFile;
-use crate::index::{OffsetEntry, TimeEntry};
 use crate::log::Log;
-use crate::offsets::DamagedRange;
-use crate::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
+use crate::read::offsets::DamagedRange;
+use crate::segment::index::OffsetEntry;
+use crate::segment::index::TimeEntry;
+use crate::segment::scan::BatchScanner;
+use crate::segment::scan::Fit;
+use crate::segment::scan::Promise;
+use crate::segment::scan::Scanned;
+use crate::segment::scan::Sound;
+use crate::segment::scan::SoundScanner;
 use crate::segment::{MaxTimestamp, Segment, is_out_of_reach};
 
 /// The unit in which a disk fails to read.

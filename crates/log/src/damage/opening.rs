@@ -6,8 +6,8 @@ use klamm_types::Offset;
 
 use super::segment_list::SegmentList;
 use super::{Repairer, TxnDigest};
-use crate::compaction::CleaningError;
-use crate::dir::PartitionDir;
+use crate::cleanup::compaction::CleaningError;
+use crate::disk::partition_dir::PartitionDir;
 use crate::error::LogError;
 use crate::segment::{Segment, floor_segment};
 

@@ -7,14 +7,14 @@ use klamm_types::{Offset, Timestamp};
 
 use super::Repairer;
 use super::copy::{Copier, RangeRead, RepairSource};
-use crate::compaction::CleaningError;
-use crate::dir::OffsetKind;
+use crate::cleanup::compaction::CleaningError;
+use crate::cleanup::retention::into_log_error;
+use crate::disk::log_dir::OffsetKind;
+use crate::disk::names::Ending;
 use crate::error::{LogError, StorageError};
 use crate::log::Log;
-use crate::names::Ending;
-use crate::offsets::DamagedRange;
 use crate::producers::Producers;
-use crate::retention::into_log_error;
+use crate::read::offsets::DamagedRange;
 use crate::segment::Segment;
 
 /// What a repair has done.

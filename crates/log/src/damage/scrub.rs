@@ -6,10 +6,14 @@ use klamm_types::{Offset, Timestamp, TopicPartition};
 use rustix::fs::Advice;
 
 use super::Repairer;
-use crate::compaction::{Aborted, CleaningError, Throttle};
-use crate::dir::LogDir;
+use crate::cleanup::compaction::Aborted;
+use crate::cleanup::compaction::CleaningError;
+use crate::cleanup::compaction::Throttle;
+use crate::disk::fs::LogFile;
+use crate::disk::fs::read_file;
+use crate::disk::fs::write_file;
+use crate::disk::log_dir::LogDir;
 use crate::error::{Describe as _, LogError};
-use crate::fs::{LogFile, read_file, write_file};
 use crate::log::Log;
 
 /// The file with the progress of the scrub in a log directory.
@@ -58,9 +62,6 @@ impl Log {
     /// Examines the first segment that starts at or after `from`, as [`examine_suspects`](Self::examine_suspects)
     /// does, but from the disk and not the page cache. Segments written since `written_before` are left alone, since
     /// consumers probably need them cached. Returns where to continue; `None` at the end of the log.
-    ///
-    /// # Errors
-    /// [`CleaningError::Aborted`] if `throttle` has ended it.
     pub fn scrub(
         &self,
         from: Offset,

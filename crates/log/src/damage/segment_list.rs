@@ -21,10 +21,12 @@ use std::path::Path;
 use klamm_types::{Offset, Timestamp};
 
 use super::{Repairer, TxnDigest};
+use crate::disk::fs::LogFs;
+use crate::disk::fs::put_file;
+use crate::disk::fs::read_file;
 use crate::error::{Describe as _, LogError, StorageError};
 use crate::flush::LogFlusher;
-use crate::fs::{LogFs, put_file, read_file};
-use crate::offsets::DamagedRange;
+use crate::read::offsets::DamagedRange;
 use crate::segment::MaxTimestamp;
 
 /// The name of the file in a partition's directory.
@@ -53,9 +55,6 @@ pub(crate) struct SealedSegment {
 
 impl SegmentList {
     /// Reads the list of the partition in `dir`; `None` if there is none.
-    ///
-    /// # Errors
-    /// [`LogError::Damaged`] if it is invalid.
     pub(crate) fn read(fs: &dyn LogFs, dir: &Path) -> Result<Option<Self>, LogError> {
         let path = dir.join(SEGMENT_LIST_FILE);
         let bytes = match read_file(fs, &path, FILE_BYTES_MAX) {
@@ -172,7 +171,7 @@ impl LogFlusher<'_> {
             Err(error) if error.is_full() => {
                 match self.dir.fs().remove_file(&path) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    removed => self.dir.log_dir.watch(removed.describe("remove", &path))?,
+                    removed => self.dir.log_dir.fail_on_error(removed.describe("remove", &path))?,
                 }
                 *stored = SegmentList::default();
             }

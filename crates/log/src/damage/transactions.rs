@@ -8,14 +8,15 @@ use klamm_types::Offset;
 
 use super::Repairer;
 use super::examine::or_none_if_unreadable;
-use crate::compaction::CleaningError;
-use crate::dir::OffsetKind;
+use crate::cleanup::compaction::CleaningError;
+use crate::disk::log_dir::OffsetKind;
 use crate::error::{LogError, ReadError, StorageError};
-use crate::index::{AbortedTxn, IndexEntry as _};
-use crate::offsets::DamagedRange;
 use crate::producers::{Producers, ReplayStart, replay_producers};
-use crate::reader::LogReader;
+use crate::read::offsets::DamagedRange;
+use crate::read::reader::LogReader;
 use crate::recovery::names::snapshots;
+use crate::segment::index::AbortedTxn;
+use crate::segment::index::IndexEntry as _;
 use crate::segment::{Segment, floor_segment};
 
 /// The checksum of the first entries of a transaction index.
@@ -162,7 +163,7 @@ impl Repairer<'_> {
         for (i, segment) in segments.iter().enumerate() {
             let entries = &aborted[first_in(segment)..segments.get(i + 1).map_or(aborted.len(), first_in)];
             if segment.sound_txns()?.as_deref() != Some(entries) {
-                self.dir.log_dir.guard(segment.replace_txns(entries).map_err(LogError::from))?;
+                self.dir.log_dir.fail_on_disk_error(segment.replace_txns(entries).map_err(LogError::from))?;
             }
         }
         Ok(self.dir.sync()?)

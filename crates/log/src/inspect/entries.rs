@@ -7,9 +7,14 @@ use klamm_types::Offset;
 
 use super::segment::open_file;
 use super::{ContentKind, InspectError};
+use crate::disk::fs::LogFile;
+use crate::disk::fs::LogFs;
+use crate::disk::fs::read_up_to_at;
 use crate::error::{Describe as _, StorageError};
-use crate::fs::{LogFile, LogFs, read_up_to_at};
-use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, TimeEntry};
+use crate::segment::index::AbortedTxn;
+use crate::segment::index::IndexEntry;
+use crate::segment::index::OffsetEntry;
+use crate::segment::index::TimeEntry;
 
 /// Bytes read at once: whole entries of every kind fit in many times.
 const BLOCK_BYTES: usize = 64 << 10;
@@ -44,9 +49,6 @@ pub struct IndexFile {
 
 impl IndexFile {
     /// Opens the index at `path`.
-    ///
-    /// # Errors
-    /// [`InspectError::UnknownKind`] if the name is not that of an index; the disk's errors.
     pub fn open(fs: &dyn LogFs, path: &Path) -> Result<Self, InspectError> {
         let kind = ContentKind::of_path(path);
         let unknown = || InspectError::UnknownKind { path: path.to_owned() };
@@ -68,9 +70,6 @@ impl IndexFile {
     }
 
     /// The next slot; `None` at the end of the file.
-    ///
-    /// # Errors
-    /// The disk's errors.
     pub fn next_item(&mut self) -> Result<Option<IndexItem>, StorageError> {
         let kind = self.kind;
         let Some((position, bytes)) = self.slots.next_slot()? else { return Ok(None) };

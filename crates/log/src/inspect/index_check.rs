@@ -6,7 +6,8 @@ use super::finding::{Place, Problem, VerifyReport};
 use super::ordered::Ordered;
 use super::segment::FoundBatch;
 use super::settled::Settled;
-use crate::index::{OffsetEntry, TimeEntry};
+use crate::segment::index::OffsetEntry;
+use crate::segment::index::TimeEntry;
 
 /// The absolute form of a relative offset, which may have any value if the index is damaged.
 fn absolute(base_offset: Offset, relative: u32) -> Offset {

@@ -4,10 +4,14 @@ use std::path::Path;
 
 use klamm_types::Offset;
 
-use crate::checkpoint::{LEADER_EPOCH_FILE, MetaProperties, PARTITION_METADATA_FILE};
-use crate::dir::{CLEANED_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+use crate::disk::checkpoint::LEADER_EPOCH_FILE;
+use crate::disk::checkpoint::MetaProperties;
+use crate::disk::checkpoint::PARTITION_METADATA_FILE;
+use crate::disk::log_dir::CLEANED_FILE;
+use crate::disk::log_dir::LOG_START_FILE;
+use crate::disk::log_dir::RECOVERY_POINT_FILE;
+use crate::disk::names::FileKind;
 use crate::manager::HIGH_WATERMARK_FILE;
-use crate::names::FileKind;
 
 /// The marker of a clean shutdown.
 pub(super) const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";

@@ -6,8 +6,8 @@ use super::InspectError;
 use super::entries::{Entries, Slot};
 use super::finding::{Place, Problem, VerifyReport};
 use super::settled::Settled;
-use crate::fs::LogFs;
-use crate::index::IndexEntry;
+use crate::disk::fs::LogFs;
+use crate::segment::index::IndexEntry;
 
 /// The entries of one index, in order; those that are not are reported and skipped.
 #[derive(Debug)]

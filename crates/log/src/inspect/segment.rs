@@ -7,9 +7,15 @@ use klamm_record::{BatchError, BatchHeader, HEADER_LEN};
 use klamm_types::Offset;
 
 use super::{BATCH_BYTES_MAX, ContentKind, InspectError};
+use crate::disk::fs::LogFile;
+use crate::disk::fs::LogFs;
+use crate::disk::fs::OpenMode;
+use crate::disk::fs::read_up_to_at;
 use crate::error::{Describe as _, StorageError};
-use crate::fs::{LogFile, LogFs, OpenMode, read_up_to_at};
-use crate::scan::{BatchScanner, ScanError, Scanned, read_batch};
+use crate::segment::scan::BatchScanner;
+use crate::segment::scan::ScanError;
+use crate::segment::scan::Scanned;
+use crate::segment::scan::read_batch;
 
 /// A file of batches: a segment, or a snapshot of a metadata log.
 #[derive(Debug)]
@@ -134,9 +140,6 @@ impl std::fmt::Debug for SegmentWalk<'_> {
 impl SegmentWalk<'_> {
     /// The next batch or damaged range; `None` at the end of the file. After damage the walk continues at the next
     /// complete batch.
-    ///
-    /// # Errors
-    /// Errors of the disk.
     pub fn next_item(&mut self) -> Result<Option<SegmentItem>, StorageError> {
         let position = self.scanner.position();
         match self.scanner.next() {

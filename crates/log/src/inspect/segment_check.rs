@@ -13,8 +13,8 @@ use super::segment::{Damage, FoundBatch, SegmentFile, SegmentItem};
 use super::settled::Settled;
 use super::transactions::{TxnCheck, report_unknown};
 use super::{BATCH_BYTES_MAX, records};
+use crate::disk::fs::LogFs;
 use crate::error::StorageError;
-use crate::fs::LogFs;
 
 #[derive(Clone, Debug)]
 pub(super) struct SegmentToCheck {
@@ -102,7 +102,7 @@ fn open_indexes(
     Indexes { offsets, times, txns }
 }
 
-fn open<E: crate::index::IndexEntry>(
+fn open<E: crate::segment::index::IndexEntry>(
     fs: &dyn LogFs,
     path: Option<&Path>,
     settled: Settled,

@@ -10,7 +10,7 @@ use super::finding::{Place, Problem, VerifyReport};
 use super::ordered::Ordered;
 use super::segment::FoundBatch;
 use super::settled::Settled;
-use crate::index::AbortedTxn;
+use crate::segment::index::AbortedTxn;
 
 /// The transactions that are open at one place of the walk.
 #[derive(Debug)]

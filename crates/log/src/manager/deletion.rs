@@ -8,9 +8,9 @@ use klamm_types::{Timestamp, TopicPartition};
 use uuid::Uuid;
 
 use super::{LogManager, ManagerError};
-use crate::dir::LogDir;
+use crate::disk::fs::LogFs;
+use crate::disk::log_dir::LogDir;
 use crate::error::{Describe as _, LogError};
-use crate::fs::LogFs;
 use crate::log::Log;
 
 /// Ends the name of a partition's directory that waits for its removal.
@@ -39,9 +39,6 @@ impl DeletedDir {
 impl LogManager {
     /// Deletes a partition's log. The deletion is immediate and durable; [`tick`](Self::tick) removes the directory
     /// after `file.delete.delay.ms`. Reads in progress can continue until then.
-    ///
-    /// # Errors
-    /// [`ManagerError::Unknown`]; errors of the disk, except a full one.
     pub fn delete(&self, partition: &TopicPartition, now: Timestamp) -> Result<(), ManagerError> {
         self.take_away(partition, DELETED, |log, path| {
             let delay_ms = log.config().file_delete_delay_ms;
@@ -52,9 +49,6 @@ impl LogManager {
 
     /// Sets a log aside that belongs to no replica, like Kafka: its directory gets the suffix `-stray` and stays
     /// until an operator removes it. If the metadata was lost, it may be the only copy. Returns the new path.
-    ///
-    /// # Errors
-    /// As for [`delete`](Self::delete).
     pub fn set_aside(&self, partition: &TopicPartition) -> Result<PathBuf, ManagerError> {
         let mut place = PathBuf::new();
         self.take_away(partition, STRAY, |_, path| place = path)?;

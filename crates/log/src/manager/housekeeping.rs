@@ -5,10 +5,12 @@ use std::sync::Arc;
 use klamm_types::{Offset, Timestamp};
 
 use super::{LogManager, ManagedDir};
-use crate::checkpoint::OffsetCheckpoint;
-use crate::dir::{LogDir, OffsetKind};
+use crate::disk::checkpoint::OffsetCheckpoint;
+use crate::disk::log_dir::LogDir;
+use crate::disk::log_dir::OffsetKind;
 use crate::error::LogError;
-use crate::flusher::{FlushQueue, Task};
+use crate::flush::flusher::FlushQueue;
+use crate::flush::flusher::Task;
 use crate::log::Log;
 
 /// When each kind of work was last done.

@@ -11,16 +11,21 @@ use uuid::Uuid;
 
 use super::housekeeping::Schedule;
 use super::{Lock, LogManager, LogStart, ManagedDir, ManagerError, ManagerOptions, deletion, missing_logs};
-use crate::checkpoint::{CleanShutdown, MetaProperties, OffsetCheckpoint, Siblings};
 use crate::config::LogConfig;
-use crate::dir::{LogDir, OffsetKind};
+use crate::disk::checkpoint::CleanShutdown;
+use crate::disk::checkpoint::MetaProperties;
+use crate::disk::checkpoint::OffsetCheckpoint;
+use crate::disk::checkpoint::Siblings;
+use crate::disk::file_cache::FileCache;
+use crate::disk::fs::LogFs;
+use crate::disk::log_dir::LogDir;
+use crate::disk::log_dir::OffsetKind;
+use crate::disk::parallel::in_parallel;
 use crate::error::{Describe as _, LogError};
-use crate::file_cache::FileCache;
-use crate::flusher::Flusher;
-use crate::fs::LogFs;
-use crate::journal::{Journal, JournalReplay};
+use crate::flush::flusher::Flusher;
+use crate::flush::journal::Journal;
+use crate::flush::journal::JournalReplay;
 use crate::log::Log;
-use crate::parallel::in_parallel;
 use crate::recovery::{FlushPoint, OpenOptions, RecoveryReport};
 
 /// The result of a manager's start.
@@ -373,9 +378,6 @@ fn restore_recovery_points(
 
 /// Creates a log directory if it does not exist. As long as it has no id, an earlier start may have been interrupted
 /// before the new parent directories were durable, so all parents are synced.
-///
-/// # Errors
-/// Errors of the disk.
 pub fn make_log_dir(fs: &dyn LogFs, path: &Path) -> Result<(), LogError> {
     fs.create_dir_all(path).describe("create", path)?;
     let identity = path.join(MetaProperties::FILE);

@@ -2,7 +2,7 @@
 
 use klamm_types::{CoordinatorEpoch, Offset, ProducerEpoch, Timestamp};
 
-use crate::sequence::comes_after;
+use crate::producers::sequence::comes_after;
 
 /// The fields of a producer's batch that are needed to recognise a duplicate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,14 +5,17 @@ use std::sync::Arc;
 use klamm_types::Offset;
 
 use super::{Producers, snapshot};
-use crate::dir::PartitionDir;
+use crate::disk::fs::LogFile;
+use crate::disk::names::FileKind;
+use crate::disk::names::segment_file_name;
+use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
-use crate::fs::LogFile;
-use crate::index::{AbortedTxn, IndexEntry as _};
-use crate::names::{FileKind, segment_file_name};
-use crate::ready::marker_of;
-use crate::scan::{Scanned, read_batch};
+use crate::segment::index::AbortedTxn;
+use crate::segment::index::IndexEntry as _;
+use crate::segment::scan::Scanned;
+use crate::segment::scan::read_batch;
 use crate::segment::{Segment, floor_segment};
+use crate::write::ready::marker_of;
 
 /// Rebuilds the producer state at the log end from the newest valid one of `snapshots` and the batches after it.
 /// Invalid snapshots are removed. Aborted transactions that the index does not have are added. Returns the offset

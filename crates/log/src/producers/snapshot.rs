@@ -16,8 +16,9 @@ use std::path::Path;
 use klamm_types::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use super::{BatchMetadata, ProducerEntry, Producers};
+use crate::disk::fs::LogFs;
+use crate::disk::fs::read_file;
 use crate::error::{Describe as _, LogError};
-use crate::fs::{LogFs, read_file};
 
 const VERSION: i16 = 1;
 const CRC_END: usize = 6;

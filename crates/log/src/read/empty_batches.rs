@@ -8,8 +8,9 @@ use klamm_types::Offset;
 
 use super::{FetchIsolation, LogSlice, ReadOutcome};
 use crate::error::ReadError;
-use crate::reader::LogReader;
-use crate::scan::{BatchScanner, ScanError};
+use crate::read::reader::LogReader;
+use crate::segment::scan::BatchScanner;
+use crate::segment::scan::ScanError;
 
 /// Where the empty batches of a slice are.
 enum Layout {
@@ -22,9 +23,6 @@ enum Layout {
 impl LogReader {
     /// Like [`read`](Self::read), but the slice begins with records, and never has two empty batches in a row. If only
     /// empty batches are left, it has the last one, so that the consumer reaches the end of the log.
-    ///
-    /// # Errors
-    /// As [`read`](Self::read).
     pub fn read_for_consumer(
         &self,
         mut offset: Offset,

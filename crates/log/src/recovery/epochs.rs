@@ -7,10 +7,12 @@
 use klamm_types::{EpochEntry, LeaderEpochCache, Offset};
 
 use super::tail::{EpochRun, Tail, stored};
-use crate::dir::PartitionDir;
+use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
-use crate::scan::{BatchScanner, Scanned, Sound};
 use crate::segment::floor_segment;
+use crate::segment::scan::BatchScanner;
+use crate::segment::scan::Scanned;
+use crate::segment::scan::Sound;
 
 /// Reads the leader epochs and makes them consistent with the log. Returns whether the file must be written.
 pub(super) fn pass(

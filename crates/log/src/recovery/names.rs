@@ -7,11 +7,14 @@ use klamm_types::Offset;
 
 use super::RecoveryReport;
 use crate::damage::segment_list::SEGMENT_LIST_FILE;
-use crate::dir::PartitionDir;
+use crate::disk::fs::DirEntry;
+use crate::disk::fs::OpenMode;
+use crate::disk::names::Ending;
+use crate::disk::names::FileKind;
+use crate::disk::names::segment_file_name;
+use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
-use crate::fs::{DirEntry, OpenMode};
-use crate::names::{Ending, FileKind, segment_file_name};
-use crate::scan::BatchScanner;
+use crate::segment::scan::BatchScanner;
 
 /// The files of a partition, once nothing is left over.
 #[derive(Debug, Default)]

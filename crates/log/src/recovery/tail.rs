@@ -8,17 +8,25 @@ use klamm_types::{EpochEntry, LeaderEpoch, LeaderEpochCache, Offset};
 
 use super::names::Listing;
 use super::{FlushPoint, OpenOptions, RecoveryReport};
-use crate::active_segment::ActiveSegment;
-use crate::checkpoint::{LEADER_EPOCH_FILE, read_epochs};
-use crate::dir::PartitionDir;
+use crate::disk::checkpoint::LEADER_EPOCH_FILE;
+use crate::disk::checkpoint::read_epochs;
+use crate::disk::fs::LogFile;
+use crate::disk::fs::read_exact_at;
+use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
-use crate::fs::{LogFile, read_exact_at};
-use crate::index::{AbortedTxn, TimeEntry};
-use crate::indexing::index_batch;
-use crate::indexing::truncate_indexes;
-use crate::offsets::DamagedRange;
-use crate::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
+use crate::read::offsets::DamagedRange;
+use crate::segment::index::AbortedTxn;
+use crate::segment::index::TimeEntry;
+use crate::segment::indexing::index_batch;
+use crate::segment::indexing::truncate_indexes;
+use crate::segment::scan::BatchScanner;
+use crate::segment::scan::Fit;
+use crate::segment::scan::Promise;
+use crate::segment::scan::Scanned;
+use crate::segment::scan::Sound;
+use crate::segment::scan::SoundScanner;
 use crate::segment::{MaxTimestamp, Place, Segment, floor_segment, is_out_of_reach};
+use crate::write::active_segment::ActiveSegment;
 
 /// Consecutive batches of one leader epoch.
 #[derive(Clone, Copy, Debug)]
@@ -325,7 +333,7 @@ impl Walk<'_> {
         let times = segment.times.entries()?;
         let durable = times.iter().take_while(|e| i64::from(e.relative_offset) < flushed).count();
         segment.times.truncate(durable as u32)?;
-        let usable = |e: &&crate::index::OffsetEntry| {
+        let usable = |e: &&crate::segment::index::OffsetEntry| {
             i64::from(e.relative_offset) < flushed && u64::from(e.position) < segment.size()
         };
         let mut kept = entries.iter().take_while(usable).count();

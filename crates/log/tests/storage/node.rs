@@ -93,7 +93,9 @@ impl Node {
         for (name, offset) in
             [(HIGH_WATERMARKS, self.log.high_watermark()), (LOG_STARTS, self.log.log_start_offset())]
         {
-            self.dir.guard(OffsetCheckpoint([(partition(), offset)].into()).write(fs, &file(name)))?;
+            self.dir.fail_on_disk_error(
+                OffsetCheckpoint([(partition(), offset)].into()).write(fs, &file(name)),
+            )?;
         }
         Ok(())
     }

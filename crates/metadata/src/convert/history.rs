@@ -54,9 +54,6 @@ pub fn position_to_pb(position: HistoryPosition) -> pb::HistoryPosition {
 }
 
 /// The position in a call.
-///
-/// # Errors
-/// [`RecordError::BadIdentity`] if the id does not have 16 bytes.
 pub fn position_from_pb(message: &pb::HistoryPosition) -> Result<HistoryPosition, RecordError> {
     let timeline = identity("timeline_id", &message.timeline_id)?;
     Ok(HistoryPosition { timeline, sequence: message.sequence, records: message.records })

@@ -29,9 +29,6 @@ impl AllocateProducerIdsRequest {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("AllocateProducerIdsRequest", version, Self::VERSIONS)?;
         let value = Self { broker_id: reader.int32()?, broker_epoch: reader.int64()? };
@@ -40,10 +37,6 @@ impl AllocateProducerIdsRequest {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("AllocateProducerIdsRequest", version, Self::VERSIONS)?;
         writer.int32(self.broker_id);

@@ -47,9 +47,6 @@ impl ApiVersionsResponse {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 5);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("ApiVersionsResponse", version, Self::VERSIONS)?;
         let flexible = version >= 3;
@@ -90,10 +87,6 @@ impl ApiVersionsResponse {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("ApiVersionsResponse", version, Self::VERSIONS)?;
         let flexible = version >= 3;

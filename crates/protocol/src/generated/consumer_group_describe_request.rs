@@ -23,9 +23,6 @@ impl ConsumerGroupDescribeRequest {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 1);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("ConsumerGroupDescribeRequest", version, Self::VERSIONS)?;
         let value = Self {
@@ -37,10 +34,6 @@ impl ConsumerGroupDescribeRequest {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("ConsumerGroupDescribeRequest", version, Self::VERSIONS)?;
         writer.array(true, &self.group_ids, |writer, item| writer.string(true, item))?;

@@ -25,9 +25,6 @@ impl ConsumerProtocolAssignment {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 3);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("ConsumerProtocolAssignment", version, Self::VERSIONS)?;
         Ok(Self {
@@ -37,10 +34,6 @@ impl ConsumerProtocolAssignment {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("ConsumerProtocolAssignment", version, Self::VERSIONS)?;
         writer.array(false, &self.assigned_partitions, |writer, item| item.encode(version, writer))?;

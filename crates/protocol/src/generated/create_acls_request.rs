@@ -21,9 +21,6 @@ impl CreateAclsRequest {
     pub const VERSIONS: VersionRange = VersionRange::new(1, 3);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("CreateAclsRequest", version, Self::VERSIONS)?;
         let flexible = version >= 2;
@@ -39,10 +36,6 @@ impl CreateAclsRequest {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("CreateAclsRequest", version, Self::VERSIONS)?;
         let flexible = version >= 2;

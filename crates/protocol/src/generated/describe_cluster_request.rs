@@ -31,9 +31,6 @@ impl DescribeClusterRequest {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 2);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("DescribeClusterRequest", version, Self::VERSIONS)?;
         let value = Self {
@@ -46,10 +43,6 @@ impl DescribeClusterRequest {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("DescribeClusterRequest", version, Self::VERSIONS)?;
         writer.bool(self.include_cluster_authorized_operations);

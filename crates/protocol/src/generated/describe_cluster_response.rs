@@ -50,9 +50,6 @@ impl DescribeClusterResponse {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 2);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("DescribeClusterResponse", version, Self::VERSIONS)?;
         let value = Self {
@@ -72,10 +69,6 @@ impl DescribeClusterResponse {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("DescribeClusterResponse", version, Self::VERSIONS)?;
         writer.int32(self.throttle_time_ms);

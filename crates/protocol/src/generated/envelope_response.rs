@@ -25,9 +25,6 @@ impl EnvelopeResponse {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("EnvelopeResponse", version, Self::VERSIONS)?;
         let value = Self { response_data: reader.optional_shared_bytes(true)?, error_code: reader.int16()? };
@@ -36,10 +33,6 @@ impl EnvelopeResponse {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("EnvelopeResponse", version, Self::VERSIONS)?;
         writer.optional_shared_bytes(true, self.response_data.as_ref())?;

@@ -47,9 +47,6 @@ impl FindCoordinatorResponse {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 6);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("FindCoordinatorResponse", version, Self::VERSIONS)?;
         let flexible = version >= 3;
@@ -77,10 +74,6 @@ impl FindCoordinatorResponse {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("FindCoordinatorResponse", version, Self::VERSIONS)?;
         let flexible = version >= 3;

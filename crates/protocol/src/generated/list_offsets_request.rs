@@ -27,9 +27,6 @@ impl ListOffsetsRequest {
     pub const VERSIONS: VersionRange = VersionRange::new(1, 11);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("ListOffsetsRequest", version, Self::VERSIONS)?;
         let flexible = version >= 6;
@@ -48,10 +45,6 @@ impl ListOffsetsRequest {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("ListOffsetsRequest", version, Self::VERSIONS)?;
         let flexible = version >= 6;

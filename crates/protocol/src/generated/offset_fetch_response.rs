@@ -28,9 +28,6 @@ impl OffsetFetchResponse {
     pub const VERSIONS: VersionRange = VersionRange::new(1, 10);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("OffsetFetchResponse", version, Self::VERSIONS)?;
         let flexible = version >= 6;
@@ -57,10 +54,6 @@ impl OffsetFetchResponse {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("OffsetFetchResponse", version, Self::VERSIONS)?;
         let flexible = version >= 6;

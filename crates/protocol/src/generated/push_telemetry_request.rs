@@ -32,9 +32,6 @@ impl PushTelemetryRequest {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("PushTelemetryRequest", version, Self::VERSIONS)?;
         let value = Self {
@@ -49,10 +46,6 @@ impl PushTelemetryRequest {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("PushTelemetryRequest", version, Self::VERSIONS)?;
         writer.uuid(self.client_instance_id);

@@ -23,9 +23,6 @@ impl PushTelemetryResponse {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("PushTelemetryResponse", version, Self::VERSIONS)?;
         let value = Self { throttle_time_ms: reader.int32()?, error_code: reader.int16()? };
@@ -34,10 +31,6 @@ impl PushTelemetryResponse {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("PushTelemetryResponse", version, Self::VERSIONS)?;
         writer.int32(self.throttle_time_ms);

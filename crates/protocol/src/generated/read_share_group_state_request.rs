@@ -24,9 +24,6 @@ impl ReadShareGroupStateRequest {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("ReadShareGroupStateRequest", version, Self::VERSIONS)?;
         let value = Self {
@@ -38,10 +35,6 @@ impl ReadShareGroupStateRequest {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("ReadShareGroupStateRequest", version, Self::VERSIONS)?;
         writer.string(true, &self.group_id)?;

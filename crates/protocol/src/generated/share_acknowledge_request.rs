@@ -42,9 +42,6 @@ impl ShareAcknowledgeRequest {
     pub const VERSIONS: VersionRange = VersionRange::new(1, 2);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("ShareAcknowledgeRequest", version, Self::VERSIONS)?;
         let value = Self {
@@ -59,10 +56,6 @@ impl ShareAcknowledgeRequest {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("ShareAcknowledgeRequest", version, Self::VERSIONS)?;
         writer.optional_string(true, self.group_id.as_deref())?;

@@ -35,9 +35,6 @@ impl SyncGroupRequest {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 5);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("SyncGroupRequest", version, Self::VERSIONS)?;
         let flexible = version >= 4;
@@ -59,10 +56,6 @@ impl SyncGroupRequest {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("SyncGroupRequest", version, Self::VERSIONS)?;
         let flexible = version >= 4;

@@ -21,9 +21,6 @@ impl UnregisterControllerRequest {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("UnregisterControllerRequest", version, Self::VERSIONS)?;
         let value = Self { controller_id: reader.int32()? };
@@ -32,10 +29,6 @@ impl UnregisterControllerRequest {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("UnregisterControllerRequest", version, Self::VERSIONS)?;
         writer.int32(self.controller_id);

@@ -21,9 +21,6 @@ impl WriteTxnMarkersResponse {
     pub const VERSIONS: VersionRange = VersionRange::new(1, 2);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("WriteTxnMarkersResponse", version, Self::VERSIONS)?;
         let value = Self {
@@ -34,10 +31,6 @@ impl WriteTxnMarkersResponse {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("WriteTxnMarkersResponse", version, Self::VERSIONS)?;
         writer.array(true, &self.markers, |writer, item| item.encode(version, writer))?;

@@ -55,9 +55,6 @@ impl ConsumerGroupMemberMetadataValue {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("ConsumerGroupMemberMetadataValue", version, Self::VERSIONS)?;
         let mut value = Self {
@@ -85,10 +82,6 @@ impl ConsumerGroupMemberMetadataValue {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("ConsumerGroupMemberMetadataValue", version, Self::VERSIONS)?;
         writer.optional_string(true, self.instance_id.as_deref())?;

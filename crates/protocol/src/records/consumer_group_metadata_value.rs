@@ -23,9 +23,6 @@ impl ConsumerGroupMetadataValue {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("ConsumerGroupMetadataValue", version, Self::VERSIONS)?;
         let mut value = Self { epoch: reader.int32()?, metadata_hash: 0 };
@@ -42,10 +39,6 @@ impl ConsumerGroupMetadataValue {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("ConsumerGroupMetadataValue", version, Self::VERSIONS)?;
         writer.int32(self.epoch);

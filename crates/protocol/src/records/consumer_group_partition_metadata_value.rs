@@ -22,9 +22,6 @@ impl ConsumerGroupPartitionMetadataValue {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("ConsumerGroupPartitionMetadataValue", version, Self::VERSIONS)?;
         let value = Self { topics: reader.array(true, 23, |reader| TopicMetadata::decode(version, reader))? };
@@ -33,10 +30,6 @@ impl ConsumerGroupPartitionMetadataValue {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("ConsumerGroupPartitionMetadataValue", version, Self::VERSIONS)?;
         writer.array(true, &self.topics, |writer, item| item.encode(version, writer))?;

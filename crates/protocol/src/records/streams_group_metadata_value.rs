@@ -44,9 +44,6 @@ impl StreamsGroupMetadataValue {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("StreamsGroupMetadataValue", version, Self::VERSIONS)?;
         let mut value = Self {
@@ -80,10 +77,6 @@ impl StreamsGroupMetadataValue {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("StreamsGroupMetadataValue", version, Self::VERSIONS)?;
         writer.int32(self.epoch);

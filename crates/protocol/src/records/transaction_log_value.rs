@@ -59,9 +59,6 @@ impl TransactionLogValue {
     pub const VERSIONS: VersionRange = VersionRange::new(0, 1);
 
     /// Reads the message; the caller checks that nothing is left behind it.
-    ///
-    /// # Errors
-    /// A version that is not served, and every malformed field.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("TransactionLogValue", version, Self::VERSIONS)?;
         let flexible = version >= 1;
@@ -106,10 +103,6 @@ impl TransactionLogValue {
     }
 
     /// Writes the message.
-    ///
-    /// # Errors
-    /// A version that is not served, a value too long for its length field, and a value that `version` cannot
-    /// carry and must not drop.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         EncodeError::check_version("TransactionLogValue", version, Self::VERSIONS)?;
         let flexible = version >= 1;

@@ -28,9 +28,6 @@ impl Replica {
     }
 
     /// What a consumer may read here at `now`. The broker's session with the controller expires at `lease_until`.
-    ///
-    /// # Errors
-    /// [`ReadDenied`] if the replica may not serve.
     pub fn read_bounds(&self, now: Timestamp, lease_until: Timestamp) -> Result<ReadBounds, ReadDenied> {
         let log = &self.partition.log;
         let is_latest_known = match &self.role {

@@ -38,9 +38,6 @@ enum Material {
 
 impl KeySet {
     /// Skips keys of other types and for other uses.
-    ///
-    /// # Errors
-    /// [`KeySetError`].
     pub fn parse(json: &[u8]) -> Result<Self, KeySetError> {
         #[derive(Deserialize)]
         struct Document {

@@ -48,9 +48,6 @@ impl ScramClient {
     }
 
     /// Takes the server's next message, and returns the response; `None` at the end.
-    ///
-    /// # Errors
-    /// [`SaslError::Malformed`] if the message is not one of a server that knows the password.
     pub fn step(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
         let message = std::str::from_utf8(message).map_err(|_| SaslError::Malformed)?;
         match std::mem::replace(&mut self.state, State::Over) {

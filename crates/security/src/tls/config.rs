@@ -17,17 +17,11 @@ use super::trust::{ClientCertificates, ServerCertificates, Usage};
 use crate::secret::Secret;
 
 /// Reads the stores and makes the configuration of a server.
-///
-/// # Errors
-/// [`TlsError`].
 pub fn server_config(settings: &TlsSettings) -> Result<Arc<ServerConfig>, TlsError> {
     server_config_with(read_key(settings, Usage::Server)?, settings, &[Usage::Client])
 }
 
 /// The certificates in a trust store.
-///
-/// # Errors
-/// [`TlsError::TrustStore`].
 pub fn trusted_certificates(store: &Store) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     store::read_trusted(store).map(|content| content.certificates).map_err(TlsError::TrustStore)
 }
@@ -57,9 +51,6 @@ pub(super) fn server_config_with(
 }
 
 /// The configuration of a client that trusts the certificates of `trusted`, and shows that of `own`.
-///
-/// # Errors
-/// [`TlsError`].
 pub fn client_config(
     trusted: &Store,
     own: Option<&Store>,
@@ -106,9 +97,6 @@ fn certified_key(material: KeyMaterial, provider: &CryptoProvider) -> Result<Cer
 }
 
 /// The certificate in the key store.
-///
-/// # Errors
-/// [`TlsError::KeyStore`].
 pub fn own_certificate(settings: &TlsSettings) -> Result<CertificateDer<'static>, TlsError> {
     let own = read_key(settings, Usage::Server)?.chain.into_iter().next();
     own.ok_or(TlsError::KeyStore(StoreError::Malformed("certificate")))

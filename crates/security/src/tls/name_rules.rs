@@ -124,8 +124,6 @@ impl Default for NameRules {
 }
 
 impl NameRules {
-    /// # Errors
-    /// [`NameRuleError`].
     pub fn parse(text: &str) -> Result<Self, NameRuleError> {
         let mut rules = Vec::new();
         let mut rest = text.trim();

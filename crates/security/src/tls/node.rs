@@ -56,9 +56,6 @@ impl NodeTls {
 
     /// `secrets` has one secret per line. The first signs this node's certificate and all are trusted, so that a secret
     /// can be replaced by rolling restarts.
-    ///
-    /// # Errors
-    /// [`NodeSecretError`].
     pub fn new(secrets: &Secret, node: BrokerId) -> Result<Self, NodeSecretError> {
         let lines = secrets.expose().split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
         let authorities =
@@ -91,9 +88,6 @@ impl NodeTls {
     }
 
     /// From the key store and trust store of an `SSL` listener. Both ends show the listener's certificate.
-    ///
-    /// # Errors
-    /// [`TlsError`].
     pub fn of_stores(settings: &TlsSettings, verifies_host: bool) -> Result<Self, TlsError> {
         let TlsSettings { key_store, key_password, trust_store, .. } = settings;
         let trusted = trust_store.as_ref().ok_or(TlsError::NoTrustStore)?;
@@ -133,9 +127,6 @@ impl NodeTls {
     }
 
     /// Encrypts, but authenticates neither end: anyone can issue these certificates. For use with a [`LinkPassword`].
-    ///
-    /// # Errors
-    /// [`NodeSecretError`].
     pub fn unauthenticated(node: BrokerId) -> Result<Self, NodeSecretError> {
         Self::new(&Secret::new("the public authority of links with a password"), node)
     }

@@ -55,8 +55,6 @@ struct Loaded {
 }
 
 impl ServerTls {
-    /// # Errors
-    /// [`TlsError`].
     pub fn load(settings: &TlsSettings) -> Result<Self, TlsError> {
         let watch = StoreWatch::new(settings);
         let loaded = Loaded::read(settings)?;

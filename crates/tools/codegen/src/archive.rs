@@ -11,9 +11,6 @@ const DIRECTORY_ENTRY: &[u8] = b"PK\x01\x02";
 const ENTRY_BYTES_MAX: u64 = 4 << 20;
 
 /// The files of a ZIP archive whose names `wanted` accepts, with their contents, in directory order.
-///
-/// # Errors
-/// [`SchemaError::BadArchive`] when a structure is cut short or an entry is compressed in an unknown way.
 pub(crate) fn read_entries(
     archive: &[u8],
     wanted: impl Fn(&str) -> bool,

@@ -83,9 +83,6 @@ fn listing_name(message: &Message) -> String {
 }
 
 /// Reads the listing: every message as Kafka defines it, ordered by name, without the records of coordinators.
-///
-/// # Errors
-/// See [`SchemaError`].
 pub fn layouts(schema: &Path) -> Result<Vec<Layout>, SchemaError> {
     messages(schema)?.iter().map(Layout::of).collect()
 }
@@ -122,9 +119,6 @@ fn messages(folder: &Path) -> Result<Vec<Message>, SchemaError> {
 
 /// Reads the listings of the coordinators' records: for each coordinator, such as `group_coordinator`, its keys
 /// and values, ordered by name.
-///
-/// # Errors
-/// See [`SchemaError`].
 pub fn record_layouts(schema: &Path) -> Result<BTreeMap<String, Vec<Layout>>, SchemaError> {
     let mut coordinators = BTreeMap::new();
     for (name, text) in read(&schema.join("records"), "schema")? {
@@ -150,9 +144,6 @@ pub fn generate(paths: &Paths) -> Result<usize, SchemaError> {
 }
 
 /// The generated files that differ from a fresh generation, are missing or are left over; empty is good.
-///
-/// # Errors
-/// See [`SchemaError`].
 pub fn check(paths: &Paths) -> Result<Vec<String>, SchemaError> {
     let mut stale = differing(&paths.generated, &fresh(paths)?)?;
     stale.extend(differing(&paths.generated_records, &fresh_records(paths)?)?);

@@ -109,9 +109,6 @@ impl Line<'_> {
 }
 
 /// Reads a listing; `file` names it in errors.
-///
-/// # Errors
-/// [`SchemaError::BadLine`] with the place of the first line that is not understood.
 pub fn parse(file: &str, text: &str) -> Result<Vec<Message>, SchemaError> {
     let mut lines = Vec::new();
     for (i, raw) in text.lines().enumerate() {

@@ -11,10 +11,7 @@ pub(super) fn emit(layout: &Layout, structure: &StructLayout, root: bool, out: &
     let body = body(layout, structure);
     let body = flexible_binding(layout, structure.versions, &body) + &body;
     let check = if root {
-        out.push_str(
-            "/// Reads the message; the caller checks that nothing is left behind it.\n\
-             ///\n/// # Errors\n/// A version that is not served, and every malformed field.\n",
-        );
+        out.push_str("/// Reads the message; the caller checks that nothing is left behind it.\n");
         format!("DecodeError::check_version({:?}, version, Self::VERSIONS)?;\n", structure.name)
     } else {
         String::new()

@@ -26,11 +26,7 @@ pub(super) fn emit(layout: &Layout, structure: &StructLayout, root: bool, out: &
     body.push_str("Ok(())\n");
     let body = flexible_binding(layout, structure.versions, &body) + &body;
     let check = if root {
-        out.push_str(
-            "/// Writes the message.\n///\n/// # Errors\n\
-             /// A version that is not served, a value too long for its length field, and a value that `version` cannot\n\
-             /// carry and must not drop.\n",
-        );
+        out.push_str("/// Writes the message.\n");
         format!("EncodeError::check_version({:?}, version, Self::VERSIONS)?;\n", structure.name)
     } else {
         String::new()

@@ -1,0 +1,485 @@
+//! Sends the responses of a connection in order, as fast as the client reads them.
+//!
+//! Bytes in memory are sent without a copy, and so are large parts of files if the connection has no TLS (`sendfile`).
+//! Other bytes in files are read only when the socket has room, into a buffer that all connections of a thread share,
+//! so a slow client holds no file data in memory. Data that is not in the page cache is read on a blocking thread,
+//! one piece at a time.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+
+use bytes::{Buf, Bytes};
+use klamm_protocol::Payload;
+use rustix::net::{SendAncillaryBuffer, SendFlags};
+use tokio::io::Interest;
+use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
+
+use crate::connection::file_payload::FileRange;
+use crate::connection::transport::Transport;
+use crate::dispatch::table::EncodedResponse;
+use crate::errors::{CloseCause, ResponseError};
+use crate::server::blocking::spawn_for_client;
+
+/// The most pieces passed to the socket in one call. More bring no benefit.
+const PIECES_MAX: usize = 32;
+/// The most file bytes copied to the socket in one call.
+const SCRATCH_LEN: usize = 256 << 10;
+/// The fewest bytes of a file that are sent without a copy. That takes system calls of its own, while copies of many
+/// pieces share one write.
+const ZERO_COPY_LEN_MIN: usize = 128 << 10;
+/// The most file bytes sent without a copy in one call. All are looked up in the page cache first, even if the socket
+/// then takes only a few.
+const ZERO_COPY_LEN_MAX: usize = 1 << 20;
+/// The most bytes per blocking read from the disk.
+const LOAD_LEN: usize = 512 << 10;
+
+/// The page size of memory and of the page cache.
+const PAGE_LEN: usize = 4096;
+
+thread_local! {
+    /// Holds file bytes on their way to the socket.
+    static SCRATCH: RefCell<Scratch> = const { RefCell::new(Scratch { bytes: Vec::new(), first_page: 0 }) };
+}
+
+/// A buffer in which file bytes have the same offset within a page as in the page cache. Some processors copy five
+/// times slower if the two offsets differ slightly.
+#[derive(Debug)]
+struct Scratch {
+    bytes: Vec<u8>,
+    /// The index of the first page-aligned byte.
+    first_page: usize,
+}
+
+impl Scratch {
+    /// Allocates the buffer on first use.
+    fn prepare(&mut self) {
+        if self.bytes.is_empty() {
+            self.bytes.resize(SCRATCH_LEN + PAGE_LEN, 0);
+            self.first_page = self.bytes.as_ptr().align_offset(PAGE_LEN).min(PAGE_LEN);
+        }
+    }
+
+    /// The first index from `filled` on that has the same offset within its page as `position` has in the file.
+    fn place_for(&self, filled: usize, position: u64) -> usize {
+        let wanted = (position % PAGE_LEN as u64) as usize;
+        let found = filled.max(self.first_page);
+        let at = (found - self.first_page) % PAGE_LEN;
+        found + (wanted + PAGE_LEN - at) % PAGE_LEN
+    }
+
+    fn room_from(&mut self, start: usize) -> &mut [u8] {
+        self.bytes.get_mut(start..).unwrap_or_default()
+    }
+}
+
+#[derive(Debug)]
+enum Piece {
+    Memory(Bytes),
+    File(FileRange),
+}
+
+impl Piece {
+    fn len(&self) -> usize {
+        match self {
+            Self::Memory(bytes) => bytes.len(),
+            Self::File(range) => range.len(),
+        }
+    }
+
+    fn advance(&mut self, count: usize) {
+        match self {
+            Self::Memory(bytes) => bytes.advance(count),
+            Self::File(range) => range.advance(count),
+        }
+    }
+}
+
+/// Response bytes that the socket has not accepted yet.
+#[derive(Debug, Default)]
+pub(crate) struct ResponseWriter {
+    pieces: VecDeque<Piece>,
+    len: usize,
+    /// A blocking read of the front piece, if one is in progress.
+    loading: Option<JoinHandle<io::Result<Vec<u8>>>>,
+}
+
+/// The result of one write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    /// The socket accepted this many bytes.
+    Sent(usize),
+    /// The socket accepts no more for now.
+    Full,
+    /// The next bytes must be read from the disk.
+    Cold,
+}
+
+/// Where the bytes of one piece are.
+#[derive(Clone, Copy)]
+enum Source {
+    Piece,
+    /// In the scratch buffer, between these indexes.
+    Scratch(usize, usize),
+}
+
+/// The pieces for one write.
+#[derive(Clone, Copy)]
+struct Gathered {
+    count: usize,
+    /// Whether the next piece will be sent without a copy.
+    is_before_file: bool,
+}
+
+impl Gathered {
+    fn pieces(count: usize) -> Self {
+        Self { count, is_before_file: false }
+    }
+}
+
+/// The socket, if `range` should be sent to it without a copy, as far as it is in the page cache.
+fn zero_copy_socket<'a>(range: &FileRange, socket: &'a Transport) -> Option<&'a TcpStream> {
+    match socket {
+        Transport::Plain(socket) if range.len() >= ZERO_COPY_LEN_MIN => Some(socket),
+        Transport::Plain(_) | Transport::Tls(_) => None,
+    }
+}
+
+/// Writes bytes that share a packet with those of the next write, which must follow at once.
+fn try_write_more(socket: &TcpStream, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
+    socket.try_io(Interest::WRITABLE, || {
+        Ok(rustix::net::sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), flags)?)
+    })
+}
+
+impl ResponseWriter {
+    /// Appends a response.
+    ///
+    /// # Errors
+    /// [`ResponseError::PayloadElsewhere`] if a payload is neither in memory nor in a file of the response. Nothing
+    /// of the response is appended then.
+    pub(crate) fn push(&mut self, response: EncodedResponse) -> Result<(), ResponseError> {
+        let EncodedResponse { encoded, files } = response;
+        let len = encoded.len();
+        let found = encoded.into_pieces().into_iter().map(|piece| match piece {
+            Payload::Bytes(bytes) => Ok(Piece::Memory(bytes)),
+            Payload::External(external) => {
+                let slice = files.get(external.token).filter(|slice| slice.len() == external.len);
+                let range = slice.map(|slice| Piece::File(FileRange::from(slice)));
+                range.ok_or(ResponseError::PayloadElsewhere { token: external.token })
+            }
+        });
+        let pieces = found.collect::<Result<Vec<_>, _>>()?;
+        self.len = self.len.saturating_add(len);
+        self.pieces.extend(pieces);
+        Ok(())
+    }
+
+    /// The number of unsent bytes.
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Whether there are bytes that the socket could accept now.
+    pub(crate) fn is_ready(&self) -> bool {
+        !self.is_empty() && self.loading.is_none()
+    }
+
+    /// Whether the next bytes are being read from the disk.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.loading.is_some()
+    }
+
+    /// Waits until the next bytes are read from the disk. Cancellation-safe.
+    pub(crate) async fn loaded(&mut self) -> Result<(), CloseCause> {
+        let Some(loading) = &mut self.loading else { return Ok(()) };
+        let loaded = loading.await;
+        self.loading = None;
+        let bytes = loaded.map_err(io::Error::other).flatten().map_err(CloseCause::Unreadable)?;
+        if let Some(front) = self.pieces.front_mut() {
+            front.advance(bytes.len());
+            if front.len() == 0 {
+                self.pieces.pop_front();
+            }
+        }
+        self.pieces.push_front(Piece::Memory(bytes.into()));
+        Ok(())
+    }
+
+    /// Writes until everything is sent, the socket accepts no more, or the disk must be read. Returns how many bytes
+    /// the socket accepted.
+    pub(crate) fn write(&mut self, socket: &Transport) -> Result<usize, CloseCause> {
+        let mut total: usize = 0;
+        while self.is_ready() {
+            match self.send_file(socket).map_or_else(|| self.send_pieces(socket), Ok)? {
+                Step::Sent(taken) => {
+                    self.advance(taken);
+                    total = total.saturating_add(taken);
+                }
+                Step::Full => break,
+                Step::Cold => self.load(),
+            }
+        }
+        Ok(total)
+    }
+
+    /// Passes the front piece from the page cache to the socket. `None` if it has to be copied.
+    fn send_file(&self, socket: &Transport) -> Option<Step> {
+        let Piece::File(range) = self.pieces.front()? else { return None };
+        let socket = zero_copy_socket(range, socket)?;
+        let (file, len) =
+            range.cached_front(ZERO_COPY_LEN_MAX).filter(|(_, len)| *len >= ZERO_COPY_LEN_MIN)?;
+        let send = || Ok(rustix::fs::sendfile(socket, file, Some(&mut range.position()), len)?);
+        match socket.try_io(Interest::WRITABLE, send) {
+            Ok(taken @ 1..) => Some(Step::Sent(taken)),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Some(Step::Full),
+            // The copy shows whether the file or the socket has failed, and needs no support by the file system.
+            Ok(0) | Err(_) => None,
+        }
+    }
+
+    /// Passes the next pieces to the socket in one call.
+    fn send_pieces(&self, socket: &Transport) -> Result<Step, CloseCause> {
+        SCRATCH.with_borrow_mut(|scratch| {
+            let mut sources = [Source::Piece; PIECES_MAX];
+            let Gathered { count, is_before_file } = self.gather(socket, scratch, &mut sources)?;
+            if count == 0 {
+                return Ok(Step::Cold);
+            }
+            let mut slices = [IoSlice::new(&[]); PIECES_MAX];
+            let gathered = self.pieces.iter().zip(&sources).take(count);
+            for (slice, (piece, source)) in slices.iter_mut().zip(gathered) {
+                *slice = match (piece, source) {
+                    (Piece::Memory(bytes), _) => IoSlice::new(bytes),
+                    (Piece::File(_), Source::Scratch(start, end)) => {
+                        IoSlice::new(scratch.bytes.get(*start..*end).unwrap_or_default())
+                    }
+                    (Piece::File(_), Source::Piece) => IoSlice::new(&[]),
+                };
+            }
+            let (used, _) = slices.split_at(count);
+            let written = match socket {
+                Transport::Plain(socket) if is_before_file => try_write_more(socket, used),
+                Transport::Plain(_) | Transport::Tls(_) => socket.try_write_vectored(used),
+            };
+            match written {
+                Ok(0) => Err(CloseCause::Socket(io::ErrorKind::WriteZero.into())),
+                Ok(taken) => Ok(Step::Sent(taken)),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(Step::Full),
+                Err(error) => Err(CloseCause::Socket(error)),
+            }
+        })
+    }
+
+    /// Collects the bytes of the next pieces. File data is read into `scratch`; the last piece may be incomplete.
+    /// Collects none if the first piece must be read from the disk.
+    fn gather(
+        &self,
+        socket: &Transport,
+        scratch: &mut Scratch,
+        sources: &mut [Source; PIECES_MAX],
+    ) -> Result<Gathered, CloseCause> {
+        let (mut filled, mut count) = (0, 0);
+        for (source, piece) in sources.iter_mut().zip(&self.pieces) {
+            if let Piece::File(range) = piece {
+                // The socket holds these pieces back for the file's bytes, so those must not wait for the disk.
+                if count > 0 && zero_copy_socket(range, socket).is_some() && range.cached_front(1).is_some() {
+                    return Ok(Gathered { count, is_before_file: true });
+                }
+                scratch.prepare();
+                let start = scratch.place_for(filled, range.position());
+                let room = scratch.room_from(start);
+                if room.is_empty() {
+                    return Ok(Gathered::pieces(count));
+                }
+                let read = match range.read_cached(room) {
+                    Ok(read) => read,
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                        return Ok(Gathered::pieces(count));
+                    }
+                    Err(error) => return Err(CloseCause::Unreadable(error)),
+                };
+                filled = start + read;
+                *source = Source::Scratch(start, filled);
+                if read < range.len() {
+                    return Ok(Gathered::pieces(count + 1));
+                }
+            }
+            count += 1;
+        }
+        Ok(Gathered::pieces(count))
+    }
+
+    /// Starts to read the front piece on a blocking thread.
+    fn load(&mut self) {
+        if let Some(Piece::File(range)) = self.pieces.front() {
+            let range = range.clone();
+            self.loading = Some(spawn_for_client(move || range.load(LOAD_LEN)));
+        }
+    }
+
+    fn advance(&mut self, mut taken: usize) {
+        self.len = self.len.saturating_sub(taken);
+        while let Some(piece) = self.pieces.front_mut() {
+            if taken < piece.len() {
+                piece.advance(taken);
+                return;
+            }
+            taken -= piece.len();
+            self.pieces.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::num::NonZero;
+    use std::ops::Range;
+    use std::slice;
+
+    use klamm_log::fs::{LogFs as _, OpenMode, RealFs};
+    use klamm_protocol::{Encoded, Records, Writer};
+    use rustix::fs::Advice;
+    use tempfile::NamedTempFile;
+    use tokio::io::AsyncReadExt as _;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    fn outgoing(payload: &Records) -> EncodedResponse {
+        encoded(payload).into()
+    }
+
+    fn encoded(payload: &Records) -> Encoded {
+        let mut writer = Writer::new();
+        writer.int32(7);
+        writer.records(false, payload).unwrap();
+        writer.finish().unwrap()
+    }
+
+    #[test]
+    fn bytes_leave_in_order_whatever_the_socket_takes_at_a_time() {
+        let payload = Bytes::from(vec![9; 1000]);
+        let mut writer = ResponseWriter::default();
+        writer.push(outgoing(&payload.into())).unwrap();
+        assert_eq!(writer.len(), 1008);
+        for taken in [3, 5, 600, 400] {
+            writer.advance(taken);
+        }
+        assert!(writer.is_empty() && writer.pieces.is_empty());
+    }
+
+    async fn connected() -> (Transport, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        (Transport::Plain(listener.accept().await.unwrap().0), client)
+    }
+
+    /// A file in which every position has other bytes, and its content.
+    fn numbered_file(len: u32) -> (NamedTempFile, Vec<u8>) {
+        let content: Vec<u8> = (0..len / 4).flat_map(u32::to_be_bytes).collect();
+        let file = NamedTempFile::new().unwrap();
+        std::fs::write(&file, &content).unwrap();
+        (file, content)
+    }
+
+    /// A writer with these ranges of the file, each followed by a few bytes in memory.
+    fn writer_of(file: &NamedTempFile, ranges: &[Range<usize>]) -> ResponseWriter {
+        let file = RealFs.open(file.path(), OpenMode::Read).unwrap();
+        let pieces = ranges.iter().flat_map(|range| {
+            let range = FileRange::new(file.clone(), range.start as u64, range.len());
+            [Piece::File(range), Piece::Memory(Bytes::from_static(b"end"))]
+        });
+        let pieces: VecDeque<_> = pieces.collect();
+        ResponseWriter { len: pieces.iter().map(Piece::len).sum(), pieces, loading: None }
+    }
+
+    async fn drain(mut writer: ResponseWriter, socket: Transport) -> Result<(), CloseCause> {
+        while !writer.is_empty() {
+            writer.loaded().await?;
+            socket.writable().await?;
+            writer.write(&socket)?;
+        }
+        Ok(())
+    }
+
+    /// What the writer returns, and what its client receives.
+    async fn transfer(writer: ResponseWriter) -> (Result<(), CloseCause>, Vec<u8>) {
+        let (socket, mut client) = connected().await;
+        let mut received = Vec::new();
+        let (drained, read) = tokio::join!(drain(writer, socket), client.read_to_end(&mut received));
+        read.unwrap();
+        (drained, received)
+    }
+
+    #[tokio::test]
+    async fn large_and_small_ranges_arrive_in_order_whatever_the_page_cache_has() {
+        let (file, content) = numbered_file(12 << 20);
+        file.as_file().sync_all().unwrap();
+        let least = ZERO_COPY_LEN_MIN;
+        let ranges = [5..10_000_001, 3..100, 9..least + 8, 9..least + 9, 11 << 20..12 << 20, 0..1];
+        let expected = ranges.iter().flat_map(|range| [&content[range.clone()], b"end"]);
+        let expected = expected.collect::<Vec<_>>().concat();
+        for evicted in [None, Some((4 << 20, NonZero::new(4 << 20))), Some((0, None))] {
+            if let Some((position, len)) = evicted {
+                rustix::fs::fadvise(&file, position, len, Advice::DontNeed).unwrap();
+            }
+            let (drained, received) = transfer(writer_of(&file, &ranges)).await;
+            drained.unwrap();
+            assert!(received == expected, "other bytes arrived with {evicted:?} evicted");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_large_ranges_are_sent_without_a_copy() {
+        let (file, _) = numbered_file(1 << 20);
+        let (socket, _client) = connected().await;
+        socket.writable().await.unwrap();
+        let step = |len| writer_of(&file, slice::from_ref(&(0..len))).send_file(&socket);
+        assert_eq!(step(ZERO_COPY_LEN_MIN - 1), None);
+        assert!(matches!(step(ZERO_COPY_LEN_MIN), Some(Step::Sent(_))));
+        // Just before a gap in the page cache, every call would send a single byte.
+        let before_gap = (1 << 20) - 1000..2 << 20;
+        let step = writer_of(&file, &[before_gap]).send_file(&socket);
+        assert_ne!(step, Some(Step::Sent(1)));
+    }
+
+    #[tokio::test]
+    async fn a_truncated_file_and_a_closed_socket_are_told_apart() {
+        let (file, content) = numbered_file(300_000);
+        let (drained, received) = transfer(writer_of(&file, slice::from_ref(&(0..1 << 20)))).await;
+        assert!(matches!(drained, Err(CloseCause::Unreadable(_))), "{drained:?}");
+        assert!(received == content);
+
+        let (socket, client) = connected().await;
+        drop(client);
+        let drained = drain(writer_of(&file, &vec![0..300_000; 100]), socket).await;
+        assert!(matches!(drained, Err(CloseCause::Socket(_))), "{drained:?}");
+    }
+
+    #[test]
+    fn bytes_lie_in_the_scratch_as_in_their_file() {
+        let mut scratch = Scratch { bytes: Vec::new(), first_page: 0 };
+        scratch.prepare();
+        for (filled, position) in [(0, 0), (0, 1), (0, 4095), (100, 50), (5000, 12_345), (9000, 1 << 40)] {
+            let start = scratch.place_for(filled, position);
+            assert!(start >= filled && start - filled < 2 * PAGE_LEN, "{start} for {filled}");
+            let address = scratch.room_from(start).as_ptr().addr();
+            assert_eq!(address % PAGE_LEN, (position % 4096) as usize);
+        }
+    }
+
+    #[test]
+    fn a_payload_that_is_not_in_memory_is_refused() {
+        let mut writer = ResponseWriter::default();
+        let rejected = writer.push(outgoing(&Records::external(5, 10)));
+        assert_eq!(rejected, Err(ResponseError::PayloadElsewhere { token: 5 }));
+        assert!(writer.is_empty() && writer.pieces.is_empty());
+    }
+}

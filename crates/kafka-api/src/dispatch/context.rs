@@ -1,0 +1,110 @@
+//! What a handler knows about a request besides its body.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+
+use klamm_protocol::ApiKey;
+use parking_lot::Mutex;
+
+use crate::authorization::access_check::AccessCheck;
+use crate::login::session::Session;
+use crate::quotas::request_quota::RequestQuota;
+use crate::server::memory::MemoryPermit;
+
+/// Identifies a connection within one server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ConnectionId(pub(crate) u64);
+
+impl ConnectionId {
+    /// Connections are numbered from 0 in the order in which they were accepted.
+    pub fn get(self) -> u64 {
+        self.0
+    }
+}
+
+/// The name and the version that the client of a connection gave in ApiVersions (KIP-511), if it did.
+#[derive(Clone, Debug, Default)]
+pub struct ClientSoftware(Arc<OnceLock<[Box<str>; 2]>>);
+
+impl ClientSoftware {
+    /// Longer names and versions are ignored: no client that needs special handling has one.
+    const NAME_BYTES_MAX: usize = 64;
+
+    pub(crate) fn set(&self, name: &str, version: &str) {
+        if !name.is_empty() && name.len() <= Self::NAME_BYTES_MAX {
+            let version = if version.len() <= Self::NAME_BYTES_MAX { version } else { "" };
+            self.0.get_or_init(|| [name.into(), version.into()]);
+        }
+    }
+
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.0.get().map(|[name, _]| &**name)
+    }
+
+    pub(crate) fn version(&self) -> Option<&str> {
+        self.0.get().map(|[_, version]| &**version)
+    }
+}
+
+/// The client of a connection.
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    pub(crate) connection: ConnectionId,
+    pub(crate) software: ClientSoftware,
+    pub(crate) address: SocketAddr,
+    /// The name of the listener that the client connected to.
+    pub(crate) listener: Arc<str>,
+    pub(crate) session: Arc<Session>,
+}
+
+/// The client that sent a request, and the fields of the request header.
+#[derive(Clone, Debug)]
+pub struct RequestContext {
+    pub connection: ConnectionId,
+    pub software: ClientSoftware,
+    /// The client's address.
+    pub peer: SocketAddr,
+    /// The name of the listener that the client connected to. Responses contain the endpoints of this listener.
+    pub listener: Arc<str>,
+    pub(crate) session: Arc<Session>,
+    pub key: ApiKey,
+    /// The version of the request and of its response. The handler supports it.
+    pub version: i16,
+    /// Chosen by the client, and copied into the response. It need not be unique.
+    pub correlation_id: i32,
+    /// Chosen by the client, and up to 32,767 bytes long: shorten it before logging.
+    pub client_id: Option<Arc<str>>,
+    /// What the client may do; `None` if everyone may do everything.
+    pub(crate) access: Option<Arc<AccessCheck>>,
+    /// `None` if no quota applies to the request.
+    pub(crate) quota: Option<Arc<RequestQuota>>,
+    pub memory: RequestMemory,
+}
+
+/// The part of the request memory that one request holds until its response is ready.
+///
+/// A handler whose response may take long (a long poll, a group that rebalances) must drop the request first and then
+/// call [`Self::release`]. Otherwise waiting requests would keep the broker from reading others.
+#[derive(Clone, Debug, Default)]
+pub struct RequestMemory(Arc<Mutex<Option<Held>>>);
+
+/// The memory of the frame, if the request keeps it, and of the decoded request.
+#[derive(Debug)]
+struct Held {
+    _frame: Option<MemoryPermit>,
+    _decoded: MemoryPermit,
+}
+
+impl RequestMemory {
+    pub(crate) fn new(frame: Option<MemoryPermit>, decoded: MemoryPermit) -> Self {
+        Self(Arc::new(Mutex::new(Some(Held { _frame: frame, _decoded: decoded }))))
+    }
+
+    /// Returns the memory. Must be called only after the request, and everything sliced from it, is dropped. Later
+    /// calls have no effect.
+    pub fn release(&self) {
+        let held = self.0.lock().take();
+        // Outside the lock, since this drop passes the memory to waiting connections.
+        drop(held);
+    }
+}

@@ -1,0 +1,7 @@
+//! Brokers, clusters, coordinators and invalid batches for the tests of handlers.
+
+pub(crate) mod broker;
+pub(crate) mod cluster;
+pub(crate) mod groups;
+pub(crate) mod malformed;
+pub(crate) mod transactions;

@@ -1,0 +1,11 @@
+//! The APIs that read and change the settings of topics, brokers, groups and loggers.
+
+pub(crate) mod alarms;
+pub(crate) mod alter_configs;
+pub(crate) mod change;
+pub(crate) mod describe_configs;
+pub(crate) mod incremental_alter_configs;
+pub(crate) mod list_config_resources;
+pub(crate) mod log_levels;
+pub(crate) mod resource;
+pub(crate) mod view;

@@ -1,0 +1,229 @@
+//! Changes settings for AlterConfigs and IncrementalAlterConfigs.
+
+mod key_stores;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_pb::controller::v1::config_operation::Kind;
+use klamm_pb::controller::v1::submit_request::Change;
+use klamm_pb::controller::v1::submit_response::Outcome;
+use klamm_pb::controller::v1::{AlterConfigs, AlterResource, AlteredResource, ConfigOperation};
+use klamm_protocol::ErrorCode;
+
+use crate::handlers::cluster::Cluster;
+use crate::handlers::cluster::controller_request::ApiError;
+use crate::handlers::cluster::controller_request::item_result;
+use crate::handlers::cluster::controller_request::submit;
+use crate::handlers::configs::log_levels::LogLevels;
+use crate::handlers::configs::resource::ResourceKind;
+use crate::handlers::configs::resource::broker_of;
+
+pub use key_stores::KeyStores;
+
+/// The time limit for a change. The requests have no field for it.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The requested changes of one resource.
+#[derive(Clone, Debug)]
+pub(crate) struct ResourceChange {
+    /// The resource type from the request, which may be invalid.
+    pub(crate) kind: i8,
+    pub(crate) name: String,
+    pub(crate) operations: Vec<Operation>,
+    /// Settings that are not listed lose their values.
+    pub(crate) replace_all: bool,
+}
+
+/// A requested change of one setting. `kind` comes from the request and may be invalid.
+#[derive(Clone, Debug)]
+pub(crate) struct Operation {
+    pub(crate) kind: i8,
+    pub(crate) key: String,
+    pub(crate) value: Option<String>,
+}
+
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
+
+impl Operation {
+    pub(crate) fn set(key: String, value: Option<String>) -> Self {
+        Self { kind: SET, key, value }
+    }
+}
+
+/// The type and name of a resource, and the result of its change.
+pub(crate) type ChangeOutcome = (i8, String, Result<(), ApiError>);
+
+pub(crate) struct ConfigChanges {
+    cluster: Arc<Cluster>,
+    loggers: Arc<dyn LogLevels>,
+    stores: Arc<dyn KeyStores>,
+}
+
+impl ConfigChanges {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        loggers: Arc<dyn LogLevels>,
+        stores: Arc<dyn KeyStores>,
+    ) -> Self {
+        Self { cluster, loggers, stores }
+    }
+
+    /// Applies the changes, or only validates them. Each resource succeeds or fails on its own. The results are in
+    /// the order of `changes`, but a resource that is listed twice has only one.
+    pub(crate) async fn apply(
+        &self,
+        changes: Vec<ResourceChange>,
+        validate_only: bool,
+    ) -> Vec<ChangeOutcome> {
+        let mut times = BTreeMap::<_, usize>::new();
+        for change in &changes {
+            *times.entry((change.kind, change.name.clone())).or_default() += 1;
+        }
+        let mut outcomes = Vec::with_capacity(changes.len());
+        // The positions in `outcomes` for the controller's results.
+        let (mut places, mut resources) = (Vec::new(), Vec::new());
+        for change in changes {
+            let Some(times) = times.remove(&(change.kind, change.name.clone())) else { continue };
+            let (kind, name) = (change.kind, change.name.clone());
+            let checked = key_stores::check(&self.stores, &self.cluster, &change).await;
+            let result = match checked.and_then(|()| self.prepare(change, times, validate_only)) {
+                Ok(Some(resource)) => {
+                    places.push(outcomes.len());
+                    resources.push(resource);
+                    Ok(())
+                }
+                Ok(None) => Ok(()),
+                Err(rejected) => Err(rejected),
+            };
+            outcomes.push((kind, name, result));
+        }
+        let results = self.submit(resources, validate_only).await;
+        for (place, result) in places.into_iter().zip(results) {
+            if let Some(outcome) = outcomes.get_mut(place) {
+                outcome.2 = result;
+            }
+        }
+        outcomes
+    }
+
+    /// The change to submit to the controller. `None` if it concerns only this node and is already made.
+    fn prepare(
+        &self,
+        change: ResourceChange,
+        times: usize,
+        validate_only: bool,
+    ) -> Result<Option<AlterResource>, ApiError> {
+        let invalid = |reason: String| Err(ApiError::new(ErrorCode::InvalidRequest, reason));
+        if times > 1 {
+            return invalid("Each resource must appear at most once.".to_owned());
+        }
+        check_keys(&change.operations)?;
+        let Some(kind) = ResourceKind::from_code(change.kind) else {
+            return invalid(format!("Unknown resource type {}.", change.kind));
+        };
+        match kind {
+            ResourceKind::BrokerLogger if change.replace_all => {
+                return invalid("Unknown resource type BROKER_LOGGER.".to_owned());
+            }
+            ResourceKind::BrokerLogger => {
+                self.change_loggers(&change, validate_only)?;
+                return Ok(None);
+            }
+            ResourceKind::Topic if change.name.is_empty() => {
+                return invalid("Default topic resources are not allowed.".to_owned());
+            }
+            ResourceKind::Broker if !change.name.is_empty() => drop(broker_of(&change.name)?),
+            _ => {}
+        }
+        let operations = change.operations.into_iter().map(operation).collect::<Result<_, _>>()?;
+        let resource_type = kind.to_pb().map_or(0, i32::from);
+        Ok(Some(AlterResource {
+            resource_type,
+            resource_name: change.name,
+            operations,
+            replace_all: change.replace_all,
+        }))
+    }
+
+    fn change_loggers(&self, change: &ResourceChange, validate_only: bool) -> Result<(), ApiError> {
+        let invalid = |reason: String| ApiError::new(ErrorCode::InvalidRequest, reason);
+        let (own, asked) = (self.cluster.broker, broker_of(&change.name)?);
+        if own != asked {
+            return Err(invalid(format!("Unexpected broker id, expected {own}, but received {asked}")));
+        }
+        let mut levels = Vec::with_capacity(change.operations.len());
+        for operation in &change.operations {
+            match operation.kind {
+                SET => levels.push((operation.key.clone(), operation.value.clone())),
+                DELETE => levels.push((operation.key.clone(), None)),
+                _ => {
+                    return Err(invalid(format!(
+                        "operation {} is not allowed for the loggers of a broker",
+                        operation.kind
+                    )));
+                }
+            }
+        }
+        let changed = if validate_only { self.loggers.check(&levels) } else { self.loggers.set(&levels) };
+        changed.map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error.to_string()))
+    }
+
+    async fn submit(&self, resources: Vec<AlterResource>, validate_only: bool) -> Vec<Result<(), ApiError>> {
+        let count = resources.len();
+        if count == 0 {
+            return Vec::new();
+        }
+        let change = Change::AlterConfigs(AlterConfigs { resources, validate_only });
+        let outcome = submit(&self.cluster, change, TIMEOUT).await.and_then(|outcome| match outcome {
+            Outcome::AlterConfigs(outcome) if outcome.resources.len() == count => Ok(outcome.resources),
+            _ => Err(ApiError::unexpected_outcome()),
+        });
+        match outcome {
+            Ok(resources) => resources
+                .into_iter()
+                .map(|AlteredResource { refusal: rejection, .. }| item_result(rejection))
+                .collect(),
+            Err(rejected) => vec![Err(rejected); count],
+        }
+    }
+}
+
+/// Rejects duplicate keys, and null values except in deletions.
+fn check_keys(operations: &[Operation]) -> Result<(), ApiError> {
+    let mut keys = BTreeSet::new();
+    if operations.iter().any(|operation| !keys.insert(operation.key.as_str())) {
+        return Err(ApiError::new(ErrorCode::InvalidRequest, "Error due to duplicate config keys"));
+    }
+    let nulls = operations.iter().filter(|operation| operation.kind != DELETE && operation.value.is_none());
+    let nulls: Vec<_> = nulls.map(|operation| operation.key.as_str()).collect();
+    if nulls.is_empty() {
+        return Ok(());
+    }
+    let reason = format!("Null value not supported for : {}", nulls.join(","));
+    Err(ApiError::new(ErrorCode::InvalidRequest, reason))
+}
+
+fn operation(operation: Operation) -> Result<ConfigOperation, ApiError> {
+    let Operation { kind, key, value } = operation;
+    let kind = match kind {
+        SET => Kind::Set,
+        DELETE => Kind::Delete,
+        APPEND => Kind::Append,
+        SUBTRACT => Kind::Subtract,
+        _ => {
+            let reason = format!("Unknown operation type {kind}");
+            return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
+        }
+    };
+    let value = value.filter(|_| kind != Kind::Delete);
+    Ok(ConfigOperation { kind: kind.into(), key, value })
+}
+
+#[cfg(test)]
+#[path = "change_test.rs"]
+mod tests;

@@ -1,0 +1,191 @@
+//! DescribeConfigs (32): the settings of topics, brokers, broker loggers, groups and metrics subscriptions (KIP-133,
+//! KIP-226, KIP-569, KIP-714, KIP-848).
+//!
+//! A broker's own settings, loggers and [alarms] are known only to that broker, so clients send such a request to it.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use klamm_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+use klamm_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use klamm_protocol::{ErrorCode, VersionRange};
+use klamm_types::TopicName;
+
+use crate::dispatch::context::RequestContext;
+use crate::dispatch::table::Handler;
+use crate::dispatch::table::PendingResponse;
+use crate::dispatch::table::Response;
+use crate::handlers::cluster::Cluster;
+use crate::handlers::cluster::controller_request::ApiError;
+use crate::handlers::configs::alarms;
+use crate::handlers::configs::alarms::Alarms;
+use crate::handlers::configs::log_levels::LogLevels;
+use crate::handlers::configs::resource::ResourceKind;
+use crate::handlers::configs::resource::broker_of;
+use crate::handlers::configs::view::ConfigView;
+use crate::handlers::configs::view::Detail;
+use crate::handlers::configs::view::log_level;
+
+/// The approximate memory limit of a response; the settings of some 20,000 topics fit. It is not configurable, since
+/// no client in use requests that much.
+const ANSWER_BYTES_MAX: usize = 128 << 20;
+
+pub(crate) struct DescribeConfigsHandler {
+    cluster: Arc<Cluster>,
+    loggers: Arc<dyn LogLevels>,
+    alarms: Arc<dyn Alarms>,
+}
+
+type Entries = Vec<DescribeConfigsResourceResult>;
+
+impl DescribeConfigsHandler {
+    pub(crate) fn new(cluster: Arc<Cluster>, loggers: Arc<dyn LogLevels>, alarms: Arc<dyn Alarms>) -> Self {
+        Self { cluster, loggers, alarms }
+    }
+
+    fn entries(&self, view: &ConfigView, kind: i8, name: &str, detail: Detail) -> Result<Entries, ApiError> {
+        let invalid = |reason: String| Err(ApiError::new(ErrorCode::InvalidRequest, reason));
+        match ResourceKind::from_code(kind) {
+            Some(ResourceKind::Topic) => {
+                let topic = TopicName::new(name)
+                    .map_err(|error| ApiError::new(ErrorCode::InvalidTopicException, error.to_string()))?;
+                match view.image().topics.topic_by_name(&topic) {
+                    Some(_) => Ok(view.topic(&topic, detail)),
+                    None => Err(ApiError::plain(ErrorCode::UnknownTopicOrPartition)),
+                }
+            }
+            Some(ResourceKind::Broker) if name.is_empty() => Ok(view.broker_default(detail)),
+            Some(ResourceKind::Broker) => {
+                self.check_broker(name)?;
+                Ok(view.broker(detail))
+            }
+            Some(ResourceKind::BrokerLogger) if name.is_empty() => {
+                invalid("Broker id must not be empty".to_owned())
+            }
+            Some(ResourceKind::BrokerLogger) => {
+                self.check_broker(name)?;
+                let levels = self.loggers.levels().into_iter();
+                Ok(levels.map(|(logger, level)| log_level(logger, level)).collect())
+            }
+            Some(ResourceKind::ClientMetrics) if name.is_empty() => {
+                invalid("Client metrics subscription name must not be empty".to_owned())
+            }
+            Some(ResourceKind::ClientMetrics) => Ok(view.client_metrics(name, detail)),
+            Some(ResourceKind::Group) if name.is_empty() => {
+                invalid("Group name must not be empty".to_owned())
+            }
+            Some(ResourceKind::Group) => Ok(view.group(name, detail)),
+            None if kind == alarms::RESOURCE_TYPE && name == self.cluster.broker.to_string() => {
+                Ok(alarms::entries(self.alarms.active()))
+            }
+            None => invalid(format!("Unsupported resource type: {kind}")),
+        }
+    }
+
+    /// `name` must be the id of this broker.
+    fn check_broker(&self, name: &str) -> Result<(), ApiError> {
+        let (own, asked) = (self.cluster.broker, broker_of(name)?);
+        if own == asked {
+            return Ok(());
+        }
+        let reason = format!("Unexpected broker id, expected {own} or empty string, but received {asked}");
+        Err(ApiError::new(ErrorCode::InvalidRequest, reason))
+    }
+
+    /// Returns one result per resource, even if the request names it twice. Once the response is too large, the
+    /// remaining resources get an error: a name of a few bytes in the request adds thousands to the response.
+    fn results(
+        &self,
+        view: &ConfigView,
+        resources: Vec<DescribeConfigsResource>,
+        detail: Detail,
+    ) -> Vec<DescribeConfigsResult> {
+        let mut named = HashSet::new();
+        let mut results = Vec::with_capacity(resources.len());
+        let mut bytes = 0;
+        for resource in resources {
+            if !named.insert((resource.resource_type, resource.resource_name.clone())) {
+                continue;
+            }
+            let result = if bytes < ANSWER_BYTES_MAX {
+                self.result(view, resource, detail)
+            } else {
+                too_much(resource)
+            };
+            bytes += result.configs.iter().map(weight).sum::<usize>();
+            results.push(result);
+        }
+        results
+    }
+
+    fn result(
+        &self,
+        view: &ConfigView,
+        resource: DescribeConfigsResource,
+        detail: Detail,
+    ) -> DescribeConfigsResult {
+        let DescribeConfigsResource { resource_type, resource_name, configuration_keys } = resource;
+        let mut entries = self.entries(view, resource_type, &resource_name, detail);
+        // An empty list requests all settings, as a missing one does.
+        let wanted = configuration_keys.filter(|keys| !keys.is_empty());
+        if let (Ok(entries), Some(wanted)) = (&mut entries, wanted) {
+            let wanted: HashSet<String> = wanted.into_iter().collect();
+            entries.retain(|entry| wanted.contains(&entry.name));
+        }
+        let base = DescribeConfigsResult { resource_type, resource_name, ..DescribeConfigsResult::default() };
+        match entries {
+            Ok(configs) => DescribeConfigsResult { configs, ..base },
+            Err(ApiError { code, message }) => {
+                DescribeConfigsResult { error_code: code.code(), error_message: message, ..base }
+            }
+        }
+    }
+}
+
+impl Handler for DescribeConfigsHandler {
+    type Request = DescribeConfigsRequest;
+
+    const VERSIONS: VersionRange = DescribeConfigsRequest::VERSIONS;
+
+    fn handle(
+        &self,
+        context: RequestContext,
+        request: DescribeConfigsRequest,
+    ) -> PendingResponse<DescribeConfigsResponse> {
+        let view = ConfigView::of(&self.cluster);
+        let detail = Detail {
+            synonyms: request.include_synonyms,
+            documentation: request.include_documentation && context.version >= 3,
+        };
+        let results = self.results(&view, request.resources, detail);
+        PendingResponse::ready(Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results }))
+    }
+}
+
+fn too_much(resource: DescribeConfigsResource) -> DescribeConfigsResult {
+    let DescribeConfigsResource { resource_type, resource_name, .. } = resource;
+    let reason = "the request asks for too much at once; ask for fewer resources".to_owned();
+    DescribeConfigsResult {
+        error_code: ErrorCode::PolicyViolation.code(),
+        error_message: Some(reason),
+        resource_type,
+        resource_name,
+        configs: Vec::new(),
+    }
+}
+
+/// The approximate memory size of an entry.
+fn weight(entry: &DescribeConfigsResourceResult) -> usize {
+    let text = |text: &Option<String>| text.as_ref().map_or(0, String::len);
+    let synonyms = entry.synonyms.iter();
+    let synonyms = synonyms.map(|s| size_of::<DescribeConfigsSynonym>() + s.name.len() + text(&s.value));
+    let own = entry.name.len() + text(&entry.value) + text(&entry.documentation);
+    size_of::<DescribeConfigsResourceResult>() + own + synonyms.sum::<usize>()
+}
+
+#[cfg(test)]
+#[path = "describe_configs_test.rs"]
+mod tests;

@@ -1,0 +1,238 @@
+//! Settings as clients see them: the effective value and its source (KIP-226).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_config::{
+    BrokerLayers, Candidate, DynamicValues, Kind, Resolved, Scope, ServerSettings, Setting, Source, Table,
+    resolve_group, resolve_own, resolve_topic, store_setting,
+};
+use klamm_metadata::{ConfigResource, MetadataImage};
+use klamm_pb::controller::v1::ConfigEntry;
+use klamm_protocol::messages::create_topics_response::CreatableTopicConfigs;
+use klamm_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsSynonym,
+};
+use klamm_types::{BrokerId, TopicName};
+
+use crate::handlers::cluster::Cluster;
+
+/// The protocol's number for `DYNAMIC_BROKER_LOGGER_CONFIG`.
+const BROKER_LOGGER_SOURCE: i8 = 6;
+
+/// The type of the resource whose settings are described.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Owner {
+    Topic,
+    Broker,
+    ClientMetrics,
+    Group,
+}
+
+impl Owner {
+    /// The protocol's number for the source of a value.
+    fn source(self, source: Source) -> i8 {
+        match (source, self) {
+            (Source::Resource, Self::Topic) => 1,
+            (Source::Resource, Self::ClientMetrics) => 7,
+            (Source::Resource, Self::Group) => 8,
+            // The values of a single broker are always dynamic.
+            (Source::DynamicBroker, _) | (Source::Resource, Self::Broker) => 2,
+            (Source::DynamicDefaultBroker, _) => 3,
+            (Source::StaticBroker, _) => 4,
+            (Source::Default, _) => 5,
+        }
+    }
+}
+
+/// The optional fields that a client requests for each setting.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Detail {
+    pub(crate) synonyms: bool,
+    pub(crate) documentation: bool,
+}
+
+/// The settings in one metadata image, as this broker applies them.
+pub(crate) struct ConfigView {
+    image: Arc<MetadataImage>,
+    settings: Arc<ServerSettings>,
+    broker: BrokerId,
+}
+
+/// The values that are set for one resource, if any.
+struct Own<'a>(Option<&'a Arc<BTreeMap<String, String>>>);
+
+impl DynamicValues for Own<'_> {
+    fn value(&self, name: &str) -> Option<&str> {
+        self.0?.get(name).map(String::as_str)
+    }
+}
+
+impl ConfigView {
+    pub(crate) fn of(cluster: &Cluster) -> Self {
+        Self { image: cluster.metadata.image(), settings: cluster.settings.clone(), broker: cluster.broker }
+    }
+
+    pub(crate) fn image(&self) -> &MetadataImage {
+        &self.image
+    }
+
+    fn own(&self, resource: &ConfigResource) -> Own<'_> {
+        Own(self.image.configs.resource(resource))
+    }
+
+    pub(crate) fn topic(&self, topic: &TopicName, detail: Detail) -> Vec<DescribeConfigsResourceResult> {
+        let own = self.own(&ConfigResource::Topic(topic.clone()));
+        self.topic_settings(&own)
+            .map(|(setting, resolved)| self.describe(setting, resolved, Owner::Topic, detail))
+            .collect()
+    }
+
+    /// The settings of a topic that was created with the values `own`, for the response to CreateTopics.
+    pub(crate) fn created_topic(&self, own: &[ConfigEntry]) -> Vec<CreatableTopicConfigs> {
+        let own: BTreeMap<_, _> = own.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect();
+        let configs = self.topic_settings(&own).map(|(setting, mut resolved)| {
+            let is_sensitive = resolved.redact(setting, &self.settings);
+            CreatableTopicConfigs {
+                name: setting.name.to_owned(),
+                value: resolved.value,
+                read_only: false,
+                config_source: Owner::Topic.source(resolved.source),
+                is_sensitive,
+            }
+        });
+        configs.collect()
+    }
+
+    fn topic_settings(&self, own: &dyn DynamicValues) -> impl Iterator<Item = (&'static Setting, Resolved)> {
+        let broker = self.own(&ConfigResource::Broker(self.broker));
+        let all = self.own(&ConfigResource::BrokerDefault);
+        let layers = BrokerLayers { own: &broker, all: &all, started_with: &self.settings };
+        let shown = Table::Topic.settings().iter().filter(|setting| !setting.internal);
+        let resolved: Vec<_> = shown.map(|setting| (setting, resolve_topic(setting, own, layers))).collect();
+        resolved.into_iter()
+    }
+
+    /// The settings of this broker.
+    pub(crate) fn broker(&self, detail: Detail) -> Vec<DescribeConfigsResourceResult> {
+        let own = self.own(&ConfigResource::Broker(self.broker));
+        let all = self.own(&ConfigResource::BrokerDefault);
+        let layers = BrokerLayers { own: &own, all: &all, started_with: &self.settings };
+        let given = |setting: &Setting| self.settings.given(setting.name).is_some();
+        let shown = Table::Server.settings().iter().filter(|setting| !setting.internal || given(setting));
+        let shown =
+            shown.map(|setting| self.describe(setting, layers.resolve(setting), Owner::Broker, detail));
+        let dynamic = own.0.into_iter().flat_map(|own| own.iter());
+        shown.chain(dynamic.filter_map(|(name, value)| self.store_of_listener(name, value, detail))).collect()
+    }
+
+    /// A setting of a listener's stores that was changed while this broker ran.
+    fn store_of_listener(
+        &self,
+        name: &str,
+        value: &str,
+        detail: Detail,
+    ) -> Option<DescribeConfigsResourceResult> {
+        let (_, setting) = store_setting(name)?;
+        let value = Some(value.to_owned());
+        let source = Source::DynamicBroker;
+        let candidates = vec![Candidate { name: setting.name, value: value.clone(), source }];
+        let mut entry = self.describe(setting, Resolved { value, source, candidates }, Owner::Broker, detail);
+        entry.synonyms.iter_mut().for_each(|synonym| name.clone_into(&mut synonym.name));
+        Some(DescribeConfigsResourceResult { name: name.to_owned(), read_only: false, ..entry })
+    }
+
+    /// Only the values that are set for all brokers.
+    pub(crate) fn broker_default(&self, detail: Detail) -> Vec<DescribeConfigsResourceResult> {
+        let all = self.own(&ConfigResource::BrokerDefault);
+        let own = all.0.into_iter().flat_map(|own| own.iter());
+        let entries = own.filter_map(|(name, value)| {
+            let setting = Table::Server.find(name)?;
+            let value = Some(setting.canonical(value));
+            let source = Source::DynamicDefaultBroker;
+            let candidate = Candidate { name: setting.name, value: value.clone(), source };
+            let resolved = Resolved { value, source, candidates: vec![candidate] };
+            Some(self.describe(setting, resolved, Owner::Broker, detail))
+        });
+        entries.collect()
+    }
+
+    /// The settings of a group. It need not exist, since the brokers' settings are the defaults of every group.
+    pub(crate) fn group(&self, group: &str, detail: Detail) -> Vec<DescribeConfigsResourceResult> {
+        let own = self.own(&ConfigResource::Group(group.to_owned()));
+        let broker = self.own(&ConfigResource::Broker(self.broker));
+        let all = self.own(&ConfigResource::BrokerDefault);
+        let layers = BrokerLayers { own: &broker, all: &all, started_with: &self.settings };
+        let shown = Table::Group.settings().iter().filter(|setting| !setting.internal);
+        shown
+            .map(|setting| self.describe(setting, resolve_group(setting, &own, layers), Owner::Group, detail))
+            .collect()
+    }
+
+    /// The settings of a subscription to client metrics; empty if there is no such subscription.
+    pub(crate) fn client_metrics(&self, name: &str, detail: Detail) -> Vec<DescribeConfigsResourceResult> {
+        let own = self.own(&ConfigResource::ClientMetrics(name.to_owned()));
+        if own.0.is_none() {
+            return Vec::new();
+        }
+        let shown = Table::ClientMetrics.settings().iter().filter(|setting| !setting.internal);
+        let resolved = shown.map(|setting| {
+            let mut resolved = resolve_own(setting, &own);
+            resolved.candidates.retain(|candidate| candidate.source == Source::Resource);
+            self.describe(setting, resolved, Owner::ClientMetrics, detail)
+        });
+        resolved.collect()
+    }
+
+    fn describe(
+        &self,
+        setting: &'static Setting,
+        mut resolved: Resolved,
+        owner: Owner,
+        detail: Detail,
+    ) -> DescribeConfigsResourceResult {
+        let is_sensitive = resolved.redact(setting, &self.settings);
+        let synonyms = resolved.candidates.into_iter().filter(|_| detail.synonyms);
+        let synonyms = synonyms.map(|candidate| DescribeConfigsSynonym {
+            name: candidate.name.to_owned(),
+            value: candidate.value,
+            source: owner.source(candidate.source),
+        });
+        DescribeConfigsResourceResult {
+            name: setting.name.to_owned(),
+            value: resolved.value,
+            read_only: owner == Owner::Broker && setting.scope == Scope::ReadOnly,
+            config_source: owner.source(resolved.source),
+            is_sensitive,
+            synonyms: synonyms.collect(),
+            config_type: kind(setting.kind),
+            documentation: detail.documentation.then(|| setting.doc.to_owned()),
+        }
+    }
+}
+
+/// A logger's level in the form of a setting.
+pub(crate) fn log_level(logger: String, level: String) -> DescribeConfigsResourceResult {
+    DescribeConfigsResourceResult {
+        name: logger,
+        value: Some(level),
+        config_source: BROKER_LOGGER_SOURCE,
+        config_type: kind(Kind::String),
+        documentation: None,
+        ..DescribeConfigsResourceResult::default()
+    }
+}
+
+fn kind(kind: Kind) -> i8 {
+    match kind {
+        Kind::Boolean => 1,
+        Kind::String => 2,
+        Kind::Int => 3,
+        Kind::Short => 4,
+        Kind::Long => 5,
+        Kind::Double => 6,
+        Kind::List => 7,
+        Kind::Class => 8,
+        Kind::Password => 9,
+    }
+}

@@ -1,0 +1,153 @@
+//! OffsetCommit (8): commits offsets of a group.
+//!
+//! Partitions that do not exist are rejected here, one by one; the group's coordinator handles the others.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use klamm_broker::Groups;
+use klamm_coordinator::group::GroupRequest;
+use klamm_metadata::{MetadataImage, TopicImage};
+use klamm_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+use klamm_protocol::messages::offset_commit_response::{
+    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use klamm_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use klamm_protocol::{ErrorCode, Uuid, VersionRange};
+use klamm_types::{PartitionId, TopicId, TopicName};
+
+use crate::dispatch::context::RequestContext;
+use crate::dispatch::table::Handler;
+use crate::dispatch::table::PendingResponse;
+use crate::dispatch::table::Response;
+use crate::handlers::cluster::Cluster;
+use crate::handlers::groups::requests::Asked;
+use crate::handlers::groups::requests::caller;
+use crate::handlers::groups::requests::picked;
+
+/// First version with topic ids instead of names (KIP-848).
+const IDS_SINCE: i16 = 10;
+
+pub(crate) struct OffsetCommitHandler {
+    cluster: Arc<Cluster>,
+    groups: Arc<dyn Groups>,
+}
+
+impl OffsetCommitHandler {
+    pub(crate) fn new(cluster: Arc<Cluster>, groups: Arc<dyn Groups>) -> Self {
+        Self { cluster, groups }
+    }
+}
+
+impl Handler for OffsetCommitHandler {
+    type Request = OffsetCommitRequest;
+
+    const VERSIONS: VersionRange = OffsetCommitRequest::VERSIONS;
+
+    fn handle(
+        &self,
+        context: RequestContext,
+        mut request: OffsetCommitRequest,
+    ) -> PendingResponse<OffsetCommitResponse> {
+        let image = self.cluster.metadata.image();
+        let (existing, outline) = divide(&image, context.version, std::mem::take(&mut request.topics));
+        if existing.is_empty() {
+            return PendingResponse::ready(Response::Message(
+                outline.response(&HashMap::new(), ErrorCode::None),
+            ));
+        }
+        request.topics = existing;
+        let group = request.group_id.clone();
+        let asked = Asked::new(&self.groups, &group, GroupRequest::CommitOffsets(caller(&context), request));
+        PendingResponse::later(async move {
+            Response::Message(match asked.response(picked!(CommitOffsets)).await {
+                Ok(committed) => outline.response(&codes(committed), ErrorCode::UnknownServerError),
+                Err(code) => outline.response(&HashMap::new(), code),
+            })
+        })
+    }
+}
+
+/// Error codes by topic name and partition.
+type Codes = HashMap<(String, i32), i16>;
+
+/// The topics of a request in order, with the error codes of partitions that do not exist.
+struct Outline(Vec<TopicOutline>);
+
+struct TopicOutline {
+    name: String,
+    id: Uuid,
+    partitions: Vec<(i32, Option<ErrorCode>)>,
+}
+
+/// Separates the partitions that exist from those that do not.
+fn divide(
+    image: &MetadataImage,
+    version: i16,
+    topics: Vec<OffsetCommitRequestTopic>,
+) -> (Vec<OffsetCommitRequestTopic>, Outline) {
+    let (mut existing, mut outline) = (Vec::new(), Vec::new());
+    for mut topic in topics {
+        let (known, code) = match version >= IDS_SINCE {
+            true => (image.topics.topic(TopicId::from(topic.topic_id)), ErrorCode::UnknownTopicId),
+            false => {
+                let name = TopicName::new(&topic.name).ok();
+                let known = name.and_then(|name| image.topics.topic_by_name(&name));
+                (known, ErrorCode::UnknownTopicOrPartition)
+            }
+        };
+        if let Some(known) = known {
+            (topic.name, topic.topic_id) = (known.name.to_string(), known.id.into());
+        }
+        let rejection = |partition: i32| missing(known, partition, code);
+        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
+        let partitions = indexes.map(|partition| (partition, rejection(partition))).collect();
+        outline.push(TopicOutline { name: topic.name.clone(), id: topic.topic_id, partitions });
+        topic.partitions.retain(|partition| rejection(partition.partition_index).is_none());
+        if !topic.partitions.is_empty() {
+            existing.push(topic);
+        }
+    }
+    (existing, Outline(outline))
+}
+
+/// The error code for a partition that does not exist; `unknown_topic` if its topic does not exist either.
+fn missing(topic: Option<&Arc<TopicImage>>, partition: i32, unknown_topic: ErrorCode) -> Option<ErrorCode> {
+    match topic {
+        None => Some(unknown_topic),
+        Some(topic) if topic.partition(PartitionId(partition)).is_none() => {
+            Some(ErrorCode::UnknownTopicOrPartition)
+        }
+        Some(_) => None,
+    }
+}
+
+fn codes(response: OffsetCommitResponse) -> Codes {
+    let topics = response.topics.into_iter();
+    let codes = topics.flat_map(|OffsetCommitResponseTopic { name, partitions, .. }| {
+        partitions
+            .into_iter()
+            .map(move |partition| ((name.clone(), partition.partition_index), partition.error_code))
+    });
+    codes.collect()
+}
+
+impl Outline {
+    /// The response: partitions that exist get their code from `codes`, or `otherwise`.
+    fn response(self, codes: &Codes, otherwise: ErrorCode) -> OffsetCommitResponse {
+        let topics = self.0.into_iter().map(|TopicOutline { name, id, partitions }| {
+            let code = |index: i32| codes.get(&(name.clone(), index)).copied().unwrap_or(otherwise.code());
+            let partitions = partitions.into_iter().map(|(partition_index, rejected)| {
+                let error_code = rejected.map_or_else(|| code(partition_index), ErrorCode::code);
+                OffsetCommitResponsePartition { partition_index, error_code }
+            });
+            let partitions = partitions.collect();
+            OffsetCommitResponseTopic { name, topic_id: id, partitions }
+        });
+        OffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() }
+    }
+}
+
+#[cfg(test)]
+#[path = "offset_commit_test.rs"]
+mod tests;

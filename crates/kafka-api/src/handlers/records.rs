@@ -1,0 +1,60 @@
+//! Registers the APIs that read and write records.
+
+pub(crate) mod data_plane;
+pub(crate) mod delete_records;
+pub(crate) mod fetch;
+pub(crate) mod leader_hints;
+pub(crate) mod list_offsets;
+pub(crate) mod offset_for_leader_epoch;
+pub(crate) mod partition_errors;
+pub(crate) mod produce;
+
+use std::fmt;
+use std::sync::Arc;
+
+use klamm_broker::transactions::TransactionApi;
+
+use crate::dispatch::table::ApiTableBuilder;
+use crate::handlers::records::data_plane::DataPlane;
+use crate::handlers::records::delete_records::DeleteRecordsHandler;
+use crate::handlers::records::fetch::FetchHandler;
+use crate::handlers::records::list_offsets::ListOffsetsHandler;
+use crate::handlers::records::offset_for_leader_epoch::OffsetForLeaderEpochHandler;
+use crate::handlers::records::produce::ProduceHandler;
+use crate::handlers::topics::describe_log_dirs::DescribeLogDirsHandler;
+use crate::handlers::transactions::describe_producers::DescribeProducersHandler;
+use crate::handlers::transactions::init_producer_id::InitProducerIdHandler;
+use crate::handlers::transactions::requests::ProducerIdSource;
+
+/// The components that these handlers need.
+#[derive(Clone)]
+pub struct DataDependencies {
+    pub plane: Arc<DataPlane>,
+    /// Allocates the ids of idempotent producers.
+    pub producer_ids: Arc<dyn ProducerIdSource>,
+}
+
+impl fmt::Debug for DataDependencies {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DataDependencies").field("plane", &self.plane).finish_non_exhaustive()
+    }
+}
+
+impl DataDependencies {
+    pub(crate) fn add_rows(
+        self,
+        table: ApiTableBuilder,
+        transactions: &Arc<dyn TransactionApi>,
+    ) -> ApiTableBuilder {
+        let Self { plane, producer_ids } = self;
+        table
+            .handler(ProduceHandler::new(plane.clone(), transactions.clone()))
+            .handler(FetchHandler::new(plane.clone()))
+            .handler(ListOffsetsHandler::new(plane.clone()))
+            .handler(OffsetForLeaderEpochHandler::new(plane.clone()))
+            .handler(DeleteRecordsHandler::new(plane.clone()))
+            .handler(DescribeLogDirsHandler::new(plane.clone()))
+            .handler(DescribeProducersHandler::new(plane))
+            .handler(InitProducerIdHandler::new(producer_ids, transactions.clone()))
+    }
+}

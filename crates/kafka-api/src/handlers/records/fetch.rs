@@ -1,0 +1,205 @@
+//! Fetch (1): returns records of partitions to consumers.
+//!
+//! A request reads its partitions once on arrival. If there is less data than it wants and it may wait, it is deferred:
+//! it keeps its parameters and a watch on each partition, but no records. It reads again whenever one of the
+//! partitions changes. The response is sent when there is enough data, when a partition has something other than
+//! records to return, such as an error, or when the wait time expires.
+//!
+//! A consumer that sends its rack may be redirected to a follower in that rack (`closest_replica.rs`). That response
+//! is sent at once.
+//!
+//! Followers fetch over another interface, so a request with the id of a replica is rejected.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_broker::partition::{ReadFrom, ReadIsolation};
+use klamm_protocol::messages::fetch_request::FetchTopic;
+use klamm_protocol::messages::fetch_response::PartitionData;
+use klamm_protocol::messages::{FetchRequest, FetchResponse};
+use klamm_protocol::{ErrorCode, Records, VersionRange};
+use tokio::time::Instant;
+
+use crate::dispatch::context::RequestContext;
+use crate::dispatch::table::Handler;
+use crate::dispatch::table::PendingResponse;
+use crate::dispatch::table::Response;
+use crate::handlers::records::data_plane::DataPlane;
+use crate::handlers::records::fetch::session::FetchPlan;
+use crate::handlers::records::fetch::session::PartitionFetch;
+use crate::handlers::records::fetch::session::PartitionKey;
+use crate::handlers::records::fetch::session::SessionRequest;
+use crate::handlers::records::fetch::session::TopicKey;
+
+pub(crate) mod closest_replica;
+mod read;
+mod response;
+pub(crate) mod session;
+
+use read::{Limits, Reader, Search};
+use response::FetchResponder;
+
+/// First version with topic ids instead of names (KIP-516).
+const BY_ID_SINCE: i16 = 13;
+/// First version with fetch sessions, and with an error code for the whole response (KIP-227).
+const SESSIONS_SINCE: i16 = 7;
+/// First version in which consumers may fetch from followers (KIP-392).
+const FROM_FOLLOWERS_SINCE: i16 = 11;
+/// The longest time that a request is deferred.
+const WAIT_MS_MAX: u64 = 5 * 60 * 1000;
+/// A deferred request with more partitions than this keeps its share of the request memory.
+const DEFERRED_FREELY_MAX: usize = 1000;
+
+#[derive(Debug)]
+pub(crate) struct FetchHandler {
+    plane: Arc<DataPlane>,
+}
+
+impl FetchHandler {
+    pub(crate) fn new(plane: Arc<DataPlane>) -> Self {
+        Self { plane }
+    }
+}
+
+impl Handler for FetchHandler {
+    type Request = FetchRequest;
+
+    const VERSIONS: VersionRange = FetchRequest::VERSIONS;
+
+    fn handle(&self, context: RequestContext, request: FetchRequest) -> PendingResponse<FetchResponse> {
+        let asked = match Asked::new(&context, request) {
+            Ok(asked) => asked,
+            Err(rejected) => return PendingResponse::ready(Response::Message(rejected)),
+        };
+        let Asked { session, wishes, forgotten, limits, max_wait, rack } = asked;
+        let now = Instant::now();
+        let plan = match self.plane.sessions.begin(session, wishes, &forgotten, now) {
+            Ok(plan) => plan,
+            Err(code) => return PendingResponse::ready(Response::Message(response::top_level_error(code))),
+        };
+        let FetchPlan { context: session, wishes } = plan;
+        let within_quota = context.quota.as_ref().map_or(usize::MAX, |quota| quota.fetch_bytes_max());
+        let limits = limits.within(self.plane.config.fetch_bytes_max.min(within_quota));
+        let reader = Reader { rack, listener: Arc::clone(&context.listener), access: context.access.clone() };
+        let search = Search::new(&self.plane, wishes, limits, reader);
+        let deferred = search.len();
+        let responder = FetchResponder { plane: Arc::clone(&self.plane), context, session };
+        let found = search.look();
+        if found.is_enough() || max_wait.is_zero() {
+            return PendingResponse::ready(responder.answer(search, found));
+        }
+        if deferred <= DEFERRED_FREELY_MAX {
+            responder.context.memory.release();
+        }
+        PendingResponse::later(async move {
+            let found = search.wait(now + max_wait).await;
+            responder.answer(search, found)
+        })
+    }
+}
+
+/// The parameters of a request, before its partitions are looked up.
+struct Asked {
+    session: SessionRequest,
+    wishes: Vec<(PartitionKey, PartitionFetch)>,
+    forgotten: Vec<PartitionKey>,
+    limits: Limits,
+    max_wait: Duration,
+    rack: String,
+}
+
+impl Asked {
+    /// # Errors
+    /// The response to a request that is invalid regardless of its partitions.
+    fn new(context: &RequestContext, request: FetchRequest) -> Result<Self, FetchResponse> {
+        let version = context.version;
+        if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
+            return Err(reject(version, request.topics, ErrorCode::ClusterAuthorizationFailed));
+        }
+        let isolation = match request.isolation_level {
+            0 => ReadIsolation::ReadUncommitted,
+            1 => ReadIsolation::ReadCommitted,
+            _ => return Err(reject(version, request.topics, ErrorCode::InvalidRequest)),
+        };
+        let by_id = version >= BY_ID_SINCE;
+        let from = if version >= FROM_FOLLOWERS_SINCE { ReadFrom::AnyReplica } else { ReadFrom::Leader };
+        let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(WAIT_MS_MAX);
+        let forgotten = request.forgotten_topics_data.into_iter().flat_map(|topic| {
+            let key = topic_key(by_id, topic.topic, topic.topic_id.into());
+            topic.partitions.into_iter().map(move |partition| PartitionKey { topic: key.clone(), partition })
+        });
+        Ok(Self {
+            session: SessionRequest { id: request.session_id, epoch: request.session_epoch, by_id },
+            forgotten: forgotten.collect(),
+            wishes: wishes(by_id, request.topics),
+            limits: Limits {
+                bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
+                bytes_max: usize::try_from(request.max_bytes).unwrap_or(0),
+                isolation,
+                from,
+            },
+            max_wait: Duration::from_millis(wait_ms),
+            rack: request.rack_id,
+        })
+    }
+}
+
+fn topic_key(by_id: bool, name: String, id: klamm_types::TopicId) -> TopicKey {
+    if by_id { TopicKey::Id(id) } else { TopicKey::Name(name.into()) }
+}
+
+/// The requested partitions, each once: if the request names one several times, the last entry counts.
+fn wishes(by_id: bool, topics: Vec<FetchTopic>) -> Vec<(PartitionKey, PartitionFetch)> {
+    let mut wishes: Vec<(PartitionKey, PartitionFetch)> = Vec::new();
+    let mut places: HashMap<PartitionKey, usize> = HashMap::new();
+    for topic in topics {
+        let key = topic_key(by_id, topic.topic, topic.topic_id.into());
+        for asked in topic.partitions {
+            let key = PartitionKey { topic: key.clone(), partition: asked.partition };
+            let wish = PartitionFetch {
+                current_leader_epoch: asked.current_leader_epoch,
+                fetch_offset: asked.fetch_offset,
+                last_fetched_epoch: asked.last_fetched_epoch,
+                bytes_max: asked.partition_max_bytes,
+            };
+            let place = *places.entry(key.clone()).or_insert(wishes.len());
+            match wishes.get_mut(place) {
+                Some((_, earlier)) => *earlier = wish,
+                None => wishes.push((key, wish)),
+            }
+        }
+    }
+    wishes
+}
+
+/// Rejects the whole request. Versions without an error code for the whole response get it for each partition.
+fn reject(version: i16, topics: Vec<FetchTopic>, code: ErrorCode) -> FetchResponse {
+    if version >= SESSIONS_SINCE {
+        return response::top_level_error(code);
+    }
+    let fetched = wishes(false, topics).into_iter().map(|(key, _)| {
+        let data = rejection(key.partition, code);
+        (key, data)
+    });
+    FetchResponse { responses: response::by_topic(fetched.collect()), ..FetchResponse::default() }
+}
+
+/// The response for a single partition that cannot be read.
+fn rejection(partition_index: i32, code: ErrorCode) -> PartitionData {
+    PartitionData {
+        partition_index,
+        error_code: code as i16,
+        high_watermark: -1,
+        records: Some(Records::default()),
+        ..PartitionData::default()
+    }
+}
+
+#[cfg(test)]
+#[path = "fetch/fetch_test.rs"]
+mod tests;
+
+#[cfg(test)]
+#[path = "fetch/closest_replica_test.rs"]
+mod closest_tests;

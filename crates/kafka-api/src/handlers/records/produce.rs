@@ -1,0 +1,527 @@
+//! Produce (0): appends record batches, at most one per partition.
+//!
+//! The batches are written before the connection reads its next request, so that a client's requests take effect in
+//! order. This happens on the connection's task, or on a thread that may block if large batches must be compressed or
+//! decompressed. The response waits for the acknowledgements that `acks` requires.
+//!
+//! When a batch of an idempotent producer fails with a temporary error, the producer will resend it. Later batches of
+//! the producer have to wait until then (`rejected_sequences.rs`).
+//!
+//! With `acks=0` there is no response, so a failure closes the connection; otherwise the client would not notice it.
+//!
+//! The first batch of a transaction to a partition waits until the transaction coordinator has confirmed the
+//! partition (`produce/transactional.rs`).
+
+pub(crate) mod rejected_sequences;
+mod transactional;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use klamm_broker::partition::{
+    Acks, AppendFailure, AppendOptions, AppendOrigin, Appended, FirstSequence, PartitionHandle, PendingAppend,
+};
+use klamm_broker::transactions::TransactionApi;
+use klamm_metadata::TopicImage;
+use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use klamm_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
+};
+use klamm_protocol::messages::{ProduceRequest, ProduceResponse};
+use klamm_protocol::{ErrorCode, Uuid, VersionRange};
+use klamm_record::{BatchHeader, Codec, ValidationError};
+use klamm_types::{TopicId, TopicName};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::dispatch::context::RequestContext;
+use crate::dispatch::table::Handler;
+use crate::dispatch::table::PendingResponse;
+use crate::dispatch::table::Response;
+use crate::handlers::cluster::is_internal;
+use crate::handlers::records::data_plane::DataPlane;
+use crate::handlers::records::fetch::session::PartitionKey;
+use crate::handlers::records::fetch::session::TopicKey;
+use crate::handlers::records::leader_hints::LeaderHints;
+use crate::handlers::records::partition_errors::append_code;
+use crate::handlers::records::produce::rejected_sequences::Sequenced;
+use crate::handlers::records::produce::rejected_sequences::comes_again;
+use crate::server::blocking::spawn_for_client;
+use transactional::{Admissions, Questions};
+
+/// First version with topic ids instead of names (KIP-516).
+const BY_ID_SINCE: i16 = 13;
+/// First version whose clients may send zstd (KIP-110).
+const ZSTD_SINCE: i16 = 7;
+/// First version whose responses name the current leader (KIP-951).
+const HINTS_SINCE: i16 = 10;
+/// Batches of up to this size are written on the connection's task even if they must be decompressed.
+const INLINE_BYTES_MAX: usize = 16 << 10;
+/// The longest time that an append may wait for acknowledgements.
+const TIMEOUT_MS_MAX: u64 = 60 * 60 * 1000;
+
+#[derive(Debug)]
+pub(crate) struct ProduceHandler {
+    plane: Arc<DataPlane>,
+    transactions: Arc<dyn TransactionApi>,
+}
+
+impl ProduceHandler {
+    pub(crate) fn new(plane: Arc<DataPlane>, transactions: Arc<dyn TransactionApi>) -> Self {
+        Self { plane, transactions }
+    }
+}
+
+impl Handler for ProduceHandler {
+    type Request = ProduceRequest;
+
+    const VERSIONS: VersionRange = ProduceRequest::VERSIONS;
+    const KEEPS_FRAME: bool = true;
+
+    fn handle(&self, context: RequestContext, request: ProduceRequest) -> PendingResponse<ProduceResponse> {
+        let (plane, transactions) = (Arc::clone(&self.plane), Arc::clone(&self.transactions));
+        let mut job = Job { plane, transactions, context, admissions: Admissions::default() };
+        let Some(acks) = acks_of(request.acks) else {
+            let topics = reject_all(request, ErrorCode::InvalidRequiredAcks);
+            return PendingResponse::ready(Response::Message(job.response(topics)));
+        };
+        if let Some(questions) = job.admit_open(&request) {
+            return job.append_in_transaction(acks, request, questions);
+        }
+        if job.takes_long(&request) {
+            return job.append_aside(acks, request);
+        }
+        let written = job.append_all(acks, request);
+        if acks == Acks::None || written.iter().all(TopicAppends::is_known) {
+            return PendingResponse::ready(job.answer_now(acks, written));
+        }
+        job.context.memory.release();
+        PendingResponse::later(async move { job.answer(acks, written).await })
+    }
+}
+
+fn acks_of(acks: i16) -> Option<Acks> {
+    match acks {
+        0 => Some(Acks::None),
+        1 => Some(Acks::Leader),
+        -1 => Some(Acks::All),
+        _ => None,
+    }
+}
+
+/// A Produce request in progress.
+struct Job {
+    plane: Arc<DataPlane>,
+    transactions: Arc<dyn TransactionApi>,
+    context: RequestContext,
+    /// Whether its transactional batches may be appended, and how.
+    admissions: Admissions,
+}
+
+/// The appends to one topic, in the order of the request.
+struct TopicAppends {
+    name: String,
+    id: Uuid,
+    partitions: Vec<(i32, PartitionAppend)>,
+}
+
+enum PartitionAppend {
+    Rejected(Failure),
+    Written(PendingAppend),
+}
+
+impl TopicAppends {
+    fn is_known(&self) -> bool {
+        self.partitions.iter().all(|(_, append)| match append {
+            PartitionAppend::Rejected(_) => true,
+            PartitionAppend::Written(pending) => pending.known().is_some(),
+        })
+    }
+}
+
+/// The outcomes for one topic, in the order of the request.
+struct TopicOutcomes {
+    name: String,
+    id: Uuid,
+    partitions: Vec<(i32, Result<Appended, Failure>)>,
+}
+
+/// Why a batch was not acknowledged.
+struct Failure {
+    code: ErrorCode,
+    message: Option<String>,
+    records: Vec<BatchIndexAndErrorMessage>,
+}
+
+impl From<ErrorCode> for Failure {
+    fn from(code: ErrorCode) -> Self {
+        Self { code, message: None, records: Vec::new() }
+    }
+}
+
+impl From<AppendFailure> for Failure {
+    fn from(failure: AppendFailure) -> Self {
+        let code = append_code(&failure);
+        if let AppendFailure::Early(_) = failure {
+            return Self { code, message: Some(failure.to_string()), records: Vec::new() };
+        }
+        let AppendFailure::Log(error) = &failure else { return code.into() };
+        let text = error.to_string();
+        let (indexes, reason) = match error {
+            klamm_log::AppendError::Invalid(invalid @ ValidationError::KeyRequired { .. }) => {
+                (invalid.record_indexes(), "a record of a compacted topic needs a key")
+            }
+            klamm_log::AppendError::Invalid(invalid) => (invalid.record_indexes(), text.as_str()),
+            _ => (Vec::new(), ""),
+        };
+        let named = indexes.into_iter().map(|index| BatchIndexAndErrorMessage {
+            batch_index: i32::try_from(index).unwrap_or(i32::MAX),
+            batch_index_error_message: Some(reason.to_owned()),
+        });
+        let records = named.collect();
+        Self { code, message: Some(text), records }
+    }
+}
+
+fn reject_all(request: ProduceRequest, code: ErrorCode) -> Vec<TopicOutcomes> {
+    let reject = |topic: TopicProduceData| TopicOutcomes {
+        name: topic.name,
+        id: topic.topic_id,
+        partitions: topic.partition_data.iter().map(|data| (data.index, Err(code.into()))).collect(),
+    };
+    request.topic_data.into_iter().map(reject).collect()
+}
+
+impl Job {
+    /// Whether writing the batches would block the connection's task for too long.
+    fn takes_long(&self, request: &ProduceRequest) -> bool {
+        let image = self.plane.image();
+        request.topic_data.iter().any(|topic| {
+            let mut large = topic.partition_data.iter().filter_map(|data| {
+                let records = records_of(data).filter(|records| records.len() > INLINE_BYTES_MAX)?;
+                // A batch without a valid header is rejected quickly.
+                Some((data.index, header_of(records)?))
+            });
+            let compresses = |index| {
+                let topic = DataPlane::topic(&image, &self.key_of(topic));
+                let partition = topic.and_then(|topic| self.plane.partition(&topic, index));
+                partition.is_ok_and(|partition| partition.compresses())
+            };
+            large.any(|(index, header)| {
+                header.attributes().compression() != Ok(Codec::None) || compresses(index)
+            })
+        })
+    }
+
+    fn key_of(&self, topic: &TopicProduceData) -> TopicKey {
+        if self.context.version >= BY_ID_SINCE {
+            TopicKey::Id(topic.topic_id.into())
+        } else {
+            TopicKey::Name(topic.name.as_str().into())
+        }
+    }
+
+    /// Writes the batches on a thread that may block. The connection reads its next request only after that.
+    fn append_aside(self, acks: Acks, request: ProduceRequest) -> PendingResponse<ProduceResponse> {
+        let (writing, written) = oneshot::channel::<()>();
+        let appending = spawn_for_client(move || {
+            let appends = self.append_all(acks, request);
+            drop(writing);
+            (self, appends)
+        });
+        let accepted = async move {
+            // The sender is dropped without a message once all batches are written.
+            drop(written.await);
+        };
+        let done = async move {
+            let Ok((job, appends)) = appending.await else { return Response::CloseConnection };
+            job.context.memory.release();
+            job.answer(acks, appends).await
+        };
+        PendingResponse::staged(accepted, done)
+    }
+
+    /// Writes the batches once the transaction coordinator has confirmed their partitions. The connection reads its
+    /// next request only after that.
+    fn append_in_transaction(
+        mut self,
+        acks: Acks,
+        request: ProduceRequest,
+        questions: Questions,
+    ) -> PendingResponse<ProduceResponse> {
+        let (writing, written) = oneshot::channel::<()>();
+        let accepted = async move {
+            // The sender is dropped without a message once all batches are written.
+            drop(written.await);
+        };
+        let done = async move {
+            self.admit_confirmed(questions).await;
+            let takes_long = self.takes_long(&request);
+            let append = move || {
+                let appends = self.append_all(acks, request);
+                drop(writing);
+                (self, appends)
+            };
+            let appended = if takes_long { spawn_for_client(append).await } else { Ok(append()) };
+            let Ok((job, appends)) = appended else { return Response::CloseConnection };
+            job.context.memory.release();
+            job.answer(acks, appends).await
+        };
+        PendingResponse::staged(accepted, done)
+    }
+
+    /// Writes all batches. This consumes the request, and thereby frees the received frame, of which the records are
+    /// slices.
+    fn append_all(&self, acks: Acks, request: ProduceRequest) -> Vec<TopicAppends> {
+        let timeout = u64::try_from(request.timeout_ms).unwrap_or(0).min(TIMEOUT_MS_MAX);
+        let options = AppendOptions {
+            acks,
+            timeout: Duration::from_millis(timeout),
+            leader_epoch: None,
+            origin: AppendOrigin::Client,
+            first_sequence: None,
+        };
+        let mut seen = HashSet::new();
+        let topics = request.topic_data.into_iter();
+        topics.map(|topic| self.append_to_topic(topic, &options, &mut seen)).collect()
+    }
+
+    fn append_to_topic(
+        &self,
+        topic: TopicProduceData,
+        options: &AppendOptions,
+        seen: &mut HashSet<(TopicId, i32)>,
+    ) -> TopicAppends {
+        let key = self.key_of(&topic);
+        let found = DataPlane::topic(&self.plane.image(), &key).and_then(|topic| {
+            let is_internal = is_internal(topic.name.as_str());
+            if is_internal { Err(ErrorCode::InvalidTopicException) } else { Ok(topic) }
+        });
+        let TopicProduceData { name, topic_id, partition_data } = topic;
+        let append = |data: PartitionProduceData| {
+            let index = data.index;
+            let header = records_of(&data).and_then(|records| header_of(records));
+            let outcome = found.as_ref().map_err(|code| Failure::from(*code)).and_then(|topic| {
+                // Two batches for the same partition in one request have no defined order.
+                let is_first = seen.insert((topic.id, index));
+                let again = || ErrorCode::InvalidRequest.into();
+                if is_first { self.append(topic, data, header.as_ref(), options) } else { Err(again()) }
+            });
+            if let Some(batch) = header.as_ref().and_then(Sequenced::of) {
+                self.note_order(found.as_deref().map_err(|_| &key), index, batch, &outcome);
+            }
+            (index, outcome.map_or_else(PartitionAppend::Rejected, PartitionAppend::Written))
+        };
+        let partitions = partition_data.into_iter().map(append).collect();
+        TopicAppends { name, id: topic_id, partitions }
+    }
+
+    fn append(
+        &self,
+        topic: &TopicImage,
+        data: PartitionProduceData,
+        header: Option<&BatchHeader>,
+        options: &AppendOptions,
+    ) -> Result<PendingAppend, Failure> {
+        let index = data.index;
+        let partition: PartitionHandle = self.plane.partition(topic, index)?;
+        let records = records_of(&data).cloned().unwrap_or_default();
+        drop(data);
+        // If the header is invalid, the log rejects the batch with a more precise error.
+        if let Some(header) = header {
+            let is_zstd = header.attributes().compression() == Ok(Codec::Zstd);
+            if is_zstd && self.context.version < ZSTD_SINCE {
+                return Err(ErrorCode::UnsupportedCompressionType.into());
+            }
+        }
+        let is_transactional =
+            header.is_some_and(|header| header.attributes().is_transactional() && header.has_producer_id());
+        let origin = if is_transactional { self.admissions.origin(topic.id, index)? } else { options.origin };
+        let batch = header.and_then(Sequenced::of);
+        let first_sequence = batch.and_then(|batch| self.rejected_before(topic, index, batch));
+        let first_sequence =
+            if is_transactional { self.first_in_transaction(first_sequence) } else { first_sequence };
+        Ok(partition.append(records, &AppendOptions { first_sequence, origin, ..*options }))
+    }
+
+    /// The sequence of an earlier batch that was rejected, will be resent, and must be appended before this one.
+    fn rejected_before(&self, topic: &TopicImage, index: i32, batch: Sequenced) -> Option<FirstSequence> {
+        let rejected = &self.plane.rejected;
+        if rejected.is_empty() {
+            return None;
+        }
+        rejected.before(&names_of(topic, index), batch, Instant::now())
+    }
+
+    /// Remembers a rejected batch that the producer will resend, or forgets it once it is appended. `topic` is the
+    /// existing topic or, if there is none, the name or id in the request.
+    fn note_order(
+        &self,
+        topic: Result<&TopicImage, &TopicKey>,
+        index: i32,
+        batch: Sequenced,
+        outcome: &Result<PendingAppend, Failure>,
+    ) {
+        let rejected = &self.plane.rejected;
+        let code = match outcome {
+            Err(failure) => Some(failure.code),
+            Ok(pending) => match pending.known() {
+                // This batch waits for an earlier one, and later batches wait for that one, too.
+                Some(Err(AppendFailure::Early(_))) => return,
+                Some(Err(error)) => Some(append_code(error)),
+                Some(Ok(_)) | None => None,
+            },
+        };
+        match (code, topic) {
+            (None, Ok(topic)) if !rejected.is_empty() => {
+                rejected.forget(&names_of(topic, index), batch, Instant::now());
+            }
+            (Some(code), Ok(topic)) if comes_again(code, batch) => {
+                let name = PartitionKey { topic: TopicKey::Id(topic.id), partition: index };
+                rejected.remember(name, batch, Instant::now());
+            }
+            (Some(code), Err(key)) if comes_again(code, batch) && may_be_topic(key) => {
+                let name = PartitionKey { topic: key.clone(), partition: index };
+                rejected.remember(name, batch, Instant::now());
+            }
+            (Some(_), Ok(topic)) => rejected.give_up(&names_of(topic, index), batch, Instant::now()),
+            _ => {}
+        }
+    }
+
+    /// The response, if all outcomes are known or `acks` is 0.
+    fn answer_now(&self, acks: Acks, written: Vec<TopicAppends>) -> Response<ProduceResponse> {
+        let known = |append: PartitionAppend| match append {
+            PartitionAppend::Rejected(failure) => Some(Err(failure)),
+            PartitionAppend::Written(pending) => {
+                pending.done().now_or_never().map(|known| known.map_err(Failure::from))
+            }
+        };
+        let outcomes = written.into_iter().map(|topic| {
+            let TopicAppends { name, id, partitions } = topic;
+            let known = |(index, append)| known(append).map(|outcome| (index, outcome));
+            TopicOutcomes { name, id, partitions: partitions.into_iter().filter_map(known).collect() }
+        });
+        self.close_or_respond(acks, outcomes.collect())
+    }
+
+    /// The response, once all outcomes are known.
+    async fn answer(self, acks: Acks, written: Vec<TopicAppends>) -> Response<ProduceResponse> {
+        let mut outcomes = Vec::with_capacity(written.len());
+        for TopicAppends { name, id, partitions } in written {
+            let mut known = Vec::with_capacity(partitions.len());
+            for (index, append) in partitions {
+                let outcome = match append {
+                    PartitionAppend::Rejected(failure) => Err(failure),
+                    PartitionAppend::Written(pending) => pending.done().await.map_err(Failure::from),
+                };
+                known.push((index, outcome));
+            }
+            outcomes.push(TopicOutcomes { name, id, partitions: known });
+        }
+        self.close_or_respond(acks, outcomes)
+    }
+
+    fn close_or_respond(&self, acks: Acks, outcomes: Vec<TopicOutcomes>) -> Response<ProduceResponse> {
+        if acks != Acks::None {
+            return Response::Message(self.response(outcomes));
+        }
+        let mut partitions = outcomes.iter().flat_map(|topic| &topic.partitions);
+        // A duplicate is no failure: its records are already in the log.
+        let is_rejection = |failure: &Failure| failure.code != ErrorCode::DuplicateSequenceNumber;
+        if partitions.any(|(_, outcome)| outcome.as_ref().is_err_and(is_rejection)) {
+            Response::CloseConnection
+        } else {
+            Response::NotExpected
+        }
+    }
+
+    fn response(&self, outcomes: Vec<TopicOutcomes>) -> ProduceResponse {
+        let image = self.plane.image();
+        let mut hints = LeaderHints::new(&image, &self.context.listener);
+        let with_hints = self.context.version >= HINTS_SINCE;
+        let mut responses = Vec::with_capacity(outcomes.len());
+        for TopicOutcomes { name, id, partitions } in outcomes {
+            let topic = DataPlane::topic(&image, &self.key_of_answer(&name, id)).ok();
+            let answer = |(index, outcome): (i32, Result<Appended, Failure>)| match outcome {
+                Ok(appended) => acknowledgement(index, appended),
+                Err(failure) => {
+                    let hinted = topic.as_ref().filter(|_| with_hints && LeaderHints::apply_to(failure.code));
+                    let leader = hinted.and_then(|topic| hints.leader(topic.id, index));
+                    let leader = leader.map(|l| LeaderIdAndEpoch { leader_id: l.id, leader_epoch: l.epoch });
+                    rejection(index, failure, leader.unwrap_or_default())
+                }
+            };
+            let partition_responses = partitions.into_iter().map(answer).collect();
+            responses.push(TopicProduceResponse { name, topic_id: id, partition_responses });
+        }
+        let node_endpoints = hints.into_endpoints().map(|endpoint| NodeEndpoint {
+            node_id: endpoint.id,
+            host: endpoint.host,
+            port: endpoint.port,
+            rack: endpoint.rack,
+        });
+        ProduceResponse { responses, node_endpoints: node_endpoints.collect(), throttle_time_ms: 0 }
+    }
+
+    fn key_of_answer(&self, name: &str, id: Uuid) -> TopicKey {
+        if self.context.version >= BY_ID_SINCE {
+            TopicKey::Id(id.into())
+        } else {
+            TopicKey::Name(name.into())
+        }
+    }
+}
+
+/// A partition by topic id and by topic name, since a request may use either.
+fn names_of(topic: &TopicImage, partition: i32) -> [PartitionKey; 2] {
+    let name = TopicKey::Name(topic.name.as_str().into());
+    [TopicKey::Id(topic.id), name].map(|topic| PartitionKey { topic, partition })
+}
+
+/// Whether a topic with this name or id could exist.
+fn may_be_topic(key: &TopicKey) -> bool {
+    match key {
+        TopicKey::Id(id) => *id != TopicId::ZERO,
+        TopicKey::Name(name) => TopicName::new(name).is_ok(),
+    }
+}
+
+fn records_of(data: &PartitionProduceData) -> Option<&Bytes> {
+    data.records.as_ref().and_then(|records| records.as_bytes())
+}
+
+fn header_of(records: &[u8]) -> Option<BatchHeader> {
+    BatchHeader::parse(records).ok()
+}
+
+fn acknowledgement(index: i32, appended: Appended) -> PartitionProduceResponse {
+    PartitionProduceResponse {
+        index,
+        error_code: ErrorCode::None as i16,
+        base_offset: appended.base_offset.0,
+        log_append_time_ms: appended.append_time.0,
+        log_start_offset: appended.log_start_offset.0,
+        ..PartitionProduceResponse::default()
+    }
+}
+
+fn rejection(index: i32, failure: Failure, current_leader: LeaderIdAndEpoch) -> PartitionProduceResponse {
+    PartitionProduceResponse {
+        index,
+        error_code: failure.code as i16,
+        base_offset: -1,
+        log_append_time_ms: -1,
+        log_start_offset: -1,
+        record_errors: failure.records,
+        error_message: failure.message,
+        current_leader,
+    }
+}
+
+#[cfg(test)]
+#[path = "produce/produce_test.rs"]
+mod tests;

@@ -1,0 +1,133 @@
+//! EndTxn (26): commits or aborts a transaction. From version 5 on, the response has the producer's epoch for the
+//! next transaction (KIP-890).
+
+use std::sync::Arc;
+
+use klamm_broker::transactions::TransactionApi;
+use klamm_coordinator::transaction::TransactionRequest;
+use klamm_protocol::messages::{EndTxnRequest, EndTxnResponse};
+use klamm_protocol::{ErrorCode, VersionRange};
+
+use crate::dispatch::context::RequestContext;
+use crate::dispatch::table::Handler;
+use crate::dispatch::table::PendingResponse;
+use crate::dispatch::table::Response;
+use crate::handlers::transactions::requests::ProducerIdSource;
+use crate::handlers::transactions::requests::connection_of;
+use crate::handlers::transactions::requests::fenced_code;
+use crate::handlers::transactions::requests::producer;
+use crate::handlers::transactions::requests::with_fresh_id;
+
+/// First version in which a producer gets a new epoch with each transaction.
+const BUMPS_SINCE: i16 = 5;
+/// First version whose clients know PRODUCER_FENCED.
+const FENCED_SINCE: i16 = 2;
+
+pub(crate) struct EndTxnHandler {
+    transactions: Arc<dyn TransactionApi>,
+    producer_ids: Arc<dyn ProducerIdSource>,
+}
+
+impl EndTxnHandler {
+    pub(crate) fn new(
+        transactions: Arc<dyn TransactionApi>,
+        producer_ids: Arc<dyn ProducerIdSource>,
+    ) -> Self {
+        Self { transactions, producer_ids }
+    }
+}
+
+impl Handler for EndTxnHandler {
+    type Request = EndTxnRequest;
+
+    const VERSIONS: VersionRange = EndTxnRequest::VERSIONS;
+
+    fn handle(&self, context: RequestContext, request: EndTxnRequest) -> PendingResponse<EndTxnResponse> {
+        let (transactions, producer_ids) = (self.transactions.clone(), self.producer_ids.clone());
+        PendingResponse::later(async move {
+            let EndTxnRequest { transactional_id, producer_id, producer_epoch, committed } = request;
+            let bumps_epoch = context.version >= BUMPS_SINCE;
+            let connection = repeats(&context).then(|| connection_of(&context));
+            let end = |fresh| TransactionRequest::End {
+                id: transactional_id.as_str().into(),
+                producer: producer(producer_id, producer_epoch),
+                committed,
+                bumps_epoch,
+                fresh,
+                connection,
+            };
+            let outcome = with_fresh_id(&transactions, &producer_ids, &transactional_id, end).await;
+            Response::Message(match outcome {
+                Ok(next) if bumps_epoch => EndTxnResponse {
+                    producer_id: next.id.0,
+                    producer_epoch: next.epoch,
+                    ..EndTxnResponse::default()
+                },
+                Ok(_) => EndTxnResponse::default(),
+                // The last transaction is committed and no other is open: the client aborts one whose add never arrived.
+                Err(ErrorCode::InvalidTxnState)
+                    if !committed && !bumps_epoch && never_aborts_after_commit(&context) =>
+                {
+                    EndTxnResponse::default()
+                }
+                Err(code) => EndTxnResponse {
+                    error_code: fenced_code(code, context.version >= FENCED_SINCE).code(),
+                    ..EndTxnResponse::default()
+                },
+            })
+        })
+    }
+}
+
+/// Whether the client sends EndTxn again after CONCURRENT_TRANSACTIONS. kafkajs does not, and clients without a name
+/// are not known.
+fn repeats(context: &RequestContext) -> bool {
+    let repeating = ["apache-kafka-java", "confluent-kafka-python", "kafka-python", "kgo", "librdkafka"];
+    context.software.name().is_some_and(|name| repeating.contains(&name))
+}
+
+/// Whether the client is known not to abort a transaction whose commit it has sent. Other clients may do so after a
+/// timeout, and must not get the impression that the abort has worked. librdkafka repeats the commit since 2.0.0 (see its
+/// change log). Its bindings have a version like `1.2.0-rdkafka-2.3.0`, or the same version as the library.
+fn never_aborts_after_commit(context: &RequestContext) -> bool {
+    let version = context.software.version().unwrap_or_default();
+    let is_same = matches!(context.software.name(), Some("librdkafka" | "confluent-kafka-go"));
+    let library = version.rsplit_once("rdkafka-").map(|(_, library)| library).or(is_same.then_some(version));
+    let major =
+        library.and_then(|version| version.trim_start_matches('v').split('.').next()?.parse::<u32>().ok());
+    major.is_some_and(|major| major >= 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::cluster::context_of;
+
+    #[test]
+    fn a_client_has_to_repeat_only_if_it_is_known_to() {
+        for (name, expected) in
+            [("librdkafka", true), ("apache-kafka-java", true), ("kafkajs", false), ("", false)]
+        {
+            let context = context_of::<EndTxnRequest>(3);
+            context.software.set(name, "1");
+            assert_eq!(repeats(&context), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn only_newer_librdkafka_is_known_not_to_abort_after_a_commit() {
+        for (name, version, expected) in [
+            ("librdkafka", "2.3.0", true),
+            ("librdkafka", "v2.0.2-12-gabcdef", true),
+            ("librdkafka", "1.9.2", false),
+            ("confluent-kafka-python", "2.16.0-rdkafka-2.16.0", true),
+            ("confluent-kafka-python", "2.0.0-rdkafka-1.9.2", false),
+            ("kafka-python", "2.2.15", false),
+            ("", "", false),
+        ] {
+            let context = context_of::<EndTxnRequest>(3);
+            context.software.set(name, version);
+            assert_eq!(never_aborts_after_commit(&context), expected, "{name} {version}");
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! TxnOffsetCommit (28): commits offsets of a group as part of a transaction.
+//!
+//! The group's partition of `__consumer_offsets` must be part of the transaction. From version 5 on, this request
+//! adds it (KIP-890). Before that, AddOffsetsToTxn adds it, and this request only verifies it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use klamm_broker::transactions::{Enrolment, EnrolmentKind};
+use klamm_coordinator::group::GroupRequest;
+use klamm_metadata::MetadataImage;
+use klamm_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
+use klamm_protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use klamm_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use klamm_protocol::{ErrorCode, Uuid, VersionRange};
+use klamm_types::{PartitionId, TopicId, TopicName};
+
+use super::add_offsets_to_txn::offsets_partition;
+use crate::dispatch::context::RequestContext;
+use crate::dispatch::table::Handler;
+use crate::dispatch::table::PendingResponse;
+use crate::dispatch::table::Response;
+use crate::handlers::groups::requests::Asked;
+use crate::handlers::groups::requests::caller;
+use crate::handlers::groups::requests::picked;
+use crate::handlers::transactions::requests::TransactionDependencies;
+use crate::handlers::transactions::requests::producer;
+
+/// First version in which this request adds the partition to the transaction.
+const ADDS_SINCE: i16 = 5;
+/// First version with topic ids instead of names.
+const IDS_SINCE: i16 = 6;
+/// First version whose clients know TRANSACTION_ABORTABLE.
+const ABORTABLE_SINCE: i16 = 4;
+
+pub(crate) struct TxnOffsetCommitHandler {
+    dependencies: TransactionDependencies,
+}
+
+impl TxnOffsetCommitHandler {
+    pub(crate) fn new(dependencies: TransactionDependencies) -> Self {
+        Self { dependencies }
+    }
+}
+
+/// The partitions of a request in order: topic name, topic id and partition indexes.
+type Outline = Vec<(String, Uuid, Vec<i32>)>;
+/// Error codes by topic name and partition.
+type Codes = BTreeMap<(String, i32), ErrorCode>;
+
+impl Handler for TxnOffsetCommitHandler {
+    type Request = TxnOffsetCommitRequest;
+
+    const VERSIONS: VersionRange = TxnOffsetCommitRequest::VERSIONS;
+
+    fn handle(
+        &self,
+        context: RequestContext,
+        mut request: TxnOffsetCommitRequest,
+    ) -> PendingResponse<TxnOffsetCommitResponse> {
+        let dependencies = self.dependencies.clone();
+        let image = dependencies.cluster.metadata.image();
+        let rejected = name_topics(&image, context.version, &mut request.topics);
+        let outline: Outline = request
+            .topics
+            .iter()
+            .map(|topic| {
+                let numbers = topic.partitions.iter().map(|partition| partition.partition_index);
+                (topic.name.clone(), topic.topic_id, numbers.collect())
+            })
+            .collect();
+        request.topics.iter_mut().for_each(|topic| {
+            topic.partitions.retain(|one| !rejected.contains_key(&(topic.name.clone(), one.partition_index)));
+        });
+        request.topics.retain(|topic| !topic.partitions.is_empty());
+        PendingResponse::later(async move {
+            let codes = if request.topics.is_empty() {
+                Ok(Codes::new())
+            } else {
+                commit(&dependencies, &context, request).await
+            };
+            Response::Message(respond(outline, &rejected, &codes))
+        })
+    }
+}
+
+/// Sets the name and id of every topic. Returns the error codes of partitions that do not exist.
+fn name_topics(image: &MetadataImage, version: i16, topics: &mut [TxnOffsetCommitRequestTopic]) -> Codes {
+    let mut rejected = Codes::new();
+    for topic in topics {
+        let (known, code) = if version >= IDS_SINCE {
+            (image.topics.topic(TopicId::from(topic.topic_id)), ErrorCode::UnknownTopicId)
+        } else {
+            let name = TopicName::new(&topic.name).ok();
+            let known = name.and_then(|name| image.topics.topic_by_name(&name));
+            (known, ErrorCode::UnknownTopicOrPartition)
+        };
+        if let Some(known) = known {
+            (topic.name, topic.topic_id) = (known.name.to_string(), known.id.into());
+        }
+        for partition in &topic.partitions {
+            let exists =
+                known.is_some_and(|known| known.partition(PartitionId(partition.partition_index)).is_some());
+            if !exists {
+                let code = if known.is_some() { ErrorCode::UnknownTopicOrPartition } else { code };
+                rejected.insert((topic.name.clone(), partition.partition_index), code);
+            }
+        }
+    }
+    rejected
+}
+
+/// Adds the group's partition to the transaction or verifies that it was added, then commits the offsets.
+async fn commit(
+    dependencies: &TransactionDependencies,
+    context: &RequestContext,
+    request: TxnOffsetCommitRequest,
+) -> Result<Codes, ErrorCode> {
+    let partition = offsets_partition(dependencies, &request.group_id).await?;
+    let adds = context.version >= ADDS_SINCE;
+    let producer = producer(request.producer_id, request.producer_epoch);
+    // For newer clients the marker's epoch does the same.
+    let guard = (!adds).then(|| dependencies.groups.verifications().begin(partition.partition, producer.id));
+    let enrolment = Enrolment {
+        id: request.transactional_id.as_str().into(),
+        producer,
+        partitions: BTreeSet::from([partition]),
+        kind: if adds { EnrolmentKind::Add } else { EnrolmentKind::Verify },
+    };
+    let codes = dependencies.transactions.enrol(enrolment).await;
+    match codes.into_values().next().unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => {}
+        ErrorCode::ProducerFenced => return Err(ErrorCode::InvalidProducerEpoch),
+        ErrorCode::TransactionAbortable if context.version < ABORTABLE_SINCE => {
+            return Err(ErrorCode::InvalidTxnState);
+        }
+        // NOT_COORDINATOR would make the client look up the group's coordinator again, but it is the transaction
+        // coordinator that has moved.
+        ErrorCode::NotCoordinator => return Err(ErrorCode::CoordinatorLoadInProgress),
+        code => return Err(code),
+    }
+    let group = request.group_id.clone();
+    let commit = GroupRequest::CommitTransactionalOffsets(caller(context), request);
+    let queue = || Asked::new(&dependencies.groups, &group, commit);
+    let asked = match guard {
+        // The marker may be a late copy of an earlier one, so the client is to try again.
+        Some(guard) => guard.unless_ended(queue).ok_or(ErrorCode::CoordinatorLoadInProgress)?,
+        None => queue(),
+    };
+    let response = asked.response(picked!(CommitTransactionalOffsets)).await?;
+    let codes = response.topics.into_iter().flat_map(|topic| {
+        let partitions = topic.partitions.into_iter();
+        partitions.map(move |one| {
+            let code = ErrorCode::from_code(one.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            ((topic.name.clone(), one.partition_index), code)
+        })
+    });
+    Ok(codes.collect())
+}
+
+fn respond(outline: Outline, rejected: &Codes, codes: &Result<Codes, ErrorCode>) -> TxnOffsetCommitResponse {
+    let code = |at: &(String, i32)| {
+        let known = rejected.get(at).copied();
+        known.unwrap_or_else(|| match codes {
+            Ok(codes) => codes.get(at).copied().unwrap_or(ErrorCode::UnknownServerError),
+            Err(code) => *code,
+        })
+    };
+    let topics = outline.into_iter().map(|(name, topic_id, partitions)| {
+        let partitions = partitions.into_iter().map(|partition_index| TxnOffsetCommitResponsePartition {
+            partition_index,
+            error_code: code(&(name.clone(), partition_index)).code(),
+        });
+        let partitions = partitions.collect();
+        TxnOffsetCommitResponseTopic { name, topic_id, partitions }
+    });
+    TxnOffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() }
+}

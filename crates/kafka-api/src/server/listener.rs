@@ -1,0 +1,501 @@
+//! Accepts client connections on a socket, and drains them at shutdown.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use klamm_broker::supervision::essential;
+use klamm_log::fs::descriptors::is_reserved;
+use klamm_protocol::FrameError;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::runtime::Handle;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::{JoinError, JoinHandle, JoinSet};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::connection::Connection;
+use crate::connection::transport::Transport;
+use crate::dispatch::context::ClientSoftware;
+use crate::dispatch::context::Peer;
+use crate::dispatch::table::BoxFuture;
+use crate::errors::{CloseCause, ListenerError, RequestError};
+use crate::login::handshake::secure;
+use crate::login::session::ListenerSecurity;
+use crate::quotas::Admission;
+use crate::server::open_connections::ConnectionSlot;
+use crate::server::pending_connections::PendingConnection;
+use crate::server::socket_server::SocketServer;
+
+/// The first and the longest wait after a failed `accept`.
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// How long connections may take to close after `drain.timeout.ms`.
+const CLOSE_SLACK: Duration = Duration::from_secs(1);
+
+/// The name of the default listener in Kafka.
+const LISTENER_NAME_DEFAULT: &str = "PLAINTEXT";
+
+/// Separates Kafka connections from those of another protocol on the same socket.
+pub trait ProtocolRouter: Send + Sync + 'static {
+    /// Peeks at the first bytes for a limited time, and returns the connection if its protocol is Kafka. `None` if
+    /// the connection was passed to the other protocol, or was closed because it sent nothing in time.
+    fn sort(&self, socket: TcpStream) -> BoxFuture<Option<TcpStream>>;
+}
+
+/// A bound socket. Clients can connect, but are not served before [`Self::start`].
+pub struct Listener {
+    server: Arc<SocketServer>,
+    socket: TcpListener,
+    address: SocketAddr,
+    name: Arc<str>,
+    sorter: Option<Arc<dyn ProtocolRouter>>,
+    security: Arc<ListenerSecurity>,
+}
+
+impl fmt::Debug for Listener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Listener")
+            .field("name", &self.name)
+            .field("address", &self.address)
+            .field("shared", &self.sorter.is_some())
+            .finish_non_exhaustive()
+    }
+}
+
+/// A started listener. Dropping it without [`Self::shutdown`] also stops it and drains its connections.
+#[derive(Debug)]
+#[must_use]
+pub struct RunningListener {
+    address: SocketAddr,
+    /// Stops the listener and drains its connections when it is dropped.
+    shutdown: DropGuard,
+    accepting: JoinHandle<usize>,
+    drain_max: Duration,
+}
+
+/// The result of [`RunningListener::shutdown`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Drained {
+    /// All connections ended in time.
+    Fully,
+    /// Some connections did not end in time and were closed.
+    CutOff {
+        /// The number of connections that were closed.
+        connections: usize,
+    },
+}
+
+impl Listener {
+    /// Binds `address`; port 0 selects a free port. Must be called within a tokio runtime with I/O and time enabled.
+    pub fn bind(server: Arc<SocketServer>, address: SocketAddr) -> Result<Self, ListenerError> {
+        let bound = || {
+            let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+            socket.set_reuseaddr(true)?;
+            socket.bind(address)?;
+            let socket = socket.listen(server.config.listen_backlog)?;
+            socket.local_addr().map(|address| (socket, address))
+        };
+        let (socket, local) = bound().map_err(|source| ListenerError::Bind { address, source })?;
+        Ok(Self {
+            server,
+            socket,
+            address: local,
+            name: LISTENER_NAME_DEFAULT.into(),
+            sorter: None,
+            security: Arc::default(),
+        })
+    }
+
+    /// For a socket that was bound before the server was created.
+    pub fn of_socket(server: Arc<SocketServer>, socket: TcpListener) -> Result<Self, ListenerError> {
+        let unbound = SocketAddr::from(([0, 0, 0, 0], 0));
+        let address =
+            socket.local_addr().map_err(|source| ListenerError::Bind { address: unbound, source })?;
+        Ok(Self {
+            server,
+            socket,
+            address,
+            name: LISTENER_NAME_DEFAULT.into(),
+            sorter: None,
+            security: Arc::default(),
+        })
+    }
+
+    /// Sets the name from `listeners`; the default is `PLAINTEXT`. Clients of this listener get the endpoints that
+    /// the brokers have for the same name.
+    #[must_use]
+    pub fn named(mut self, name: &str) -> Self {
+        self.name = name.into();
+        self
+    }
+
+    /// Requires TLS or a login. Without this, the listener speaks plain text, and every client is anonymous.
+    #[must_use]
+    pub fn secured(mut self, security: ListenerSecurity) -> Self {
+        self.security = Arc::new(security);
+        self
+    }
+
+    /// Shares the socket with another protocol. Its connections do not count towards `max.connections` and are
+    /// accepted even at that limit, since the nodes of a cluster must always be able to reach each other.
+    #[must_use]
+    pub fn shared(mut self, sorter: Arc<dyn ProtocolRouter>) -> Self {
+        self.sorter = Some(sorter);
+        self
+    }
+
+    /// The bound address, with the port that was selected.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    pub fn start(self, runtime: &Handle) -> RunningListener {
+        let shutdown = CancellationToken::new();
+        let drain_max = Duration::from_millis(self.server.config.drain_timeout_ms) + CLOSE_SLACK;
+        let address = self.address;
+        let acceptor = Acceptor {
+            server: self.server,
+            socket: self.socket,
+            name: self.name,
+            sorter: self.sorter,
+            security: self.security,
+            runtime: runtime.clone(),
+            shutdown: shutdown.clone(),
+            closing: shutdown.child_token(),
+            connections: JoinSet::new(),
+            backoff: BACKOFF_MIN,
+            drain_max,
+        };
+        RunningListener {
+            address,
+            shutdown: shutdown.drop_guard(),
+            accepting: runtime.spawn(essential("a client listener", acceptor.run())),
+            drain_max,
+        }
+    }
+}
+
+impl RunningListener {
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Closes the socket and waits up to `drain.timeout.ms` for requests in progress. Connections that are still open
+    /// after that are closed.
+    pub async fn shutdown(self) -> Drained {
+        drop(self.shutdown);
+        let grace = self.drain_max + CLOSE_SLACK;
+        match timeout(grace, self.accepting).await {
+            Ok(Ok(0)) => Drained::Fully,
+            Ok(Ok(connections)) => Drained::CutOff { connections },
+            // The accept loop has its own deadline, so it is late only if its runtime has stopped.
+            Ok(Err(_)) | Err(_) => Drained::CutOff { connections: 0 },
+        }
+    }
+}
+
+/// The accept loop of a listener.
+struct Acceptor {
+    server: Arc<SocketServer>,
+    socket: TcpListener,
+    name: Arc<str>,
+    sorter: Option<Arc<dyn ProtocolRouter>>,
+    security: Arc<ListenerSecurity>,
+    runtime: Handle,
+    shutdown: CancellationToken,
+    /// Closes the current connections: at the shutdown, or when the broker is isolated.
+    closing: CancellationToken,
+    connections: JoinSet<()>,
+    backoff: Duration,
+    drain_max: Duration,
+}
+
+impl Acceptor {
+    /// Accepts connections until `shutdown`, then drains them. Returns how many did not end in time.
+    async fn run(mut self) -> usize {
+        let mut rejects_all = self.server.rejects_all.subscribe();
+        loop {
+            tokio::select! {
+                biased;
+                () = self.shutdown.cancelled() => break,
+                Ok(()) = rejects_all.changed() => {
+                    if *rejects_all.borrow_and_update() {
+                        std::mem::replace(&mut self.closing, self.shutdown.child_token()).cancel();
+                    }
+                }
+                Some(ended) = self.connections.join_next() => self.on_ended(ended),
+                accepted = accept_one(&self.server, &self.socket, self.sorter.is_some(), &mut self.backoff) => {
+                    self.on_accepted(accepted);
+                }
+            }
+        }
+        self.drain().await
+    }
+
+    fn on_accepted(&mut self, accepted: Option<Accepted>) {
+        let Some(Accepted { socket, address, slots }) = accepted else { return };
+        let peer = Peer {
+            connection: self.server.next_connection(),
+            software: ClientSoftware::default(),
+            address,
+            listener: self.name.clone(),
+            session: Arc::default(),
+        };
+        let security = self.security.clone();
+        let (server, shutdown) = (self.server.clone(), self.closing.clone());
+        match (slots, &self.sorter) {
+            (Slots::Client(slots), _) => {
+                self.connections.spawn_on(
+                    serve(server, Served { socket, peer, slots, security }, shutdown),
+                    &self.runtime,
+                );
+            }
+            (Slots::Unsorted(slot), Some(sorter)) => {
+                let sorting =
+                    sort(server, sorter.clone(), Unsorted { socket, slot, peer, security }, shutdown);
+                self.connections.spawn_on(sorting, &self.runtime);
+            }
+            // Only listeners with a sorter accept unsorted connections.
+            (Slots::Unsorted(_), None) => {}
+        }
+    }
+
+    fn on_ended(&mut self, ended: Result<(), JoinError>) {
+        note_panic(&self.server, ended);
+    }
+
+    async fn drain(self) -> usize {
+        let Self { server, socket, mut connections, drain_max, .. } = self;
+        drop(socket);
+        let all_ended = async {
+            while let Some(ended) = connections.join_next().await {
+                note_panic(&server, ended);
+            }
+        };
+        if timeout(drain_max, all_ended).await.is_ok() {
+            return 0;
+        }
+        let left = connections.len();
+        connections.shutdown().await;
+        left
+    }
+}
+
+/// A handler that panics closes its own connection only. The panic is counted and logged.
+fn note_panic(server: &SocketServer, ended: Result<(), JoinError>) {
+    if let Err(error) = ended
+        && error.is_panic()
+    {
+        server.metrics.panicked();
+        tracing::error!(%error, "request handler panicked; closing the connection");
+    }
+}
+
+/// A connection's slots under `max.connections` and `max.connections.per.ip`.
+type ClientSlots = (OwnedSemaphorePermit, ConnectionSlot<IpAddr>);
+
+struct Served {
+    socket: TcpStream,
+    peer: Peer,
+    slots: ClientSlots,
+    security: Arc<ListenerSecurity>,
+}
+
+struct Accepted {
+    socket: TcpStream,
+    address: SocketAddr,
+    slots: Slots,
+}
+
+enum Slots {
+    Client(ClientSlots),
+    /// For a connection whose protocol is not known yet.
+    Unsorted(PendingConnection),
+}
+
+/// Accepts one connection, or waits if `accept` fails for lack of resources. Cancellation-safe.
+async fn accept_one(
+    server: &Arc<SocketServer>,
+    socket: &TcpListener,
+    shared: bool,
+    backoff: &mut Duration,
+) -> Option<Accepted> {
+    let slot = if shared { None } else { Some(server.connection_slot().await?) };
+    let (socket, address) = match socket.accept().await {
+        // A dual-stack socket reports IPv4 clients under IPv4-mapped IPv6 addresses.
+        Ok((socket, peer)) => (socket, SocketAddr::new(peer.ip().to_canonical(), peer.port())),
+        Err(error) if is_about_one_client(&error) => return None,
+        Err(error) => {
+            server.metrics.accept_backed_off();
+            tracing::warn!(%error, wait_ms = backoff.as_millis(), "cannot accept connections");
+            let wait = *backoff;
+            *backoff = (wait * 2).min(BACKOFF_MAX);
+            sleep(wait).await;
+            return None;
+        }
+    };
+    *backoff = BACKOFF_MIN;
+    if is_reserved(&socket) {
+        server.metrics.refused_full();
+        if server.is_first_rejection(address.ip(), "descriptors") {
+            tracing::warn!(
+                peer = %address,
+                "closed connection: too few file descriptors are left; raise the limit (ulimit -n, LimitNOFILE=)"
+            );
+        }
+        Transport::Plain(socket).reset();
+        return None;
+    }
+    let slots = match slot {
+        Some(slot) => Slots::Client((slot, address_slot(server, address)?)),
+        None => Slots::Unsorted(server.unsorted.enter()),
+    };
+    // This fails only if the socket is already closed, which the first read will report.
+    drop(socket.set_nodelay(true));
+    Some(Accepted { socket, address, slots })
+}
+
+fn address_slot(server: &SocketServer, address: SocketAddr) -> Option<ConnectionSlot<IpAddr>> {
+    let slot = server.address_slot(address.ip());
+    if slot.is_none() {
+        server.metrics.refused_per_ip();
+    }
+    slot
+}
+
+/// A connection whose protocol is not known yet.
+struct Unsorted {
+    socket: TcpStream,
+    slot: PendingConnection,
+    peer: Peer,
+    security: Arc<ListenerSecurity>,
+}
+
+/// Determines the protocol of a connection, and serves it if that is Kafka.
+async fn sort(
+    server: Arc<SocketServer>,
+    sorter: Arc<dyn ProtocolRouter>,
+    Unsorted { socket, slot: unsorted, peer, security }: Unsorted,
+    shutdown: CancellationToken,
+) {
+    let sorted = tokio::select! {
+        biased;
+        () = shutdown.cancelled() => None,
+        sorted = sorter.sort(socket) => sorted,
+        () = unsorted.displaced() => return server.metrics.refused_full(),
+    };
+    let Some(socket) = sorted else { return };
+    let Some(slot) = server.try_connection_slot() else { return server.metrics.refused_full() };
+    let Some(address) = address_slot(&server, peer.address) else { return };
+    serve(server, Served { socket, peer, slots: (slot, address), security }, shutdown).await;
+}
+
+/// Whether `accept` failed only for the client that was about to connect, so that others can be accepted at once.
+fn is_about_one_client(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::ConnectionAborted
+            | io::ErrorKind::ConnectionReset
+            | io::ErrorKind::Interrupted
+            | io::ErrorKind::WouldBlock
+    )
+}
+
+async fn serve(server: Arc<SocketServer>, served: Served, shutdown: CancellationToken) {
+    let Served { socket, peer, slots, security } = served;
+    server.metrics.opened();
+    let securing = async {
+        if server.rejects_all() {
+            Transport::Plain(socket).reset();
+            return Err(CloseCause::Isolated);
+        }
+        apply_connection_quotas(&server, peer.address).await?;
+        // Checked here as well to save the TLS handshake. The delay keeps the client from reconnecting at once.
+        if let Some(sasl) = security.sasl.as_ref().filter(|_| server.logins.blocks(peer.address.ip())) {
+            sleep(sasl.failure_delay).await;
+            return Err(CloseCause::LoginFailureRate);
+        }
+        secure(socket, &security, &peer, &server.handshakes).await.map_err(CloseCause::from)
+    };
+    let stopping = async {
+        shutdown.cancelled().await;
+        // An isolation lets a handshake finish, so that the connection can be reset.
+        if server.rejects_all() {
+            std::future::pending::<()>().await;
+        }
+    };
+    let secured = tokio::select! {
+        biased;
+        () = stopping => Err(CloseCause::Shutdown),
+        secured = securing => secured,
+    };
+    let cause = match secured {
+        Ok((transport, session)) => {
+            let peer = Peer { session: Arc::new(session), ..peer.clone() };
+            Connection::new(server.clone(), transport, peer).run(shutdown).await
+        }
+        Err(cause) => cause,
+    };
+    server.metrics.closed(&cause);
+    report(&server, &peer, &cause);
+    drop(slots);
+}
+
+/// Runs before the TLS handshake, which is the expensive part of a new connection.
+async fn apply_connection_quotas(server: &SocketServer, address: SocketAddr) -> Result<(), CloseCause> {
+    let (delay, outcome) =
+        match server.table.quotas.as_ref().map(|quotas| quotas.admit_connection(address.ip())) {
+            None | Some(Admission::ServeAfter(Duration::ZERO)) => return Ok(()),
+            Some(Admission::ServeAfter(delay)) => (delay, Ok(())),
+            Some(Admission::CloseAfter(delay)) => (delay, Err(CloseCause::ConnectionRate)),
+        };
+    sleep(delay).await;
+    outcome
+}
+
+fn report(server: &SocketServer, peer: &Peer, cause: &CloseCause) {
+    let connection = peer.connection.get();
+    let is_first = |kind| server.is_first_rejection(peer.address.ip(), kind);
+    match cause {
+        // The first bytes of a TLS handshake, read as the length of a request.
+        CloseCause::Rejected(RequestError::Frame(FrameError::TooLong {
+            len: 0x1603_0000..0x1604_0000,
+            ..
+        })) if is_first("unexpected TLS") => {
+            tracing::warn!(
+                connection, peer = %peer.address, listener = %peer.listener,
+                "closed connection: the client uses TLS, and the listener does not; check its security.protocol"
+            );
+        }
+        CloseCause::Rejected(error) if is_first("request") => {
+            tracing::warn!(connection, peer = %peer.address, %error, "closed connection: invalid request");
+        }
+        CloseCause::Handshake(error) if is_first(error.kind()) => {
+            tracing::warn!(
+                connection, peer = %peer.address, listener = %peer.listener, %error,
+                "closed connection: TLS could not begin"
+            );
+        }
+        CloseCause::LoginFailureRate if is_first("failed logins") => {
+            tracing::warn!(connection, peer = %peer.address, "closed connection: {cause}");
+        }
+        CloseCause::PrincipalConnections(_) if is_first("principal") => {
+            tracing::warn!(connection, peer = %peer.address, "closed connection: {cause}");
+        }
+        CloseCause::Unanswerable(error) => {
+            tracing::warn!(
+                connection, peer = %peer.address, %error,
+                "closed connection: response could not be sent"
+            );
+        }
+        CloseCause::Unreadable(error) => {
+            tracing::warn!(
+                connection, peer = %peer.address, %error,
+                "closed connection in the middle of a response: records could not be read"
+            );
+        }
+        cause => tracing::debug!(connection, peer = %peer.address, %cause, "connection closed"),
+    }
+}

@@ -1,0 +1,187 @@
+//! The state that all client listeners of one broker share.
+
+use std::collections::HashSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use klamm_broker::Isolation;
+use klamm_protocol::ApiKey;
+use klamm_types::DurationCounts;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+use crate::dispatch::context::ConnectionId;
+use crate::dispatch::key_of;
+use crate::dispatch::table::ApiTable;
+use crate::login::limits::LoginLimits;
+use crate::server::config::ConfigError;
+use crate::server::config::SocketServerConfig;
+use crate::server::live_transports::LiveTransports;
+use crate::server::memory::MemoryPool;
+use crate::server::metrics::RequestCounts;
+use crate::server::metrics::SocketServerCounts;
+use crate::server::metrics::SocketServerMetrics;
+use crate::server::open_connections::ConnectionSlot;
+use crate::server::open_connections::OpenConnections;
+use crate::server::pending_connections::PendingConnections;
+
+/// Addresses whose rejected requests have been logged. A full set is cleared, and its addresses are logged again.
+const LOGGED_ADDRESSES_MAX: usize = 1 << 10;
+
+/// Connections whose protocol is not known yet.
+const UNSORTED_CONNECTIONS_MAX: usize = 1 << 10;
+/// TLS handshakes in progress, each of which may buffer 64 KiB.
+const HANDSHAKES_MAX: usize = 1 << 12;
+
+/// The handlers, limits, memory and counters of one broker's client listeners.
+#[derive(Debug)]
+pub struct SocketServer {
+    pub(crate) config: SocketServerConfig,
+    pub(crate) table: ApiTable,
+    /// For requests as they arrive.
+    pub(crate) request_memory: Arc<MemoryPool>,
+    /// For decoded requests. A separate pool prevents a deadlock: a request that has arrived completely never waits
+    /// for memory held by requests that are still arriving.
+    pub(crate) decode_memory: Arc<MemoryPool>,
+    pub(crate) metrics: SocketServerMetrics,
+    pub(crate) request_counts: RequestCounts,
+    connections: Arc<Semaphore>,
+    pub(crate) unsorted: PendingConnections,
+    pub(crate) handshakes: PendingConnections,
+    pub(crate) transports: LiveTransports,
+    per_ip: OpenConnections<IpAddr>,
+    pub(crate) logins: LoginLimits,
+    /// Whether the broker's isolation is recent.
+    pub(crate) rejects_all: watch::Sender<bool>,
+    is_isolated: AtomicBool,
+    next_connection: AtomicU64,
+    logged: Mutex<HashSet<(IpAddr, &'static str)>>,
+}
+
+/// How much of the memory for requests is in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryUse {
+    pub used: u64,
+    /// An upper bound of the most bytes ever in use: the peaks of received and of decoded requests, added up.
+    pub used_peak: u64,
+    /// `queued.max.request.bytes`.
+    pub limit: u64,
+}
+
+impl SocketServer {
+    pub fn new(config: SocketServerConfig, table: ApiTable) -> Result<Arc<Self>, ConfigError> {
+        config.validate()?;
+        let decoded = config.decoded_bytes_max();
+        let shared = config.queued_request_bytes_max - config.reserve_bytes() - decoded;
+        Ok(Arc::new(Self {
+            request_memory: MemoryPool::new(shared, true),
+            decode_memory: MemoryPool::new(decoded, false),
+            metrics: SocketServerMetrics::default(),
+            request_counts: RequestCounts::of(&table),
+            connections: Arc::new(Semaphore::new(config.connections_max.min(Semaphore::MAX_PERMITS))),
+            unsorted: PendingConnections::new(UNSORTED_CONNECTIONS_MAX),
+            handshakes: PendingConnections::new(HANDSHAKES_MAX),
+            transports: LiveTransports::default(),
+            per_ip: OpenConnections::new(config.connections_per_ip_max),
+            logins: LoginLimits::new(&config),
+            rejects_all: watch::Sender::new(false),
+            is_isolated: AtomicBool::new(false),
+            next_connection: AtomicU64::new(0),
+            logged: Mutex::default(),
+            config,
+            table,
+        }))
+    }
+
+    /// A broker that is cut off from the cluster cannot name the new leaders, so it closes connections; clients then ask
+    /// another broker. During a recent isolation it closes all, without waiting for responses. Later it closes those
+    /// with a request that needs a leader.
+    pub fn set_isolation(&self, isolation: Isolation) {
+        self.is_isolated.store(isolation != Isolation::None, Ordering::Relaxed);
+        self.rejects_all.send_replace(isolation == Isolation::Recent);
+    }
+
+    /// Closes all clients' connections without the help of their tasks, which a hung disk has blocked. Otherwise the
+    /// clients would wait for their requests to time out before they go to the new leaders.
+    pub fn abort_connections(&self) {
+        self.transports.abort_all();
+    }
+
+    pub(crate) fn rejects_all(&self) -> bool {
+        *self.rejects_all.borrow()
+    }
+
+    /// Whether this request closes its connection because the broker is isolated.
+    ///
+    /// An error code would not help. Java's client then asks the connected broker with the fewest requests in flight for
+    /// metadata (`NetworkClient.leastLoadedNode`). While the others are busy, that is always this one.
+    pub(crate) fn rejects(&self, frame: &[u8]) -> bool {
+        use ApiKey::{Fetch, FindCoordinator, ListOffsets, OffsetForLeaderEpoch, Produce};
+        self.is_isolated.load(Ordering::Relaxed)
+            && matches!(
+                key_of(frame),
+                Some(Produce | Fetch | ListOffsets | OffsetForLeaderEpoch | FindCoordinator)
+            )
+    }
+
+    pub fn counts(&self) -> SocketServerCounts {
+        self.metrics.counts()
+    }
+
+    /// The number of answered requests since the start by API and version, including `acks=0` writes. Versions
+    /// without requests are left out. Kafka has the same counts as `RequestsPerSec` in its `RequestMetrics`.
+    pub fn request_counts(&self) -> impl Iterator<Item = (ApiKey, i16, u64)> {
+        let served = self.table.served_versions().zip(self.request_counts.counts());
+        served.filter(|(_, count)| *count > 0).map(|((key, version), count)| (key, version, count))
+    }
+
+    /// How long requests took by API, from their arrival until the response was ready. APIs without requests are left out.
+    pub fn request_durations(&self) -> impl Iterator<Item = (ApiKey, DurationCounts)> {
+        self.request_counts.durations().filter(|(_, counts)| counts.count > 0)
+    }
+
+    /// How often responses had each error code, by API.
+    pub fn error_counts(&self) -> Vec<(ApiKey, i16, u64)> {
+        self.request_counts.errors()
+    }
+
+    pub fn memory(&self) -> MemoryUse {
+        let (requests, decoded) = (&self.request_memory, &self.decode_memory);
+        MemoryUse {
+            used: requests.used().saturating_add(decoded.used()),
+            used_peak: requests.used_peak().saturating_add(decoded.used_peak()),
+            limit: self.config.queued_request_bytes_max,
+        }
+    }
+
+    /// Waits until `max.connections` allows another connection.
+    pub(crate) async fn connection_slot(&self) -> Option<OwnedSemaphorePermit> {
+        // This fails only if the semaphore is closed, which never happens.
+        self.connections.clone().acquire_owned().await.ok()
+    }
+
+    /// A slot for another connection. `None` if `max.connections` is reached.
+    pub(crate) fn try_connection_slot(&self) -> Option<OwnedSemaphorePermit> {
+        self.connections.clone().try_acquire_owned().ok()
+    }
+
+    /// A slot for a connection from `address`. `None` if `max.connections.per.ip` is reached.
+    pub(crate) fn address_slot(&self, address: IpAddr) -> Option<ConnectionSlot<IpAddr>> {
+        // An IPv4 client may appear under its IPv4-mapped IPv6 address. Both count as one address.
+        self.per_ip.try_enter(address.to_canonical())
+    }
+
+    pub(crate) fn next_connection(&self) -> ConnectionId {
+        ConnectionId(self.next_connection.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Whether this is the first rejection of its `kind` for `address`. Only the first one is logged as a warning.
+    pub(crate) fn is_first_rejection(&self, address: IpAddr, kind: &'static str) -> bool {
+        let mut logged = self.logged.lock();
+        if logged.len() >= LOGGED_ADDRESSES_MAX {
+            logged.clear();
+        }
+        logged.insert((address, kind))
+    }
+}

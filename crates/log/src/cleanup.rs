@@ -1,0 +1,5 @@
+//! Removes what a log no longer needs: replaced records, old segments, open files.
+
+pub(crate) mod compaction;
+pub(crate) mod maintenance;
+pub(crate) mod retention;

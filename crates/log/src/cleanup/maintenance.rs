@@ -1,0 +1,123 @@
+//! Maintenance between appends: checkpoints, closing files of idle logs, closing and deleting a log.
+
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+
+use klamm_types::{Offset, Timestamp};
+
+use crate::disk::names::FileKind;
+use crate::disk::names::segment_file_name;
+use crate::error::{Describe as _, LogError, StorageError};
+use crate::log::Log;
+use crate::producers::snapshot;
+use crate::read::offsets::Offsets;
+
+impl Log {
+    /// Flushes, and advances the recovery point to the flushed end. Leader epochs, aborted transactions and the time
+    /// index below it are then durable as well, because recovery could not detect that some of them are missing.
+    /// Returns the recovery point, which the caller writes to the directory's checkpoint.
+    ///
+    /// Also writes data that speeds up recovery, without syncing it: a producer snapshot, and the entries of the
+    /// active segment's offset index that were in memory. If a crash loses them, recovery reads more.
+    pub fn checkpoint(&self) -> Result<Offset, LogError> {
+        self.dir.log_dir.check()?;
+        if self.dir.is_deleted() {
+            return Ok(self.recovery_point());
+        }
+        let mut writer = self.writer();
+        let end = self.log_end_offset();
+        if end == self.recovery_point() && writer.state.bytes_since_checkpoint == 0 {
+            drop(writer);
+            // A log that never had a record need not survive: it is created again if it is missing.
+            if end > Offset::ZERO || !self.flush.lock().is_blank() {
+                self.flush()?;
+            }
+            return Ok(self.recovery_point());
+        }
+        let active = self.active_segment();
+        match active.spill_indexes() {
+            Ok(()) => {}
+            // The indexes did not fit on the disk: the records are flushed, but the recovery point stays.
+            Err(error) if error.is_full() => {
+                drop(writer);
+                self.flush()?;
+                return Ok(self.recovery_point());
+            }
+            Err(error) => return Err(self.dir.log_dir.fail(error).into()),
+        }
+        let bytes = snapshot::encode(&writer.state.producers);
+        writer.state.bytes_since_checkpoint = 0;
+        let truncations = self.truncations();
+        let before = writer.state.stray_snapshot.replace(end);
+        self.flush.lock().add_snapshot(end, bytes.into());
+        drop(writer);
+        self.flush()?;
+        if !self.flush.lock().sealed.is_empty() {
+            // The disk had no room for an index of a sealed segment (or one was sealed just now): recovery must
+            // still look there.
+            return Ok(self.recovery_point());
+        }
+        for index in [active.txns.file(), active.times.file()] {
+            index.sync()?;
+        }
+        if active.txns.file().take_created() | active.times.file().take_created() {
+            self.dir.sync()?;
+        }
+        let _writer = self.writer();
+        if self.truncations() != truncations {
+            // A truncation happened meanwhile, so what was just synced may have been replaced by newer, unsynced
+            // data.
+            return Ok(self.recovery_point());
+        }
+        let point = end.min(self.flushed_end_offset()).max(self.recovery_point());
+        Offsets::store(&self.offsets.recovery_point, point);
+        self.remove_stray_snapshot(before.filter(|before| *before < end))?;
+        Ok(point)
+    }
+
+    /// Whether so many bytes were appended since the last checkpoint that recovery would take long.
+    #[must_use]
+    pub fn bytes_since_checkpoint(&self) -> u64 {
+        self.writer().state.bytes_since_checkpoint
+    }
+
+    /// Removes the snapshot of an earlier checkpoint, unless a segment starts there.
+    fn remove_stray_snapshot(&self, offset: Option<Offset>) -> Result<(), LogError> {
+        let Some(offset) = offset else { return Ok(()) };
+        if self.segments().iter().any(|segment| segment.base_offset() == offset) {
+            return Ok(());
+        }
+        let path = self.dir.file(&segment_file_name(offset, FileKind::Snapshot));
+        match self.dir.fs().remove_file(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            removed => Ok(self.dir.log_dir.fail_on_error(removed.describe("remove", &path))?),
+        }
+    }
+
+    /// Whether nothing was appended for `idle_after_ms`, and the log has files or buffers to release.
+    pub(crate) fn is_idle(&self, now: Timestamp, idle_after_ms: i64) -> bool {
+        let last_append = Timestamp(self.offsets.last_append.load(Ordering::Relaxed));
+        let idle = now.millis_since(last_append) >= idle_after_ms;
+        idle && self.segments().iter().any(|segment| segment.has_open_files())
+    }
+
+    /// Renames the log's directory so that it is no longer opened as a log.
+    pub(crate) fn mark_deleted(&self, name: &str) -> Result<PathBuf, StorageError> {
+        let _writer = self.writer();
+        let _running = self.flush.exclude();
+        self.segments().iter().try_for_each(|segment| self.flush.release_from_journal(segment))?;
+        self.dir.rename(name)?;
+        Ok(self.dir.path().to_path_buf())
+    }
+
+    /// Releases the resources of an idle log: closes its files, once their content is durable, and writes out
+    /// what its indexes keep in memory. Everything opens again at its next use.
+    pub fn release(&self) -> Result<(), LogError> {
+        self.checkpoint()?;
+        let _writer = self.writer();
+        for segment in self.segments().iter() {
+            segment.close_files();
+        }
+        Ok(())
+    }
+}

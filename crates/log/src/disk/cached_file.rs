@@ -1,0 +1,222 @@
+//! A file of a segment, which is opened when it is used and which the file cache may close.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use klamm_types::{Offset, Timestamp, mutant};
+use parking_lot::Mutex;
+
+use crate::disk::file_cache::{Closable, Closing};
+use crate::disk::fs::descriptors::is_among_last;
+use crate::disk::fs::{LogFile, OpenMode};
+use crate::disk::names::{Ending, FileKind, segment_file_name};
+use crate::disk::partition_dir::PartitionDir;
+use crate::error::{Describe as _, StorageError};
+
+/// One file of a segment, open or not.
+#[derive(Debug)]
+pub(crate) struct CachedFile {
+    dir: Arc<PartitionDir>,
+    base_offset: Offset,
+    kind: FileKind,
+    state: Mutex<FileState>,
+    /// Held during a sync, so that a file found clean is known to be durable.
+    syncing: Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct FileState {
+    handle: Option<Arc<dyn LogFile>>,
+    /// Used since the last visit of the clock hand.
+    used: bool,
+    /// Written since the last sync began.
+    dirty: bool,
+    /// Whether it was opened in a mode that creates missing files since the last [`CachedFile::take_created`].
+    created: bool,
+    ending: Ending,
+}
+
+impl CachedFile {
+    pub(crate) fn new(dir: Arc<PartitionDir>, base_offset: Offset, kind: FileKind) -> Arc<Self> {
+        Arc::new(Self { dir, base_offset, kind, state: Mutex::default(), syncing: Mutex::default() })
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        self.path_in(&self.lock())
+    }
+
+    /// When the file's bytes last changed, or `None` if the file system does not say.
+    pub(crate) fn modified(&self) -> Result<Option<Timestamp>, StorageError> {
+        let path = self.path();
+        self.dir.fs().modified(&path).describe("look up", &path)
+    }
+
+    /// Whether the file has its name, whether or not it is open.
+    pub(crate) fn exists(&self) -> Result<bool, StorageError> {
+        let path = self.path();
+        Ok(self.dir.fs().stat(&path).describe("look up", &path)?.is_some())
+    }
+
+    fn path_in(&self, state: &FileState) -> PathBuf {
+        let mut name = segment_file_name(self.base_offset, self.kind);
+        name.push_str(&state.ending.to_string());
+        self.dir.file(&name)
+    }
+
+    fn lock(&self) -> parking_lot::MutexGuard<'_, FileState> {
+        self.state.lock()
+    }
+
+    /// The file handle. Opens the file if necessary, and creates it if `mode` says so.
+    pub(crate) fn open(self: &Arc<Self>, mode: OpenMode) -> Result<Arc<dyn LogFile>, StorageError> {
+        let mut state = self.lock();
+        state.used = true;
+        if let Some(handle) = &state.handle {
+            return Ok(Arc::clone(handle));
+        }
+        let path = self.path_in(&state);
+        let handle = self.dir.fs().open(&path, mode).describe("open", &path)?;
+        state.handle = Some(Arc::clone(&handle));
+        state.created |= matches!(mode, OpenMode::Create | OpenMode::Truncate);
+        drop(state);
+        let file: Arc<dyn Closable> = Arc::<Self>::clone(self);
+        self.dir.log_dir.files().opened(&file, handle.as_std_file().is_some_and(is_among_last));
+        Ok(handle)
+    }
+
+    /// The open file for reading, or `None` if there is no such file.
+    pub(crate) fn open_existing(self: &Arc<Self>) -> Result<Option<Arc<dyn LogFile>>, StorageError> {
+        match self.open(OpenMode::Write) {
+            Ok(file) => Ok(Some(file)),
+            Err(e) if e.source.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(e) => Err(e),
+        }
+    }
+
+    /// Notes that `file`, an open handle of this file, was changed, so that no sync has covered all of it. To be called
+    /// after the change: a sync that began before may not have seen it.
+    pub(crate) fn mark_written(&self, file: &Arc<dyn LogFile>) {
+        let mut state = self.lock();
+        state.dirty = true;
+        // The cache may have closed it meanwhile. Keep the handle that wrote, since that one reports lost pages.
+        state.handle.get_or_insert_with(|| Arc::clone(file));
+    }
+
+    /// Notes that bytes were written which no sync has covered.
+    pub(crate) fn mark_dirty(&self) {
+        self.lock().dirty = true;
+    }
+
+    /// Whether the file may have been created since the last call. Its name is then not durable until the directory
+    /// is synced.
+    pub(crate) fn take_created(&self) -> bool {
+        std::mem::take(&mut self.lock().created)
+    }
+
+    /// Makes everything written before this call durable. A failure ends the directory's service.
+    pub(crate) fn sync(&self) -> Result<(), StorageError> {
+        let _syncing = self.syncing.lock();
+        let mut state = self.lock();
+        if !state.dirty {
+            return Ok(());
+        }
+        let path = self.path_in(&state);
+        let handle = match &state.handle {
+            Some(handle) => Arc::clone(handle),
+            None => self.dir.fs().open(&path, OpenMode::Write).describe("open", &path)?,
+        };
+        state.dirty = false;
+        drop(state);
+        self.dir.log_dir.fail_on_error(sync(handle.as_ref()).describe("sync", &path))
+    }
+
+    /// Closes the file if all its bytes are durable. Returns whether it is closed.
+    pub(crate) fn close_if_clean(&self) -> bool {
+        let mut state = self.lock();
+        if !state.dirty {
+            state.handle = None;
+        }
+        state.handle.is_none()
+    }
+
+    /// Closes the file even if it has unsynced bytes: for files that can be rebuilt.
+    pub(crate) fn close(&self) {
+        self.lock().handle = None;
+    }
+
+    /// Gives a file that does not exist yet this ending.
+    pub(crate) fn set_ending(&self, ending: Ending) {
+        self.lock().ending = ending;
+    }
+
+    /// The number in the name of a deleted file; `None` if it is not deleted.
+    pub(crate) fn deletion_number(&self) -> Option<u32> {
+        match self.lock().ending {
+            Ending::Deleted(number) => Some(number),
+            _ => None,
+        }
+    }
+
+    /// Changes the file name's ending if the file exists. Open handles stay valid.
+    pub(crate) fn rename(&self, ending: Ending) -> Result<(), StorageError> {
+        let mut state = self.lock();
+        let from = self.path_in(&state);
+        state.ending = ending;
+        if matches!(ending, Ending::Deleted(_)) {
+            // A deleted file need not become durable.
+            state.dirty = false;
+        }
+        let to = self.path_in(&state);
+        match self.dir.fs().rename(&from, &to) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+            renamed => self.dir.log_dir.fail_on_error(renamed.describe("rename", &from)),
+        }
+    }
+
+    /// Removes the file, if it exists, and closes it.
+    pub(crate) fn remove(&self) -> Result<(), StorageError> {
+        let mut state = self.lock();
+        state.handle = None;
+        state.dirty = false;
+        let path = self.path_in(&state);
+        match self.dir.fs().remove_file(&path) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => self.dir.log_dir.fail_on_error(removed.describe("remove", &path)),
+        }
+    }
+}
+
+impl Closable for CachedFile {
+    fn is_open(&self) -> bool {
+        self.lock().handle.is_some()
+    }
+
+    fn is_on_avoided_disk(&self) -> bool {
+        self.dir.log_dir.is_avoided()
+    }
+
+    fn close_if_unused(&self) -> Closing {
+        // The lock may be held by a call that hangs, and the caller holds the lock of the whole cache.
+        let Some(mut state) = self.state.try_lock() else { return Closing::Used };
+        if std::mem::take(&mut state.used) {
+            return Closing::Used;
+        }
+        // An index can be rebuilt, so it does not need the handle that wrote it.
+        if self.kind == FileKind::Log && state.dirty && state.handle.is_some() {
+            return Closing::Unsynced;
+        }
+        state.handle = None;
+        Closing::Closed
+    }
+
+    fn sync_and_close(&self) -> bool {
+        self.sync().is_ok() && self.close_if_clean()
+    }
+}
+
+fn sync(handle: &dyn LogFile) -> io::Result<()> {
+    let synced = handle.sync_data();
+    // The bug: trusts a second sync, although the kernel has marked the lost pages clean.
+    if mutant!("B28") { synced.or_else(|_| handle.sync_data()) } else { synced }
+}

@@ -1,0 +1,154 @@
+//! `meta.properties`: the cluster, node and id of a log directory (KIP-858).
+
+use std::path::Path;
+
+use klamm_types::{BrokerId, QuorumId};
+use uuid::Uuid;
+
+use super::table::read_text;
+use crate::disk::fs::LogFs;
+use crate::disk::fs::replace_file;
+use crate::error::{Describe as _, LogError};
+
+/// The identity of a log directory.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MetaProperties {
+    /// The cluster it belongs to.
+    pub cluster_id: String,
+    /// The node it belongs to.
+    pub node_id: BrokerId,
+    /// The directory itself: a wiped and formatted disk gets another one.
+    pub directory_id: Uuid,
+    /// The metadata quorum to which the directory's content belongs (`quorum.id`, which Kafka does not have); `None`
+    /// until the node has applied any metadata.
+    pub quorum_id: Option<QuorumId>,
+    /// Whether the version that created the directory refused open listeners by default (`closed.by.default`, which
+    /// Kafka does not have). A node with an older directory keeps its open listeners when it is upgraded.
+    pub is_closed_by_default: bool,
+}
+
+impl MetaProperties {
+    /// The name of the file in a log directory.
+    pub const FILE: &str = "meta.properties";
+
+    /// Reads the file of `dir`; `None` if there is none.
+    pub fn read(fs: &dyn LogFs, dir: &Path) -> Result<Option<Self>, LogError> {
+        let path = dir.join(Self::FILE);
+        let Some(text) = read_text(fs, &path)? else { return Ok(None) };
+        let damaged = |what: &str| LogError::Damaged {
+            path: path.clone(),
+            reason: format!("{what} is missing or wrong"),
+        };
+        let property = |name: &str| {
+            let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
+            let mut pairs = lines.filter_map(|line| line.split_once('='));
+            pairs.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
+        };
+        if property("version") != Some("1") {
+            return Err(damaged("version (1)"));
+        }
+        let cluster_id = property("cluster.id").and_then(unescape).ok_or_else(|| damaged("cluster.id"))?;
+        let node_id = property("node.id").and_then(|id| id.parse().ok()).ok_or_else(|| damaged("node.id"))?;
+        let directory_id =
+            property("directory.id").and_then(parse_id).ok_or_else(|| damaged("directory.id"))?;
+        let quorum_id = property("quorum.id").map(|id| id.parse().map_err(|_| damaged("quorum.id")));
+        Ok(Some(Self {
+            cluster_id,
+            node_id: BrokerId(node_id),
+            directory_id,
+            quorum_id: quorum_id.transpose()?,
+            is_closed_by_default: property("closed.by.default") == Some("true"),
+        }))
+    }
+
+    /// Replaces the file of `dir`. Durable on return.
+    pub fn write(&self, fs: &dyn LogFs, dir: &Path) -> Result<(), LogError> {
+        let path = dir.join(Self::FILE);
+        let Self { cluster_id, node_id, directory_id, quorum_id, is_closed_by_default } = self;
+        let (cluster_id, directory_id) = (escape(cluster_id), id_text(*directory_id));
+        let mut text =
+            format!("version=1\ncluster.id={cluster_id}\nnode.id={node_id}\ndirectory.id={directory_id}\n");
+        if let Some(quorum_id) = quorum_id {
+            text.push_str(&format!("quorum.id={quorum_id}\n"));
+        }
+        if *is_closed_by_default {
+            text.push_str("closed.by.default=true\n");
+        }
+        Ok(replace_file(fs, &path, text.as_bytes()).describe("replace", &path)?)
+    }
+}
+
+/// A directory id has the text form of a topic id.
+pub(super) fn id_text(id: Uuid) -> String {
+    klamm_types::TopicId(*id.as_bytes()).to_string()
+}
+
+pub(super) fn parse_id(text: &str) -> Option<Uuid> {
+    let id: klamm_types::TopicId = text.parse().ok()?;
+    Some(Uuid::from_bytes(id.0))
+}
+
+/// Any text as the value of a property: as Java writes it, so that Kafka's tools read the same.
+fn escape(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for (at, c) in text.char_indices() {
+        match c {
+            '\\' | '=' | ':' | '#' | '!' => escaped.extend(['\\', c]),
+            ' ' if at == 0 => escaped.push_str("\\ "),
+            ' '..='~' => escaped.push(c),
+            _ => {
+                let mut units = [0; 2];
+                let units = c.encode_utf16(&mut units);
+                units.iter().for_each(|unit| escaped.push_str(&format!("\\u{unit:04X}")));
+            }
+        }
+    }
+    escaped
+}
+
+/// `None` if an escape names no character.
+fn unescape(text: &str) -> Option<String> {
+    let mut units = Vec::with_capacity(text.len());
+    let mut chars = text.chars();
+    while let Some(c) = chars.next() {
+        let unit = match c {
+            '\\' => match chars.next()? {
+                'u' => {
+                    let digits: String = chars.by_ref().take(4).collect();
+                    units.push(u16::from_str_radix(&digits, 16).ok()?);
+                    continue;
+                }
+                other => other,
+            },
+            other => other,
+        };
+        units.extend_from_slice(unit.encode_utf16(&mut [0; 2]));
+    }
+    String::from_utf16(&units).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::fs::MemoryFs;
+
+    #[test]
+    fn any_text_is_kept_as_the_id_of_a_cluster() {
+        let fs = MemoryFs::new();
+        let dir = Path::new("/d");
+        fs.create_dir_all(dir).unwrap();
+        for id in ["4L6g3nShT-eMCtK--X86sw", "my cluster", "a\\b=c:#d!", "Größe 🦀", "\\u0041"] {
+            let written = MetaProperties {
+                cluster_id: id.to_owned(),
+                node_id: BrokerId(1),
+                directory_id: Uuid::from_u128(1),
+                quorum_id: None,
+                is_closed_by_default: id.is_ascii(),
+            };
+            written.write(&fs, dir).unwrap();
+            assert_eq!(MetaProperties::read(&fs, dir).unwrap(), Some(written), "{id}");
+        }
+        assert_eq!(escape("my=Größe"), "my\\=Gr\\u00F6\\u00DFe");
+        assert_eq!(escape("4L6g3nShT-eMCtK--X86sw"), "4L6g3nShT-eMCtK--X86sw");
+    }
+}

@@ -1,0 +1,169 @@
+//! One log directory (a disk, as a rule): its health, its open files and its free space.
+
+mod offsets;
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+
+pub(crate) use self::offsets::OffsetKind;
+use self::offsets::Stored;
+pub use self::offsets::{CLEANED_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+use crate::disk::file_cache::FileCache;
+use crate::disk::fs::LogFs;
+use crate::disk::room::Room;
+use crate::error::{DirOffline, LogError, StorageError};
+
+/// Called once when a directory goes out of service, on the thread whose disk call failed. That thread may hold a
+/// log's locks, so the listener must not call into a log.
+#[derive(Clone)]
+pub struct FailureListener(pub Arc<dyn Fn(&DirOffline) + Send + Sync>);
+
+impl std::fmt::Debug for FailureListener {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("FailureListener")
+    }
+}
+
+/// A log directory. After its first failed write or sync it stays out of service until the process restarts, because
+/// it is then unknown what the disk has.
+#[derive(Debug)]
+pub struct LogDir {
+    path: PathBuf,
+    fs: Arc<dyn LogFs>,
+    files: Arc<FileCache>,
+    failure: OnceLock<String>,
+    listener: OnceLock<FailureListener>,
+    is_avoided: AtomicBool,
+    recovery_points: Mutex<Stored>,
+    high_watermarks: Mutex<Stored>,
+    log_starts: Mutex<Stored>,
+    cleaned: Mutex<Stored>,
+    /// Keeps some space free of records, if set.
+    room: Option<Room>,
+}
+
+/// Takes a directory out of service if it is dropped by a panic. It is then unknown what is durable, as after a failed
+/// sync.
+pub(crate) struct FailOnPanic<'a>(pub(crate) &'a LogDir);
+
+impl Drop for FailOnPanic<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let source = std::io::Error::other("a thread panicked, which is a bug");
+            self.0.fail(StorageError { verb: "flush", path: self.0.path.clone(), source });
+        }
+    }
+}
+
+impl LogDir {
+    /// The directory at `path`, whose open files count against `files`.
+    #[must_use]
+    pub fn new(fs: Arc<dyn LogFs>, path: &Path, files: Arc<FileCache>) -> Arc<Self> {
+        Arc::new(Self::with_room(fs, path, files, None))
+    }
+
+    /// Like [`new`](Self::new), for partitions' logs: appends leave some disk space free for checkpoints and the
+    /// metadata log.
+    pub(crate) fn for_partitions(fs: Arc<dyn LogFs>, path: &Path, files: Arc<FileCache>) -> Arc<Self> {
+        Arc::new(Self::with_room(fs, path, files, Some(Room::default())))
+    }
+
+    fn with_room(fs: Arc<dyn LogFs>, path: &Path, files: Arc<FileCache>, room: Option<Room>) -> Self {
+        Self {
+            path: path.to_owned(),
+            fs,
+            files,
+            failure: OnceLock::new(),
+            listener: OnceLock::new(),
+            is_avoided: AtomicBool::new(false),
+            recovery_points: Mutex::default(),
+            high_watermarks: Mutex::default(),
+            log_starts: Mutex::default(),
+            cleaned: Mutex::default(),
+            room,
+        }
+    }
+
+    /// The free space may have changed.
+    pub(crate) fn doubt_room(&self) {
+        if let Some(room) = &self.room {
+            room.doubt();
+        }
+    }
+
+    /// Takes room for records.
+    pub(crate) fn take_room(&self, bytes: u64) -> Result<(), StorageError> {
+        self.room.as_ref().map_or(Ok(()), |room| room.take(self.fs.as_ref(), &self.path, bytes))
+    }
+
+    /// How many bytes the disk lacked for the last rejected records; `None` if there is enough space.
+    #[must_use]
+    pub fn missing_room(&self) -> Option<u64> {
+        let room = self.room.as_ref()?;
+        Some(room.missing(self.fs.as_ref(), &self.path)).filter(|missing| *missing > 0)
+    }
+
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    #[must_use]
+    pub fn fs(&self) -> &Arc<dyn LogFs> {
+        &self.fs
+    }
+
+    pub(crate) fn files(&self) -> &Arc<FileCache> {
+        &self.files
+    }
+
+    /// Fails if the directory is out of service.
+    pub fn check(&self) -> Result<(), DirOffline> {
+        match self.failure.get() {
+            None => Ok(()),
+            Some(reason) => Err(DirOffline { dir: self.path.clone(), reason: reason.clone() }),
+        }
+    }
+
+    /// Sets whether the disk is hung or slow. It then gets no new logs, and work for other directories leaves it alone.
+    pub fn set_avoided(&self, is_avoided: bool) {
+        self.is_avoided.store(is_avoided, Ordering::Relaxed);
+    }
+
+    #[must_use]
+    pub fn is_avoided(&self) -> bool {
+        self.is_avoided.load(Ordering::Relaxed)
+    }
+
+    /// Sets the listener for the directory's failure. Only the first one is used.
+    pub fn set_failure_listener(&self, listener: FailureListener) {
+        // A second listener would be a bug of the caller; the first one stays.
+        let _ = self.listener.set(listener);
+    }
+
+    /// Takes the directory out of service because of `error`, which is handed back. Later failures change nothing.
+    pub fn fail(&self, error: StorageError) -> StorageError {
+        let first = self.failure.set(error.to_string()).is_ok();
+        if first && let (Some(FailureListener(listener)), Err(offline)) = (self.listener.get(), self.check())
+        {
+            listener(&offline);
+        }
+        error
+    }
+
+    /// Takes the directory out of service if `result` is an error.
+    pub(crate) fn fail_on_error<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
+        result.map_err(|error| self.fail(error))
+    }
+
+    /// Takes the directory out of service if `result` is a failure of its disk. A full disk does not count.
+    pub fn fail_on_disk_error<T>(&self, result: Result<T, LogError>) -> Result<T, LogError> {
+        result.map_err(|error| match error {
+            LogError::Storage(error) if !error.is_full() => self.fail(error).into(),
+            error => error,
+        })
+    }
+}

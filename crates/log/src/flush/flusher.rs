@@ -1,0 +1,336 @@
+//! Group commit: a few threads that flush logs on request, and do other background work that waits for the disk.
+//!
+//! Three effects save syncs. Appends that arrive while their log is being flushed share its next flush. Small flushes
+//! of different logs share one sync of the directory's journal, on a thread of their own. And the other logs are synced
+//! in parallel, so that the file system commits them together: with 64 written files, 16 threads are 15 to 30 times
+//! faster than one.
+
+use std::collections::{HashSet, VecDeque};
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use klamm_types::{DurationCounts, DurationHistogram};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+use crate::disk::log_dir::FailOnPanic;
+use crate::disk::log_dir::LogDir;
+use crate::flush::group_flush::GroupFlush;
+use crate::flush::group_flush::LeftOver;
+use crate::flush::journal::Journal;
+use crate::log::Log;
+
+/// How long a deferred flush waits for more appends. Without the pause, flushes of single small batches took a
+/// quarter of the CPU time. Only appends that do not wait for the disk are deferred, so consumers see them this much
+/// later.
+const SOON: Duration = Duration::from_millis(2);
+
+/// The threads that flush the logs of one directory.
+#[derive(Debug)]
+pub struct Flusher {
+    queue: FlushQueue,
+    threads: Vec<JoinHandle<()>>,
+    pacer: Option<JoinHandle<()>>,
+    journal_thread: Option<JoinHandle<()>>,
+}
+
+/// Accepts requests for flushes. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct FlushQueue(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    state: Mutex<State>,
+    wake: Condvar,
+    /// Wakes the thread that passes on deferred flushes.
+    pace: Condvar,
+    /// Wakes the thread that writes the journal.
+    wake_journal: Condvar,
+    durations: DurationHistogram,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Flushes that a client waits for, in the order of requests; each log at most once.
+    flushes: VecDeque<Arc<Log>>,
+    /// Such flushes that are small enough for the journal.
+    small_flushes: Vec<Arc<Log>>,
+    /// False without a journal, during its reset, and after its thread has ended.
+    uses_journal: bool,
+    journal_stopping: bool,
+    /// Background work, done when there are no such flushes; each log at most once.
+    chores: VecDeque<(Arc<Log>, Task)>,
+    /// Deferred flushes; each log at most once.
+    soon: Vec<Arc<Log>>,
+    pacer_stopping: bool,
+    stopping: bool,
+}
+
+/// The kind of background work.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Task {
+    /// The flushed end should move.
+    Flush,
+    /// The recovery point should move.
+    Checkpoint,
+    /// The log is idle and should close its files.
+    Release,
+}
+
+impl Flusher {
+    /// Starts `threads` threads (at least one) under the given name. `journal` is that of the logs' directory.
+    ///
+    /// # Errors
+    /// If a thread cannot be created.
+    pub fn start(name: &str, threads: usize, journal: Option<&Arc<Journal>>) -> io::Result<Self> {
+        let mut flusher = Self {
+            queue: FlushQueue(Arc::default()),
+            threads: Vec::new(),
+            pacer: None,
+            journal_thread: None,
+        };
+        if let Some(journal) = journal.cloned() {
+            let queue = flusher.queue.clone();
+            let builder = std::thread::Builder::new().name(name.to_owned());
+            flusher.journal_thread = Some(builder.spawn(move || queue.run_journal(&journal))?);
+            flusher.queue.lock().uses_journal = true;
+        }
+        let queue = flusher.queue.clone();
+        let builder = std::thread::Builder::new().name(name.to_owned());
+        flusher.pacer = Some(builder.spawn(move || queue.pass_on())?);
+        for _ in 0..threads.max(1) {
+            let queue = flusher.queue.clone();
+            let builder = std::thread::Builder::new().name(name.to_owned());
+            flusher.threads.push(builder.spawn(move || queue.run())?);
+        }
+        Ok(flusher)
+    }
+
+    /// The queue for requests.
+    #[must_use]
+    pub fn queue(&self) -> &FlushQueue {
+        &self.queue
+    }
+}
+
+impl Drop for Flusher {
+    /// Flushes what is waiting, then ends the threads.
+    fn drop(&mut self) {
+        // Stop this thread first, so that the others still handle the deferred flushes.
+        self.queue.lock().pacer_stopping = true;
+        self.queue.0.pace.notify_all();
+        let pacer = self.pacer.take();
+        let _ = pacer.map(JoinHandle::join);
+        self.queue.lock().journal_stopping = true;
+        self.queue.0.wake_journal.notify_all();
+        let _ = self.journal_thread.take().map(JoinHandle::join);
+        self.queue.lock().stopping = true;
+        self.queue.0.wake.notify_all();
+        for thread in self.threads.drain(..) {
+            // A panic has been logged already.
+            let _ = thread.join();
+        }
+    }
+}
+
+impl FlushQueue {
+    /// Requests a flush of `log` that covers everything appended before this call, without waiting. The log's
+    /// listener and [`Log::flushed_end_offset`] report its completion. Repeated requests before it starts have no
+    /// effect.
+    pub fn request(&self, log: &Arc<Log>) {
+        if log.flush.request() {
+            self.enqueue(Arc::clone(log)).notify_one();
+        }
+    }
+
+    /// Queues a flush for the journal or for the log's own files, and returns what wakes a thread for it.
+    ///
+    /// A request during a flush is queued when that has ended. If it were queued at once, it would occupy a second
+    /// thread and could not use the journal: under steady load a log would never return to it.
+    fn enqueue(&self, log: Arc<Log>) -> &Condvar {
+        let is_small = log.flusher().journal_range().is_some();
+        let mut state = self.lock();
+        if is_small && state.uses_journal {
+            state.small_flushes.push(log);
+            &self.0.wake_journal
+        } else {
+            state.flushes.push_back(log);
+            &self.0.wake
+        }
+    }
+
+    /// Ends a requested flush on a thread that waits for `own` when it is idle.
+    fn finish(&self, log: Arc<Log>, own: &Condvar) {
+        if log.flush.finish_requested() {
+            let wake = self.enqueue(log);
+            // This thread is about to look at its own queue.
+            if !std::ptr::eq(wake, own) {
+                wake.notify_one();
+            }
+        }
+    }
+
+    /// Like [`request`](Self::request), for appends whose durability no client waits for: the flush starts after 2 ms
+    /// and covers what was appended by then. It does not delay a [`request`](Self::request).
+    pub fn request_soon(&self, log: &Arc<Log>) {
+        if log.flush.set_soon() {
+            return;
+        }
+        let mut state = self.lock();
+        state.soon.push(Arc::clone(log));
+        if state.soon.len() == 1 {
+            self.0.pace.notify_one();
+        }
+    }
+
+    /// Passes on deferred flushes after the pause.
+    fn pass_on(&self) {
+        let mut state = self.lock();
+        loop {
+            let idle = |state: &mut State| state.soon.is_empty() && !state.pacer_stopping;
+            self.0.pace.wait_while(&mut state, idle);
+            if state.soon.is_empty() {
+                return;
+            }
+            self.0.pace.wait_while_for(&mut state, |state| !state.pacer_stopping, SOON);
+            let due = std::mem::take(&mut state.soon);
+            MutexGuard::unlocked(&mut state, || {
+                for log in due {
+                    // A request after this point may be too late for this flush, so it must count as a new one.
+                    log.flush.clear_soon();
+                    self.request(&log);
+                }
+            });
+        }
+    }
+
+    /// Flushes all waiting small flushes together, again and again.
+    fn run_journal(&self, journal: &Arc<Journal>) {
+        let mut group = GroupFlush::new(Arc::clone(journal));
+        while let Some(mut logs) = self.next_small_flushes() {
+            logs.iter().for_each(|log| log.flush.start_requested());
+            let flushed = self.measured(|| succeeds(journal.dir(), || group.flush(&logs)));
+            let left_over = flushed.unwrap_or_else(|| {
+                // The directory's listener reports the error.
+                logs.iter().for_each(|log| log.wake_flush_waiters());
+                LeftOver::default()
+            });
+            let unflushed: HashSet<_> = left_over.logs.iter().map(Arc::as_ptr).collect();
+            logs.retain(|log| !unflushed.contains(&Arc::as_ptr(log)));
+            self.flush_directly(left_over.logs.into_iter());
+            logs.into_iter().for_each(|log| self.finish(log, &self.0.wake_journal));
+            if left_over.is_full {
+                let mut state = self.lock();
+                state.uses_journal = false;
+                let waiting = std::mem::take(&mut state.small_flushes);
+                drop(state);
+                self.flush_directly(waiting.into_iter());
+                // After an error the journal stays full, and the next flush tries again.
+                succeeds(journal.dir(), || journal.reset());
+                self.lock().uses_journal = true;
+            }
+        }
+    }
+
+    /// All waiting small flushes; `None` when there are none left and the flusher stops.
+    fn next_small_flushes(&self) -> Option<Vec<Arc<Log>>> {
+        let mut state = self.lock();
+        let idle = |state: &mut State| state.small_flushes.is_empty() && !state.journal_stopping;
+        self.0.wake_journal.wait_while(&mut state, idle);
+        state.uses_journal = !state.small_flushes.is_empty();
+        state.uses_journal.then(|| std::mem::take(&mut state.small_flushes))
+    }
+
+    /// Passes flushes on to the threads that sync the logs' own files.
+    fn flush_directly(&self, logs: impl Iterator<Item = Arc<Log>>) {
+        for log in logs {
+            self.lock().flushes.push_back(log);
+            self.0.wake.notify_one();
+        }
+    }
+
+    /// Requests background work, without waiting for it.
+    pub(crate) fn request_chore(&self, log: &Arc<Log>, task: Task) {
+        if log.flush.set_chore_requested() {
+            return;
+        }
+        self.lock().chores.push_back((Arc::clone(log), task));
+        self.0.wake.notify_one();
+    }
+
+    /// How long the flushes since the start took.
+    #[must_use]
+    pub fn durations(&self) -> DurationCounts {
+        self.0.durations.counts()
+    }
+
+    fn run(&self) {
+        while let Some((log, task)) = self.next() {
+            // Clear the flag first: a request after this point needs another run, since this one may miss its
+            // appends. An error is reported by the directory's listener, and threads that wait for this log are
+            // woken.
+            let dir = log.log_dir();
+            let done = match task {
+                Task::Flush => {
+                    log.flush.start_requested();
+                    self.measured(|| succeeds(dir, || log.flush()).is_some())
+                }
+                Task::Checkpoint => {
+                    log.flush.clear_chore_requested();
+                    succeeds(dir, || log.checkpoint()).is_some()
+                }
+                Task::Release => {
+                    log.flush.clear_chore_requested();
+                    succeeds(dir, || log.release()).is_some()
+                }
+            };
+            if !done {
+                log.wake_flush_waiters();
+            }
+            if task == Task::Flush {
+                self.finish(log, &self.0.wake);
+            }
+        }
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "a metric of the disk")]
+    fn measured<T>(&self, work: impl FnOnce() -> T) -> T {
+        let begun = Instant::now();
+        let done = work();
+        self.0.durations.add(begun.elapsed());
+        done
+    }
+
+    /// The next task; `None` when there is none left and the flusher stops.
+    fn next(&self) -> Option<(Arc<Log>, Task)> {
+        let mut state = self.lock();
+        loop {
+            if let Some(log) = state.flushes.pop_front() {
+                return Some((log, Task::Flush));
+            }
+            if let Some(chore) = state.chores.pop_front() {
+                return Some(chore);
+            }
+            if state.stopping {
+                return None;
+            }
+            self.0.wake.wait(&mut state);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock()
+    }
+}
+
+/// The result of `work` on the files of `dir`, or `None` if it fails. A panic takes the directory out of service instead
+/// of ending this thread, for which its logs would wait forever.
+fn succeeds<T, E>(dir: &LogDir, work: impl FnOnce() -> Result<T, E>) -> Option<T> {
+    let guarded = || {
+        let _guard = FailOnPanic(dir);
+        work().ok()
+    };
+    catch_unwind(AssertUnwindSafe(guarded)).ok()?
+}

@@ -1,0 +1,228 @@
+//! The journal of a log directory: one sync makes small appends to many logs durable.
+//!
+//! A small flush copies the new bytes of its segment into the journal, and syncs only the journal. The segment is synced
+//! later. After a crash, [`replay`] writes the bytes to their segments again, before any log is opened.
+//!
+//! A *reset* syncs all segments with bytes in the journal and then empties it. That happens when it is full, and before
+//! such a segment is truncated, replaced or deleted, because a replay would undo that change (LOG-7). The file keeps its
+//! length, so that later syncs only overwrite blocks and need not update the file system's metadata.
+
+mod format;
+mod replay;
+
+use std::collections::HashMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use klamm_types::mutant;
+use parking_lot::Mutex;
+
+use self::format::{HEADER_LEN, Salt};
+use crate::disk::cached_file::CachedFile;
+use crate::disk::fs::LogFile;
+use crate::disk::fs::OpenMode;
+use crate::disk::fs::write_all_at;
+use crate::disk::log_dir::LogDir;
+use crate::disk::parallel::in_parallel;
+use crate::error::{Describe as _, LogError, StorageError};
+
+pub(crate) use format::{Entry, Frame};
+pub use replay::JournalReplay;
+
+/// The journal's name in its log directory. It exists only while the directory is in use, and after a crash.
+pub const JOURNAL_FILE: &str = "append-journal";
+
+/// How many segments a reset or a replay syncs at once.
+const SYNC_THREADS: usize = 8;
+
+/// Decides which flushes use the journal. It writes their bytes twice, which pays only for small ones.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct JournalLimits {
+    /// The size of the file.
+    pub file_bytes_max: u64,
+    /// A larger flush syncs its segment.
+    pub flush_bytes_max: u64,
+    /// A segment with more unsynced bytes is synced. This keeps the sync short, and a reset too.
+    pub unsynced_bytes_max: u64,
+}
+
+impl Default for JournalLimits {
+    fn default() -> Self {
+        Self { file_bytes_max: 8 << 20, flush_bytes_max: 64 << 10, unsynced_bytes_max: 512 << 10 }
+    }
+}
+
+/// The journal of one log directory.
+#[derive(Debug)]
+pub struct Journal {
+    dir: Arc<LogDir>,
+    path: PathBuf,
+    limits: JournalLimits,
+    /// Held throughout a write or a reset. Taken after the locks of logs, never before them.
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// `None` until the first write.
+    file: Option<OpenFile>,
+    /// The segment files with bytes in the journal, by address.
+    segments: HashMap<usize, Arc<CachedFile>, foldhash::fast::FixedState>,
+}
+
+#[derive(Debug)]
+struct OpenFile {
+    handle: Arc<dyn LogFile>,
+    salt: Salt,
+    /// The position of the next frame.
+    end: u64,
+}
+
+/// The result of [`Journal::write`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WriteOutcome {
+    Durable,
+    /// The journal or its disk is full, and nothing was written.
+    Full,
+}
+
+impl Journal {
+    /// Replays and removes the journal that a crash has left in `dir`, and returns an empty one. Must be called before
+    /// the logs of the directory are opened.
+    pub fn open(dir: &Arc<LogDir>, limits: JournalLimits) -> Result<(Arc<Self>, JournalReplay), LogError> {
+        let replayed = replay::replay(dir.fs().as_ref(), dir.path())?;
+        Self::discard(dir)?;
+        let path = dir.path().join(JOURNAL_FILE);
+        Ok((Arc::new(Self { dir: Arc::clone(dir), path, limits, state: Mutex::default() }), replayed))
+    }
+
+    /// Durably removes the journal of `dir` without a replay.
+    pub(crate) fn discard(dir: &LogDir) -> Result<(), StorageError> {
+        let path = dir.path().join(JOURNAL_FILE);
+        match dir.fs().remove_file(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            removed => dir.fail_on_error(removed.describe("remove", &path))?,
+        }
+        // Also if there is no file: a process that was killed may have removed it without this sync.
+        dir.fail_on_error(dir.fs().sync_dir(dir.path()).describe("sync", dir.path()))
+    }
+
+    pub(crate) fn dir(&self) -> &LogDir {
+        &self.dir
+    }
+
+    pub(crate) fn limits(&self) -> &JournalLimits {
+        &self.limits
+    }
+
+    /// Appends `frame`, which has bytes of `segments`, and syncs the journal.
+    pub(crate) fn write<'a>(
+        &self,
+        frame: &mut Frame,
+        segments: impl Iterator<Item = &'a Arc<CachedFile>>,
+    ) -> Result<WriteOutcome, LogError> {
+        let mut state = self.state.lock();
+        self.dir.check()?;
+        match self.append(&mut state, frame) {
+            Ok(WriteOutcome::Durable) => {}
+            Ok(WriteOutcome::Full) => return Ok(WriteOutcome::Full),
+            Err(error) if error.is_full() && self.dir.check().is_ok() => return Ok(WriteOutcome::Full),
+            Err(error) => return Err(self.dir.fail(error).into()),
+        }
+        for segment in segments {
+            state.segments.entry(address(segment)).or_insert_with(|| Arc::clone(segment));
+        }
+        Ok(WriteOutcome::Durable)
+    }
+
+    fn append(&self, state: &mut State, frame: &mut Frame) -> Result<WriteOutcome, StorageError> {
+        let file = match &mut state.file {
+            Some(file) => file,
+            missing => missing.insert(self.create()?),
+        };
+        let bytes = frame.finish(file.salt, file.end);
+        let end = file.end + bytes.len() as u64;
+        if end > self.limits.file_bytes_max {
+            return Ok(WriteOutcome::Full);
+        }
+        write_all_at(file.handle.as_ref(), bytes, file.end).describe("write", &self.path)?;
+        self.sync(file.handle.as_ref())?;
+        file.end = end;
+        Ok(WriteOutcome::Durable)
+    }
+
+    fn create(&self) -> Result<OpenFile, StorageError> {
+        let (fs, parent) = (self.dir.fs(), self.dir.path());
+        let handle = fs.open(&self.path, OpenMode::Truncate).describe("create", &self.path)?;
+        let file = self.start_over(handle)?;
+        self.dir.fail_on_error(fs.sync_dir(parent).describe("sync", parent))?;
+        Ok(file)
+    }
+
+    /// Durably writes a header with a new salt, which invalidates all frames.
+    fn start_over(&self, handle: Arc<dyn LogFile>) -> Result<OpenFile, StorageError> {
+        let salt = Salt::random();
+        write_all_at(handle.as_ref(), &format::header(salt), 0).describe("write", &self.path)?;
+        self.sync(handle.as_ref())?;
+        Ok(OpenFile { handle, salt, end: HEADER_LEN })
+    }
+
+    fn sync(&self, file: &dyn LogFile) -> Result<(), StorageError> {
+        self.dir.fail_on_error(file.sync_data().describe("sync", &self.path))
+    }
+
+    /// Syncs all segments with bytes in the journal, and empties it.
+    pub fn reset(&self) -> Result<(), StorageError> {
+        self.reset_locked(&mut self.state.lock())
+    }
+
+    /// Makes sure that a replay does not write to `segment`. Durable on return.
+    pub(crate) fn release(&self, segment: &Arc<CachedFile>) -> Result<(), StorageError> {
+        let mut state = self.state.lock();
+        if !state.segments.contains_key(&address(segment)) || mutant!("B51") {
+            return Ok(());
+        }
+        self.reset_locked(&mut state)
+    }
+
+    fn reset_locked(&self, state: &mut State) -> Result<(), StorageError> {
+        if state.segments.is_empty() {
+            return Ok(());
+        }
+        self.sync_segments(state)?;
+        let Some(file) = state.file.take() else { return Ok(()) };
+        match self.start_over(file.handle) {
+            Ok(file) => state.file = Some(file),
+            // A copy-on-write file system needs space even to overwrite.
+            Err(error) if error.is_full() && self.dir.check().is_ok() => Self::discard(&self.dir)?,
+            Err(error) => return Err(self.dir.fail(error)),
+        }
+        state.segments.clear();
+        Ok(())
+    }
+
+    fn sync_segments(&self, state: &State) -> Result<(), StorageError> {
+        if !mutant!("B50") {
+            let synced = in_parallel(state.segments.values().collect(), SYNC_THREADS, |file| file.sync());
+            synced.into_iter().try_for_each(|(_, result)| result)?;
+        }
+        // After another thread's sync has failed, the journal may have the only copy of the bytes.
+        self.dir.check().map_err(io::Error::other).describe("reset", &self.path)
+    }
+
+    /// Syncs all segments with bytes in the journal, and removes its file. A later write creates it again.
+    pub fn close(&self) -> Result<(), StorageError> {
+        let mut state = self.state.lock();
+        self.sync_segments(&state)?;
+        if state.file.is_some() {
+            Self::discard(&self.dir)?;
+        }
+        *state = State::default();
+        Ok(())
+    }
+}
+
+fn address(file: &Arc<CachedFile>) -> usize {
+    Arc::as_ptr(file).addr()
+}

@@ -1,0 +1,81 @@
+//! Writes the bytes of a journal to their segments after a crash. It may be interrupted and run again.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::format::{HEADER_LEN, HeaderError, parse_frame, parse_header};
+use super::{JOURNAL_FILE, SYNC_THREADS};
+use crate::disk::fs::LogFs;
+use crate::disk::fs::OpenMode;
+use crate::disk::fs::read_file;
+use crate::disk::fs::write_all_at;
+use crate::disk::names::FileKind;
+use crate::disk::names::segment_file_name;
+use crate::disk::parallel::in_parallel;
+use crate::error::{Describe as _, LogError, StorageError};
+
+/// A larger file is not a journal.
+const FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// What the replay of a journal found.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct JournalReplay {
+    /// The number of segments with bytes in the journal.
+    pub segments: usize,
+    /// Synced parts of the journal were unreadable, so any log of the directory may lack flushed records.
+    pub is_damaged: bool,
+}
+
+/// The bytes for one segment with their positions, in the order of writing.
+type Writes<'a> = Vec<(u64, &'a [u8])>;
+
+/// Replays the journal of `dir`, if there is one, and syncs the segments.
+pub(super) fn replay(fs: &dyn LogFs, dir: &Path) -> Result<JournalReplay, LogError> {
+    let path = dir.join(JOURNAL_FILE);
+    let file = match read_file(fs, &path, FILE_BYTES_MAX) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(JournalReplay::default()),
+        read => read.describe("read", &path)?,
+    };
+    let salt = match parse_header(&file) {
+        Ok(salt) => salt,
+        // Frames are written only after the header is durable.
+        Err(HeaderError::Invalid) => {
+            return Ok(JournalReplay { segments: 0, is_damaged: file.len() as u64 > HEADER_LEN });
+        }
+        Err(HeaderError::UnknownVersion(version)) => {
+            let reason = format!("it has format version {version}; start the newer Klamm that wrote it");
+            return Err(LogError::Damaged { path, reason });
+        }
+    };
+    let mut segments: BTreeMap<PathBuf, Writes<'_>> = BTreeMap::new();
+    let (mut position, mut is_damaged) = (HEADER_LEN as usize, false);
+    let frame_at = |position| Some((position, parse_frame(&file, position, salt)?));
+    while let Some((start, frame)) = salt.positions_in(&file, position).find_map(frame_at) {
+        // Only the last frame can be torn.
+        is_damaged |= start != position;
+        position = frame.end;
+        for (entry, bytes) in frame.entries {
+            let name = segment_file_name(entry.base_offset, FileKind::Log);
+            let segment = dir.join(entry.partition.to_string()).join(name);
+            segments.entry(segment).or_default().push((entry.position, bytes));
+        }
+    }
+    let replayed = JournalReplay { segments: segments.len(), is_damaged };
+    let restore = |(path, writes): &(PathBuf, Writes<'_>)| restore_segment(fs, path, writes);
+    let restored = in_parallel(segments.into_iter().collect(), SYNC_THREADS, restore);
+    restored.into_iter().try_for_each(|(_, result)| result)?;
+    Ok(replayed)
+}
+
+fn restore_segment(fs: &dyn LogFs, path: &Path, writes: &Writes<'_>) -> Result<(), StorageError> {
+    let file = match fs.open(path, OpenMode::Write) {
+        // An operator has removed it.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        opened => opened.describe("open", path)?,
+    };
+    for (position, bytes) in writes {
+        write_all_at(file.as_ref(), bytes, *position).describe("write", path)?;
+    }
+    file.sync_data().describe("sync", path)
+}

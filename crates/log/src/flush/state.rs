@@ -1,0 +1,192 @@
+//! The state that the writer of a log shares with the threads that flush it.
+
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+use crate::damage::segment_list::SegmentList;
+use crate::error::StorageError;
+use crate::flush::journal::Journal;
+use crate::segment::Segment;
+
+/// A flush was requested and has not started.
+const REQUESTED: u8 = 1;
+/// The log is in a queue of the flusher, or one of its threads flushes it.
+const IN_FLUSHER: u8 = 2;
+
+/// What a flush must do besides syncing the active segment.
+#[derive(Debug, Default)]
+pub(crate) struct Unflushed {
+    /// Segments that were sealed since the last flush.
+    pub(crate) sealed: Vec<Arc<Segment>>,
+    /// Producer snapshots at segment starts, not written yet.
+    pub(crate) snapshots: Vec<(Offset, Arc<[u8]>)>,
+    /// The leader epochs changed since they were last written.
+    pub(crate) epochs_changed: bool,
+    /// The log is new: its directory and its topic id are not durable yet.
+    pub(crate) created: bool,
+}
+
+impl Unflushed {
+    /// Adds a snapshot to be written, in place of one of the same offset that could not be.
+    pub(crate) fn add_snapshot(&mut self, offset: Offset, bytes: Arc<[u8]>) {
+        self.snapshots.retain(|(known, _)| *known != offset);
+        self.snapshots.push((offset, bytes));
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.is_blank() && !self.created
+    }
+
+    /// Whether records are durable only with this work. New leader epochs may wait for a checkpoint, because recovery
+    /// finds them in the batches after the recovery point.
+    pub(crate) fn is_urgent(&self) -> bool {
+        !self.sealed.is_empty() || !self.snapshots.is_empty() || self.created
+    }
+
+    /// Whether there is nothing to do but to make the log's existence durable.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.sealed.is_empty() && self.snapshots.is_empty() && !self.epochs_changed
+    }
+}
+
+/// How much of the active segment is durable.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct FlushedTail {
+    pub(crate) base_offset: Offset,
+    /// This many bytes are durable in the segment's file or in the journal.
+    pub(crate) flushed_bytes: u64,
+    /// This many bytes are durable in the segment's file.
+    pub(crate) synced_bytes: u64,
+}
+
+/// The part of a log that flushing works on.
+#[derive(Debug)]
+pub(crate) struct FlushState {
+    /// Held throughout a flush or a truncation, which exclude each other. Taken after the writer's lock, never before
+    /// it.
+    running: Mutex<()>,
+    unflushed: Mutex<Unflushed>,
+    pub(crate) flushed: Condvar,
+    /// `None` from the start or a truncation until the next flush. Changes only under `running`.
+    pub(crate) tail: Mutex<Option<FlushedTail>>,
+    pub(crate) journal: OnceLock<Arc<Journal>>,
+    /// The content of the file `segment-list`; the default if there is none. Changes only under `running`.
+    pub(crate) segment_list: Mutex<SegmentList>,
+    /// The newest leader epoch in the file; -1 if there is none. Changes only under `running`.
+    stored_epoch: AtomicI32,
+    /// [`REQUESTED`] and [`IN_FLUSHER`].
+    request: AtomicU8,
+    /// A deferred flush was requested and has not been passed on.
+    soon: AtomicBool,
+    /// A background task was requested and has not started.
+    chore_requested: AtomicBool,
+    pub(crate) listener: Mutex<Option<FlushListener>>,
+}
+
+/// Called with the flushed end offset each time it has advanced.
+#[derive(Clone)]
+pub struct FlushListener(pub Arc<dyn Fn(Offset) + Send + Sync>);
+
+impl std::fmt::Debug for FlushListener {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("FlushListener")
+    }
+}
+
+impl FlushState {
+    /// The state of a log whose file has these epochs.
+    pub(crate) fn new(stored: &LeaderEpochCache) -> Self {
+        let state = Self {
+            running: Mutex::default(),
+            unflushed: Mutex::default(),
+            flushed: Condvar::new(),
+            tail: Mutex::default(),
+            journal: OnceLock::new(),
+            segment_list: Mutex::default(),
+            stored_epoch: AtomicI32::default(),
+            request: AtomicU8::default(),
+            soon: AtomicBool::default(),
+            chore_requested: AtomicBool::default(),
+            listener: Mutex::default(),
+        };
+        state.set_stored_epoch(stored);
+        state
+    }
+
+    /// The newest leader epoch that the file has, or may have after a crash.
+    pub(crate) fn stored_epoch(&self) -> LeaderEpoch {
+        LeaderEpoch(self.stored_epoch.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn set_stored_epoch(&self, stored: &LeaderEpochCache) {
+        let newest = stored.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
+        self.stored_epoch.store(newest.0, Ordering::Release);
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Unflushed> {
+        self.unflushed.lock()
+    }
+
+    /// Marks a flush as requested. Returns whether the caller must queue the log: not if the flusher has it already.
+    pub(crate) fn request(&self) -> bool {
+        self.request.fetch_or(REQUESTED | IN_FLUSHER, Ordering::AcqRel) & IN_FLUSHER == 0
+    }
+
+    /// Called before a requested flush reads the log end. A later request needs another flush.
+    pub(crate) fn start_requested(&self) {
+        self.request.fetch_and(!REQUESTED, Ordering::AcqRel);
+    }
+
+    /// Called after a requested flush. Returns whether the caller must queue the log again, for a request meanwhile.
+    pub(crate) fn finish_requested(&self) -> bool {
+        self.request.compare_exchange(IN_FLUSHER, 0, Ordering::AcqRel, Ordering::Acquire).is_err()
+    }
+
+    /// Marks a deferred flush as requested. Returns whether it already was.
+    pub(crate) fn set_soon(&self) -> bool {
+        self.soon.swap(true, Ordering::AcqRel)
+    }
+
+    pub(crate) fn clear_soon(&self) {
+        self.soon.store(false, Ordering::Release);
+    }
+
+    pub(crate) fn set_chore_requested(&self) -> bool {
+        self.chore_requested.swap(true, Ordering::AcqRel)
+    }
+
+    pub(crate) fn clear_chore_requested(&self) {
+        self.chore_requested.store(false, Ordering::Release);
+    }
+
+    /// Keeps flushes out while the files are truncated.
+    pub(crate) fn exclude(&self) -> MutexGuard<'_, ()> {
+        self.running.lock()
+    }
+
+    /// Like [`exclude`](Self::exclude); `None` while a flush or a truncation runs.
+    pub(crate) fn try_exclude(&self) -> Option<MutexGuard<'_, ()>> {
+        self.running.try_lock()
+    }
+
+    /// Must be called before the file of `segment` is truncated, renamed or removed (LOG-7).
+    pub(crate) fn release_from_journal(&self, segment: &Segment) -> Result<(), StorageError> {
+        self.journal.get().map_or(Ok(()), |journal| journal.release(segment.log()))
+    }
+
+    /// Records a roll. `publish` makes the new segments visible, so that a flush sees either both changes or neither.
+    pub(crate) fn on_roll(
+        &self,
+        sealed: Option<Arc<Segment>>,
+        snapshot: (Offset, Arc<[u8]>),
+        publish: impl FnOnce(),
+    ) {
+        let mut unflushed = self.lock();
+        unflushed.sealed.extend(sealed);
+        unflushed.add_snapshot(snapshot.0, snapshot.1);
+        publish();
+    }
+}

@@ -1,0 +1,194 @@
+//! The read-only view of a log. No reader ever takes the writer's lock.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use klamm_types::{EpochEndOffset, LeaderEpoch, LeaderEpochCache, Offset, TopicId, TopicPartition};
+use parking_lot::{Mutex, RwLock};
+
+use crate::config::LogConfig;
+use crate::disk::log_dir::LogDir;
+use crate::disk::partition_dir::PartitionDir;
+use crate::error::{LogError, ReadError};
+use crate::read::offsets::DamagedRange;
+use crate::read::offsets::Offsets;
+use crate::segment::Segment;
+
+/// The published state of a [`Log`](crate::Log), for any number of readers beside its writer.
+#[derive(Debug)]
+pub struct LogReader {
+    pub(crate) dir: Arc<PartitionDir>,
+    pub(crate) topic_id: Option<TopicId>,
+    pub(crate) config: RwLock<Arc<LogConfig>>,
+    /// Never empty; the last is the active one. Replaced as a whole.
+    pub(crate) segments: RwLock<Arc<[Arc<Segment>]>>,
+    pub(crate) offsets: Offsets,
+    pub(crate) epochs: RwLock<LeaderEpochCache>,
+    pub(crate) bound: Mutex<BoundPositions>,
+    /// Ranges that are known to be damaged, by offset.
+    pub(crate) damage: RwLock<Vec<DamagedRange>>,
+    /// The producer state and the transaction indexes after this offset were replayed across damage.
+    pub(crate) incomplete_from: Mutex<Option<Offset>>,
+}
+
+/// Cached file positions of the offsets that limit reads. Many readers have the same limit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct BoundPositions {
+    /// Incremented when the cache is cleared, so that a lookup that began earlier does not store its result.
+    pub(crate) generation: u64,
+    /// The position of the log end, which the writer knows.
+    pub(crate) log_end: Option<BoundPosition>,
+    /// The last position that was looked up: usually that of a high watermark below the log end.
+    pub(crate) looked_up: Option<BoundPosition>,
+}
+
+/// The position of the first batch at or after an offset in a segment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BoundPosition {
+    pub(crate) bound: Offset,
+    pub(crate) segment_base: Offset,
+    pub(crate) position: u64,
+}
+
+impl LogReader {
+    #[must_use]
+    pub fn partition(&self) -> &TopicPartition {
+        &self.dir.partition
+    }
+
+    /// The id of its topic, if its directory has it.
+    #[must_use]
+    pub fn topic_id(&self) -> Option<TopicId> {
+        self.topic_id
+    }
+
+    /// The log directory that contains it.
+    #[must_use]
+    pub fn log_dir(&self) -> &Arc<LogDir> {
+        &self.dir.log_dir
+    }
+
+    /// The settings in force.
+    #[must_use]
+    pub fn config(&self) -> Arc<LogConfig> {
+        Arc::clone(&self.config.read())
+    }
+
+    /// The first offset that is still there.
+    #[must_use]
+    pub fn log_start_offset(&self) -> Offset {
+        Offsets::load(&self.offsets.log_start)
+    }
+
+    /// The high watermark as last set by [`Log::advance_high_watermark`](crate::Log::advance_high_watermark): every in-sync
+    /// replica has everything below it.
+    #[must_use]
+    pub fn high_watermark(&self) -> Offset {
+        Offsets::load(&self.offsets.high_watermark)
+    }
+
+    /// The end of what a `read_committed` consumer may read: the high watermark, or the start of the first
+    /// transaction below it whose result is not final.
+    #[must_use]
+    pub fn last_stable_offset(&self) -> Offset {
+        // Read the high watermark first: a transaction that begins meanwhile starts at or after it.
+        let high_watermark = self.high_watermark();
+        let stable = Offsets::load(&self.offsets.first_unstable).min(high_watermark);
+        // The start of an open transaction may have been deleted.
+        stable.max(self.log_start_offset().min(high_watermark))
+    }
+
+    /// The offset that the next record gets.
+    #[must_use]
+    pub fn log_end_offset(&self) -> Offset {
+        Offsets::load(&self.offsets.log_end)
+    }
+
+    /// The end of what survives a power cut. Acknowledge nothing past it.
+    #[must_use]
+    pub fn flushed_end_offset(&self) -> Offset {
+        Offsets::load(&self.offsets.flushed_end)
+    }
+
+    /// The offset from which a recovery would look for damage.
+    #[must_use]
+    pub fn recovery_point(&self) -> Offset {
+        Offsets::load(&self.offsets.recovery_point)
+    }
+
+    /// Bytes of all segments.
+    #[must_use]
+    pub fn size_bytes(&self) -> u64 {
+        self.segments().iter().map(|segment| segment.size()).sum()
+    }
+
+    /// How many segments there are; at least one.
+    #[must_use]
+    pub fn segment_count(&self) -> usize {
+        self.segments().len()
+    }
+
+    /// The damage that was found and has not been repaired.
+    #[must_use]
+    pub fn damage(&self) -> Vec<DamagedRange> {
+        self.damage.read().clone()
+    }
+
+    /// The newest leader epoch of the log.
+    #[must_use]
+    pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
+        let epochs = self.epochs.read();
+        epochs.latest().map(|entry| entry.epoch)
+    }
+
+    /// The history of leader epochs.
+    #[must_use]
+    pub fn leader_epochs(&self) -> LeaderEpochCache {
+        self.epochs.read().clone()
+    }
+
+    /// The end of `epoch` in this log; see [`LeaderEpochCache::end_offset_for`].
+    #[must_use]
+    pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<EpochEndOffset> {
+        let epochs = self.epochs.read();
+        epochs.end_offset_for(epoch, self.log_end_offset())
+    }
+
+    /// The number of truncations so far.
+    pub(crate) fn truncations(&self) -> u64 {
+        self.offsets.truncations.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn segments(&self) -> Arc<[Arc<Segment>]> {
+        Arc::clone(&self.segments.read())
+    }
+
+    pub(crate) fn active_segment(&self) -> Arc<Segment> {
+        let segments = self.segments();
+        Arc::clone(&segments[segments.len() - 1])
+    }
+
+    /// Fails if the offset is in a damaged range.
+    pub(crate) fn check_damage(&self, offset: Offset) -> Result<(), ReadError> {
+        self.check_no_damage_in(offset, offset)
+    }
+
+    /// Fails if any offset from `offset` to `last` is damaged.
+    pub(crate) fn check_no_damage_in(&self, offset: Offset, last: Offset) -> Result<(), ReadError> {
+        let damage = self.damage.read();
+        match damage.iter().find(|range| range.start <= last && offset < range.end) {
+            Some(range) => Err(ReadError::Damaged { offset, range: *range }),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn out_of_range(&self, verb: &'static str, offset: Offset) -> LogError {
+        LogError::OutOfRange {
+            verb,
+            offset,
+            log_start_offset: self.log_start_offset(),
+            log_end_offset: self.log_end_offset(),
+            high_watermark: self.high_watermark(),
+        }
+    }
+}

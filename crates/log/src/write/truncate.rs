@@ -1,0 +1,273 @@
+//! Truncates a log: its end, or all of it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use klamm_types::{LeaderEpoch, Offset, Timestamp};
+use parking_lot::MutexGuard;
+
+use crate::disk::checkpoint::LEADER_EPOCH_FILE;
+use crate::disk::checkpoint::write_epochs;
+use crate::disk::log_dir::OffsetKind;
+use crate::error::{Describe as _, LogError, ReadError, StorageError};
+use crate::log::Log;
+use crate::producers::rebuild_producers;
+use crate::read::offsets::Offsets;
+use crate::recovery::names::snapshots;
+use crate::segment::indexing::truncate_indexes;
+use crate::segment::{Place, Segment, floor_segment};
+use crate::write::active_segment::ActiveSegment;
+use crate::write::writer::LogWriter;
+
+impl Log {
+    /// Removes every batch with an offset at or after `offset`, and returns the new log end: `offset`, or the end of
+    /// the last batch below it. Durable on return. If the offset is at or after the log end, only leader epochs
+    /// without records are removed, since another leader may have written there.
+    ///
+    /// Leader epochs, producer state, indexes and all published offsets are adjusted. The caller must make sure that
+    /// truncating below the high watermark is right.
+    ///
+    /// # Errors
+    /// Errors of the disk. The log may then end anywhere between `offset` and its old end.
+    pub fn truncate_to(&self, offset: Offset, now: Timestamp) -> Result<Offset, LogError> {
+        self.check_present()?;
+        self.writer().truncate_to(offset, now)
+    }
+
+    /// Removes everything and starts again, empty, at `offset`: log start, high watermark and log end are there.
+    /// Durable on return.
+    pub fn truncate_fully_and_start_at(&self, offset: Offset, now: Timestamp) -> Result<(), LogError> {
+        self.check_present()?;
+        self.writer().restart_at(offset, now)
+    }
+
+    fn check_present(&self) -> Result<(), LogError> {
+        self.dir.log_dir.check()?;
+        match self.dir.is_deleted() {
+            true => Err(LogError::Deleted(self.partition().clone())),
+            false => Ok(()),
+        }
+    }
+}
+
+impl<'a> LogWriter<'a> {
+    fn truncate_to(&mut self, offset: Offset, now: Timestamp) -> Result<Offset, LogError> {
+        if offset >= self.log_end_offset() {
+            let end = self.log_end_offset();
+            self.cut_epochs(end)?;
+            return Ok(end);
+        }
+        let segments = self.segments();
+        if offset <= segments[0].base_offset() || offset < self.log_start_offset() {
+            self.restart_at(offset, now)?;
+            return Ok(offset);
+        }
+        let floor = floor_segment(&segments, offset);
+        let (kept, dropped) = segments.split_at(floor + 1);
+        let active = &kept[floor];
+        let (position, end) = match active.seek(offset, active.size())? {
+            Place::Batch(batch) => (batch.position, batch.header.base_offset().min(offset)),
+            // A damaged range is removed as a whole, and its records before `offset` remain missing.
+            Place::Damage { position, .. } => (position, offset),
+            Place::End => (active.size(), offset),
+        };
+        // After a crash nothing on disk would show that the log ended in a gap, so it must end where its records do.
+        let end = active.end_before(position)?.map_or(end, |records_end| records_end.min(end));
+        if end < self.log_start_offset() && active.size() == 0 {
+            // The segment with the log start is lost.
+            let start = self.log_start_offset();
+            return self.restart_at(start, now).map(|()| start);
+        }
+        self.settle_swap()?;
+        self.offsets.truncations.fetch_add(1, Ordering::AcqRel);
+        self.lower_recovery_point(end)?;
+        self.lower_cleaned_offset(end)?;
+        self.cut_epochs(end)?;
+        let running = self.exclude_flushes();
+        // Update the readers' view first: new reads then see nothing after the truncation point.
+        self.lower_offsets(end);
+        self.publish_segments(kept.to_vec());
+        self.forget_bound_position();
+        self.clip_damage(end);
+        active.condition.forget_txn_digest();
+        self.flusher().sync_segment_list(Offset::ZERO)?;
+        self.drop_segments(dropped, now)?;
+        self.cut_segment(active, position, end)?;
+        let mut unflushed = self.flush.lock();
+        unflushed.sealed.retain(|sealed| sealed.base_offset() < active.base_offset());
+        unflushed.snapshots.retain(|(snapshot, _)| *snapshot <= end);
+        drop(unflushed);
+        drop(running);
+        let reloaded = self.reload_writer(end, now);
+        if let Err(LogError::Storage(error) | LogError::Read(ReadError::Storage(error))) = reloaded {
+            // The log must not continue without its producer state.
+            return Err(self.dir.log_dir.fail(error).into());
+        }
+        reloaded?;
+        self.check_invariants();
+        Ok(end)
+    }
+
+    fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), LogError> {
+        self.settle_swap()?;
+        self.offsets.truncations.fetch_add(1, Ordering::AcqRel);
+        let segments = self.segments();
+        // Segments are removed one by one, and what a crash leaves must not look like damage.
+        let recovery_point = self.recovery_point().min(offset).min(segments[0].base_offset());
+        self.lower_recovery_point(recovery_point)?;
+        self.lower_cleaned_offset(offset)?;
+        let goes_back = offset < self.log_start_offset();
+        self.cut_epochs(Offset::ZERO)?;
+        let running = self.exclude_flushes();
+        for published in [&self.offsets.flushed_end, &self.offsets.log_start, &self.offsets.high_watermark] {
+            Offsets::store(published, offset);
+        }
+        Offsets::store(&self.offsets.log_end, offset);
+        // Last, or the last stable offset would jump to the old high watermark.
+        Offsets::store(&self.offsets.first_unstable, Offset(Offsets::STABLE));
+        if goes_back {
+            // Lower it on disk before records are written there, or the old log start would hide them after a crash.
+            // Lower it in memory first, or a concurrent checkpoint would write the old one again.
+            self.dir.log_dir.lower_log_start(self.partition(), offset)?;
+        }
+        self.publish_segments(vec![Segment::create(&self.dir, offset)]);
+        self.forget_bound_position();
+        self.damage.write().clear();
+        *self.incomplete_from.lock() = None;
+        // A crash may leave the old segments, and nothing before them is lost then.
+        self.flusher().sync_segment_list(segments[0].base_offset())?;
+        self.drop_segments(&segments, now)?;
+        self.remove_snapshots(|_| true)?;
+        let mut unflushed = self.flush.lock();
+        unflushed.sealed.clear();
+        unflushed.snapshots.clear();
+        drop(unflushed);
+        // The empty file records where the log continues, also after a crash.
+        self.dir.log_dir.fail_on_disk_error(self.active_segment().create_log().map_err(LogError::from))?;
+        self.dir.sync()?;
+        self.flusher().sync_segment_list(Offset::ZERO)?;
+        drop(running);
+        self.state.producers.clear();
+        self.state.active = ActiveSegment::new(now);
+        self.state.stray_snapshot = None;
+        self.check_invariants();
+        Ok(())
+    }
+
+    /// Keeps flushes out while files are truncated. The next flush syncs the active segment, whose length may change.
+    fn exclude_flushes(&self) -> MutexGuard<'a, ()> {
+        let running = self.flush.exclude();
+        *self.flush.tail.lock() = None;
+        running
+    }
+
+    /// Durably lowers the recovery point to `end` before any byte after `end` is removed. Otherwise, after a crash in
+    /// between, the missing bytes would look like damage (KAFKA-10101).
+    fn lower_recovery_point(&self, end: Offset) -> Result<(), LogError> {
+        // Lower it in memory first, or a concurrent checkpoint would write the old one again.
+        Offsets::store(&self.offsets.recovery_point, self.recovery_point().min(end));
+        self.dir.log_dir.update_recovery_points(|points| match points.0.get_mut(self.partition()) {
+            Some(point) if *point > end => {
+                *point = end;
+                true
+            }
+            _ => false,
+        })
+    }
+
+    /// Durably lowers the cleaner's checkpoint to `end`, since records appended after it are dirty.
+    fn lower_cleaned_offset(&self, end: Offset) -> Result<(), LogError> {
+        self.dir
+            .log_dir
+            .update_offset(OffsetKind::Cleaned, self.partition(), |cleaned| (cleaned? > end).then_some(end))
+    }
+
+    /// Syncs the renames of a compaction. Otherwise a crash would restore the old segments, including the records that
+    /// are about to be truncated.
+    fn settle_swap(&mut self) -> Result<(), LogError> {
+        if self.state.has_unsynced_swap {
+            self.dir.sync()?;
+            self.state.has_unsynced_swap = false;
+        }
+        Ok(())
+    }
+
+    /// Durably removes the leader epochs from `end` on, before any of their batches is removed. Otherwise an epoch
+    /// without records could reappear after a crash and contradict what other leaders write there. Epochs that are in
+    /// no file need no write.
+    fn cut_epochs(&self, end: Offset) -> Result<(), LogError> {
+        let _running = self.flush.exclude();
+        let mut epochs = self.leader_epochs();
+        if !epochs.truncate_from_end(end) {
+            return Ok(());
+        }
+        if self.flush.stored_epoch() > epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch) {
+            let written = write_epochs(self.dir.fs(), &self.dir.file(LEADER_EPOCH_FILE), &epochs);
+            self.dir.log_dir.fail_on_disk_error(written)?;
+            self.dir.sync()?;
+            self.flush.set_stored_epoch(&epochs);
+        }
+        *self.epochs.write() = epochs;
+        Ok(())
+    }
+
+    /// Damage after `end` has been removed, and new records there are intact.
+    fn clip_damage(&self, end: Offset) {
+        let mut damage = self.damage.write();
+        damage.retain(|range| range.start < end);
+        damage.iter_mut().for_each(|range| range.end = range.end.min(end));
+    }
+
+    fn lower_offsets(&self, end: Offset) {
+        let Offsets { high_watermark, log_end, flushed_end, recovery_point, .. } = &self.offsets;
+        for published in [recovery_point, flushed_end, high_watermark, log_end] {
+            Offsets::store(published, Offsets::load(published).min(end));
+        }
+    }
+
+    /// Renames the files of segments, newest first, so that a crash leaves a log without a hole.
+    fn drop_segments(&mut self, dropped: &[Arc<Segment>], now: Timestamp) -> Result<(), LogError> {
+        for segment in dropped.iter().rev() {
+            self.delete_segment(segment, now)?;
+        }
+        if !dropped.is_empty() {
+            self.dir.sync()?;
+        }
+        Ok(())
+    }
+
+    /// Cuts the file of what is now the active segment, and its indexes, and makes that durable.
+    fn cut_segment(&self, active: &Segment, position: u64, end: Offset) -> Result<(), LogError> {
+        let watch = |result: Result<(), StorageError>| self.dir.log_dir.fail_on_error(result);
+        active.publish_size(position);
+        watch(self.flush.release_from_journal(active))?;
+        watch(truncate_indexes(active, position, end))?;
+        if let Some(file) = active.log().open_existing()? {
+            let cut = file.set_len(position).describe("truncate", &active.log().path());
+            active.log().mark_written(&file);
+            watch(cut)?;
+        }
+        Ok(active.sync(true)?)
+    }
+
+    /// Rebuilds the writer's state from the files after a truncation at `end`.
+    fn reload_writer(&mut self, end: Offset, now: Timestamp) -> Result<(), LogError> {
+        if self.remove_snapshots(|offset| offset > end)? {
+            // These snapshots are of removed batches. They must not reappear after new batches were written at these
+            // offsets.
+            self.dir.sync()?;
+        }
+        self.state.stray_snapshot = self.state.stray_snapshot.filter(|snapshot| *snapshot <= end);
+        let segments = self.segments();
+        let log_start = self.log_start_offset();
+        let snapshots = snapshots(&self.dir)?;
+        let producers = &mut self.state.producers;
+        let replayed_from = rebuild_producers(&self.reader.dir, &segments, producers, snapshots, log_start)?;
+        self.note_replay(replayed_from);
+        self.state.producers.on_high_watermark(self.reader.high_watermark());
+        self.state.active = ActiveSegment::load(&segments[segments.len() - 1], now)?;
+        segments[segments.len() - 1].set_max_timestamp(self.state.active.max_timestamp);
+        self.publish_first_unstable();
+        Ok(())
+    }
+}

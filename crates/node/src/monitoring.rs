@@ -1,0 +1,5 @@
+//! What a node shows of itself: its log, its metrics and its health.
+
+pub(crate) mod admin_http;
+pub(crate) mod metrics;
+pub(crate) mod telemetry;

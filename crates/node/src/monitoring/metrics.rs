@@ -1,0 +1,561 @@
+//! The metrics of a node in Prometheus' text format.
+
+mod groups;
+mod host;
+mod partitions;
+mod samples;
+mod transactions;
+
+use std::fmt;
+use std::sync::Arc;
+
+use klamm_broker::alarms::AlarmCode;
+use klamm_broker::broker::Broker;
+use klamm_broker::lifecycle::BrokerPhase;
+use klamm_broker::partition::ReplicaLag;
+use klamm_broker::replica_manager::{LaggingReplica, ReplicaLags};
+use klamm_controller::{ControllerMetrics, ControllerStatus, QuorumRole};
+use klamm_kafka_api::SocketServer;
+use klamm_metadata::{MetadataProvenance, SnapshotWriter};
+use klamm_types::{DurationCounts, ErrorCode};
+use parking_lot::Mutex;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _, NoLabelSet};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Registry;
+use tokio::sync::watch;
+
+use self::host::StartTime;
+use self::samples::{Samples, as_gauge};
+use crate::monitoring::admin_http::NodeView;
+
+/// The sources of a broker's metrics.
+#[derive(Clone)]
+pub(crate) struct BrokerView {
+    pub(crate) broker: Arc<Broker>,
+    pub(crate) socket_server: Arc<SocketServer>,
+}
+
+/// The sources of a controller's metrics.
+#[derive(Clone)]
+pub(crate) struct ControllerView {
+    pub(crate) status: watch::Receiver<ControllerStatus>,
+    pub(crate) metrics: ControllerMetrics,
+}
+
+/// The running components of a node, and whether it serves.
+#[derive(Default)]
+struct NodeState {
+    broker: Option<BrokerView>,
+    controller: Option<ControllerView>,
+    is_serving: bool,
+    is_stopping: bool,
+}
+
+/// A node as its admin listener shows it. Clones show the same node.
+#[derive(Clone)]
+pub(crate) struct Observed {
+    parts: Arc<Mutex<NodeState>>,
+    registry: Arc<Registry>,
+}
+
+impl fmt::Debug for Observed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Observed").finish_non_exhaustive()
+    }
+}
+
+impl Observed {
+    /// A node that starts.
+    pub(crate) fn new() -> Self {
+        let parts = Arc::new(Mutex::new(NodeState::default()));
+        let mut registry = Registry::with_prefix("klamm");
+        let held = transactions::HeldPartitions::default();
+        registry.register_collector(Box::new(NodeCollector {
+            parts: parts.clone(),
+            start: StartTime::now(),
+            held,
+        }));
+        Self { parts, registry: Arc::new(registry) }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut NodeState)) {
+        change(&mut self.parts.lock());
+    }
+
+    pub(crate) fn set_controller(&self, controller: ControllerView) {
+        self.change(|parts| parts.controller = Some(controller));
+    }
+
+    pub(crate) fn set_broker(&self, broker: BrokerView) {
+        self.change(|parts| parts.broker = Some(broker));
+    }
+
+    /// The listeners of clients are open, or there are none to open.
+    pub(crate) fn set_serving(&self) {
+        self.change(|parts| parts.is_serving = true);
+    }
+
+    pub(crate) fn set_stopping(&self) {
+        self.change(|parts| parts.is_stopping = true);
+    }
+
+    /// Drops the references to the components, which would keep them alive after their shutdown.
+    pub(crate) fn forget_parts(&self) {
+        self.change(|parts| (parts.broker, parts.controller) = (None, None));
+    }
+}
+
+impl NodeView for Observed {
+    fn metrics(&self) -> String {
+        let mut text = String::new();
+        // Writing to a string does not fail.
+        let _ = encode(&mut text, &self.registry);
+        text
+    }
+
+    fn liveness(&self) -> (bool, String) {
+        let parts = self.parts.lock();
+        let failure = parts.controller.as_ref().and_then(|view| view.status.borrow().failure.clone());
+        match failure {
+            Some(reason) => (false, format!("controller: stopped: {reason}")),
+            None => (true, "alive".to_owned()),
+        }
+    }
+
+    fn readiness(&self) -> (bool, String) {
+        let parts = self.parts.lock();
+        let mut is_ready = parts.is_serving && !parts.is_stopping;
+        let mut lines = Vec::new();
+        if let Some(view) = &parts.controller {
+            let status = view.status.borrow();
+            is_ready &= status.is_ready;
+            let leader =
+                status.leader.as_ref().map_or_else(|| "no node".to_owned(), |at| at.node_id.to_string());
+            let term = status.term;
+            lines.push(format!("controller: {:?}, led by {leader} in term {term}", status.role));
+            if !status.awaited.is_empty() {
+                is_ready = false;
+                lines.push(format!("controller: waits for {}", status.awaited.join(",")));
+            }
+        }
+        if let Some(view) = &parts.broker {
+            let state = view.broker.lifecycle().state();
+            is_ready &= state.phase == BrokerPhase::Active;
+            lines.push(format!("broker: {:?}, epoch {}", state.phase, state.epoch));
+            for (dir, missing) in view.broker.replicas().log_dirs().full() {
+                lines.push(format!("disk full: {} lacks {missing} bytes", dir.display()));
+            }
+            let disks = view.broker.replicas().log_dirs().disks();
+            is_ready &= !disks.iter().all(|disk| disk.health().is_hung());
+            lines.extend(disks.iter().filter_map(|disk| disk.problem()));
+            if state.phase == BrokerPhase::Active && !view.broker.is_in_session() {
+                is_ready = false;
+                lines.push("broker: no controller has answered it for longer than its session".to_owned());
+            }
+        }
+        lines.push(
+            if parts.is_stopping {
+                "stopping"
+            } else if is_ready {
+                "ready"
+            } else {
+                "starting"
+            }
+            .to_owned(),
+        );
+        (is_ready, lines.join("\n"))
+    }
+
+    fn metadata(&self) -> Option<String> {
+        let image = {
+            let parts = self.parts.lock();
+            parts.broker.as_ref()?.broker.metadata().image()
+        };
+        // Equal images have equal snapshots, byte for byte.
+        let digest = |(bytes, crc): (usize, u32), part: bytes::Bytes| {
+            (bytes + part.len(), crc32c::crc32c_append(crc, &part))
+        };
+        let (bytes, crc) = SnapshotWriter::new(&image).parts().fold((0, 0), digest);
+        let MetadataProvenance { last_offset, last_epoch } = image.provenance;
+        Some(format!("offset={last_offset} epoch={last_epoch} bytes={bytes} crc32c={crc:08x}"))
+    }
+}
+
+/// Reads the counters of all parts on each request.
+struct NodeCollector {
+    parts: Arc<Mutex<NodeState>>,
+    start: StartTime,
+    held: transactions::HeldPartitions,
+}
+
+impl fmt::Debug for NodeCollector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeCollector").finish_non_exhaustive()
+    }
+}
+
+impl Collector for NodeCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        let (broker, controller) = {
+            let parts = self.parts.lock();
+            (parts.broker.clone(), parts.controller.clone())
+        };
+        let mut samples = Samples { encoder: &mut encoder };
+        host::write_process(self.start, &mut samples)?;
+        if let Some(ControllerView { status, metrics }) = controller {
+            let status = status.borrow().clone();
+            of_controller(&status, &mut samples)?;
+            of_cluster(&metrics, &mut samples)?;
+        }
+        if let Some(BrokerView { broker, socket_server }) = broker {
+            of_broker(&broker, &mut samples)?;
+            samples.alarms(&broker)?;
+            of_followers(&broker, &mut samples)?;
+            host::write_disks(&broker, &mut samples)?;
+            host::write_demotions(&broker, &mut samples)?;
+            host::write_flushes(&broker, &mut samples)?;
+            partitions::write_partitions(&broker, &mut samples)?;
+            groups::write_groups(&broker, &mut samples)?;
+            transactions::write_transactions(&broker, &self.held, &mut samples)?;
+            write_socket_server(&socket_server, &mut samples)?;
+        }
+        Ok(())
+    }
+}
+
+impl Samples<'_, '_> {
+    /// The number of requests, like Kafka's `RequestsPerSec`.
+    fn requests(&mut self, socket_server: &SocketServer) -> fmt::Result {
+        let help = "Requests answered, by API and version";
+        let mut family = self.encoder.encode_descriptor("front_requests", help, None, MetricType::Counter)?;
+        for (key, version, count) in socket_server.request_counts() {
+            let labels = [("request", key.name().to_owned()), ("version", version.to_string())];
+            ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
+        }
+        let help =
+            "How long requests took, by API: from their arrival until the response was ready to be sent";
+        let durations = socket_server.request_durations();
+        let durations = durations.map(|(key, counts)| (("request", key.name().to_owned()), counts));
+        self.durations("front_request_duration_seconds", help, durations)?;
+        let help = "Errors in responses, by API and Kafka's name of the error; one response may have several";
+        let mut family = self.encoder.encode_descriptor("front_errors", help, None, MetricType::Counter)?;
+        for (key, code, count) in socket_server.error_counts() {
+            let error =
+                ErrorCode::from_code(code).map_or_else(|| code.to_string(), |code| code.name().to_owned());
+            let labels = [("request", key.name().to_owned()), ("error", error)];
+            ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+
+    /// One histogram for each value of a label.
+    fn durations(
+        &mut self,
+        name: &str,
+        help: &str,
+        all: impl Iterator<Item = ((&'static str, String), DurationCounts)>,
+    ) -> fmt::Result {
+        let mut family = self.encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
+        for (label, DurationCounts { sum, count, buckets }) in all {
+            let labels = [label];
+            let mut metric = family.encode_family(&labels)?;
+            metric.encode_histogram::<NoLabelSet>(sum, count, &buckets, None)?;
+        }
+        Ok(())
+    }
+}
+
+impl Samples<'_, '_> {
+    /// One gauge for each code, so that a series exists before its first alarm.
+    fn alarms(&mut self, broker: &Broker) -> fmt::Result {
+        let help = "Lasting faults that this broker sees, by code; `klamm cluster health` lists them";
+        let mut family =
+            self.encoder.encode_descriptor("broker_active_alarms", help, None, MetricType::Gauge)?;
+        let alarms = broker.alarms();
+        for code in AlarmCode::ALL {
+            let count = alarms.iter().filter(|alarm| alarm.code == *code).count();
+            ConstGauge::new(as_gauge(count)).encode(family.encode_family(&[("code", code.name())])?)?;
+        }
+        Ok(())
+    }
+
+    /// One gauge for each listed follower.
+    fn lagging(
+        &mut self,
+        name: &str,
+        help: &str,
+        lags: &ReplicaLags,
+        value: impl Fn(ReplicaLag) -> i64,
+    ) -> fmt::Result {
+        let mut family = self.encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for LaggingReplica { partition, broker, lag } in &lags.worst {
+            let labels = [
+                ("topic", partition.topic.to_string()),
+                ("partition", partition.partition.to_string()),
+                ("replica", broker.to_string()),
+            ];
+            ConstGauge::new(value(*lag)).encode(family.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+}
+
+fn of_controller(status: &ControllerStatus, samples: &mut Samples<'_, '_>) -> fmt::Result {
+    let leader = status.leader.as_ref().map_or(-1, |leader| i64::from(leader.node_id.0));
+    let term = i64::try_from(status.term).unwrap_or(i64::MAX);
+    let leads = i64::from(status.role == QuorumRole::Leader);
+    samples.gauge(
+        "controller_active",
+        "1 on the active controller, 0 elsewhere",
+        i64::from(status.is_active),
+    )?;
+    samples.gauge("controller_leads_quorum", "1 on the leader of the metadata quorum", leads)?;
+    samples.gauge(
+        "controller_quorum_leader",
+        "The node that leads the metadata quorum, -1 if none does",
+        leader,
+    )?;
+    samples.gauge("controller_quorum_term", "The term of the metadata quorum", term)?;
+    let committed = status.committed_end_offset.0;
+    samples.gauge("controller_committed_end_offset", "Exclusive end of the committed metadata", committed)
+}
+
+/// The metrics of the cluster, which every controller has.
+fn of_cluster(metrics: &ControllerMetrics, samples: &mut Samples<'_, '_>) -> fmt::Result {
+    let gauges = metrics.gauges();
+    for (name, help, value) in [
+        ("controller_topics", "Topics", gauges.topics),
+        ("controller_partitions", "Partitions of all topics", gauges.partitions),
+        ("controller_offline_partitions", "Partitions without a leader", gauges.offline_partitions),
+        (
+            "controller_offline_replicas",
+            "Replicas that their brokers cannot serve, as log directories have failed",
+            gauges.offline_replicas,
+        ),
+        (
+            "controller_partitions_not_led_by_preferred",
+            "Partitions whose leader is not the preferred replica",
+            gauges.not_led_by_preferred,
+        ),
+        ("controller_active_brokers", "Brokers that are not fenced", gauges.active_brokers),
+        ("controller_fenced_brokers", "Brokers that are registered and fenced", gauges.fenced_brokers),
+    ] {
+        samples.gauge(name, help, as_gauge(value))?;
+    }
+    let elections = metrics.elections();
+    for (name, help, value) in [
+        ("controller_leader_elections", "Elections of partition leaders", elections.all),
+        (
+            "controller_eligible_leader_elections",
+            "Elections of a replica that was out of sync but eligible",
+            elections.from_eligible,
+        ),
+        (
+            "controller_unclean_leader_elections",
+            "Elections of a replica that may lack committed records",
+            elections.unclean,
+        ),
+    ] {
+        samples.counter(name, help, value)?;
+    }
+    Ok(())
+}
+
+/// A follower that has not been caught up for longer than this gets its own gauges.
+const LAGGING_AFTER_MS: u64 = 1_000;
+/// The most followers with their own gauges.
+const LAGGING_NAMED_MAX: usize = 100;
+
+/// How far followers are behind, as the leaders here see it.
+fn of_followers(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
+    let lags = broker.replicas().replica_lags(LAGGING_AFTER_MS, LAGGING_NAMED_MAX);
+    let as_gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+    for (name, help, value) in [
+        (
+            "broker_replica_lag_records_max",
+            "The largest lag of a follower of this broker's leaders, in records",
+            as_gauge(lags.records_max),
+        ),
+        (
+            "broker_replica_lag_milliseconds_max",
+            "The longest time since a follower of this broker's leaders was last caught up",
+            as_gauge(lags.millis_max),
+        ),
+        (
+            "broker_lagging_replicas",
+            "Followers of this broker's leaders that have not been caught up for a second",
+            i64::try_from(lags.lagging).unwrap_or(i64::MAX),
+        ),
+    ] {
+        samples.gauge(name, help, value)?;
+    }
+    let of_records = |lag: ReplicaLag| as_gauge(lag.records);
+    let of_millis = |lag: ReplicaLag| as_gauge(lag.millis);
+    samples.lagging(
+        "broker_replica_lag_records",
+        "Records that a lagging follower lacks",
+        &lags,
+        of_records,
+    )?;
+    samples.lagging(
+        "broker_replica_lag_milliseconds",
+        "The time since a lagging follower was last caught up",
+        &lags,
+        of_millis,
+    )
+}
+
+fn of_log_cleaner(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
+    let cleaner = broker.replicas().log_cleaner().gauges();
+    for (name, help, value) in [
+        (
+            "broker_cleaner_max_dirty_percent",
+            "Largest part of a compacted partition that is not cleaned yet",
+            (100.0 * cleaner.dirty_ratio_max) as i64,
+        ),
+        (
+            "broker_uncleanable_partitions",
+            "Partitions that the log cleaner cannot clean; the log names them",
+            as_gauge(cleaner.uncleanable_partitions),
+        ),
+        (
+            "broker_uncleanable_bytes",
+            "Bytes in partitions that cannot be cleaned",
+            i64::try_from(cleaner.uncleanable_bytes).unwrap_or(i64::MAX),
+        ),
+    ] {
+        samples.gauge(name, help, value)?;
+    }
+    Ok(())
+}
+
+fn of_broker(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
+    let state = broker.lifecycle().state();
+    let is_active = i64::from(state.phase == BrokerPhase::Active);
+    samples.gauge("broker_active", "1 while the controller lets this broker serve", is_active)?;
+    samples.gauge("broker_epoch", "The epoch of this broker's registration", state.epoch.0)?;
+    let applied = broker.metadata().applied_offset().0;
+    samples.gauge(
+        "broker_metadata_applied_offset",
+        "The last metadata offset that is applied here",
+        applied,
+    )?;
+    let gauges = broker.replicas().gauges();
+    for (name, help, value) in [
+        ("broker_partitions", "Replicas on this broker", gauges.partitions),
+        ("broker_leaders", "Replicas that lead", gauges.leaders),
+        (
+            "broker_under_replicated_partitions",
+            "Leaders on this broker with a replica out of sync",
+            gauges.under_replicated,
+        ),
+        (
+            "broker_under_min_isr_partitions",
+            "Leaders on this broker whose ISR is below min.insync.replicas",
+            gauges.under_min_isr,
+        ),
+        (
+            "broker_at_min_isr_partitions",
+            "Leaders on this broker whose ISR is exactly at min.insync.replicas",
+            gauges.at_min_isr,
+        ),
+        ("broker_offline_replicas", "Replicas whose log is out of service", gauges.offline),
+    ] {
+        samples.gauge(name, help, as_gauge(value))?;
+    }
+    of_log_cleaner(broker, samples)?;
+    let dirs = broker.replicas().log_dirs().statuses();
+    let offline = dirs.iter().filter(|dir| dir.failure.is_some()).count();
+    samples.gauge("broker_log_dirs", "Log directories", as_gauge(dirs.len()))?;
+    samples.gauge("broker_offline_log_dirs", "Log directories that are out of service", as_gauge(offline))?;
+    let full = broker.replicas().log_dirs().full().len();
+    samples.gauge("broker_full_log_dirs", "Log directories whose disks refuse records", as_gauge(full))?;
+    of_broker_counters(broker, samples)
+}
+
+fn of_broker_counters(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
+    let metrics = broker.replicas().metrics();
+    for (name, help, counter) in [
+        ("broker_bytes_in", "Bytes that clients appended", &metrics.bytes_in),
+        ("broker_records_in", "Records that clients appended", &metrics.records_in),
+        ("broker_bytes_out", "Bytes sent to consumers", &metrics.bytes_out),
+        ("broker_replication_bytes_in", "Bytes copied from leaders", &metrics.replication_bytes_in),
+        ("broker_replication_bytes_out", "Bytes sent to followers", &metrics.replication_bytes_out),
+        ("broker_isr_expands", "In-sync sets that grew", &metrics.isr_expands),
+        ("broker_isr_shrinks", "In-sync sets that shrank", &metrics.isr_shrinks),
+        ("broker_failed_appends", "Appends refused or not acknowledged", &metrics.failed_appends),
+        ("broker_damaged_ranges", "Ranges of offsets in which damage was found", &metrics.damaged_ranges),
+        ("broker_repaired_segments", "Segments that repairs have replaced", &metrics.repaired_segments),
+        (
+            "broker_repair_bytes_in",
+            "Bytes that repairs have copied from other replicas",
+            &metrics.repair_bytes_in,
+        ),
+        ("broker_scrubbed_bytes", "Bytes that the scrub has read", &metrics.scrubbed_bytes),
+        ("broker_cleaned_bytes", "Bytes that the log cleaner has gone through", &metrics.cleaned_bytes),
+        (
+            "broker_cleaner_removed_bytes",
+            "Bytes that the log cleaner has removed",
+            &metrics.cleaner_removed_bytes,
+        ),
+        ("broker_alarms", "Problems that an operator must look at; each was logged", &metrics.alarms),
+    ] {
+        samples.counter(name, help, counter.get())?;
+    }
+    Ok(())
+}
+
+fn write_socket_server(socket_server: &SocketServer, samples: &mut Samples<'_, '_>) -> fmt::Result {
+    let counts = socket_server.counts();
+    for (name, help, value) in [
+        ("front_connections_opened", "Connections served", counts.connections_opened),
+        ("front_connections_closed", "Connections ended", counts.connections_closed),
+        (
+            "front_connections_refused_per_ip",
+            "Refused by max.connections.per.ip",
+            counts.connections_refused_per_ip,
+        ),
+        ("front_connections_refused_full", "Refused by max.connections", counts.connections_refused_full),
+        (
+            "front_connections_refused_per_principal",
+            "Refused by klamm.max.connections.per.principal",
+            counts.connections_refused_per_principal,
+        ),
+        (
+            "front_connections_refused_failed_logins",
+            "Refused by klamm.max.login.failure.rate.per.ip",
+            counts.connections_refused_failed_logins,
+        ),
+        ("front_logins_failed", "SASL logins that failed", counts.logins_failed),
+        ("front_accept_backoffs", "Failures to accept", counts.accept_backoffs),
+        ("front_requests_received", "Requests handled", counts.requests_received),
+        ("front_responses_sent", "Responses sent", counts.responses_sent),
+        ("front_bytes_in", "Bytes read from clients", counts.bytes_in),
+        ("front_bytes_out", "Bytes sent to clients", counts.bytes_out),
+        ("front_memory_waits", "Times that a connection waited for memory", counts.memory_waits),
+        ("front_closed_refused", "Connections closed because of an invalid request", counts.closed_refused),
+        ("front_closed_idle", "Connections that were idle for too long", counts.closed_idle),
+        (
+            "front_closed_slow_request",
+            "Connections whose request came too slowly",
+            counts.closed_slow_request,
+        ),
+        (
+            "front_closed_slow_reader",
+            "Connections that read their responses too slowly",
+            counts.closed_slow_reader,
+        ),
+        ("front_closed_panicked", "Connections closed because a handler panicked", counts.closed_panicked),
+    ] {
+        samples.counter(name, help, value)?;
+    }
+    samples.requests(socket_server)?;
+    let memory = socket_server.memory();
+    let as_gauge = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+    samples.gauge("front_memory_used_bytes", "Memory that requests hold", as_gauge(memory.used))?;
+    samples.gauge("front_memory_limit_bytes", "Memory that requests may hold", as_gauge(memory.limit))
+}

@@ -1,0 +1,7 @@
+//! Starts and stops the broker and the controller of a node, with their listeners.
+
+pub(crate) mod broker;
+pub(crate) mod client_listeners;
+pub(crate) mod controller;
+pub(crate) mod handlers;
+pub(crate) mod sockets;

@@ -1,0 +1,305 @@
+//! The broker of a node and its listeners: starts and stops them in order.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_broker::broker::{Broker, BrokerOptions};
+use klamm_broker::coordinator::CoordinatorService;
+use klamm_broker::lifecycle::BrokerPhase;
+use klamm_broker::{Isolation, TransactionService};
+use klamm_kafka_api::{ListenerSecurity, SocketServer};
+use klamm_log::fs::LogFs;
+use klamm_metadata::{Endpoint, IncarnationId, SecurityProtocol};
+use klamm_rpc::{Deadline, KnownQuorum, NodeAddress};
+use klamm_security::audit::AuditLog;
+use klamm_security::sasl::SaslMechanism;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+use crate::error::NodeError;
+use crate::monitoring::telemetry::Telemetry;
+use crate::roles::client_listeners::BoundSockets;
+use crate::roles::client_listeners::ServedListeners;
+use crate::roles::handlers::HandlerDependencies;
+use crate::roles::handlers::socket_server;
+use crate::roles::sockets::host_name;
+use crate::security::first_user::FirstUser;
+use crate::security::first_user::has_user;
+use crate::security::listener_security::Renewal;
+use crate::security::listener_security::watch_issuer_keys;
+use crate::security::node_links::NodeLinks;
+use crate::security::refresh::keep_fresh;
+use crate::settings::derived;
+use crate::settings::derived::DerivedSettings;
+use crate::settings::listener_settings::ListenerSettings;
+use crate::settings::node_config::NodeConfig;
+
+/// How often a broker that is still fenced logs this.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// The runtimes for the parts of a broker.
+#[derive(Clone, Debug)]
+pub(crate) struct Runtimes {
+    /// For the session with the controller, which client load must not delay.
+    pub(crate) control: Handle,
+    /// For clients and replication.
+    pub(crate) data: Handle,
+}
+
+pub(crate) struct BrokerStart<'a> {
+    pub(crate) config: &'a NodeConfig,
+    pub(crate) derived: &'a DerivedSettings,
+    pub(crate) cluster_id: &'a str,
+    /// The quorum that this node belongs to.
+    pub(crate) known_quorum: KnownQuorum,
+    pub(crate) fs: Arc<dyn LogFs>,
+    pub(crate) runtimes: Runtimes,
+    pub(crate) telemetry: Arc<Telemetry>,
+    pub(crate) links: Arc<NodeLinks>,
+    pub(crate) audit: Option<AuditLog>,
+    pub(crate) open_files_max: usize,
+}
+
+/// A broker at work.
+pub(crate) struct BrokerRole {
+    broker: Arc<Broker>,
+    socket_server: Arc<SocketServer>,
+    data: Handle,
+    bound: Option<BoundSockets>,
+    served: Option<ServedListeners>,
+    security: BTreeMap<String, ListenerSecurity>,
+    renewal: Arc<Renewal>,
+    first_user: Option<FirstUser>,
+    registration_timeout: Option<Duration>,
+}
+
+impl fmt::Debug for BrokerRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BrokerRole").field("broker", &self.broker).finish_non_exhaustive()
+    }
+}
+
+impl BrokerRole {
+    /// Binds the listeners, opens the logs, and starts to register; clients are not served yet. To be called on the
+    /// data runtime.
+    pub(crate) async fn start(start: BrokerStart<'_>) -> Result<Self, NodeError> {
+        let BrokerStart {
+            config,
+            derived,
+            cluster_id,
+            known_quorum,
+            fs,
+            runtimes,
+            telemetry,
+            links,
+            audit,
+            open_files_max,
+        } = start;
+        let bound = BoundSockets::bind(config, derived.socket_server.listen_backlog, links.clone()).await?;
+        let options = BrokerOptions {
+            config: derived::broker(config, cluster_id, open_files_max),
+            quorum: quorum(config),
+            known_quorum: known_quorum.clone(),
+            inter_broker_listener: config.listeners.inter_broker.clone(),
+            endpoints: endpoints(config, &bound),
+            rack: config.rack.clone(),
+            features: derived.control.features.clone(),
+            cordoned: false,
+            incarnation: IncarnationId(*uuid::Uuid::new_v4().as_bytes()),
+            silence_timeout_ms: derived.control.silence_timeout_ms,
+            fetchers: derived.fetcher.clone(),
+            groups: derived.groups.clone(),
+            transactions: derived.transactions.clone(),
+            channels: links.channels(&config.listeners.inter_broker),
+            controller_channels: links.channels(&config.listeners.to_controllers),
+            control: runtimes.control,
+        };
+        let broker = Arc::new(Broker::start_on(fs, options).await?);
+        let security =
+            tokio::task::block_in_place(|| security(config, &broker, &known_quorum, audit.as_ref()))?;
+        let renewal = Arc::new(Renewal::new(config, broker.metadata().clone(), &security, links));
+        let key_stores = renewal.clone();
+        let socket_server = socket_server(HandlerDependencies {
+            config,
+            derived,
+            cluster_id,
+            broker: &broker,
+            telemetry,
+            key_stores,
+        })?;
+        let first_user =
+            FirstUser::read(config).map_err(|problem| NodeError::unfit("klamm.bootstrap.scram", problem))?;
+        let registration_timeout =
+            (!config.roles.controller).then(|| derived::registration_timeout(&config.settings));
+        Ok(Self {
+            broker,
+            socket_server,
+            data: runtimes.data,
+            bound: Some(bound),
+            served: None,
+            security,
+            renewal,
+            first_user,
+            registration_timeout,
+        })
+    }
+
+    pub(crate) fn broker(&self) -> &Arc<Broker> {
+        &self.broker
+    }
+
+    /// The server for Kafka clients.
+    pub(crate) fn socket_server(&self) -> &Arc<SocketServer> {
+        &self.socket_server
+    }
+
+    /// Waits until the controller has let the broker serve, and opens the listeners. A broker without a controller
+    /// in its own process gives up after `initial.broker.registration.timeout.ms`.
+    ///
+    /// # Errors
+    /// If the broker is not registered in time.
+    pub(crate) async fn serve(&mut self) -> Result<(), NodeError> {
+        let lifecycle = self.broker.lifecycle();
+        if let Some(timeout) = self.registration_timeout {
+            let is_registered = |phase: BrokerPhase| phase != BrokerPhase::Starting;
+            let deadline = Deadline::after(timeout);
+            if lifecycle.wait_until(|state| is_registered(state.phase), deadline).await.is_none() {
+                return Err(NodeError::NotRegistered { millis: timeout.as_millis() });
+            }
+        }
+        let is_active = |phase: BrokerPhase| phase == BrokerPhase::Active;
+        while lifecycle.wait_until(|state| is_active(state.phase), Deadline::after(PATIENCE)).await.is_none()
+        {
+            let phase = lifecycle.state().phase;
+            tracing::info!(?phase, "waiting for the controller to unfence this broker");
+        }
+        if let Some(first_user) = self.first_user.take() {
+            first_user.create(&self.broker).await;
+        } else if self.security.values().any(offers_scram) && !has_user(&self.broker.metadata().image()) {
+            tracing::warn!("there is no SCRAM user yet; set klamm.bootstrap.scram to create the first");
+        }
+        if let Some(bound) = self.bound.take() {
+            // The metadata may name other stores than the settings do.
+            tokio::task::block_in_place(|| self.renewal.start())?;
+            keep_fresh(&self.renewal, Renewal::refresh);
+            let service = TransactionService::new(self.broker.transactions().clone());
+            let routes = self.broker.replica_routes();
+            let routes = routes.add_service(service.server());
+            let transactions = self.broker.transactions().coordinator.clone();
+            let routes =
+                routes.add_service(CoordinatorService::server(self.broker.groups().clone(), transactions));
+            // On the control runtime, which still runs then.
+            tokio::spawn(disconnect_when_blocked(self.broker.is_blocked(), Arc::clone(&self.socket_server)));
+            let _on_data = self.data.enter();
+            self.data.spawn(forward_isolation(self.broker.isolation(), Arc::clone(&self.socket_server)));
+            self.served = Some(bound.serve(&self.socket_server, &self.security, routes, &self.data)?);
+        }
+        Ok(())
+    }
+
+    /// The bound client listeners; empty before [`Self::serve`] has returned.
+    pub(crate) fn addresses(&self) -> Vec<(String, SocketAddr)> {
+        self.served.as_ref().map(ServedListeners::addresses).unwrap_or_default()
+    }
+
+    /// Hands over the leaderships while clients are still served, then completes pending requests, and closes the
+    /// logs with a clean-shutdown marker.
+    pub(crate) async fn shut_down(mut self, deadline: Deadline) {
+        // The broker's own shutdown returns and logs the same error.
+        let _ = self.broker.lifecycle().shut_down(deadline).await;
+        if self.broker.lifecycle().state().phase == BrokerPhase::Released {
+            tracing::info!("partition leadership moved to other brokers");
+        }
+        drop(self.bound.take());
+        // Group members that wait for a rebalance would keep their connections open.
+        self.broker.groups().stop().await;
+        self.broker.transactions().coordinator.stop().await;
+        // Replication still runs, so pending `acks=all` requests complete while clients are drained.
+        let calls = match self.served.take() {
+            Some(served) => Some(served.drain().await),
+            None => None,
+        };
+        match self.broker.shut_down(deadline).await {
+            Ok(()) => tracing::info!("logs closed"),
+            Err(error) => {
+                tracing::warn!(
+                    %error,
+                    "broker did not shut down cleanly; logs may be recovered at the next start"
+                );
+            }
+        }
+        if let Some(calls) = calls {
+            calls.stop().await;
+        }
+    }
+}
+
+/// Ends with the broker.
+async fn forward_isolation(mut isolation: watch::Receiver<Isolation>, socket_server: Arc<SocketServer>) {
+    while isolation.changed().await.is_ok() {
+        socket_server.set_isolation(*isolation.borrow_and_update());
+    }
+}
+
+/// Ends with the broker.
+async fn disconnect_when_blocked(mut is_blocked: watch::Receiver<bool>, socket_server: Arc<SocketServer>) {
+    while is_blocked.changed().await.is_ok() {
+        if *is_blocked.borrow_and_update() {
+            socket_server.abort_connections();
+        }
+    }
+}
+
+fn quorum(config: &NodeConfig) -> Vec<NodeAddress> {
+    let addresses = config.quorum.addresses.iter();
+    addresses.map(|(host, port)| NodeAddress::new(host.clone(), *port)).collect()
+}
+
+fn endpoints(config: &NodeConfig, bound: &BoundSockets) -> Vec<Endpoint> {
+    let endpoints = config.listeners.advertised.iter().map(|endpoint| Endpoint {
+        listener: endpoint.name.clone(),
+        host: if endpoint.host.is_empty() { host_name() } else { endpoint.host.clone() },
+        port: if endpoint.port == 0 { bound.port(&endpoint.name) } else { endpoint.port },
+        security_protocol: protocol_of(config, &endpoint.name),
+    });
+    endpoints.collect()
+}
+
+fn protocol_of(config: &NodeConfig, listener: &str) -> SecurityProtocol {
+    config.listeners.protocols.get(listener).copied().unwrap_or(SecurityProtocol::Plaintext)
+}
+
+fn security(
+    config: &NodeConfig,
+    broker: &Broker,
+    quorum: &KnownQuorum,
+    audit: Option<&AuditLog>,
+) -> Result<BTreeMap<String, ListenerSecurity>, NodeError> {
+    let of = |name: &String| {
+        let security = ListenerSettings::new(config, name).read(broker.metadata().clone(), quorum.clone())?;
+        warn_of_missing_host(config, name, &security);
+        watch_issuer_keys(broker, name, &security);
+        Ok((name.clone(), ListenerSecurity { audit: audit.cloned(), ..security }))
+    };
+    config.listeners.clients.iter().map(|endpoint| of(&endpoint.name)).collect()
+}
+
+fn warn_of_missing_host(config: &NodeConfig, listener: &str, security: &ListenerSecurity) {
+    let advertised = config.listeners.advertised.iter().find(|endpoint| endpoint.name == listener);
+    let Some((tls, advertised)) = security.tls.as_ref().zip(advertised) else { return };
+    let host = if advertised.host.is_empty() { host_name() } else { advertised.host.clone() };
+    if !tls.server.is_valid_for(&host) {
+        tracing::warn!(
+            listener, host, certificate = ?tls.server.hosts(),
+            "the certificate lacks the advertised host; clients that verify host names cannot connect"
+        );
+    }
+}
+
+fn offers_scram(security: &ListenerSecurity) -> bool {
+    let mut mechanisms = security.sasl.iter().flat_map(|sasl| &sasl.config.mechanisms);
+    mechanisms.any(|mechanism| matches!(mechanism, SaslMechanism::Scram(_)))
+}

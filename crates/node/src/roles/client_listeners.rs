@@ -1,0 +1,189 @@
+//! The listeners that clients and other brokers connect to.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use klamm_broker::supervision::essential;
+use klamm_kafka_api::{
+    BoxFuture, Drained, Listener, ListenerSecurity, ProtocolRouter, RunningListener, SocketServer,
+};
+use klamm_rpc::{Link, Protocol, ServerConfig, first_bytes, serve};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tonic::service::Routes;
+
+use crate::error::NodeError;
+use crate::roles::controller::FIRST_BYTES_TIMEOUT;
+use crate::roles::controller::STOP_PATIENCE;
+use crate::roles::sockets::ListenAt;
+use crate::security::node_links::NodeLinks;
+use crate::settings::endpoint::Endpoint;
+use crate::settings::node_config::NodeConfig;
+
+/// Connections of other brokers that wait to be served.
+const INCOMING_MAX: usize = 64;
+
+/// Bound sockets. Clients can connect, and wait until the sockets are served.
+#[derive(Debug)]
+pub(crate) struct BoundSockets {
+    /// With the name of the listener, which may have several.
+    sockets: Vec<(String, TcpListener, SocketAddr)>,
+    inter_broker: String,
+    links: Arc<NodeLinks>,
+}
+
+/// Listeners that accept connections.
+#[derive(Debug)]
+pub(crate) struct ServedListeners {
+    running: Vec<(String, RunningListener)>,
+    /// Stops the service for other brokers when it is dropped.
+    shutdown: DropGuard,
+    serving: JoinHandle<()>,
+}
+
+impl BoundSockets {
+    /// Binds all client listeners of a node.
+    ///
+    /// # Errors
+    /// If an address cannot be bound.
+    pub(crate) async fn bind(
+        config: &NodeConfig,
+        backlog: u32,
+        links: Arc<NodeLinks>,
+    ) -> Result<Self, NodeError> {
+        let mut sockets = Vec::new();
+        for endpoint in &config.listeners.clients {
+            let Endpoint { name, host, port } = endpoint;
+            for socket in (ListenAt { host, port: *port, name, setting: "listeners" }).bind(backlog).await? {
+                let local = socket.local_addr();
+                let local = local.map_err(|source| NodeError::System { what: "name a socket", source })?;
+                sockets.push((name.clone(), socket, local));
+            }
+        }
+        Ok(Self { sockets, inter_broker: config.listeners.inter_broker.clone(), links })
+    }
+
+    /// The port of a listener; 0 if there is no such listener.
+    pub(crate) fn port(&self, name: &str) -> u16 {
+        self.sockets.iter().find(|(other, ..)| other == name).map_or(0, |(_, _, address)| address.port())
+    }
+
+    /// Serves clients on all listeners, and other brokers on the inter-broker listener.
+    ///
+    /// # Errors
+    /// If a socket is no longer usable.
+    pub(crate) fn serve(
+        self,
+        socket_server: &Arc<SocketServer>,
+        security: &BTreeMap<String, ListenerSecurity>,
+        routes: Routes,
+        runtime: &Handle,
+    ) -> Result<ServedListeners, NodeError> {
+        let (sender, incoming) = mpsc::channel(INCOMING_MAX);
+        let shutdown = CancellationToken::new();
+        let until_shutdown = shutdown.clone().cancelled_owned();
+        let serving = runtime.spawn(essential("the server for other brokers", async move {
+            let incoming = ReceiverStream::new(incoming);
+            if let Err(error) = serve(routes, incoming, until_shutdown, ServerConfig::default()).await {
+                tracing::error!(%error, "cannot serve requests from other brokers");
+            }
+        }));
+        let mut running = Vec::new();
+        for (name, socket, _) in self.sockets {
+            let listener = Listener::of_socket(socket_server.clone(), socket);
+            let listener = listener.map_err(|source| NodeError::Listener { name: name.clone(), source })?;
+            let security = security.get(&name).cloned().unwrap_or_default();
+            let mut listener = listener.named(&name).secured(security);
+            if name == self.inter_broker {
+                let sorter = BrokerSorter {
+                    calls: sender.clone(),
+                    links: self.links.clone(),
+                    listener: name.as_str().into(),
+                };
+                listener = listener.shared(Arc::new(sorter));
+            }
+            running.push((name, listener.start(runtime)));
+        }
+        Ok(ServedListeners { running, shutdown: shutdown.drop_guard(), serving })
+    }
+}
+
+impl ServedListeners {
+    /// Names and addresses.
+    pub(crate) fn addresses(&self) -> Vec<(String, SocketAddr)> {
+        self.running.iter().map(|(name, listener)| (name.clone(), listener.address())).collect()
+    }
+
+    /// Stops accepting, waits for requests in progress, then closes the clients' connections. Other brokers
+    /// are served until the rest is stopped.
+    pub(crate) async fn drain(self) -> ServedCalls {
+        let draining = self.running.into_iter().map(|(name, listener)| async move {
+            if let Drained::CutOff { connections } = listener.shutdown().await {
+                tracing::warn!(listener = name, connections, "closed connections that did not drain in time");
+            }
+        });
+        let mut tasks = tokio::task::JoinSet::new();
+        draining.for_each(|drain| drop(tasks.spawn(drain)));
+        drop(tasks.join_all().await);
+        tracing::info!("client listeners closed");
+        ServedCalls { shutdown: self.shutdown, serving: self.serving }
+    }
+}
+
+/// The calls of other brokers that are still served.
+#[derive(Debug)]
+pub(crate) struct ServedCalls {
+    /// Stops the service for other brokers when it is dropped.
+    shutdown: DropGuard,
+    serving: JoinHandle<()>,
+}
+
+impl ServedCalls {
+    /// Waits briefly for calls in progress, then closes their connections.
+    pub(crate) async fn stop(self) {
+        let Self { shutdown, mut serving } = self;
+        drop(shutdown);
+        match tokio::time::timeout(STOP_PATIENCE, &mut serving).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::warn!(%error, "inter-broker server failed"),
+            Err(_) => {
+                tracing::warn!("requests from other brokers did not finish in time");
+                serving.abort();
+            }
+        }
+    }
+}
+
+/// Hands connections of other brokers to their server.
+#[derive(Clone)]
+struct BrokerSorter {
+    calls: mpsc::Sender<std::io::Result<Link>>,
+    links: Arc<NodeLinks>,
+    listener: Arc<str>,
+}
+
+impl ProtocolRouter for BrokerSorter {
+    fn sort(&self, socket: TcpStream) -> BoxFuture<Option<TcpStream>> {
+        let Self { calls, links, listener } = self.clone();
+        Box::pin(async move {
+            match first_bytes(&socket, FIRST_BYTES_TIMEOUT).await {
+                Ok(Protocol::Kafka) => Some(socket),
+                Ok(protocol) => {
+                    let link = links.accept(socket, protocol, &listener).await?;
+                    // An error means that the server has stopped.
+                    drop(calls.send(Ok(link)).await);
+                    None
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "closed a connection that sent no data");
+                    None
+                }
+            }
+        })
+    }
+}

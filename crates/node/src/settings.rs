@@ -1,0 +1,13 @@
+//! Reads the settings of a node, checks them, and derives those of its parts.
+
+pub(crate) mod checked;
+pub(crate) mod derived;
+pub(crate) mod endpoint;
+pub(crate) mod error;
+pub(crate) mod listener_settings;
+pub(crate) mod node_config;
+pub(crate) mod origin;
+pub(crate) mod schema;
+pub(crate) mod sources;
+#[cfg(test)]
+pub(crate) mod test_node;

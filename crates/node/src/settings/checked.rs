@@ -1,0 +1,77 @@
+//! Checks all settings of a node before it starts.
+
+use klamm_log::fs::RealFs;
+
+use crate::error::NodeError;
+use crate::monitoring::telemetry::Levels;
+use crate::security::first_user::FirstUser;
+use crate::security::listener_security::authorizer;
+use crate::security::node_links::NodeLinks;
+use crate::security::open_listeners;
+use crate::settings::derived::DerivedSettings;
+use crate::settings::listener_settings::ListenerSettings;
+use crate::settings::node_config::InitialControllers;
+use crate::settings::node_config::NodeConfig;
+use crate::settings::sources::LoadedSettings;
+use crate::settings::sources::Sources;
+use crate::storage::was_open_by_default;
+
+/// Valid settings, as far as this can be checked without access to disks and sockets.
+#[derive(Clone, Debug)]
+pub struct CheckedSettings {
+    pub loaded: LoadedSettings,
+    pub config: NodeConfig,
+    /// The settings of the node's parts.
+    pub derived: DerivedSettings,
+    pub(crate) levels: Levels,
+}
+
+impl CheckedSettings {
+    /// Reads and checks all settings.
+    ///
+    /// # Errors
+    /// All errors that were found.
+    pub fn read(sources: &Sources) -> Result<Self, NodeError> {
+        let loaded = sources.load()?;
+        let mut config = NodeConfig::new(&loaded)?;
+        InitialControllers::apply_stored(&mut config)?;
+        let derived = DerivedSettings::new(&loaded)?;
+        let levels = Levels::read(&config.log_level)
+            .map_err(|error| loaded.unfit("klamm.log.level", format!("cannot be used: {error}")))?;
+        Ok(Self { loaded, config, derived, levels })
+    }
+
+    /// Also checks key stores, logins and open listeners, which reads files. May bind listeners to loopback.
+    ///
+    /// # Errors
+    /// The first error that was found.
+    pub fn check_security(&mut self) -> Result<(), NodeError> {
+        self.secure().map(drop)
+    }
+
+    pub(crate) fn secure(&mut self) -> Result<NodeLinks, NodeError> {
+        let Self { loaded, config, derived, .. } = self;
+        authorizer(&config.settings).map_err(|problem| loaded.unfit("authorizer.class.name", problem))?;
+        FirstUser::read(config).map_err(|problem| loaded.unfit("klamm.bootstrap.scram", problem))?;
+        for listener in &config.listeners.clients {
+            ListenerSettings::new(config, &listener.name).check()?;
+        }
+        let links = NodeLinks::read(loaded, config)?;
+        let may_be_open = match config.settings.given(open_listeners::SETTING) {
+            Some(value) => value == "allow",
+            None => was_open_by_default(&RealFs, config),
+        };
+        if !may_be_open {
+            let notices = open_listeners::close(loaded, config, &links)?;
+            derived.notices.extend(notices.into_iter().map(|notice| (loaded.origin("listeners"), notice)));
+        }
+        Ok(links)
+    }
+
+    /// Settings without effect, or with another effect than written, one line each.
+    #[must_use]
+    pub fn notices(&self) -> Vec<String> {
+        let all = self.loaded.unknown.iter().chain(&self.derived.notices).chain(&self.loaded.notices);
+        all.map(|(origin, notice)| format!("{origin}: {}: {}", notice.name, notice.reason)).collect()
+    }
+}

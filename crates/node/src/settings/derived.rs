@@ -1,0 +1,380 @@
+//! The settings of the parts of a node, from the settings of the node.
+
+use std::time::Duration;
+
+use klamm_broker::coordinator::InternalTopicConfig;
+use klamm_broker::fetcher::FetcherConfig;
+use klamm_broker::{BrokerConfig, GroupCoordinatorConfig, TransactionCoordinatorConfig};
+use klamm_config::{Notice, ServerSettings};
+use klamm_control::ControlConfig;
+use klamm_controller::RaftTiming;
+use klamm_coordinator::group::GroupConfig;
+use klamm_coordinator::transaction::TransactionConfig;
+use klamm_kafka_api::{DataConfig, SocketServerConfig};
+use klamm_log::{ConfigError as LogConfigError, LogConfig};
+
+use crate::settings::error::ConfigError;
+use crate::settings::node_config::NodeConfig;
+use crate::settings::origin::Origin;
+use crate::settings::sources::LoadedSettings;
+
+/// The value of `queued.max.request.bytes` if it is -1 or 0, in bytes.
+const QUEUED_BYTES_DEFAULT: u64 = 512 << 20;
+
+/// The settings that the parts of a node have, all of them checked.
+#[derive(Clone, Debug)]
+pub struct DerivedSettings {
+    /// Settings of the client listeners.
+    pub socket_server: SocketServerConfig,
+    /// Settings of the handlers for records.
+    pub data: DataConfig,
+    /// Settings of the controller's decisions.
+    pub control: ControlConfig,
+    /// Settings of the quorum.
+    pub timing: RaftTiming,
+    /// Settings of the fetchers of followers.
+    pub fetcher: FetcherConfig,
+    pub groups: GroupCoordinatorConfig,
+    pub transactions: TransactionCoordinatorConfig,
+    /// Settings with a valid value that is changed to another one.
+    pub notices: Vec<(Origin, Notice)>,
+}
+
+impl DerivedSettings {
+    /// Reads what the parts need.
+    ///
+    /// # Errors
+    /// If a setting has a value that its component does not support.
+    pub fn new(loaded: &LoadedSettings) -> Result<Self, ConfigError> {
+        let settings = &loaded.settings;
+        let socket_server = socket_server(settings);
+        socket_server.validate().map_err(|error| {
+            let problem = format!("is {}, it must be from {} to {}", error.value, error.min, error.max);
+            loaded.unfit(socket_server_setting(error.name), problem)
+        })?;
+        let control = control(settings);
+        control.validate().map_err(|error| {
+            loaded.unfit("broker.session.timeout.ms", format!("conflicts with related settings: {error}"))
+        })?;
+        check_log_defaults(loaded)?;
+        let election_timeout = u32::try_from(settings.unsigned("controller.quorum.election.timeout.ms"));
+        Ok(Self {
+            socket_server,
+            data: data(settings),
+            control,
+            timing: RaftTiming::of_election_timeout(election_timeout.unwrap_or(u32::MAX)),
+            fetcher: FetcherConfig {
+                // No bytes and one byte both mean one batch at a time.
+                partition_bytes_max: number::<u32>(settings, "replica.fetch.max.bytes").max(1),
+                streams_per_leader: number(settings, "num.replica.fetchers"),
+            },
+            groups: groups(settings),
+            transactions: transactions(settings),
+            notices: bounded(loaded),
+        })
+    }
+}
+
+/// The defaults for topics must be valid. Otherwise the error would appear only when a topic is created.
+fn check_log_defaults(loaded: &LoadedSettings) -> Result<(), ConfigError> {
+    let given = loaded.settings.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let (name, problem) = match LogConfig::from_broker_properties(&given.collect()) {
+        Ok(_) => return Ok(()),
+        Err(LogConfigError::InvalidValue { name, value, allowed }) => {
+            (name, format!("cannot be {value:?}: it must be {allowed}"))
+        }
+        Err(LogConfigError::NotSupported { name, value, default }) => {
+            (name, format!("cannot be {value:?}: only {default:?} is built yet"))
+        }
+        Err(LogConfigError::CompactionLags { min_ms, max_ms }) => {
+            let problem = format!("is {min_ms}, above log.cleaner.max.compaction.lag.ms, {max_ms}");
+            ("log.cleaner.min.compaction.lag.ms", problem)
+        }
+        // Only names known to the log are accepted.
+        Err(LogConfigError::UnknownName { .. }) => return Ok(()),
+    };
+    Err(loaded.unfit(name, problem))
+}
+
+/// Settings with a valid value that cannot be used exactly.
+fn bounded(loaded: &LoadedSettings) -> Vec<(Origin, Notice)> {
+    const MAINTENANCE: &str = "log maintenance runs once a second";
+    const ELECTION: &str = "less than 100 is taken as 100: heartbeats need time within it";
+    const QUEUED: &str = "there is always a limit, here 536870912 or what a few of the longest requests take";
+    let lowest = [
+        ("controller.quorum.election.timeout.ms", i64::from(RaftTiming::ELECTION_TIMEOUT_LEAST_MS), ELECTION),
+        ("log.retention.check.interval.ms", 1_000, MAINTENANCE),
+        ("log.flush.offset.checkpoint.interval.ms", 1_000, MAINTENANCE),
+        ("replica.high.watermark.checkpoint.interval.ms", 1_000, MAINTENANCE),
+        ("queued.max.request.bytes", 1, QUEUED),
+    ];
+    let is_given = |name: &str| loaded.settings.given(name).is_some();
+    let below = lowest
+        .into_iter()
+        .filter(|(name, least, _)| is_given(name) && loaded.settings.integer(name) < *least)
+        .map(|(name, _, reason)| (loaded.origin(name), Notice::new(name, reason)));
+    below.collect()
+}
+
+/// Converts a setting to another integer type, saturating. The table of settings limits all values.
+fn number<T: TryFrom<u64> + Bounded>(settings: &ServerSettings, name: &str) -> T {
+    T::try_from(settings.unsigned(name)).unwrap_or(T::MOST)
+}
+
+/// Types with a largest value.
+trait Bounded {
+    const MOST: Self;
+}
+
+impl Bounded for u16 {
+    const MOST: Self = Self::MAX;
+}
+
+impl Bounded for i32 {
+    const MOST: Self = Self::MAX;
+}
+
+impl Bounded for u32 {
+    const MOST: Self = Self::MAX;
+}
+
+impl Bounded for usize {
+    const MOST: Self = Self::MAX;
+}
+
+fn socket_server(settings: &ServerSettings) -> SocketServerConfig {
+    let mut socket_server = SocketServerConfig {
+        request_bytes_max: number(settings, "socket.request.max.bytes"),
+        // -1 means never, which the socket server represents by the largest number.
+        connections_idle_max_ms: u64::try_from(settings.integer("connections.max.idle.ms"))
+            .unwrap_or(i64::MAX.unsigned_abs()),
+        connections_max: number(settings, "max.connections"),
+        connections_per_ip_max: number(settings, "max.connections.per.ip"),
+        connections_per_principal_max: number(settings, "klamm.max.connections.per.principal"),
+        login_failure_rate_per_ip_max: number(settings, "klamm.max.login.failure.rate.per.ip"),
+        listen_backlog: number(settings, "socket.listen.backlog.size"),
+        requests_in_flight_max: number(settings, "klamm.connection.requests.max"),
+        responses_queued_bytes_max: number(settings, "klamm.connection.responses.max.bytes"),
+        request_read_timeout_ms: settings.unsigned("klamm.connection.read.timeout.ms"),
+        response_write_timeout_ms: settings.unsigned("klamm.connection.write.timeout.ms"),
+        drain_timeout_ms: settings.unsigned("klamm.connection.drain.timeout.ms"),
+        ..SocketServerConfig::default()
+    };
+    let given = settings.integer("queued.max.request.bytes");
+    socket_server.queued_request_bytes_max = match u64::try_from(given) {
+        Ok(bytes) if bytes > 0 => bytes,
+        // Kafka's "no limit".
+        Ok(_) | Err(_) => QUEUED_BYTES_DEFAULT.max(socket_server.queued_request_bytes_min()),
+    };
+    socket_server
+}
+
+/// The setting behind a field of the socket server.
+fn socket_server_setting(name: &'static str) -> &'static str {
+    match name {
+        "requests.in.flight.max" => "klamm.connection.requests.max",
+        "responses.queued.max.bytes" => "klamm.connection.responses.max.bytes",
+        "request.read.timeout.ms" => "klamm.connection.read.timeout.ms",
+        "response.write.timeout.ms" => "klamm.connection.write.timeout.ms",
+        "drain.timeout.ms" => "klamm.connection.drain.timeout.ms",
+        kafkas => kafkas,
+    }
+}
+
+fn data(settings: &ServerSettings) -> DataConfig {
+    DataConfig {
+        fetch_bytes_max: number(settings, "fetch.max.bytes"),
+        fetch_sessions_max: number(settings, "max.incremental.fetch.session.cache.slots"),
+        ..DataConfig::default()
+    }
+}
+
+fn groups(settings: &ServerSettings) -> GroupCoordinatorConfig {
+    let policy = settings.text("group.consumer.migration.policy").unwrap_or_default().to_uppercase();
+    let bounds = |name: &str| {
+        let bound = |end: &str| number(settings, &format!("group.consumer.{end}.{name}"));
+        (bound("min"), bound("max"))
+    };
+    let groups = GroupConfig {
+        session_timeout_min_ms: number(settings, "group.min.session.timeout.ms"),
+        session_timeout_max_ms: number(settings, "group.max.session.timeout.ms"),
+        initial_rebalance_delay_ms: number(settings, "group.initial.rebalance.delay.ms"),
+        classic_size_max: number(settings, "group.max.size"),
+        consumer_size_max: number(settings, "group.consumer.max.size"),
+        consumer_session_timeout_ms: number(settings, "group.consumer.session.timeout.ms"),
+        consumer_heartbeat_interval_ms: number(settings, "group.consumer.heartbeat.interval.ms"),
+        consumer_assignment_interval_ms: number(settings, "group.consumer.assignment.interval.ms"),
+        consumer_session_timeout_bounds_ms: bounds("session.timeout.ms"),
+        consumer_heartbeat_interval_bounds_ms: bounds("heartbeat.interval.ms"),
+        consumer_assignment_interval_bounds_ms: bounds("assignment.interval.ms"),
+        consumer_assignors: settings.list("group.consumer.assignors"),
+        upgrades: matches!(&*policy, "UPGRADE" | "BIDIRECTIONAL"),
+        downgrades: matches!(&*policy, "DOWNGRADE" | "BIDIRECTIONAL"),
+        offset_metadata_len_max: number(settings, "offset.metadata.max.bytes"),
+        offsets_retention_ms: settings.integer("offsets.retention.minutes").saturating_mul(60_000),
+        offsets_retention_check_interval_ms: settings.integer("offsets.retention.check.interval.ms"),
+    };
+    let topic = InternalTopicConfig {
+        partitions: number(settings, "offsets.topic.num.partitions"),
+        replication_factor: number(settings, "offsets.topic.replication.factor"),
+        segment_bytes: number(settings, "offsets.topic.segment.bytes"),
+        ..GroupCoordinatorConfig::default().topic
+    };
+    let commit_timeout = Duration::from_millis(settings.unsigned("offsets.commit.timeout.ms"));
+    GroupCoordinatorConfig { groups, topic, commit_timeout }
+}
+
+fn transactions(settings: &ServerSettings) -> TransactionCoordinatorConfig {
+    let transactions = TransactionConfig {
+        timeout_max_ms: number(settings, "transaction.max.timeout.ms"),
+        id_expiration_ms: settings.integer("transactional.id.expiration.ms"),
+        expiration_interval_ms: settings
+            .integer("transaction.remove.expired.transaction.cleanup.interval.ms"),
+    };
+    let topic = InternalTopicConfig {
+        partitions: number(settings, "transaction.state.log.num.partitions"),
+        replication_factor: number(settings, "transaction.state.log.replication.factor"),
+        segment_bytes: number(settings, "transaction.state.log.segment.bytes"),
+        min_insync_replicas: Some(number(settings, "transaction.state.log.min.isr")),
+        ..TransactionCoordinatorConfig::default().topic
+    };
+    TransactionCoordinatorConfig { transactions, topic }
+}
+
+fn control(settings: &ServerSettings) -> ControlConfig {
+    let session_timeout_ms: u32 = number(settings, "broker.session.timeout.ms");
+    let session_timeout_max_ms: u32 = number(settings, "klamm.broker.session.timeout.max.ms");
+    ControlConfig {
+        num_partitions: number(settings, "num.partitions"),
+        default_replication_factor: number(settings, "default.replication.factor"),
+        min_insync_replicas: number(settings, "min.insync.replicas"),
+        unclean_leader_election_enable: settings.boolean("unclean.leader.election.enable"),
+        write_caching: settings.boolean("klamm.write.caching"),
+        delete_topic_enable: settings.boolean("delete.topic.enable"),
+        session_timeout_ms,
+        // Only the default can be below the minimum.
+        session_timeout_max_ms: session_timeout_max_ms.max(session_timeout_ms),
+        heartbeat_interval_ms: number(settings, "broker.heartbeat.interval.ms"),
+        silence_timeout_ms: silence_timeout_ms(settings),
+        rebalance_settle_ms: number(settings, "klamm.leader.rebalance.settle.ms"),
+        rebalance_moves_per_second: number(settings, "klamm.leader.rebalance.moves.per.second"),
+        ..ControlConfig::default()
+    }
+}
+
+/// A shorter silence timeout would leave no room between two pings.
+const SILENCE_TIMEOUT_LEAST_MS: u32 = 500;
+
+/// An operator who has set the session timeout has chosen how long a silent broker is tolerated.
+fn silence_timeout_ms(settings: &ServerSettings) -> Option<u32> {
+    const SILENCE: &str = "klamm.broker.silence.timeout.ms";
+    if settings.given(SILENCE).is_none() && settings.given("broker.session.timeout.ms").is_some() {
+        return None;
+    }
+    let millis: u32 = number(settings, SILENCE);
+    (millis > 0).then(|| millis.max(SILENCE_TIMEOUT_LEAST_MS))
+}
+
+/// Disks are sampled twelve times in the hang timeout.
+const HANG_TIMEOUT_LEAST_MS: u32 = 120;
+
+/// The settings of the broker of a node.
+#[must_use]
+pub(crate) fn broker(config: &NodeConfig, cluster_id: &str, open_files_max: usize) -> BrokerConfig {
+    let settings = &config.settings;
+    BrokerConfig {
+        properties: settings.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        replica_lag_time_max_ms: settings.integer("replica.lag.time.max.ms"),
+        disk_hang_timeout_ms: Some(number::<u32>(settings, "klamm.disk.hang.timeout.ms"))
+            .filter(|millis| *millis > 0)
+            .map(|millis| millis.max(HANG_TIMEOUT_LEAST_MS)),
+        recovery_threads_per_dir: number(settings, "num.recovery.threads.per.data.dir"),
+        open_files_max,
+        retention_interval_ms: settings.integer("log.retention.check.interval.ms"),
+        checkpoint_interval_ms: settings.integer("log.flush.offset.checkpoint.interval.ms"),
+        high_watermark_interval_ms: settings.integer("replica.high.watermark.checkpoint.interval.ms"),
+        producer_id_expiration_ms: settings.integer("producer.id.expiration.ms"),
+        ..BrokerConfig::new(config.node_id, cluster_id, config.log_dirs.clone())
+    }
+}
+
+/// How long a broker tries to register before it gives up.
+#[must_use]
+pub(crate) fn registration_timeout(settings: &ServerSettings) -> Duration {
+    Duration::from_millis(settings.unsigned("initial.broker.registration.timeout.ms"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::sources::Sources;
+
+    fn load(settings: &[&str]) -> LoadedSettings {
+        let overrides = settings.iter().map(|text| (*text).to_owned()).collect();
+        Sources { overrides, ..Sources::default() }.load().unwrap()
+    }
+
+    fn noticed(settings: &[&str]) -> Vec<String> {
+        let derived = DerivedSettings::new(&load(settings)).unwrap();
+        derived.notices.into_iter().map(|(_, notice)| notice.name).collect()
+    }
+
+    #[test]
+    fn an_adjusted_value_is_reported() {
+        assert!(noticed(&[]).is_empty());
+        for (name, bounded, free) in [
+            ("controller.quorum.election.timeout.ms", "99", "100"),
+            ("log.retention.check.interval.ms", "999", "1000"),
+            ("log.flush.offset.checkpoint.interval.ms", "0", "1000"),
+            ("replica.high.watermark.checkpoint.interval.ms", "500", "1000"),
+            ("queued.max.request.bytes", "-1", "8000000000"),
+        ] {
+            assert_eq!(noticed(&[&format!("{name}={bounded}")]), [name]);
+            assert!(noticed(&[&format!("{name}={free}")]).is_empty(), "{name}={free}");
+        }
+    }
+
+    #[test]
+    fn defaults_of_topics_that_cannot_be_read_stop_the_start() {
+        for (settings, part) in [
+            (&["log.cleanup.policy=compact,,delete"][..], "log.cleanup.policy cannot be"),
+            (
+                &["log.cleaner.min.compaction.lag.ms=2", "log.cleaner.max.compaction.lag.ms=1"],
+                "--override: log.cleaner.min.compaction.lag.ms is 2, above",
+            ),
+        ] {
+            let error = DerivedSettings::new(&load(settings)).unwrap_err().to_string();
+            assert!(error.contains(part), "{error}");
+        }
+    }
+
+    #[test]
+    fn limits_of_the_socket_server_are_reported_by_the_names_of_their_settings() {
+        let error = DerivedSettings::new(&load(&["queued.max.request.bytes=1000"])).unwrap_err().to_string();
+        assert!(
+            error.starts_with("--override: queued.max.request.bytes is 1000, it must be from "),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn what_is_never_in_kafka_is_never_here() {
+        let derived = DerivedSettings::new(&load(&["connections.max.idle.ms=-1"])).unwrap();
+        assert_eq!(derived.socket_server.connections_idle_max_ms, i64::MAX.unsigned_abs());
+        let derived = DerivedSettings::new(&load(&["queued.max.request.bytes=0"])).unwrap();
+        assert!(derived.socket_server.queued_request_bytes_max >= QUEUED_BYTES_DEFAULT);
+        let derived = DerivedSettings::new(&load(&["broker.session.timeout.ms=20000"])).unwrap();
+        assert_eq!(derived.control.session_timeout_max_ms, 20_000);
+    }
+
+    #[test]
+    fn a_chosen_session_timeout_is_not_cut_short_unless_that_is_chosen_too() {
+        let silence = |given: &[&str]| DerivedSettings::new(&load(given)).unwrap().control.silence_timeout_ms;
+        assert_eq!(silence(&[]), Some(600));
+        assert_eq!(silence(&["broker.session.timeout.ms=9000"]), None);
+        let both = ["broker.session.timeout.ms=9000", "klamm.broker.silence.timeout.ms=2000"];
+        assert_eq!(silence(&both), Some(2_000));
+        assert_eq!(silence(&["klamm.broker.silence.timeout.ms=0"]), None);
+        assert_eq!(silence(&["klamm.broker.silence.timeout.ms=1"]), Some(500));
+    }
+}

@@ -1,0 +1,56 @@
+//! Why a node cannot start with the settings it has.
+
+use klamm_config::SettingError;
+use klamm_security::settings::{FileError, ProviderError};
+
+use crate::settings::origin::Origin;
+
+/// Settings with which a node cannot start. Each error is one line with the necessary change.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    /// A file with settings cannot be used.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// A variable that another image of Kafka reads for a setting.
+    #[error("variable {variable}: another image reads it; here {write} sets the same")]
+    OtherImage {
+        variable: String,
+        /// The value to use instead.
+        write: String,
+    },
+    /// The variable of a setting has a value that is not UTF-8.
+    #[error("variable {variable}: its value is not UTF-8 text; set it again")]
+    VariableNoText { variable: String },
+    /// An override without a value.
+    #[error("--override {text:?} must be name=value")]
+    Override {
+        /// The given value.
+        text: String,
+    },
+    /// One setting cannot be used.
+    #[error("{origin}: {source}")]
+    Setting {
+        /// The source of the setting.
+        origin: Origin,
+        source: SettingError,
+    },
+    /// A provider in `config.providers` cannot be set up, or cannot fill in a reference.
+    #[error("{origin}: {name} {source}")]
+    Provider { origin: Origin, name: String, source: Box<ProviderError> },
+    /// A required setting is missing.
+    #[error("{name} is missing: {fix}")]
+    Missing {
+        name: &'static str,
+        /// The value to use.
+        fix: String,
+    },
+    /// A setting contradicts others, or is malformed.
+    #[error("{origin}: {name} {problem}")]
+    Unfit {
+        name: &'static str,
+        /// The source of the setting.
+        origin: Origin,
+        /// The problem and its solution, as the end of a sentence that starts with the name.
+        problem: String,
+    },
+}

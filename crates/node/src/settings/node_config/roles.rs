@@ -1,0 +1,24 @@
+//! `process.roles`.
+
+use crate::settings::error::ConfigError;
+use crate::settings::sources::LoadedSettings;
+
+/// The roles of a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Roles {
+    /// Hosts partitions and serves clients.
+    pub broker: bool,
+    /// Votes in the metadata quorum.
+    pub controller: bool,
+}
+
+pub(super) fn roles(loaded: &LoadedSettings) -> Result<Roles, ConfigError> {
+    let names = loaded.settings.list("process.roles");
+    let has = |role: &str| names.iter().any(|name| name == role);
+    let roles = Roles { broker: has("broker"), controller: has("controller") };
+    if roles.broker || roles.controller {
+        Ok(roles)
+    } else {
+        Err(loaded.unfit("process.roles", "is empty; it must be broker, controller or broker,controller"))
+    }
+}

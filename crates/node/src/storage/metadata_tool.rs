@@ -1,0 +1,262 @@
+//! Backs up the metadata of a node, and replaces a lost quorum.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_broker::metadata::ImageFile;
+use klamm_controller::raft::LogStoreError;
+use klamm_controller::{StartError, Voter, stopped};
+use klamm_log::checkpoint::MetaProperties;
+use klamm_log::fs::{LogFs as _, RealFs};
+use klamm_log::{FileCache, LogDir, RECOVERY_POINT_FILE};
+use klamm_metadata::MetadataImage;
+use klamm_types::{Offset, QuorumId};
+
+use crate::error::NodeError;
+use crate::roles::controller::voters;
+use crate::settings::checked::CheckedSettings;
+use crate::settings::node_config::NodeConfig;
+use crate::settings::sources::Sources;
+use crate::storage::{controller_dir, directories, format_directories, keep_to_owner};
+
+/// The directory of the metadata log, in the controller's directory.
+const LOG: &str = "__cluster_metadata-0";
+/// How long a voter may take to accept a connection.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Why there is no backup, or no new quorum.
+#[derive(Debug, thiserror::Error)]
+pub enum MetadataToolError {
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    #[error("cannot {verb} {}: {source}", path.display())]
+    File { verb: &'static str, path: PathBuf, source: io::Error },
+    #[error("this node has no metadata; back up a broker that has run, or a stopped controller")]
+    NothingToBackUp,
+    #[error(
+        "this node has no metadata; give --from a backup, or the file metadata-image from a broker's log.dirs"
+    )]
+    NothingToRecover,
+    #[error("this node is running; stop it first, or for a backup use a node that is a broker")]
+    Running,
+    #[error(
+        "this node must be one of the new voters: it needs the role controller, and its id in --voters or controller.quorum.voters"
+    )]
+    NotVoter,
+    #[error("most voters still accept connections ({voters}); stop them if the quorum is really lost")]
+    NotLost { voters: String },
+    #[error("{} belongs to another cluster or quorum than {}; leave out or empty the wrong one", one.display(), other.display())]
+    Unrelated { one: PathBuf, other: PathBuf },
+    #[error(transparent)]
+    Image(#[from] klamm_control::RestoreError),
+}
+
+/// The metadata that was backed up or recovered.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MetadataReport {
+    /// The file or log that had it.
+    pub source: PathBuf,
+    pub last_offset: Offset,
+    pub topics: usize,
+    pub partitions: usize,
+    /// Sources that could not be read, each with the reason.
+    pub skipped: Vec<String>,
+}
+
+/// The images on a node and in files.
+#[derive(Default)]
+struct Found {
+    images: Vec<(PathBuf, ImageFile)>,
+    /// The voters according to the node's metadata log.
+    voters: Vec<Voter>,
+    skipped: Vec<String>,
+}
+
+/// Writes the newest metadata of a node to `file`, which only its owner may read. A broker may be running.
+///
+/// # Errors
+/// [`MetadataToolError`]; an earlier `file` is then unchanged.
+pub fn back_up_metadata(sources: &Sources, file: &Path) -> Result<MetadataReport, MetadataToolError> {
+    let config = CheckedSettings::read(sources)?.config;
+    let mut found = Found::default();
+    if config.roles.broker {
+        found.add_copies(&config);
+    } else {
+        found.add_log(&config)?;
+    }
+    let (source, newest) = found.newest(MetadataToolError::NothingToBackUp)?;
+    write_privately(file, &newest.to_bytes()).map_err(failed("write", file))?;
+    Ok(found.report(source, &newest.image))
+}
+
+/// Gives a stopped controller the log of a new quorum, which starts from the newest metadata on the node and in `files`.
+/// Its former log is kept beside it.
+pub fn recover_quorum(sources: &Sources, files: &[PathBuf]) -> Result<MetadataReport, MetadataToolError> {
+    let mut config = CheckedSettings::read(sources)?.config;
+    let new_voters = voters(&config);
+    if !config.roles.controller || !new_voters.iter().any(|voter| voter.id == config.node_id) {
+        return Err(MetadataToolError::NotVoter);
+    }
+    let mut found = Found::default();
+    found.add_log(&config)?;
+    found.add_copies(&config);
+    for path in files {
+        found.images.push((path.clone(), ImageFile::read(&RealFs, path).map_err(failed("read", path))?));
+    }
+    let (source, newest) = found.newest(MetadataToolError::NothingToRecover)?;
+    found.check_related(&config, &source, &newest)?;
+    check_lost(if found.voters.is_empty() { &new_voters } else { &found.voters })?;
+    let image = stopped::recovered_image(&newest.image)?;
+    config.cluster_id = Some(newest.cluster_id);
+    let formatted = format_directories(&RealFs, &config).map_err(NodeError::from)?.formatted;
+    formatted.iter().for_each(|dir| keep_to_owner(dir));
+    let dir = controller_dir(&config);
+    replace_log(&config, &dir, image).map_err(failed("replace the metadata log in", &dir))?;
+    Ok(found.report(source, &newest.image))
+}
+
+impl Found {
+    fn add_copies(&mut self, config: &NodeConfig) {
+        for path in config.log_dirs.iter().map(|dir| dir.join(ImageFile::NAME)) {
+            match ImageFile::read(&RealFs, &path) {
+                Ok(file) => self.images.push((path, file)),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => self.skipped.push(format!("{}: {error}", path.display())),
+            }
+        }
+    }
+
+    fn add_log(&mut self, config: &NodeConfig) -> Result<(), MetadataToolError> {
+        let dir = controller_dir(config);
+        let path = dir.join(LOG);
+        let Some(properties) = properties(&config.metadata_dir).filter(|_| path.exists()) else {
+            return Ok(());
+        };
+        match block_on(stopped::read(log_dir(&dir))) {
+            Ok((image, voters)) => {
+                self.voters = voters;
+                if image.features.levels().next().is_some() {
+                    self.images.push((path, ImageFile { cluster_id: properties.cluster_id, image }));
+                }
+            }
+            Err(error) if is_locked(&error) => return Err(MetadataToolError::Running),
+            Err(error) => self.skipped.push(format!("{}: {error}", path.display())),
+        }
+        Ok(())
+    }
+
+    /// The image with the highest offset. Without one, the error names a source that could not be read, or is `none`.
+    fn newest(&self, none: MetadataToolError) -> Result<(PathBuf, ImageFile), MetadataToolError> {
+        let newest = self.images.iter().max_by_key(|(_, file)| file.image.provenance.last_offset);
+        newest.cloned().ok_or_else(|| match self.skipped.first() {
+            Some(reason) => failed("read", Path::new("the metadata"))(io::Error::other(reason.clone())),
+            None => none,
+        })
+    }
+
+    /// Fails if an image, a directory or the settings are not of the cluster and quorum of `newest`.
+    fn check_related(
+        &self,
+        config: &NodeConfig,
+        source: &Path,
+        newest: &ImageFile,
+    ) -> Result<(), MetadataToolError> {
+        let mut lineage = newest.image.history.replaced_quorums();
+        lineage.extend(newest.image.quorum_id);
+        let mut claims: Vec<(&Path, String, Option<QuorumId>)> = Vec::new();
+        claims.extend(config.cluster_id.clone().map(|id| (Path::new("klamm.cluster.id"), id, None)));
+        for (path, file) in &self.images {
+            claims.push((path, file.cluster_id.clone(), file.image.quorum_id));
+        }
+        for dir in directories(config) {
+            claims.extend(properties(dir).map(|found| (dir, found.cluster_id, found.quorum_id)));
+        }
+        for (one, cluster_id, quorum) in claims {
+            if cluster_id != newest.cluster_id || quorum.is_some_and(|quorum| !lineage.contains(&quorum)) {
+                return Err(MetadataToolError::Unrelated { one: one.to_owned(), other: source.to_owned() });
+            }
+        }
+        Ok(())
+    }
+
+    fn report(self, source: PathBuf, image: &MetadataImage) -> MetadataReport {
+        MetadataReport {
+            source,
+            last_offset: image.provenance.last_offset,
+            topics: image.topics.topic_count(),
+            partitions: image.topics.partition_count(),
+            skipped: self.skipped,
+        }
+    }
+}
+
+/// Fails if a majority of `voters` runs: there would be two quorums.
+fn check_lost(voters: &[Voter]) -> Result<(), MetadataToolError> {
+    let accepts = |voter: &&Voter| {
+        let mut addresses =
+            (voter.address.host.as_str(), voter.address.port).to_socket_addrs().into_iter().flatten();
+        addresses.any(|address| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok())
+    };
+    let running: Vec<_> =
+        voters.iter().filter(accepts).map(|voter| format!("{}@{}", voter.id, voter.address)).collect();
+    if running.len() * 2 > voters.len() {
+        return Err(MetadataToolError::NotLost { voters: running.join(",") });
+    }
+    Ok(())
+}
+
+/// Builds the new log aside, so that a failure leaves the former one in place.
+fn replace_log(config: &NodeConfig, dir: &Path, image: MetadataImage) -> io::Result<()> {
+    let unique = uuid::Uuid::new_v4().simple();
+    let aside = dir.join(format!("{LOG}.{unique}-new"));
+    fs::create_dir_all(&aside)?;
+    block_on(stopped::write(log_dir(&aside), config.node_id, &voters(config), image))?;
+    let unless_missing =
+        |done: io::Result<()>| done.or_else(|e| (e.kind() == io::ErrorKind::NotFound).then_some(()).ok_or(e));
+    unless_missing(fs::remove_file(dir.join(RECOVERY_POINT_FILE)))?;
+    unless_missing(fs::rename(dir.join(LOG), dir.join(format!("{LOG}.{unique}-stray"))))?;
+    fs::rename(aside.join(LOG), dir.join(LOG))?;
+    RealFs.sync_dir(dir)?;
+    RealFs.sync_dir(&config.metadata_dir)?;
+    fs::remove_dir_all(aside)
+}
+
+/// The metadata has password hashes and tokens, so others must not be able to read it at any time.
+fn write_privately(file: &Path, bytes: &[u8]) -> io::Result<()> {
+    let file = std::path::absolute(file)?;
+    let temporary = file.with_added_extension(format!("{}.tmp", uuid::Uuid::new_v4().simple()));
+    let mut out = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+    let written =
+        out.write_all(bytes).and_then(|()| out.sync_all()).and_then(|()| fs::rename(&temporary, &file));
+    // The first error is the one to report.
+    written.inspect_err(|_| _ = fs::remove_file(&temporary))?;
+    file.parent().map_or(Ok(()), |dir| RealFs.sync_dir(dir))
+}
+
+/// An unreadable file is reported when the directories are formatted.
+fn properties(dir: &Path) -> Option<MetaProperties> {
+    MetaProperties::read(&RealFs, dir).ok().flatten()
+}
+
+fn log_dir(path: &Path) -> Arc<LogDir> {
+    LogDir::new(Arc::new(RealFs), path, FileCache::new(16))
+}
+
+fn is_locked(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    matches!(cause, Some(StartError::Log(LogStoreError::Locked { .. })))
+}
+
+fn block_on<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
+}
+
+fn failed(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> MetadataToolError {
+    let path = path.to_owned();
+    move |source| MetadataToolError::File { verb, path, source }
+}
