@@ -44,7 +44,7 @@ struct Arguments {
 enum Verb {
     /// Compares Klamm with Apache Kafka: `cargo xtask bench -- --help`, `cargo xtask bench -- list`
     Bench(bench::Options),
-    /// Runs every check, in order, and stops at the first that fails; changes no source
+    /// Runs every check that a change must pass; changes no source
     Ci(ci::Options),
     /// Runs the long campaigns that have not passed on these sources, and prints one table
     Soak(soak::Options),

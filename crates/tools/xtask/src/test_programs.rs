@@ -14,6 +14,9 @@ use crate::workspace::Workspace;
 /// How long one test program may run with a mutant. If the mutant makes it hang, that is no proof.
 const RUN_TIME_MAX: Duration = Duration::from_secs(300);
 
+/// The package whose tests start nodes and foreign clients.
+const WITH_NODES: &str = "klamm-tests";
+
 /// A choice of tests of a package.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Tests {
@@ -69,8 +72,8 @@ struct Target {
     kind: Vec<String>,
 }
 
-/// Builds the test programs of these packages, or of the whole workspace if there are none, with the options that the
-/// step `test` uses, so that nothing is compiled twice. Compiler errors go to standard error.
+/// Builds the test programs of these packages, or of the whole workspace if there are none, with the options that
+/// `ci` uses, so that nothing is compiled twice. Compiler errors go to standard error.
 pub(crate) fn build(workspace: &Workspace, packages: &[&str]) -> anyhow::Result<Vec<TestProgram>> {
     let mut command = cargo(&workspace.root);
     command.args(["test", "--tests", "--no-run", "--locked", "--message-format=json-render-diagnostics"]);
@@ -81,6 +84,28 @@ pub(crate) fn build(workspace: &Workspace, packages: &[&str]) -> anyhow::Result<
         command.args(["--package", package]);
     }
     let programs = programs_in(workspace, &stdout_of(&mut command)?)?;
+    ensure!(!programs.is_empty(), "no test programs");
+    Ok(programs)
+}
+
+/// Builds `klamm` and the test programs that start it, and nothing else that can wait.
+pub(crate) fn build_with_nodes(workspace: &Workspace) -> anyhow::Result<Vec<TestProgram>> {
+    let mut command = cargo(&workspace.root);
+    // With the whole workspace, dependencies get the features that they have in the later builds.
+    command.args([
+        "build",
+        "--workspace",
+        "--bin",
+        "klamm",
+        "--locked",
+        "--message-format=json-render-diagnostics",
+    ]);
+    let package = workspace.packages.iter().filter(|package| package.name == WITH_NODES);
+    for name in package.flat_map(|package| package.targets_of_kind("test")) {
+        command.args(["--test", name]);
+    }
+    let mut programs = programs_in(workspace, &stdout_of(&mut command)?)?;
+    programs.retain(TestProgram::starts_nodes);
     ensure!(!programs.is_empty(), "no test programs");
     Ok(programs)
 }
@@ -120,6 +145,11 @@ impl fmt::Display for TestProgram {
 }
 
 impl TestProgram {
+    /// Whether it is one of those that [`build_with_nodes`] builds.
+    pub(crate) fn starts_nodes(&self) -> bool {
+        self.package == WITH_NODES && self.is_integration
+    }
+
     /// The command that runs it as cargo would.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.file);

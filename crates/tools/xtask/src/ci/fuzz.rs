@@ -18,6 +18,9 @@ pub(super) const MANIFEST: &str = "tests/fuzz/Cargo.toml";
 /// The time that a run gets on top of its share, to read its seeds and to exit.
 const RUN_TIME_MARGIN: Duration = Duration::from_secs(120);
 
+/// Up to this budget, optimising the targets would take longer than fuzzing them.
+const UNOPTIMISED_TIME_MAX: Duration = Duration::from_secs(60);
+
 /// Coverage for libFuzzer from the stable compiler.
 const RUSTFLAGS: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
@@ -54,8 +57,9 @@ pub(super) fn run(context: &Context<'_>) -> anyhow::Result<()> {
         return context.skips.add("fuzz", "g++");
     }
     let host = host(&workspace.root)?;
-    command::run(&mut build(workspace, &host))?;
-    let programs = workspace.target.join("fuzz").join(&host).join("release");
+    let profile = if context.fuzz_time > UNOPTIMISED_TIME_MAX { "release" } else { "short" };
+    command::run(&mut build(workspace, &host, profile))?;
+    let programs = workspace.target.join("fuzz").join(&host).join(profile);
     let seeds = workspace.target.join(SEEDS);
     if seeds.exists() {
         fs::remove_dir_all(&seeds).with_context(|| seeds.display().to_string())?;
@@ -79,17 +83,20 @@ pub(super) fn run(context: &Context<'_>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Compiles the targets while an earlier step leaves the CPU idle. If that fails, this step compiles again and reports why.
-pub(super) fn build_in_background(workspace: &Workspace) {
-    if let Ok(host) = host(&workspace.root) {
-        let _ = command::in_background(&build(workspace, &host)).output();
-    }
-}
-
-fn build(workspace: &Workspace, host: &str) -> Command {
+fn build(workspace: &Workspace, host: &str, profile: &str) -> Command {
     let mut build = cargo(&workspace.root);
     // Naming the target keeps the flags off build scripts.
-    build.args(["build", "--release", "--locked", "--bins", "--manifest-path", MANIFEST, "--target", host]);
+    build.args([
+        "build",
+        "--profile",
+        profile,
+        "--locked",
+        "--bins",
+        "--manifest-path",
+        MANIFEST,
+        "--target",
+        host,
+    ]);
     build.arg("--target-dir").arg(workspace.target.join("fuzz")).env("RUSTFLAGS", RUSTFLAGS);
     build
 }

@@ -9,16 +9,23 @@ use anyhow::Context;
 
 use crate::workspace::Workspace;
 
+const FILE_VARIABLE: &str = "KLAMM_SKIP_FILE";
+
 /// Collects what was skipped.
 pub(crate) struct Skips {
     file: PathBuf,
+    /// Whether this process has made the file, and so removes it.
+    is_own: bool,
     /// Whether a skip is a failure.
     pub(crate) forbidden: bool,
 }
 
 impl Skips {
-    /// Starts with none.
+    /// Starts with none, or adds to those of the run that has started this process.
     pub(crate) fn new(workspace: &Workspace, forbidden: bool) -> anyhow::Result<Self> {
+        if let Some(file) = std::env::var_os(FILE_VARIABLE) {
+            return Ok(Self { file: file.into(), is_own: false, forbidden });
+        }
         let directory = workspace.target.join("xtask");
         fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
         Self::in_file(directory.join(format!("skips-{}", process::id())), forbidden)
@@ -26,13 +33,13 @@ impl Skips {
 
     fn in_file(file: PathBuf, forbidden: bool) -> anyhow::Result<Self> {
         fs::write(&file, "").with_context(|| file.display().to_string())?;
-        Ok(Self { file, forbidden })
+        Ok(Self { file, is_own: true, forbidden })
     }
 
     /// Configures where the tests run by `command` report skips, and whether skips are allowed.
     pub(crate) fn pass_to<'a>(&self, command: &'a mut Command) -> &'a mut Command {
         let no_skips = if self.forbidden { "1" } else { "0" };
-        command.env("KLAMM_SKIP_FILE", &self.file).env("KLAMM_NO_SKIPS", no_skips)
+        command.env(FILE_VARIABLE, &self.file).env("KLAMM_NO_SKIPS", no_skips)
     }
 
     /// Adds a skip of a step itself.
@@ -54,7 +61,8 @@ impl Skips {
 
 impl Drop for Skips {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_file(&self.file)
+        if self.is_own
+            && let Err(error) = fs::remove_file(&self.file)
             && error.kind() != ErrorKind::NotFound
         {
             eprintln!("warning: {}: {error}", self.file.display());

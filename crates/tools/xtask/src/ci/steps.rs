@@ -1,9 +1,10 @@
-//! The steps of the test command, in order: the cheap ones first.
+//! The steps of the test command, in order.
 
 use std::process::Command;
 
 use anyhow::ensure;
 
+use self::Lane::{Computing, First, Waiting};
 use super::{Context, fuzz, test};
 use crate::command::{cargo, run};
 use crate::{mutants, test_programs, tidy};
@@ -11,21 +12,41 @@ use crate::{mutants, test_programs, tidy};
 pub(super) struct Step {
     /// Its name for `--only`.
     pub(super) name: &'static str,
+    pub(super) lane: Lane,
     /// Its description in one line.
     pub(super) what: &'static str,
     pub(super) run: fn(&Context<'_>) -> anyhow::Result<()>,
 }
 
-pub(super) const STEPS: [Step; 9] = [
-    Step { name: "fmt", what: "sources are formatted", run: fmt },
-    Step { name: "clippy", what: "no warnings", run: clippy },
-    Step { name: "tidy", what: "layers, purity, sizes, names, texts, licences", run: tidy },
-    Step { name: "test", what: "unit and integration tests", run: test::run },
-    Step { name: "doc", what: "documentation tests", run: doc },
-    Step { name: "sim", what: "simulated clusters under faults, short form", run: sim },
-    Step { name: "mutants", what: "known bugs are caught", run: mutants },
-    Step { name: "fuzz", what: "fuzzing within a time budget", run: fuzz::run },
-    Step { name: "bench", what: "every benchmark runs once", run: bench },
+/// When a step runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lane {
+    /// Before all others, which do not run if it fails.
+    First,
+    /// It has timeouts, and so needs the processors when it asks for them.
+    Waiting,
+    /// Beside those that wait, at the lowest priority.
+    Computing,
+}
+
+pub(super) const STEPS: [Step; 12] = [
+    Step { name: "fmt", lane: First, what: "sources are formatted", run: fmt },
+    Step {
+        name: "tidy",
+        lane: First,
+        what: "layers, purity, sizes, names, texts, links, licences",
+        run: tidy,
+    },
+    Step { name: "build", lane: First, what: "the program, and the tests that start it", run: build },
+    Step { name: "nodes", lane: Waiting, what: "tests that start nodes and clients", run: test::nodes },
+    Step { name: "services", lane: Waiting, what: "tests of services in one process", run: test::services },
+    Step { name: "mutants", lane: Waiting, what: "known bugs are caught", run: mutants },
+    Step { name: "unit", lane: Computing, what: "tests that do not depend on time", run: test::unit },
+    Step { name: "clippy", lane: Computing, what: "no warnings", run: clippy },
+    Step { name: "doc", lane: Computing, what: "documentation tests", run: doc },
+    Step { name: "sim", lane: Computing, what: "simulated clusters under faults, short form", run: sim },
+    Step { name: "bench", lane: Computing, what: "every benchmark runs once", run: bench },
+    Step { name: "fuzz", lane: Computing, what: "fuzzing within a time budget", run: fuzz::run },
 ];
 
 /// Reads a value of `--only`.
@@ -53,6 +74,10 @@ fn clippy(context: &Context<'_>) -> anyhow::Result<()> {
 
 fn tidy(context: &Context<'_>) -> anyhow::Result<()> {
     tidy::check(context.workspace)
+}
+
+fn build(context: &Context<'_>) -> anyhow::Result<()> {
+    test_programs::build_with_nodes(context.workspace).map(drop)
 }
 
 fn doc(context: &Context<'_>) -> anyhow::Result<()> {
@@ -93,7 +118,7 @@ mod tests {
     fn a_step_is_known_by_name() {
         assert_eq!(parse_name("clippy"), Ok("clippy"));
         let refusal = parse_name("clipy").unwrap_err();
-        assert!(refusal.contains("fmt, clippy, tidy"), "{refusal}");
+        assert!(refusal.contains("fmt, tidy, build"), "{refusal}");
     }
 
     #[test]
