@@ -1,10 +1,8 @@
-//! The messages of the hot paths, and the same bytes through the `kafka-protocol` crate in the same run.
+//! The messages of the hot paths.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use divan::counter::BytesCount;
 use divan::{Bencher, black_box};
-use kafka_protocol::messages as theirs;
-use kafka_protocol::protocol::{Decodable, Encodable};
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use klamm_protocol::messages::metadata_response::{
@@ -101,12 +99,6 @@ fn bench_decode<M>(bencher: Bencher<'_, '_>, body: &Bytes, decode: impl Fn(&mut 
         .bench(|| decode(&mut Reader::shared(black_box(body), budget)));
 }
 
-fn bench_theirs<M: Decodable>(bencher: Bencher<'_, '_>, body: &Bytes, version: i16) {
-    bencher
-        .counter(BytesCount::new(body.len()))
-        .bench(|| M::decode(&mut black_box(body).clone(), version).expect("valid"));
-}
-
 #[divan::bench_group]
 mod decode {
     use super::*;
@@ -118,21 +110,9 @@ mod decode {
     }
 
     #[divan::bench]
-    fn produce_1_mib_theirs(bencher: Bencher<'_, '_>) {
-        let body = encoded(|writer| produce().encode(9, writer).expect("valid"));
-        bench_theirs::<theirs::ProduceRequest>(bencher, &body, 9);
-    }
-
-    #[divan::bench]
     fn fetch_500_partitions(bencher: Bencher<'_, '_>) {
         let body = encoded(|writer| fetch().encode(17, writer).expect("valid"));
         bench_decode(bencher, &body, |reader| FetchRequest::decode(17, reader).expect("valid"));
-    }
-
-    #[divan::bench]
-    fn fetch_500_partitions_theirs(bencher: Bencher<'_, '_>) {
-        let body = encoded(|writer| fetch().encode(17, writer).expect("valid"));
-        bench_theirs::<theirs::FetchRequest>(bencher, &body, 17);
     }
 }
 
@@ -161,35 +141,12 @@ mod encode {
     }
 
     #[divan::bench]
-    fn fetched_100_partitions_theirs(bencher: Bencher<'_, '_>) {
-        let response = fetched(&Records::from(Bytes::from(vec![7; 10 << 10])));
-        let mut body = encoded(|writer| response.encode(17, writer).expect("valid"));
-        let response = theirs::FetchResponse::decode(&mut body, 17).expect("valid");
-        bencher.bench(|| {
-            let mut bytes = BytesMut::new();
-            black_box(&response).encode(&mut bytes, 17).expect("valid");
-            bytes
-        });
-    }
-
-    #[divan::bench]
     fn metadata_1000_topics(bencher: Bencher<'_, '_>) {
         let response = metadata();
         bencher.bench(|| {
             let mut writer = Writer::framed();
             black_box(&response).encode(12, &mut writer).expect("valid");
             writer.finish().expect("short enough")
-        });
-    }
-
-    #[divan::bench]
-    fn metadata_1000_topics_theirs(bencher: Bencher<'_, '_>) {
-        let mut body = encoded(|writer| metadata().encode(12, writer).expect("valid"));
-        let response = theirs::MetadataResponse::decode(&mut body, 12).expect("valid");
-        bencher.bench(|| {
-            let mut bytes = BytesMut::new();
-            black_box(&response).encode(&mut bytes, 12).expect("valid");
-            bytes
         });
     }
 }
