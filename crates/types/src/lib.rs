@@ -1,7 +1,8 @@
 //! The vocabulary of Klamm: separate types for ids, offsets, epochs and timestamps, and the error codes of Kafka.
 //!
 //! **For:** every number with a meaning that crosses a crate border. Arithmetic on these types is named and
-//! checked, so that an offset cannot be added to a partition id, and an epoch cannot go backwards by accident.
+//! checked, so that an offset cannot be added to a partition id, and an epoch cannot go backwards by accident. It
+//! also has the small tools that several crates need: the address of a node, backoff, and seeded random numbers.
 //!
 //! **Not for:** encodings (wire and disk formats convert at their own border) and anything that does I/O.
 //!
@@ -10,6 +11,8 @@
 //! A range of offsets is half open: a bound that ends it is *exclusive* and is called `end`; an *inclusive*
 //! bound is called `last`.
 
+mod address;
+mod backoff;
 mod durations;
 mod epoch;
 mod error_code;
@@ -17,9 +20,12 @@ mod ids;
 mod leader_epochs;
 mod mutants;
 mod offset;
+mod random;
 mod time;
 mod topic;
 
+pub use address::{NodeAddress, ParseAddressError, format_address};
+pub use backoff::Backoff;
 pub use durations::{DurationCounts, DurationHistogram};
 pub use epoch::{BrokerEpoch, CoordinatorEpoch, LeaderEpoch, PartitionEpoch, ProducerEpoch};
 pub use error_code::ErrorCode;
@@ -27,5 +33,6 @@ pub use ids::{BrokerId, PartitionId, ProducerId, QuorumId, TopicId, TopicIdError
 pub use leader_epochs::{EpochEndOffset, EpochEntry, EpochOrderError, LeaderEpochCache};
 pub use mutants::is_chosen_mutant;
 pub use offset::Offset;
+pub use random::{SplitMix64, XorShift64};
 pub use time::Timestamp;
 pub use topic::{TopicName, TopicNameError, TopicPartition};
