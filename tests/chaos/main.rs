@@ -13,7 +13,9 @@
 
 mod campaign;
 mod containers;
+mod dashboard;
 mod final_check;
+mod installed;
 mod own_client;
 mod power;
 mod producers;

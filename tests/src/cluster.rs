@@ -142,9 +142,8 @@ struct ProxiedPorts {
 
 impl Ports {
     fn free(is_proxied: bool) -> Result<Self, HarnessError> {
-        let three = || ports::free(3).map(|free| [free[0], free[1], free[2]]);
-        let [client, controller, admin] = three()?;
-        let proxied = is_proxied.then(three).transpose()?;
+        let [client, controller, admin] = ports::free_array()?;
+        let proxied = is_proxied.then(ports::free_array).transpose()?;
         let proxied = proxied.map(|[broker, broker_proxy, controller_proxy]| ProxiedPorts {
             broker,
             broker_proxy,

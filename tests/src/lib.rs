@@ -6,7 +6,8 @@
 //!
 //! **Not for:** test cases; those are in `tests/tests/`. Nothing here depends on the internals of a node.
 //!
-//! **Called by:** `tests/tests/`. **Calls:** `klamm server` and the machine's own tools, as child processes; `client`.
+//! **Called by:** `tests/`, `crates/klamm/tests` and the benchmarks. **Calls:** `klamm server` and the machine's own
+//! tools, as child processes; `client`.
 //!
 //! The shape of a test that needs something:
 //!
@@ -33,8 +34,10 @@ pub mod light_group;
 pub mod network;
 pub mod node_process;
 pub mod ports;
+pub mod process;
 pub mod replicas;
 pub mod requests;
+pub mod single_node;
 pub mod skip;
 pub mod tools;
 pub mod transactional;

@@ -1,16 +1,17 @@
 //! One node as a process.
 
 use std::env;
-use std::fs::{File, OpenOptions};
+use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::HarnessError;
+use crate::process::Process;
 
 /// The cluster id of all clusters of tests.
 pub const CLUSTER_ID: &str = "kLaMmTeStClUsTeRiD0001";
@@ -22,7 +23,7 @@ pub struct NodeProcess {
     id: u16,
     home: PathBuf,
     mutant: Option<&'static str>,
-    child: Option<Child>,
+    child: Option<Process>,
 }
 
 impl NodeProcess {
@@ -38,12 +39,10 @@ impl NodeProcess {
     }
 
     fn spawn(&mut self) -> Result<(), HarnessError> {
-        let open = || OpenOptions::new().create(true).append(true).open(self.log_path());
-        let log: File = open().map_err(HarnessError::io("open a node's log"))?;
-        let errors = log.try_clone().map_err(HarnessError::io("open a node's log"))?;
+        let log = OpenOptions::new().create(true).append(true).open(self.log_path());
+        let log = log.map_err(HarnessError::io("open a node's log"))?;
         let mut command = Command::new(&self.program);
-        // The node ends when its standard input does, so that it does not outlive a test that is killed.
-        command.args(["server", "--stop-with-stdin", "--config"]).arg(self.home.join("server.properties"));
+        command.args(["server", "--config"]).arg(self.home.join("server.properties"));
         // A developer's own settings are not the test's.
         for (name, _) in env::vars_os() {
             if name.to_string_lossy().starts_with("KAFKA_") {
@@ -54,9 +53,8 @@ impl NodeProcess {
             command.env("KLAMM_MUTANT", mutant);
         }
         command.env("CLUSTER_ID", CLUSTER_ID).current_dir(&self.home);
-        command.stdin(Stdio::piped()).stdout(log).stderr(errors);
-        let child = command.spawn().map_err(HarnessError::io(format!("start {}", self.program.display())))?;
-        self.child = Some(child);
+        let child = Process::spawn_node(command, log);
+        self.child = Some(child.map_err(HarnessError::io(format!("start {}", self.program.display())))?);
         Ok(())
     }
 
@@ -85,7 +83,7 @@ impl NodeProcess {
     /// The process id, while it runs.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
-        self.child.as_ref().map(Child::id)
+        self.child.as_ref().map(|child| child.id())
     }
 
     /// Sets the build that the next [`restart`](Self::restart) runs.
@@ -167,9 +165,8 @@ impl NodeProcess {
     }
 
     fn signal(&self, signal: Signal) -> Result<(), HarnessError> {
-        let pid = self.pid().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
-        let result = match pid {
-            Some(pid) => kill_process(pid, signal).map_err(std::io::Error::from),
+        let result = match &self.child {
+            Some(child) => child.signal(signal),
             None => Err(std::io::ErrorKind::NotFound.into()),
         };
         result.map_err(HarnessError::io(format!("send {signal:?} to node {}", self.id)))
@@ -197,13 +194,6 @@ impl NodeProcess {
         let text = String::from_utf8_lossy(&text);
         let all: Vec<&str> = text.lines().collect();
         all.get(all.len().saturating_sub(lines)..).unwrap_or_default().join("\n")
-    }
-}
-
-impl Drop for NodeProcess {
-    fn drop(&mut self) {
-        // This also kills a paused process. Ignore errors if it has already ended.
-        let _ = self.kill();
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::io;
 use std::net::TcpListener;
+use std::ops::Range;
 
 use parking_lot::Mutex;
 
@@ -15,6 +16,10 @@ const END: u16 = 32_000;
 
 /// How many ports a process claims at a time. Others that run at the same time search elsewhere.
 const BLOCK: u16 = 400;
+
+/// For `klamm dev`. With the ports that it derives from them, they stay below [`FIRST`].
+const DEV_PORTS: Range<u16> = 17_000..18_000;
+const DEV_BLOCK: u16 = 20;
 
 static CLAIMED: Mutex<Claimed> = Mutex::new(Claimed { claims: Vec::new(), next: 0, end: 0 });
 
@@ -31,7 +36,9 @@ impl Claimed {
     fn next(&mut self) -> Result<u16, HarnessError> {
         loop {
             if self.next == self.end {
-                self.claim()?;
+                let first = self.claim_block(FIRST..END, BLOCK)?;
+                self.next = first + 1;
+                self.end = first + BLOCK;
             }
             self.next += 1;
             let port = self.next - 1;
@@ -41,12 +48,12 @@ impl Claimed {
         }
     }
 
-    fn claim(&mut self) -> Result<(), HarnessError> {
-        for first in (FIRST..END).step_by(usize::from(BLOCK)) {
+    /// Claims a block of `size` ports in `range`, and returns its first port.
+    fn claim_block(&mut self, range: Range<u16>, size: u16) -> Result<u16, HarnessError> {
+        for first in range.step_by(usize::from(size)) {
             if let Ok(claim) = TcpListener::bind(("127.0.0.1", first)) {
                 self.claims.push(claim);
-                (self.next, self.end) = (first + 1, first + BLOCK);
-                return Ok(());
+                return Ok(first);
             }
         }
         Err(HarnessError::io("find free ports")(io::ErrorKind::AddrInUse.into()))
@@ -61,6 +68,17 @@ fn is_free(port: u16) -> bool {
 pub fn free(count: usize) -> Result<Vec<u16>, HarnessError> {
     let mut claimed = CLAIMED.lock();
     (0..count).map(|_| claimed.next()).collect()
+}
+
+/// As [`free`], for a pattern such as `let [client, admin] = ...`.
+pub fn free_array<const N: usize>() -> Result<[u16; N], HarnessError> {
+    let free = free(N)?;
+    Ok(std::array::from_fn(|index| free[index]))
+}
+
+/// A `--port` for `klamm dev`, which takes several ports from there, and the same 1000 and 2000 higher.
+pub fn for_dev() -> Result<u16, HarnessError> {
+    Ok(CLAIMED.lock().claim_block(DEV_PORTS, DEV_BLOCK)? + 1)
 }
 
 #[cfg(test)]

@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use klamm_client::{Admin, ConsumedRecord, NewTopic, ProducerOptions};
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::node_process::binary;
+use klamm_tests::process::Process;
 use klamm_tests::workload::{Writers, read_all};
 use klamm_tests::{ports, replicas};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
@@ -199,10 +200,9 @@ async fn swapped_disks_and_a_cloned_machine_are_refused() {
         ports::free(1).unwrap()[0],
     );
     fs::write(clone.join("server.properties"), settings).unwrap();
-    let mut command = tokio::process::Command::new(binary().unwrap());
+    let mut command = Command::new(binary().unwrap());
     command.args(["server", "--ignore-environment", "--config", "server.properties"]).current_dir(&clone);
-    command.stdin(Stdio::null()).stderr(fs::File::create(clone.join("log")).unwrap()).kill_on_drop(true);
-    let _running = command.spawn().unwrap();
+    let _running = Process::spawn_node(command, fs::File::create(clone.join("log")).unwrap()).unwrap();
     wait_for("the clone is refused", 60 * SECOND, async || {
         let log = fs::read_to_string(clone.join("log")).unwrap();
         if log.contains("node.id 1 is in use by a running process") { Ok(()) } else { Err(log) }

@@ -1,24 +1,24 @@
 //! A node without security settings is closed to other machines, and its files to other users.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::Command;
 
 use klamm_client::{ClientSecurity, Endpoint};
 use klamm_tests::cluster::wait_for;
 use klamm_tests::node_process::binary;
 use klamm_tests::ports;
+use klamm_tests::process::{Process, server_command};
 use tempfile::TempDir;
-use tokio::process::{Child, Command};
 
 use crate::{PATIENCE, assert_replicates, options};
 
 /// Starts a node as Kafka's example settings do, with listeners on all addresses, and with an umask that hides nothing.
-async fn start(home: &Path) -> (Child, Endpoint) {
-    let [client, controller] = ports::free(2).unwrap()[..] else { unreachable!() };
+async fn start(home: &Path) -> (Process, Endpoint) {
+    let [client, controller] = ports::free_array().unwrap();
     let settings = [
         "process.roles=broker,controller".to_owned(),
         "node.id=1".to_owned(),
@@ -33,11 +33,8 @@ async fn start(home: &Path) -> (Child, Endpoint) {
     let log = tempfile::NamedTempFile::new().unwrap();
     let mut command = Command::new("sh");
     command.args(["-c", "umask 0; exec \"$@\"", "sh"]).arg(binary().unwrap());
-    command.args(["server", "--stop-with-stdin", "--ignore-environment"]);
-    command.args(settings.iter().flat_map(|setting| ["--override", setting]));
-    let output = || File::options().append(true).open(log.path()).unwrap();
-    let node =
-        command.stdin(Stdio::piped()).stdout(output()).stderr(output()).kill_on_drop(true).spawn().unwrap();
+    let settings: Vec<_> = settings.iter().map(|setting| setting.split_once('=').unwrap()).collect();
+    let node = Process::spawn_node(server_command(command, &settings), log.reopen().unwrap()).unwrap();
     let ready = wait_for("the start of the node", PATIENCE, async || {
         let log = fs::read_to_string(log.path()).unwrap();
         if log.contains(": ready ") { Ok(()) } else { Err(log) }
@@ -94,12 +91,11 @@ fn assert_private(dir: &Path) -> Vec<PathBuf> {
 async fn a_node_listens_only_on_loopback_addresses() {
     let home = TempDir::new().unwrap();
     let (mut node, _) = start(home.path()).await;
-    let addresses = listening(node.id().unwrap());
+    let addresses = listening(node.id());
     let ports: BTreeSet<_> = addresses.iter().map(|(_, port)| port).collect();
     assert_eq!(ports.len(), 3, "for clients, controllers and metrics: {addresses:?}");
     assert!(addresses.iter().all(|(address, _)| address.is_loopback()), "{addresses:?}");
-    // Waiting closes its standard input.
-    assert!(node.wait().await.unwrap().success());
+    assert!(node.stop_node().unwrap().success());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -111,7 +107,7 @@ async fn everything_that_a_node_writes_is_private_to_its_user() {
     let (mut node, endpoint) = start(home.path()).await;
     let client = klamm_client::Cluster::new(vec![endpoint], options(ClientSecurity::default()));
     assert_replicates(&client, "orders", 1).await;
-    assert!(node.wait().await.unwrap().success());
+    assert!(node.stop_node().unwrap().success());
     let paths = assert_private(home.path());
     for written in ["orders-0/00000000000000000000.log", "new/data/meta.properties", "quorum-state", "audit"]
     {

@@ -3,9 +3,10 @@
 use std::fs;
 use std::process::Command;
 
+use klamm_tests::single_node::SingleNode;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
-use crate::fixture::{Alone, klamm, ports};
+use crate::fixture::{klamm, ports};
 use crate::kafka_names::{done, printed, rejected, tool};
 use crate::{Cluster, wait_for, words};
 
@@ -29,7 +30,7 @@ fn start() -> (Cluster, String) {
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:ANONYMOUS"),
     ];
-    let mut node = Alone::start_by(klamm(), &home.path().join("data"), &settings);
+    let mut node = SingleNode::start(klamm(), &home.path().join("data"), &settings).unwrap();
     node.client_port = client;
     let cluster = Cluster { node, home };
     cluster.done(&words("topic create orders"));
@@ -154,7 +155,7 @@ fn without_a_trust_store_the_authorities_of_the_system_apply() {
         ("ssl.keystore.type", "PEM"),
         ("ssl.keystore.location", store.to_str().unwrap()),
     ];
-    let node = Alone::start_by(klamm(), &home.path().join("data"), &settings);
+    let node = SingleNode::start(klamm(), &home.path().join("data"), &settings).unwrap();
     let cluster = Cluster { node, home };
     let list = |host: &str, authorities: &str| {
         // A failed handshake is not retried, or the test would take this long.

@@ -74,8 +74,8 @@ fn a_group_skips_no_record() {
     let late = cluster.console_consumer("--topic orders --group late");
     let (mut late, _) = cluster.background(late, "late");
     wait_for("the start positions", || cluster.committed("late") == [3, 0]);
-    done(Command::new("sh").args(["-c", &format!("kill {}", late.0.id())]));
-    assert!(late.0.wait().unwrap().success());
+    late.send_terminate().unwrap();
+    assert!(late.wait().unwrap().success());
     cluster.done(&words("topic produce orders --partition 1 --value d"));
     assert_eq!(read("--group late --max-messages 1"), "d\n");
 

@@ -5,7 +5,10 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use crate::fixture::{Reaped, get, klamm, ports, topic, wait_for};
+use klamm_tests::process::Process;
+use klamm_tests::single_node::is_ready;
+
+use crate::fixture::{klamm, ports, topic, wait_for};
 use crate::{Cluster, succeeds_with_a_closed_pipe, words};
 
 /// A call of each tool that prints what a cluster has.
@@ -77,8 +80,8 @@ fn kafkas_quick_start_formats_and_starts_a_node() {
 
     let mut start = tool(dir, "kafka-server-start.sh server.properties --override");
     start.arg(format!("klamm.admin.listener=127.0.0.1:{admin}")).env_clear();
-    let _node = Reaped(start.stderr(File::create(dir.join("log")).unwrap()).spawn().unwrap());
-    wait_for("a ready node", || get(admin, "/readyz").starts_with("HTTP/1.1 200"));
+    let _node = Process::spawn_logged(&mut start, File::create(dir.join("log")).unwrap()).unwrap();
+    wait_for("a ready node", || is_ready(admin));
     let bootstrap = format!("127.0.0.1:{client}");
     done(tool(dir, "kafka-topics --create --topic orders --bootstrap-server").arg(&bootstrap));
     assert!(topic(&bootstrap, &words("produce orders --value a")).status.success());
@@ -204,8 +207,8 @@ fn a_group_is_described_in_detail_and_reset_once_its_member_is_terminated() {
     let reset = groups("--reset-offsets --group billing --topic orders --to-latest --execute");
     assert!(reset[0].contains("can only be reset if the group 'billing' is inactive"), "{reset:?}");
 
-    done(Command::new("sh").args(["-c", &format!("kill {}", consumer.0.id())]));
-    assert!(consumer.0.wait().unwrap().success());
+    consumer.send_terminate().unwrap();
+    assert!(consumer.wait().unwrap().success());
     assert_eq!(groups("--describe --group billing --verbose")[1], "billing orders 0 - 1 1 0 - - -");
     let plan =
         groups("--reset-offsets --group billing --group other --topic orders:0 --to-earliest --export");

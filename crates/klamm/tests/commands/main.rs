@@ -1,4 +1,4 @@
-//! The command line against a node that runs.
+//! The program `klamm` as its users run it. This file tests the admin commands against a running node.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 #![allow(clippy::disallowed_methods, reason = "a test measures how long it waits")]
@@ -8,22 +8,25 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use klamm_tests::process::Process;
+use klamm_tests::single_node::SingleNode;
 use serde_json::Value;
 
 mod client_files;
 mod console_tools;
-#[path = "../server/fixture.rs"]
-#[expect(dead_code, reason = "the tests of the server need more of it")]
 mod fixture;
 mod groups;
 mod kafka_names;
+mod log;
+mod server;
 mod waiting;
+mod without_broker;
 
-use fixture::{Alone, Reaped, klamm, ports, wait_for};
+use fixture::{klamm, ports, wait_for};
 
 /// A node, and commands that find it by the environment.
 struct Cluster {
-    node: Alone,
+    node: SingleNode,
     home: tempfile::TempDir,
 }
 
@@ -31,7 +34,7 @@ impl Cluster {
     fn start() -> Self {
         let home = tempfile::tempdir().unwrap();
         let settings = [("offsets.topic.num.partitions", "1")];
-        Self { node: Alone::start_by(klamm(), &home.path().join("data"), &settings), home }
+        Self { node: SingleNode::start(klamm(), &home.path().join("data"), &settings).unwrap(), home }
     }
 
     fn with_input(&self, args: &[&str], input: &str) -> Output {
@@ -61,10 +64,10 @@ impl Cluster {
     }
 
     /// Starts a command that keeps running. The function returns what it has printed so far.
-    fn background(&self, mut command: Command, name: &str) -> (Reaped, impl Fn() -> String + use<>) {
+    fn background(&self, mut command: Command, name: &str) -> (Process, impl Fn() -> String + use<>) {
         let output = self.home.path().join(name);
-        let child = command.stdout(File::create(&output).unwrap()).spawn().unwrap();
-        (Reaped(child), move || fs::read_to_string(&output).unwrap())
+        let child = Process::spawn(command.stdout(File::create(&output).unwrap())).unwrap();
+        (child, move || fs::read_to_string(&output).unwrap())
     }
 
     /// The output of a command that must succeed.
@@ -98,9 +101,9 @@ fn succeeds_with_a_closed_pipe(command: &mut Command) {
     drop(reader);
     // A process that another test is starting may hold the reader for a moment.
     wait_for("a closed pipe", || writer.write(b"x").is_err());
-    let mut child = Reaped(command.stdout(writer).spawn().unwrap());
-    wait_for(&format!("the end of {command:?}"), || child.0.try_wait().unwrap().is_some());
-    assert!(child.0.wait().unwrap().success(), "{command:?}");
+    let mut child = Process::spawn(command.stdout(writer)).unwrap();
+    wait_for(&format!("the end of {command:?}"), || child.try_wait().unwrap().is_some());
+    assert!(child.wait().unwrap().success(), "{command:?}");
 }
 
 #[test]

@@ -2,18 +2,19 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use crate::fixture::{Reaped, klamm, ports, server, topic, wait_for};
+use klamm_tests::process::Process;
+
+use crate::fixture::{klamm, ports, server, spawn_node, topic, wait_for};
 use crate::kafka_names::{done, printed, tool};
 use crate::{Cluster, words};
 
 /// A command that keeps running. The function returns what it has printed so far to stdout and stderr.
-fn watched(mut command: Command, path: &Path) -> (Reaped, impl Fn() -> String + use<>) {
-    let file = File::create(path).unwrap();
+fn watched(mut command: Command, path: &Path) -> (Process, impl Fn() -> String + use<>) {
+    let child = Process::spawn_logged(&mut command, File::create(path).unwrap()).unwrap();
     let path = path.to_owned();
-    let child = command.stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap();
-    (Reaped(child), move || fs::read_to_string(&path).unwrap())
+    (child, move || fs::read_to_string(&path).unwrap())
 }
 
 #[test]
@@ -23,7 +24,7 @@ fn tools_wait_for_a_broker_that_starts_late_and_a_member_outlasts_its_restart() 
     let [client, controller] = ports();
     let bootstrap = format!("127.0.0.1:{client}");
     let start = || {
-        let mut node = server(&[
+        let node = server(&[
             ("node.id", "1"),
             ("process.roles", "broker,controller"),
             ("listeners", &format!("PLAINTEXT://{bootstrap},CONTROLLER://127.0.0.1:{controller}")),
@@ -33,7 +34,7 @@ fn tools_wait_for_a_broker_that_starts_late_and_a_member_outlasts_its_restart() 
             ("offsets.topic.num.partitions", "1"),
             ("klamm.admin.listener", "none"),
         ]);
-        Reaped(node.stderr(Stdio::null()).spawn().unwrap())
+        spawn_node(node, &dir.join("log"))
     };
     let early = |line: &str, name: &str| {
         let mut command = tool(dir, &format!("{line} --bootstrap-server {bootstrap}"));
@@ -53,7 +54,7 @@ fn tools_wait_for_a_broker_that_starts_late_and_a_member_outlasts_its_restart() 
     wait_for("the warnings", || tools.iter().all(|(_, output)| output().contains("still trying")));
     let node = start();
     for (child, output) in &mut tools {
-        assert!(child.0.wait().unwrap().success(), "{}", output());
+        assert!(child.wait().unwrap().success(), "{}", output());
     }
     wait_for("the first record", || consumed().contains("\na\n"));
 
@@ -74,18 +75,20 @@ fn a_partition_without_a_leader_does_not_hold_up_the_others() {
     cluster.done(&words("group reset-offsets billing --topic other --to-latest --execute"));
     let [port] = ports();
     let health = cluster.rows(&words("cluster health --wait 60"));
-    let mut second = server(&[
-        ("node.id", "2"),
-        ("process.roles", "broker"),
-        ("klamm.cluster.id", health[0]["cluster_id"].as_str().unwrap()),
-        ("listeners", &format!("PLAINTEXT://127.0.0.1:{port}")),
-        ("controller.listener.names", "CONTROLLER"),
-        ("controller.quorum.voters", &format!("1@127.0.0.1:{}", cluster.node.controller_port)),
-        ("log.dirs", cluster.home.path().join("second").to_str().unwrap()),
-        ("klamm.admin.listener", "none"),
-    ]);
-    second.stderr(Stdio::null());
-    let broker = Reaped(second.spawn().unwrap());
+    let start_second = || {
+        let second = server(&[
+            ("node.id", "2"),
+            ("process.roles", "broker"),
+            ("klamm.cluster.id", health[0]["cluster_id"].as_str().unwrap()),
+            ("listeners", &format!("PLAINTEXT://127.0.0.1:{port}")),
+            ("controller.listener.names", "CONTROLLER"),
+            ("controller.quorum.voters", &format!("1@127.0.0.1:{}", cluster.node.controller_port)),
+            ("log.dirs", cluster.home.path().join("second").to_str().unwrap()),
+            ("klamm.admin.listener", "none"),
+        ]);
+        spawn_node(second, &cluster.home.path().join("second.log"))
+    };
+    let broker = start_second();
     cluster.done(&words("cluster health --brokers 2 --wait 60"));
     done(&mut cluster.tool("kafka-topics.sh --create --topic orders --replica-assignment 2,1"));
     cluster.done(&words("topic produce orders --partition 0 --value away --timeout 60"));
@@ -108,6 +111,6 @@ fn a_partition_without_a_leader_does_not_hold_up_the_others() {
     assert!(error.contains("partition orders-0: LEADER_NOT_AVAILABLE"), "{error}");
     all_show("here\n");
     all_show("waiting for partition orders-0");
-    let _broker = Reaped(second.spawn().unwrap());
+    let _broker = start_second();
     all_show("away\n");
 }

@@ -2,15 +2,19 @@
 
 mod containers;
 mod files;
-mod monitoring;
-mod node;
 mod packages;
 mod tools;
 
+use std::path::Path;
+use std::process::Command;
+
 use clap::{Args, ValueEnum};
 
+use crate::command::{self, cargo};
 use crate::dist;
 use crate::workspace::Workspace;
+
+const DASHBOARD: &str = "dashboard::each_query_of_the_dashboard_has_data_under_load";
 
 /// The command line of `deploy-test`.
 #[derive(Args)]
@@ -54,9 +58,37 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
             Part::Files => files::check(workspace, &program()?)?,
             Part::Packages => packages::check(workspace, &program()?)?,
             Part::Install => packages::check_cargo_install(workspace, &options.profile)?,
-            Part::Monitoring => monitoring::check(workspace, &program()?)?,
+            Part::Monitoring => check_dashboard(workspace, &program()?)?,
             Part::Containers => containers::check(workspace, &program()?, options.compile)?,
         }
     }
     Ok(())
+}
+
+fn check_dashboard(workspace: &Workspace, program: &Path) -> anyhow::Result<()> {
+    let mut test = test_command(workspace, program, DASHBOARD);
+    command::run(test.env("KLAMM_PROMETHEUS_DIR", tools::prometheus(workspace)?))
+}
+
+/// Runs one ignored test of `tests/chaos` with `program`. The tests have the harness that starts nodes.
+fn test_command(workspace: &Workspace, program: &Path, test: &str) -> Command {
+    let mut cargo = cargo(&workspace.root);
+    cargo.args(["test", "--locked", "-p", "klamm-tests", "--test", "chaos", "--"]);
+    cargo.args(["--ignored", "--nocapture", "--exact", test]);
+    // This test was requested explicitly, so a skip is an error.
+    cargo.env("KLAMM_BIN", program).env("KLAMM_NO_SKIPS", "1");
+    cargo
+}
+
+/// A name that selects no test would pass.
+#[test]
+fn the_tests_are_there() {
+    let chaos = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/chaos");
+    for test in
+        [DASHBOARD, packages::CARRIES_A_RECORD, containers::COMPILED_INSIDE, containers::COMPILED_HERE]
+    {
+        let (module, name) = test.split_once("::").unwrap();
+        let source = std::fs::read_to_string(chaos.join(module).with_extension("rs")).unwrap();
+        assert!(source.contains(&format!("fn {name}()")), "{test}");
+    }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::command::{self, cargo, on_path};
+use crate::command::{self, on_path};
 use crate::workspace::Workspace;
 
 /// The programs that the test runs, and their Debian packages.
@@ -14,8 +14,10 @@ const NEEDED: [(&str, &str); 4] = [
     ("debootstrap", "debootstrap"),
 ];
 
-const COMPILED_INSIDE: &str = "containers_of_the_image_as_users_build_it_keep_what_they_acknowledged";
-const COMPILED_HERE: &str = "containers_with_the_program_of_this_build_keep_what_they_acknowledged";
+pub(super) const COMPILED_INSIDE: &str =
+    "containers::containers_of_the_image_as_users_build_it_keep_what_they_acknowledged";
+pub(super) const COMPILED_HERE: &str =
+    "containers::containers_with_the_program_of_this_build_keep_what_they_acknowledged";
 
 /// Installs what is missing, and runs it.
 pub(super) fn check(workspace: &Workspace, program: &Path, compile: bool) -> anyhow::Result<()> {
@@ -28,12 +30,8 @@ pub(super) fn check(workspace: &Workspace, program: &Path, compile: bool) -> any
         command::run(install.env("DEBIAN_FRONTEND", "noninteractive"))?;
     }
     let test = if compile { COMPILED_INSIDE } else { COMPILED_HERE };
-    let mut cargo = cargo(&workspace.root);
-    cargo.env("KLAMM_BIN", program);
-    cargo.args(["test", "--locked", "-p", "klamm-tests", "--test", "chaos", "--"]);
-    cargo.args(["--ignored", "--nocapture", "--exact", &format!("containers::{test}")]);
-    // This test was requested explicitly, so a skip is an error. The profile has the service `ready`, which it waits for.
-    command::run(cargo.env("KLAMM_NO_SKIPS", "1").env("COMPOSE_PROFILES", "ready"))
+    // The profile has the service `ready`, which the test waits for.
+    command::run(super::test_command(workspace, program, test).env("COMPOSE_PROFILES", "ready"))
 }
 
 /// The packages of those programs that are not there.
@@ -49,12 +47,4 @@ fn a_package_is_named_once_and_only_if_something_of_it_is_missing() {
     assert_eq!(missing(|_| true), [""; 0]);
     assert_eq!(missing(|tool| tool == "debootstrap"), ["docker.io", "docker-compose"]);
     assert_eq!(missing(|tool| tool != "debootstrap"), ["debootstrap"]);
-}
-
-#[test]
-fn the_tests_are_there() {
-    let tests = include_str!("../../../../../tests/chaos/containers.rs");
-    for test in [COMPILED_INSIDE, COMPILED_HERE] {
-        assert!(tests.contains(&format!("async fn {test}()")), "{test}");
-    }
 }

@@ -6,10 +6,11 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 
-use super::node::Node;
 use crate::command::{self, cargo, stdout_of};
 use crate::dist;
 use crate::workspace::Workspace;
+
+pub(super) const CARRIES_A_RECORD: &str = "installed::an_installed_program_carries_a_record";
 
 /// What must be there besides the program.
 const FILES: [&str; 5] = [
@@ -31,7 +32,7 @@ pub(super) fn check(workspace: &Workspace, program: &Path) -> anyhow::Result<()>
             unpack.args(["--strip-components=1", "-xf"]).arg(&file).arg("-C").arg(&unpacked);
         }
         command::run(&mut unpack)?;
-        works(&unpacked).with_context(|| file.display().to_string())?;
+        works(workspace, &unpacked).with_context(|| file.display().to_string())?;
         fs::remove_dir_all(unpacked)?;
     }
     Ok(())
@@ -44,7 +45,7 @@ pub(super) fn check_cargo_install(workspace: &Workspace, profile: &str) -> anyho
     let mut install = cargo(&workspace.root);
     install.args(["install", "--locked", "--git", &url, "klamm", "--profile", profile]);
     command::run(install.arg("--root").arg(&root).arg("--target-dir").arg(&workspace.target))?;
-    carries_a_record(&root.join("bin/klamm"), &workspace.root.join("deploy/server.properties"), &root)?;
+    carries_a_record(workspace, &root.join("bin/klamm"), &workspace.root.join("deploy/server.properties"))?;
     Ok(fs::remove_dir_all(root)?)
 }
 
@@ -54,16 +55,13 @@ fn outside_the_checkout() -> anyhow::Result<PathBuf> {
     Ok(made.trim_end().into())
 }
 
-fn carries_a_record(program: &Path, settings: &Path, directory: &Path) -> anyhow::Result<()> {
-    let node = Node::start(program, settings, directory)?;
-    command::run(&mut node.klamm(&["topic", "create", "orders"]))?;
-    command::run(&mut node.klamm(&["topic", "produce", "orders", "--value", "first"]))?;
-    let read = stdout_of(&mut node.klamm(&["topic", "consume", "orders"]))?;
-    ensure!(read == "first\n", "the topic holds {read:?}");
-    Ok(())
+fn carries_a_record(workspace: &Workspace, program: &Path, settings: &Path) -> anyhow::Result<()> {
+    command::run(
+        super::test_command(workspace, program, CARRIES_A_RECORD).env("KLAMM_INSTALLED_SETTINGS", settings),
+    )
 }
 
-fn works(tree: &Path) -> anyhow::Result<()> {
+fn works(workspace: &Workspace, tree: &Path) -> anyhow::Result<()> {
     for file in FILES {
         ensure!(tree.join(file).is_file(), "there is no {file}");
     }
@@ -81,5 +79,5 @@ fn works(tree: &Path) -> anyhow::Result<()> {
         count += 1;
     }
     ensure!(count > 0, "there are no names of Kafka's tools");
-    carries_a_record(&tree.join("usr/bin/klamm"), &settings, tree)
+    carries_a_record(workspace, &tree.join("usr/bin/klamm"), &settings)
 }

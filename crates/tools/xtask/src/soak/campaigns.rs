@@ -107,7 +107,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "quiet-log",
         what: "a healthy cluster under load logs no warning",
         minutes: 1,
-        work: tests("klamm", &["server"], &["logs_no_warning"]),
+        work: tests("klamm", &["commands"], &["logs_no_warning"]),
     },
     Campaign {
         name: "frameworks",

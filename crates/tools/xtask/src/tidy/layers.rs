@@ -149,8 +149,10 @@ fn check_package(package: &Package, members: &BTreeSet<&str>) -> Vec<Finding> {
 }
 
 fn may_use(row: &Row, name: &str, is_dev: bool) -> bool {
-    // The tests package is where all crates meet.
-    row.may_use.contains(&name) || (is_dev && (TESTS_MAY_USE.contains(&name) || row.package == TESTS))
+    // The tests package is where all crates meet. The tests of the program start nodes with its harness.
+    let tests_may_use =
+        TESTS_MAY_USE.contains(&name) || row.package == TESTS || (row.package, name) == (KLAMM, TESTS);
+    row.may_use.contains(&name) || (is_dev && tests_may_use)
 }
 
 #[cfg(test)]

@@ -1,10 +1,12 @@
 //! A quorum that is created again under the same cluster id, while a broker still has the metadata of the old one.
 
-use std::fs::{self, File};
+use std::fs::{self};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
-use super::fixture::{Reaped, get, klamm, ports, server, topic, wait_for};
+use klamm_tests::process::Process;
+use klamm_tests::single_node::{get, is_ready};
+
+use crate::fixture::{klamm, ports, server, spawn_node, topic, wait_for};
 
 const CLUSTER: &str = "4L6g3nShT-eMCtK--X86sw";
 
@@ -17,7 +19,7 @@ struct Apart<'a> {
 }
 
 impl Apart<'_> {
-    fn start(&self, role: &str, more: &[(&str, &str)]) -> Reaped {
+    fn start(&self, role: &str, more: &[(&str, &str)]) -> Process {
         let voters = format!("1@127.0.0.1:{}", self.controller);
         let data = self.dir.join(role);
         let mut settings = vec![
@@ -28,17 +30,16 @@ impl Apart<'_> {
             ("log.dirs", data.to_str().unwrap()),
         ];
         settings.extend(more);
-        let log = File::create(self.log(role)).unwrap();
-        Reaped(server(&settings).stderr(log).stdout(Stdio::null()).spawn().unwrap())
+        spawn_node(server(&settings), &self.log(role))
     }
 
-    fn controller(&self) -> Reaped {
+    fn controller(&self) -> Process {
         let listeners = format!("CONTROLLER://127.0.0.1:{}", self.controller);
         let more = [("node.id", "1"), ("listeners", listeners.as_str()), ("klamm.admin.listener", "none")];
         self.start("controller", &more)
     }
 
-    fn broker(&self) -> Reaped {
+    fn broker(&self) -> Process {
         let listeners = format!("PLAINTEXT://127.0.0.1:{}", self.client);
         let admin = format!("127.0.0.1:{}", self.admin);
         self.start("broker", &[("node.id", "2"), ("listeners", &listeners), ("klamm.admin.listener", &admin)])
@@ -49,7 +50,7 @@ impl Apart<'_> {
     }
 
     fn wait_until_ready(&self) {
-        wait_for("a broker that serves", || get(self.admin, "/readyz").starts_with("HTTP/1.1 200"));
+        wait_for("a broker that serves", || is_ready(self.admin));
     }
 
     fn wait_for_warning(&self) {
@@ -97,7 +98,7 @@ fn a_broker_does_not_follow_a_recreated_quorum() {
     let broker = nodes.broker();
     nodes.wait_for_warning();
     assert!(dir.path().join("broker/orders-0").is_dir(), "the broker applied the new metadata");
-    assert!(!get(admin, "/readyz").starts_with("HTTP/1.1 200"));
+    assert!(!is_ready(admin));
 
     drop(anew);
     fs::remove_dir_all(&metadata).unwrap();
@@ -128,7 +129,7 @@ fn a_controller_that_knows_a_quorum_founds_no_other() {
         }
     }
     let mut emptied = nodes.controller();
-    assert_eq!(emptied.0.wait().unwrap().code(), Some(1));
+    assert_eq!(emptied.wait().unwrap().code(), Some(1));
     let logged = fs::read_to_string(nodes.log("controller")).unwrap();
     assert!(logged.contains("belongs to a quorum (quorum.id in meta.properties)"), "{logged}");
     let printed = klamm().args(["log", "dump"]).arg(&meta).output().unwrap();
@@ -143,7 +144,7 @@ struct Trio<'a> {
 }
 
 impl Trio<'_> {
-    fn start(&self, id: usize, voters: &[usize]) -> Reaped {
+    fn start(&self, id: usize, voters: &[usize]) -> Process {
         let port = |id: usize| self.controllers[id - 1];
         let voters: Vec<_> = voters.iter().map(|id| format!("{id}@127.0.0.1:{}", port(*id))).collect();
         let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{}", port(id));
@@ -158,8 +159,7 @@ impl Trio<'_> {
             ("klamm.admin.listener", format!("127.0.0.1:{}", self.admins[id - 1])),
         ];
         let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        let log = File::create(self.data(id).with_extension("log")).unwrap();
-        Reaped(server(&settings).stderr(log).stdout(Stdio::null()).spawn().unwrap())
+        spawn_node(server(&settings), &self.data(id).with_extension("log"))
     }
 
     fn data(&self, id: usize) -> PathBuf {
@@ -173,7 +173,7 @@ impl Trio<'_> {
 
     fn wait_until_ready(&self, id: usize) {
         let admin = self.admins[id - 1];
-        wait_for("readiness", || get(admin, "/readyz").starts_with("HTTP/1.1 200"));
+        wait_for("readiness", || is_ready(admin));
         wait_for("the id of the quorum", || self.quorum(id).is_some());
     }
 }
@@ -230,11 +230,11 @@ fn a_node_ends_and_says_so_when_all_have_lost_their_metadata() {
     // The node that learns it last waits for the one that has already ended.
     let mut ended = None;
     wait_for("the end of one of them", || {
-        ended = [2, 3].into_iter().find(|id| nodes[id - 1].0.try_wait().unwrap().is_some());
+        ended = [2, 3].into_iter().find(|id| nodes[id - 1].try_wait().unwrap().is_some());
         ended.is_some()
     });
     let id = ended.unwrap();
-    assert_eq!(nodes[id - 1].0.wait().unwrap().code(), Some(1), "node {id}");
+    assert_eq!(nodes[id - 1].wait().unwrap().code(), Some(1), "node {id}");
     let logged = fs::read_to_string(trio.data(id).with_extension("log")).unwrap();
     assert!(logged.contains("belongs to a quorum (quorum.id in meta.properties)"), "{logged}");
     // A lost quorum no longer counts: when the other nodes are emptied, too, they create a new one.

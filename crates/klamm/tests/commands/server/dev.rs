@@ -5,11 +5,13 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::fixture::{Reaped, dev_port, klamm, wait_for};
+use klamm_tests::process::Process;
+
+use crate::fixture::{klamm, wait_for};
 
 /// A running `klamm dev` with three nodes.
 struct Dev {
-    process: Reaped,
+    process: Process,
     output: PathBuf,
 }
 
@@ -18,10 +20,10 @@ impl Dev {
         let output = dir.join("output");
         let mut command = klamm();
         command.args(["dev", "--port", &port.to_string(), "--data"]).arg(dir.join("Tom's data")).args(more);
-        let process = Reaped(command.stdout(File::create(&output).unwrap()).spawn().unwrap());
+        let process = Process::spawn(command.stdout(File::create(&output).unwrap())).unwrap();
         let mut dev = Self { process, output };
         wait_for("the last suggestion", || {
-            assert_eq!(dev.process.0.try_wait().unwrap(), None, "{}", dev.printed());
+            assert_eq!(dev.process.try_wait().unwrap(), None, "{}", dev.printed());
             dev.printed().contains("Ctrl-C")
         });
         dev
@@ -48,8 +50,8 @@ impl Dev {
 
     /// Kills only the parent, so that the nodes get no signal, and waits for their end.
     fn kill(mut self) {
-        self.process.0.kill().unwrap();
-        self.process.0.wait().unwrap();
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
         for pid in [self.words_after("  pid "), self.words_after("as process ")].concat() {
             wait_for("the end of a node", || !Path::new("/proc").join(&pid).exists());
         }
@@ -66,7 +68,7 @@ fn logs(dir: &Path) -> String {
 #[ignore = "needs an idle machine: a node that is starved warns for good reasons"]
 fn a_healthy_cluster_under_load_logs_no_warning() {
     let dir = tempfile::tempdir().unwrap();
-    let port = dev_port();
+    let port = klamm_tests::ports::for_dev().unwrap();
     let dev = Dev::start(dir.path(), port, &[]);
     for line in [
         "klamm perf produce --topic load --create 12 --replication-factor 3 --duration 5 --rate 2000",
@@ -94,7 +96,7 @@ fn a_healthy_cluster_under_load_logs_no_warning() {
 fn what_a_local_cluster_prints_works_after_a_kill_and_at_the_second_start() {
     const PATIENT: &str = "--timeout 60";
     let dir = tempfile::tempdir().unwrap();
-    let port = dev_port();
+    let port = klamm_tests::ports::for_dev().unwrap();
     let first = Dev::start(dir.path(), port, &["--set", "log.retention.ms=7654321"]);
     assert_eq!(first.words_after("  pid ").len(), 3);
     first.paste("topic create", PATIENT);

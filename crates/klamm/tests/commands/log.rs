@@ -1,12 +1,10 @@
 //! `klamm log` as its users run it.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 use std::fs;
 use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::sync::Arc;
 
 use klamm_log::fs::RealFs;
@@ -17,6 +15,8 @@ use klamm_types::{
 };
 use serde_json::Value;
 use tempfile::TempDir;
+
+use crate::fixture;
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
@@ -68,7 +68,7 @@ impl Data {
 }
 
 fn klamm<A: AsRef<std::ffi::OsStr>>(args: impl IntoIterator<Item = A>) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_klamm")).args(args).output().unwrap()
+    fixture::klamm().args(args).output().unwrap()
 }
 
 fn log(verb: &str, path: &Path, more: &[&str]) -> Output {
@@ -113,11 +113,8 @@ fn a_sound_directory_verifies_in_both_forms() {
     );
     assert_eq!(report["findings"], Value::Array(Vec::new()));
     // The partition alone, by a path that has no parent.
-    let inside = Command::new(env!("CARGO_BIN_EXE_klamm"))
-        .args(["log", "verify", "orders-0"])
-        .current_dir(data.path())
-        .output()
-        .unwrap();
+    let inside =
+        fixture::klamm().args(["log", "verify", "orders-0"]).current_dir(data.path()).output().unwrap();
     assert_eq!(inside.status.code(), Some(0), "{}", stdout(&inside));
 }
 
@@ -273,7 +270,7 @@ fn a_reader_that_goes_away_is_no_failure() {
     let data = Data::with(5000);
     for verb in ["dump", "verify"] {
         let path = if verb == "dump" { data.segment() } else { data.path().to_owned() };
-        let mut child = Command::new(env!("CARGO_BIN_EXE_klamm"))
+        let mut child = fixture::klamm()
             .args(["log", verb])
             .arg(path)
             .stdout(Stdio::piped())

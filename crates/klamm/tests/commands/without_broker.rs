@@ -1,12 +1,12 @@
 //! `klamm topic`, `klamm cluster` and `klamm perf` where no broker is.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 use std::net::TcpListener;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
+
+use crate::fixture;
 
 fn klamm(args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_klamm")).args(args).stdin(Stdio::null()).output().unwrap()
+    fixture::klamm().args(args).output().unwrap()
 }
 
 /// An address on which no process listens: its port was free a moment ago.
@@ -77,9 +77,9 @@ fn that_no_broker_answers_is_said_in_one_line_with_exit_code_three() {
     ];
     // Each waits for its timeout, so all run at once.
     let commands = verbs.map(|verb| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_klamm"));
+        let mut command = fixture::klamm();
         command.args(verb).args(["--bootstrap-server", &address, "--timeout", "1"]);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+        command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     });
     for command in commands {
         assert_one_line(

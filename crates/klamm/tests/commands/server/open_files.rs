@@ -2,9 +2,12 @@
 
 use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpStream};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use super::fixture::{Alone, Reaped, get, klamm, topic, wait_for};
+use klamm_tests::process::Process;
+use klamm_tests::single_node::{SingleNode, get};
+
+use crate::fixture::{klamm, klamm_after, topic, wait_for};
 
 /// More partitions than the node can keep files open for.
 const PARTITIONS: usize = 100;
@@ -13,15 +16,14 @@ const PARTITIONS: usize = 100;
 fn idle_connections_leave_descriptors_for_the_logs() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let mut limited = Command::new("sh");
-    limited.args(["-c", "ulimit -n 256; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_klamm")]);
-    let node = Alone::start_by(limited, &data, &[]);
+    let limited = klamm_after("ulimit -n 256");
+    let node = SingleNode::start(limited, &data, &[]).unwrap();
     assert!(topic(&node.bootstrap(), &["create", "t", "-p", &PARTITIONS.to_string()]).status.success());
     let mut producer = klamm();
     producer.args(["topic", "produce", "t", "--fields", "key,value", "--separator", ":"]);
     producer.args(["--bootstrap-server", &node.bootstrap()]);
-    let mut producer = Reaped(producer.stdin(Stdio::piped()).spawn().unwrap());
-    let mut input = producer.0.stdin.take().unwrap();
+    let mut producer = Process::spawn(producer.stdin(Stdio::piped())).unwrap();
+    let mut input = producer.stdin.take().unwrap();
     let metric = |name: &str| {
         let metrics = get(node.admin_port, "/metrics");
         metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<usize>().ok()).unwrap()
@@ -35,7 +37,7 @@ fn idle_connections_leave_descriptors_for_the_logs() {
     // The first flush of a partition creates files and syncs directories.
     (0..10 * PARTITIONS).for_each(|key| writeln!(input, "{key}:record").unwrap());
     drop(input);
-    assert!(producer.0.wait().unwrap().success(), "{}", node.logged());
+    assert!(producer.wait().unwrap().success(), "{}", node.logged());
     assert_eq!(metric("klamm_broker_offline_log_dirs"), 0);
 
     drop(idle);

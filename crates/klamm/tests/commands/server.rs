@@ -1,29 +1,26 @@
 //! `klamm server` and `klamm dev` as processes.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-#![allow(clippy::disallowed_methods, reason = "a test measures how long it waits")]
-
-use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use klamm_tests::process::Process;
+use klamm_tests::single_node::{PATIENCE, SingleNode, get, is_ready, poll};
+
 mod dev;
-mod fixture;
 mod open_files;
 mod recovery;
 mod refounded;
 
-use fixture::*;
+use crate::fixture::{klamm, klamm_after, ports, server, single_node, spawn_node, topic, wait_for};
 
 #[test]
 fn a_node_starts_serves_and_keeps_its_topics_over_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let node = Alone::start(&data);
+    let node = single_node(&data);
     let created = topic(&node.bootstrap(), &["create", "orders", "--partitions", "2"]);
     assert!(created.status.success(), "{created:?}");
     let metrics = get(node.admin_port, "/metrics");
@@ -36,7 +33,7 @@ fn a_node_starts_serves_and_keeps_its_topics_over_a_restart() {
     assert!(get(node.admin_port, "/livez").starts_with("HTTP/1.1 200"));
     assert_eq!(node.stop(), Some(0));
 
-    let node = Alone::start(&data);
+    let node = single_node(&data);
     let listed = topic(&node.bootstrap(), &["list"]);
     assert!(String::from_utf8_lossy(&listed.stdout).contains("orders"), "{listed:?}");
     assert_eq!(node.stop(), Some(0));
@@ -46,7 +43,7 @@ fn a_node_starts_serves_and_keeps_its_topics_over_a_restart() {
 fn a_node_with_partitions_and_without_metadata_creates_no_quorum() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let node = Alone::start(&data);
+    let node = single_node(&data);
     let created = topic(&node.bootstrap(), &["create", "orders", "--partitions", "2"]);
     assert!(created.status.success(), "{created:?}");
     let address = format!("CONTROLLER://127.0.0.1:{}", node.controller_port);
@@ -74,7 +71,7 @@ fn a_node_with_partitions_and_without_metadata_creates_no_quorum() {
 #[test]
 fn health_is_an_exit_code() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Alone::start(&dir.path().join("data"));
+    let node = single_node(&dir.path().join("data"));
     let health =
         |port: u16| klamm().args(["health", "--admin", &format!("127.0.0.1:{port}")]).output().unwrap();
     let well = health(node.admin_port);
@@ -100,10 +97,10 @@ fn the_fallback_counts_only_where_nothing_else_is_said() {
 }
 
 /// A node of two, which are one quorum.
-fn one_of_two(id: usize, dir: &Path, controllers: [u16; 2], admin_port: u16) -> Reaped {
+fn one_of_two(id: usize, dir: &Path, controllers: [u16; 2], admin_port: u16) -> Process {
     let voters = format!("1@127.0.0.1:{},2@127.0.0.1:{}", controllers[0], controllers[1]);
     let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{}", controllers[id - 1]);
-    let mut command = server(&[
+    let command = server(&[
         ("node.id", &id.to_string()),
         ("process.roles", "broker,controller"),
         ("listeners", &listeners),
@@ -114,7 +111,7 @@ fn one_of_two(id: usize, dir: &Path, controllers: [u16; 2], admin_port: u16) -> 
         ("klamm.admin.listener", &format!("127.0.0.1:{admin_port}")),
         ("klamm.log.level", "off"),
     ]);
-    Reaped(command.spawn().unwrap())
+    spawn_node(command, &dir.join(format!("{id}.log")))
 }
 
 #[test]
@@ -125,7 +122,7 @@ fn a_controller_that_waits_for_others_says_for_whom() {
     let waits = format!("controller: waits for 2@127.0.0.1:{second}\n");
     wait_for("whom it waits for", || get(admin, "/readyz").contains(&waits));
     let _other = one_of_two(2, dir.path(), [first, second], other_admin);
-    wait_for("readiness", || get(admin, "/readyz").starts_with("HTTP/1.1 200"));
+    wait_for("readiness", || is_ready(admin));
     assert!(!get(admin, "/readyz").contains("waits"));
 }
 
@@ -135,24 +132,20 @@ fn a_second_signal_ends_a_node_that_cannot_stop_in_order() {
     let [first, second, admin, other_admin] = ports();
     let mut node = one_of_two(1, dir.path(), [first, second], admin);
     let other = one_of_two(2, dir.path(), [first, second], other_admin);
-    wait_for("readiness", || get(admin, "/readyz").starts_with("HTTP/1.1 200"));
+    wait_for("readiness", || is_ready(admin));
     // Without a quorum no other controller can take over, and the first signal waits for that.
     drop(other);
-    let signal = || {
-        let sent = Command::new("kill").args(["-TERM", &node.0.id().to_string()]).status().unwrap();
-        assert!(sent.success());
-    };
-    signal();
+    node.send_terminate().unwrap();
     wait_for("the end", || get(admin, "/readyz").contains("stopping"));
-    signal();
-    assert_eq!(node.0.wait().unwrap().code(), Some(130));
+    node.send_terminate().unwrap();
+    assert_eq!(node.wait().unwrap().code(), Some(130));
 }
 
 #[test]
 fn a_directory_belongs_to_one_node_and_one_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    assert_eq!(Alone::start(&data).stop(), Some(0));
+    assert_eq!(single_node(&data).stop(), Some(0));
     let other = |more: &[(&str, &str)]| {
         let mut settings = vec![
             ("node.id", "1"),
@@ -184,7 +177,7 @@ fn a_directory_belongs_to_one_node_and_one_cluster() {
 #[test]
 fn a_node_of_another_cluster_prints_both_ids_and_does_not_store_the_wrong_one() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Alone::start(&dir.path().join("data"));
+    let node = single_node(&dir.path().join("data"));
     let meta = std::fs::read_to_string(dir.path().join("data/meta.properties")).unwrap();
     let theirs = meta.lines().find_map(|line| line.strip_prefix("cluster.id=")).unwrap();
     let stranger = dir.path().join("stranger");
@@ -213,12 +206,12 @@ fn a_node_of_another_cluster_prints_both_ids_and_does_not_store_the_wrong_one() 
     let from = node.logged();
     assert!(from.contains("rejected call from or for the wrong node") && from.contains(ours), "{from}");
     // The same directory then does for the right id.
-    let mut joined = Reaped(join(theirs).stderr(Stdio::null()).spawn().unwrap());
+    let mut joined = spawn_node(join(theirs), &stranger.with_extension("log"));
     wait_for("the second broker", || {
         let brokers =
             klamm().args(["cluster", "brokers", "--bootstrap-server"]).arg(node.bootstrap()).output();
         let brokers = String::from_utf8(brokers.unwrap().stdout).unwrap();
-        assert_eq!(joined.0.try_wait().unwrap(), None);
+        assert_eq!(joined.try_wait().unwrap(), None);
         brokers.lines().any(|line| line.trim_start().starts_with('2'))
     });
 }
@@ -231,7 +224,7 @@ fn voters_of_two_clusters_say_so_on_both_sides() {
     let ids = ["4L6g3nShT-eMCtK--X86sw", "5L6g3nShT-eMCtK--X86sw"];
     let log = |id: &str| dir.path().join(id).with_extension("log");
     let start = |id: &str, port: u16, cluster_id: &str| {
-        let mut command = server(&[
+        let command = server(&[
             ("node.id", id),
             ("process.roles", "controller"),
             ("listeners", &format!("CONTROLLER://127.0.0.1:{port}")),
@@ -241,7 +234,7 @@ fn voters_of_two_clusters_say_so_on_both_sides() {
             ("log.dirs", dir.path().join(id).to_str().unwrap()),
             ("klamm.admin.listener", "none"),
         ]);
-        Reaped(command.stderr(File::create(log(id)).unwrap()).spawn().unwrap())
+        spawn_node(command, &log(id))
     };
     let _nodes = [start("1", first, ids[0]), start("2", second, ids[1])];
     for id in ["1", "2"] {
@@ -258,7 +251,7 @@ fn voters_of_two_clusters_say_so_on_both_sides() {
 #[test]
 fn other_protocols_on_the_controllers_listener_are_logged() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Alone::start(&dir.path().join("data"));
+    let node = single_node(&dir.path().join("data"));
     let started = Instant::now();
     for _ in 0..30 {
         let mut stranger = TcpStream::connect((Ipv4Addr::LOCALHOST, node.controller_port)).unwrap();
@@ -295,11 +288,10 @@ fn fetch_that_waits() -> Vec<u8> {
 fn a_node_whose_quorum_dies_ends_at_once_whatever_is_under_way() {
     let dir = tempfile::tempdir().unwrap();
     // No file may grow beyond 32 or 64 KiB, as the shell counts, so that the metadata log fails as on a full disk.
-    let mut limited = Command::new("sh");
-    limited.args(["-c", "trap '' XFSZ; ulimit -f 64; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_klamm")]);
+    let limited = klamm_after("trap '' XFSZ; ulimit -f 64");
     let hour = "3600000";
     let patient = [("klamm.shutdown.timeout.ms", hour), ("klamm.connection.drain.timeout.ms", hour)];
-    let mut node = Alone::start_by(limited, &dir.path().join("data"), &patient);
+    let mut node = SingleNode::start(limited, &dir.path().join("data"), &patient).unwrap();
     let create = |name: &str, partitions: &str| {
         let args = ["create", name, "--partitions", partitions, "--timeout", "5"];
         topic(&node.bootstrap(), &args).status.success()
@@ -309,15 +301,8 @@ fn a_node_whose_quorum_dies_ends_at_once_whatever_is_under_way() {
     waiting.write_all(&fetch_that_waits()).unwrap();
     let died = (0..20).any(|n| !create(&format!("t{n}"), "500"));
     assert!(died, "{}", node.logged());
-    let started = Instant::now();
-    let status = loop {
-        if let Some(status) = node.child.try_wait().unwrap() {
-            break status;
-        }
-        assert!(started.elapsed() < PATIENCE, "{}", node.logged());
-        std::thread::sleep(TICK);
-    };
-    assert_eq!(status.code(), Some(1), "{}", node.logged());
+    assert!(poll(|| node.process.try_wait().unwrap().is_some()), "{}", node.logged());
+    assert_eq!(node.process.wait().unwrap().code(), Some(1), "{}", node.logged());
     let logged = node.logged();
     let error = logged.lines().find_map(|line| line.strip_prefix("klamm: ")).unwrap();
     assert!(error.contains("the controller has stopped: ") && error.contains("cannot write "), "{error}");
@@ -327,10 +312,9 @@ fn a_node_whose_quorum_dies_ends_at_once_whatever_is_under_way() {
 #[test]
 fn a_node_takes_as_many_open_files_as_it_may_have() {
     let dir = tempfile::tempdir().unwrap();
-    let mut limited = Command::new("sh");
-    limited.args(["-c", "ulimit -Sn 1024; ulimit -Hn 2000; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_klamm")]);
-    let node = Alone::start_by(limited, &dir.path().join("data"), &[]);
-    let limits = std::fs::read_to_string(format!("/proc/{}/limits", node.child.id())).unwrap();
+    let limited = klamm_after("ulimit -Sn 1024; ulimit -Hn 2000");
+    let node = SingleNode::start(limited, &dir.path().join("data"), &[]).unwrap();
+    let limits = std::fs::read_to_string(format!("/proc/{}/limits", node.process.id())).unwrap();
     let line = limits.lines().find(|line| line.starts_with("Max open files")).unwrap();
     assert_eq!(line.split_whitespace().skip(3).take(2).collect::<Vec<_>>(), ["2000", "2000"], "{line}");
     assert!(node.logged().contains("low limit on open files"), "{}", node.logged());
@@ -384,9 +368,9 @@ fn a_node_without_a_port_for_metrics_takes_a_free_one_where_the_usual_one_is_tak
     let dir = tempfile::tempdir().unwrap();
     let (file, log) = (dir.path().join("server.properties"), dir.path().join("log"));
     std::fs::write(&file, settings_of_one(&dir.path().join("data"), ports())).unwrap();
-    let stderr = File::create(&log).unwrap();
-    let node = klamm().arg("server").arg(&file).env_clear().stderr(stderr).spawn().unwrap();
-    let _node = Reaped(node);
+    let mut command = klamm();
+    command.arg("server").arg(&file).env_clear();
+    let _node = spawn_node(command, &log);
     let logged = || std::fs::read_to_string(&log).unwrap();
     wait_for("readiness", || logged().contains(" ready "));
     let served = logged().lines().find_map(|line| {
@@ -395,7 +379,7 @@ fn a_node_without_a_port_for_metrics_takes_a_free_one_where_the_usual_one_is_tak
     });
     let port = served.unwrap_or_else(|| panic!("{}", logged()));
     assert!(port != 9190 && logged().contains("set klamm.admin.listener"), "{}", logged());
-    assert!(get(port, "/readyz").starts_with("HTTP/1.1 200"));
+    assert!(is_ready(port));
 }
 
 #[test]
@@ -494,7 +478,7 @@ fn a_port_in_use_is_reported_with_its_setting() {
 #[test]
 fn records_in_a_directory_for_temporary_files_get_a_warning() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Alone::start(&dir.path().join("data"));
+    let node = single_node(&dir.path().join("data"));
     let is_warning = |line: &str| line.contains("WARN") && line.contains("directory for temporary files");
     wait_for("the warning", || node.logged().lines().any(is_warning));
 }

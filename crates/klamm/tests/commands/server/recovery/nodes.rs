@@ -5,11 +5,13 @@ use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+use klamm_tests::process::Process;
+use klamm_tests::single_node::is_ready;
 use tempfile::TempDir;
 
-use crate::fixture::{Reaped, get, klamm, ports, wait_for};
+use crate::fixture::{klamm, ports, wait_for};
 
-pub(super) const PAGE: &str = include_str!("../../../../../docs/operate/recovery.md");
+pub(super) const PAGE: &str = include_str!("../../../../../../docs/operate/recovery.md");
 
 /// The blocks of commands under a heading of the page.
 pub(super) fn blocks(heading: &str) -> Vec<&'static str> {
@@ -19,7 +21,7 @@ pub(super) fn blocks(heading: &str) -> Vec<&'static str> {
 }
 
 pub(super) struct Nodes {
-    running: BTreeMap<usize, Reaped>,
+    running: BTreeMap<usize, Process>,
     dir: TempDir,
     /// The client port and the admin port of each broker.
     brokers: BTreeMap<usize, (u16, u16)>,
@@ -75,7 +77,7 @@ impl Nodes {
             let log = OpenOptions::new().create(true).append(true).open(self.home(*id).join("log")).unwrap();
             let mut command = klamm();
             command.args(["server", "--ignore-environment", "server.properties"]).current_dir(self.home(*id));
-            self.running.insert(*id, Reaped(command.stderr(log).stdout(Stdio::null()).spawn().unwrap()));
+            self.running.insert(*id, Process::spawn_node(command, log).unwrap());
         }
     }
 
@@ -86,21 +88,19 @@ impl Nodes {
     /// Stops a node in order.
     pub(super) fn stop(&mut self, id: usize) {
         let mut node = self.running.remove(&id).unwrap();
-        assert!(
-            Command::new("sh").arg("-c").arg(format!("kill {}", node.0.id())).status().unwrap().success()
-        );
-        assert_eq!(node.0.wait().unwrap().code(), Some(0));
+        node.send_terminate().unwrap();
+        assert_eq!(node.wait().unwrap().code(), Some(0));
     }
 
     pub(super) fn wait_until_ready(&self, id: usize) {
-        wait_for("a broker that serves", || get(self.brokers[&id].1, "/readyz").starts_with("HTTP/1.1 200"));
+        wait_for("a broker that serves", || is_ready(self.brokers[&id].1));
     }
 
     /// Waits until a node ends by itself, and returns its log.
     pub(super) fn wait_for_failure(&mut self, id: usize) -> String {
         let mut node = self.running.remove(&id).unwrap();
-        wait_for("the end of the node", || node.0.try_wait().unwrap().is_some());
-        assert_eq!(node.0.wait().unwrap().code(), Some(1));
+        wait_for("the end of the node", || node.try_wait().unwrap().is_some());
+        assert_eq!(node.wait().unwrap().code(), Some(1));
         self.logged(id)
     }
 

@@ -1,0 +1,136 @@
+//! One node that is broker and controller, for tests without a runtime.
+//!
+//! Unlike a [`Cluster`](crate::cluster::Cluster) it does not wait for its turn, so these tests run side by side.
+
+use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::cluster::HarnessError;
+use crate::ports;
+use crate::process::{Process, add_overrides, server_command};
+
+/// How long anything may take on a starved machine.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A running node on free ports.
+#[derive(Debug)]
+pub struct SingleNode {
+    pub process: Process,
+    pub client_port: u16,
+    pub controller_port: u16,
+    pub admin_port: u16,
+    log: PathBuf,
+}
+
+impl SingleNode {
+    /// Starts node 1 with its log beside `data`, and waits until it is ready. `program` is a command that ends with the
+    /// path of `klamm`. The settings in `more` replace those of the harness.
+    pub fn start(program: Command, data: &Path, more: &[(&str, &str)]) -> Result<Self, HarnessError> {
+        let roles = [
+            ("node.id", "1"),
+            ("process.roles", "broker,controller"),
+            ("controller.listener.names", "CONTROLLER"),
+        ];
+        Self::spawn(server_command(program, &roles), data, ports::free_array()?, more)
+    }
+
+    /// Starts node 1 of a settings file. Only its addresses and its directory are replaced.
+    pub fn from_file(mut program: Command, settings: &Path, data: &Path) -> Result<Self, HarnessError> {
+        program.arg("server").arg(settings);
+        let ports = ports::free_array()?;
+        let advertised = format!("PLAINTEXT://127.0.0.1:{}", ports[0]);
+        Self::spawn(program, data, ports, &[("advertised.listeners", &advertised)])
+    }
+
+    fn spawn(
+        mut server: Command,
+        data: &Path,
+        ports: [u16; 3],
+        more: &[(&str, &str)],
+    ) -> Result<Self, HarnessError> {
+        let [client_port, controller_port, admin_port] = ports;
+        let listeners =
+            format!("PLAINTEXT://127.0.0.1:{client_port},CONTROLLER://127.0.0.1:{controller_port}");
+        let places: [(&str, &str); 4] = [
+            ("listeners", &listeners),
+            ("controller.quorum.voters", &format!("1@127.0.0.1:{controller_port}")),
+            ("log.dirs", &data.display().to_string()),
+            ("klamm.admin.listener", &format!("127.0.0.1:{admin_port}")),
+        ];
+        add_overrides(&mut server, &places);
+        add_overrides(&mut server, more);
+        let log = data.with_extension("log");
+        let process = File::create(&log).and_then(|log| Process::spawn_node(server, log));
+        let process = process.map_err(HarnessError::io("start a node"))?;
+        let mut node = Self { process, client_port, controller_port, admin_port, log };
+        node.wait_until_ready()?;
+        Ok(node)
+    }
+
+    fn wait_until_ready(&mut self) -> Result<(), HarnessError> {
+        let mut status = None;
+        let is_over = poll(|| {
+            status = self.process.try_wait().ok().flatten();
+            status.is_some() || is_ready(self.admin_port)
+        });
+        match status {
+            Some(status) => {
+                Err(HarnessError::Ended { node: 1, status: status.to_string(), log: self.logged() })
+            }
+            None if is_over => Ok(()),
+            None => Err(HarnessError::Late {
+                what: "a ready node".to_owned(),
+                limit: PATIENCE,
+                last: self.logged(),
+            }),
+        }
+    }
+
+    pub fn logged(&self) -> String {
+        fs::read_to_string(&self.log).unwrap_or_else(|error| panic!("{}: {error}", self.log.display()))
+    }
+
+    pub fn bootstrap(&self) -> String {
+        format!("127.0.0.1:{}", self.client_port)
+    }
+
+    /// Stops it in order, and returns its exit code.
+    pub fn stop(mut self) -> Option<i32> {
+        self.process.stop_node().ok()?.code()
+    }
+}
+
+/// The whole response of an admin listener; empty if there is none.
+pub fn get(admin_port: u16, path: &str) -> String {
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, admin_port));
+    let mut response = String::new();
+    let read = TcpStream::connect_timeout(&address, PATIENCE).and_then(|mut stream| {
+        stream.set_read_timeout(Some(PATIENCE))?;
+        write!(stream, "GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")?;
+        stream.read_to_string(&mut response)
+    });
+    if read.is_ok() { response } else { String::new() }
+}
+
+pub fn is_ready(admin_port: u16) -> bool {
+    get(admin_port, "/readyz").starts_with("HTTP/1.1 200")
+}
+
+/// Blocks until `condition` holds. Returns false if it does not within [`PATIENCE`].
+#[must_use]
+pub fn poll(mut condition: impl FnMut() -> bool) -> bool {
+    let deadline = Instant::now() + PATIENCE;
+    while !condition() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    true
+}
