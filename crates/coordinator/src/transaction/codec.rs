@@ -1,10 +1,12 @@
-//! Encodes and decodes the records of `__transaction_state` in Kafka's format.
+//! Encodes and decodes the records of `__transaction_state` in the format generated in `klamm_protocol::records`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use klamm_protocol::{Budget, DecodeError, EncodeError, Reader, Writer};
+use klamm_protocol::records::transaction_log_value::PartitionsSchema;
+use klamm_protocol::records::{TransactionLogKey, TransactionLogValue};
+use klamm_protocol::{Budget, DecodeError, EncodeError, Reader, Tags, Writer};
 use klamm_types::{PartitionId, ProducerId, TopicName, TopicPartition, mutant};
 
 use super::{Producer, ProducerClient, TransactionRecord, TransactionState, TransactionValue};
@@ -14,9 +16,6 @@ const KEY_TYPE: i16 = 0;
 /// The newest version of the value. Version 0 has no tagged fields.
 const VALUE_VERSION: i16 = 1;
 
-const TAG_PREVIOUS_PRODUCER: u32 = 0;
-const TAG_NEXT_PRODUCER: u32 = 1;
-const TAG_CLIENT_VERSION: u32 = 2;
 /// Klamm's own tag: the epoch before the last bump, if it cannot be derived from the other fields. Kafka skips
 /// unknown tags.
 const TAG_LAST_EPOCH: u32 = 10_000;
@@ -29,7 +28,7 @@ const BUMPS_EPOCH: i16 = 2;
 pub(super) fn encode(record: &TransactionRecord) -> (Bytes, Option<Bytes>) {
     let key = bytes_of(|writer| {
         writer.int16(KEY_TYPE);
-        writer.string(false, &record.id)
+        TransactionLogKey { transactional_id: record.id.to_string() }.encode(0, writer)
     });
     (key, record.value.as_ref().map(|value| bytes_of(|writer| write_value(writer, value))))
 }
@@ -43,41 +42,27 @@ fn bytes_of(write: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Bytes
 
 fn write_value(writer: &mut Writer, value: &TransactionValue) -> Result<(), EncodeError> {
     writer.int16(VALUE_VERSION);
-    writer.int64(value.producer.id.0);
-    writer.int16(value.producer.epoch);
-    writer.int32(value.timeout_ms);
-    writer.int8(value.state as i8);
-    let topics = by_topic(&value.partitions);
-    let topics = (value.state != TransactionState::Empty).then_some(topics.as_slice());
-    writer.optional_array(true, topics, |writer, (topic, partitions)| {
-        writer.string(true, topic.as_str())?;
-        writer.scalars(true, partitions, Writer::int32)?;
-        writer.no_tags();
-        Ok(())
-    })?;
-    writer.int64(value.update_time);
-    writer.int64(value.start_time);
-    write_tags(writer, value)
+    let mut stored = TransactionLogValue {
+        producer_id: value.producer.id.0,
+        producer_epoch: value.producer.epoch,
+        previous_producer_id: value.previous_producer.0,
+        next_producer_id: value.next_producer.0,
+        next_producer_epoch: -1,
+        transaction_timeout_ms: value.timeout_ms,
+        transaction_status: value.state as i8,
+        transaction_partitions: (value.state != TransactionState::Empty).then(|| by_topic(&value.partitions)),
+        transaction_last_update_timestamp_ms: value.update_time,
+        transaction_start_timestamp_ms: value.start_time,
+        client_transaction_version: if value.bumps_epoch { BUMPS_EPOCH } else { 0 },
+    };
+    if mutant!("T05") {
+        stored.previous_producer_id = -1;
+        stored.next_producer_id = -1;
+    }
+    stored.encode_with_tags(VALUE_VERSION, writer, |writer, tags| write_own_tags(writer, tags, value))
 }
 
-fn write_tags(writer: &mut Writer, value: &TransactionValue) -> Result<(), EncodeError> {
-    let tags = writer.begin_tags();
-    for (tag, producer) in
-        [(TAG_PREVIOUS_PRODUCER, value.previous_producer), (TAG_NEXT_PRODUCER, value.next_producer)]
-    {
-        if producer != ProducerId::NONE && !mutant!("T05") {
-            writer.tag(tags, tag, |writer| {
-                writer.int64(producer.0);
-                Ok(())
-            })?;
-        }
-    }
-    if value.bumps_epoch {
-        writer.tag(tags, TAG_CLIENT_VERSION, |writer| {
-            writer.int16(BUMPS_EPOCH);
-            Ok(())
-        })?;
-    }
+fn write_own_tags(writer: &mut Writer, tags: Tags, value: &TransactionValue) -> Result<(), EncodeError> {
     if value.last_epoch != implied_last_epoch(value) && !mutant!("T06") {
         writer.tag(tags, TAG_LAST_EPOCH, |writer| {
             writer.int16(value.last_epoch);
@@ -99,12 +84,15 @@ fn implied_last_epoch(value: &TransactionValue) -> i16 {
     if value.bumps_epoch && is_ended && value.producer.epoch > 0 { value.producer.epoch - 1 } else { -1 }
 }
 
-fn by_topic(partitions: &BTreeSet<TopicPartition>) -> Vec<(TopicName, Vec<i32>)> {
-    let mut topics: Vec<(TopicName, Vec<i32>)> = Vec::new();
+fn by_topic(partitions: &BTreeSet<TopicPartition>) -> Vec<PartitionsSchema> {
+    let mut topics: Vec<PartitionsSchema> = Vec::new();
     for TopicPartition { topic, partition } in partitions {
-        match topics.last_mut().filter(|(last, _)| last == topic) {
-            Some((_, numbers)) => numbers.push(partition.0),
-            None => topics.push((topic.clone(), vec![partition.0])),
+        match topics.last_mut().filter(|last| last.topic == topic.as_str()) {
+            Some(last) => last.partition_ids.push(partition.0),
+            None => topics.push(PartitionsSchema {
+                topic: topic.as_str().to_owned(),
+                partition_ids: vec![partition.0],
+            }),
         }
     }
     topics
@@ -118,7 +106,7 @@ pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Transact
     if key_type != KEY_TYPE {
         return Ok(None);
     }
-    let id = reader.string(false).map_err(malformed(key_type))?.into();
+    let id = TransactionLogKey::decode(0, &mut reader).map_err(malformed(key_type))?.transactional_id.into();
     let Some(value) = value else { return Ok(Some(TransactionRecord { id, value: None })) };
     let mut reader = Reader::new(value, budget(value));
     let version = reader.int16().map_err(malformed(key_type))?;
@@ -139,57 +127,81 @@ fn budget(bytes: &[u8]) -> Budget {
 
 /// Returns `None` for an unknown state or an invalid topic name.
 fn read_value(reader: &mut Reader<'_>, version: i16) -> Result<Option<TransactionValue>, DecodeError> {
-    let flexible = version >= 1;
-    let producer = Producer { id: ProducerId(reader.int64()?), epoch: reader.int16()? };
-    let timeout_ms = reader.int32()?;
-    let state = TransactionState::from_stored(reader.int8()?);
-    let topics = reader.optional_array(flexible, 3, |reader| {
-        let topic = reader.string(flexible)?;
-        let partitions = reader.array(flexible, 4, Reader::int32)?;
-        if flexible {
-            reader.skip_tagged_fields()?;
+    let mut last_epoch = None;
+    let mut client = None;
+    let stored = TransactionLogValue::decode_with_tags(version, reader, |tag, reader| {
+        match tag {
+            TAG_LAST_EPOCH => last_epoch = Some(reader.int16()?),
+            TAG_CLIENT => {
+                client = Some(ProducerClient { id: reader.string(true)?, address: reader.string(true)? })
+            }
+            _ => return Ok(false),
         }
-        Ok((topic, partitions))
+        Ok(true)
     })?;
-    let (update_time, start_time) = (reader.int64()?, reader.int64()?);
+    let Some(state) = TransactionState::from_stored(stored.transaction_status) else { return Ok(None) };
     let mut partitions = BTreeSet::new();
-    for (topic, numbers) in topics.unwrap_or_default() {
+    for PartitionsSchema { topic, partition_ids } in stored.transaction_partitions.unwrap_or_default() {
         let Ok(topic) = TopicName::new(&topic) else { return Ok(None) };
-        let of_topic =
-            numbers.into_iter().map(|number| TopicPartition::new(topic.clone(), PartitionId(number)));
-        partitions.extend(of_topic);
+        partitions
+            .extend(partition_ids.into_iter().map(|id| TopicPartition::new(topic.clone(), PartitionId(id))));
     }
-    let Some(state) = state else { return Ok(None) };
     let mut value = TransactionValue {
-        producer,
+        producer: Producer { id: ProducerId(stored.producer_id), epoch: stored.producer_epoch },
         last_epoch: -1,
-        previous_producer: ProducerId::NONE,
-        next_producer: ProducerId::NONE,
-        timeout_ms,
+        previous_producer: ProducerId(stored.previous_producer_id),
+        next_producer: ProducerId(stored.next_producer_id),
+        timeout_ms: stored.transaction_timeout_ms,
         state,
         partitions,
-        update_time,
-        start_time,
-        bumps_epoch: false,
-        client: None,
+        update_time: stored.transaction_last_update_timestamp_ms,
+        start_time: stored.transaction_start_timestamp_ms,
+        bumps_epoch: stored.client_transaction_version >= BUMPS_EPOCH,
+        client: client.map(Arc::new),
     };
-    let mut last_epoch = None;
-    if flexible {
-        reader.tagged_fields(|tag, reader| {
-            match tag {
-                TAG_PREVIOUS_PRODUCER => value.previous_producer = ProducerId(reader.int64()?),
-                TAG_NEXT_PRODUCER => value.next_producer = ProducerId(reader.int64()?),
-                TAG_CLIENT_VERSION => value.bumps_epoch = reader.int16()? >= BUMPS_EPOCH,
-                TAG_LAST_EPOCH => last_epoch = Some(reader.int16()?),
-                TAG_CLIENT => {
-                    let client = ProducerClient { id: reader.string(true)?, address: reader.string(true)? };
-                    value.client = Some(Arc::new(client));
-                }
-                _ => return Ok(false),
-            }
-            Ok(true)
-        })?;
-    }
     value.last_epoch = last_epoch.unwrap_or_else(|| implied_last_epoch(&value));
     Ok(Some(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_with_all_tags_keeps_its_released_bytes() {
+        let bytes = [
+            &[0, 1][..],                              // version
+            &[0, 0, 0, 0, 0, 0, 0, 5],                // producer id
+            &[0, 4],                                  // epoch
+            &[0, 0, 0, 100],                          // timeout
+            &[0],                                     // Empty
+            &[0],                                     // no topics
+            &[0, 0, 0, 0, 0, 0, 0, 9],                // update time
+            &[0, 0, 0, 0, 0, 0, 0, 8],                // start time
+            &[5],                                     // number of tags
+            &[0, 8, 0, 0, 0, 0, 0, 0, 0, 3],          // previous producer id
+            &[1, 8, 0, 0, 0, 0, 0, 0, 0, 6],          // next producer id
+            &[2, 2, 0, 2],                            // client's version
+            &[0x90, 0x4e, 2, 0, 3],                   // last epoch
+            &[0x91, 0x4e, 5, 2, b'c', 3, b'h', b'1'], // client
+        ]
+        .concat();
+        let value = TransactionValue {
+            producer: Producer { id: ProducerId(5), epoch: 4 },
+            last_epoch: 3,
+            previous_producer: ProducerId(3),
+            next_producer: ProducerId(6),
+            timeout_ms: 100,
+            state: TransactionState::Empty,
+            partitions: BTreeSet::new(),
+            update_time: 9,
+            start_time: 8,
+            bumps_epoch: true,
+            client: Some(Arc::new(ProducerClient { id: "c".to_owned(), address: "h1".to_owned() })),
+        };
+        let record = TransactionRecord { id: "x".into(), value: Some(value) };
+        let key = [0, 0, 0, 1, b'x'];
+        assert_eq!(encode(&record), (Bytes::copy_from_slice(&key), Some(Bytes::from(bytes.clone()))));
+        assert_eq!(decode(&key, Some(&bytes)), Ok(Some(record)));
+    }
 }

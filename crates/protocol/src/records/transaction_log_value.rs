@@ -4,6 +4,7 @@
 use crate::DecodeError;
 use crate::EncodeError;
 use crate::Reader;
+use crate::Tags;
 use crate::VersionRange;
 use crate::Writer;
 
@@ -60,6 +61,15 @@ impl TransactionLogValue {
 
     /// Reads the message; the caller checks that nothing is left behind it.
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Self::decode_with_tags(version, reader, |_, _| Ok(false))
+    }
+
+    /// As `decode`. `own_tag` reads a tag that the schema lacks, or returns false.
+    pub fn decode_with_tags(
+        version: i16,
+        reader: &mut Reader<'_>,
+        mut own_tag: impl FnMut(u32, &mut Reader<'_>) -> Result<bool, DecodeError>,
+    ) -> Result<Self, DecodeError> {
         DecodeError::check_version("TransactionLogValue", version, Self::VERSIONS)?;
         let flexible = version >= 1;
         let mut value = Self {
@@ -94,7 +104,7 @@ impl TransactionLogValue {
                     2 => {
                         value.client_transaction_version = reader.int16()?;
                     }
-                    _ => return Ok(false),
+                    _ => return own_tag(tag, reader),
                 }
                 Ok(true)
             })?;
@@ -104,6 +114,16 @@ impl TransactionLogValue {
 
     /// Writes the message.
     pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
+        self.encode_with_tags(version, writer, |_, _| Ok(()))
+    }
+
+    /// As `encode`. `own_tags` adds tags above those of the schema.
+    pub fn encode_with_tags(
+        &self,
+        version: i16,
+        writer: &mut Writer,
+        own_tags: impl FnOnce(&mut Writer, Tags) -> Result<(), EncodeError>,
+    ) -> Result<(), EncodeError> {
         EncodeError::check_version("TransactionLogValue", version, Self::VERSIONS)?;
         let flexible = version >= 1;
         writer.int64(self.producer_id);
@@ -169,6 +189,7 @@ impl TransactionLogValue {
                     Ok(())
                 })?;
             }
+            own_tags(writer, tags)?;
         }
         Ok(())
     }

@@ -2,10 +2,22 @@
 
 use super::types::default_value;
 use super::{
-    Condition, condition, flexible_binding, flexible_expression, is_fixed, method, parameter, snake_case,
+    Condition, condition, flexible_binding, flexible_expression, has_own_tags, is_fixed, method, parameter,
+    snake_case,
 };
 use crate::layout::{FieldLayout, Layout, StructLayout};
 use crate::schema::{Item, Scalar, Versions};
+
+/// What precedes the body if [`has_own_tags`].
+const HEAD_WITH_TAGS: &str = "\
+pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+Self::decode_with_tags(version, reader, |_, _| Ok(false))
+}
+
+/// As `decode`. `own_tag` reads a tag that the schema lacks, or returns false.
+pub fn decode_with_tags(version: i16, reader: &mut Reader<'_>,
+mut own_tag: impl FnMut(u32, &mut Reader<'_>) -> Result<bool, DecodeError>) -> Result<Self, DecodeError> {
+";
 
 pub(super) fn emit(layout: &Layout, structure: &StructLayout, root: bool, out: &mut String) {
     let body = body(layout, structure);
@@ -17,6 +29,10 @@ pub(super) fn emit(layout: &Layout, structure: &StructLayout, root: bool, out: &
         String::new()
     };
     let body = check + &body;
+    if has_own_tags(structure) {
+        out.push_str(&format!("{HEAD_WITH_TAGS}{body}}}\n\n"));
+        return;
+    }
     out.push_str(&format!(
         "{}fn decode({}: i16, {}: &mut Reader<'_>) -> Result<Self, DecodeError> {{\n{body}}}\n\n",
         if root { "pub " } else { "" },
@@ -48,11 +64,12 @@ fn body(layout: &Layout, structure: &StructLayout) -> String {
         };
         arms.push_str(&format!("{tag}{guard} => {{\nvalue.{name} = {};\n}}\n", read(layout, field)));
     }
+    let other = if has_own_tags(structure) { "own_tag(tag, reader)" } else { "Ok(false)" };
     let tagged = if arms.is_empty() {
         "reader.skip_tagged_fields()?;\n".to_owned()
     } else {
         format!(
-            "reader.tagged_fields(|tag, reader| {{\nmatch tag {{\n{arms}_ => return Ok(false),\n}}\nOk(true)\n}})?;\n"
+            "reader.tagged_fields(|tag, reader| {{\nmatch tag {{\n{arms}_ => return {other},\n}}\nOk(true)\n}})?;\n"
         )
     };
     let flexible = layout.flexible.intersect(structure.versions);

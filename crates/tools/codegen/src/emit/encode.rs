@@ -2,10 +2,22 @@
 
 use super::types::is_default;
 use super::{
-    Condition, condition, flexible_binding, flexible_expression, is_fixed, method, parameter, snake_case,
+    Condition, condition, flexible_binding, flexible_expression, has_own_tags, is_fixed, method, parameter,
+    snake_case,
 };
 use crate::layout::{FieldLayout, Layout, StructLayout};
 use crate::schema::{Item, Scalar};
+
+/// What precedes the body if [`has_own_tags`].
+const HEAD_WITH_TAGS: &str = "\
+pub fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
+self.encode_with_tags(version, writer, |_, _| Ok(()))
+}
+
+/// As `encode`. `own_tags` adds tags above those of the schema.
+pub fn encode_with_tags(&self, version: i16, writer: &mut Writer,
+own_tags: impl FnOnce(&mut Writer, Tags) -> Result<(), EncodeError>) -> Result<(), EncodeError> {
+";
 
 pub(super) fn emit(layout: &Layout, structure: &StructLayout, root: bool, out: &mut String) {
     let mut body = String::new();
@@ -32,6 +44,10 @@ pub(super) fn emit(layout: &Layout, structure: &StructLayout, root: bool, out: &
         String::new()
     };
     let body = check + &body;
+    if has_own_tags(structure) {
+        out.push_str(&format!("{HEAD_WITH_TAGS}{body}}}\n"));
+        return;
+    }
     out.push_str(&format!(
         "{}fn encode(&self, {}: i16, {}: &mut Writer) -> Result<(), EncodeError> {{\n{body}}}\n",
         if root { "pub " } else { "" },
@@ -145,6 +161,9 @@ fn tagged(layout: &Layout, structure: &StructLayout) -> String {
         tags.push_str(&format!(
             "if {present} {{\nwriter.tag(tags, {tag}, |writer| {{\n{write}Ok(())\n}})?;\n}}\n"
         ));
+    }
+    if has_own_tags(structure) {
+        tags.push_str("own_tags(writer, tags)?;\n");
     }
     let section = if tags.is_empty() {
         "writer.no_tags();\n".to_owned()
