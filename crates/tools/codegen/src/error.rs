@@ -50,9 +50,9 @@ pub enum SchemaError {
         /// The unsupported property.
         problem: &'static str,
     },
-    /// The archive is not a readable ZIP file.
-    #[error("archive: {problem} at byte {at}")]
-    BadArchive { problem: &'static str, at: usize },
+    /// `unzip` is missing, or cannot read the schemas in the archive.
+    #[error("unzip {}: {problem}", jar.display())]
+    Unzip { jar: PathBuf, problem: String },
     /// JSON that does not parse.
     #[error("{file}: {source}")]
     BadJson { file: String, source: serde_json::Error },

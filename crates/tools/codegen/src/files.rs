@@ -44,8 +44,7 @@ impl Paths {
 /// # Errors
 /// See [`SchemaError`]; nothing is written before the whole archive was understood.
 pub fn import(jar: &Path, paths: &Paths) -> Result<usize, SchemaError> {
-    let bytes = fs::read(jar).map_err(|source| SchemaError::File { path: jar.to_owned(), source })?;
-    let messages = importer::import(&bytes)?;
+    let messages = importer::import(jar)?;
     if messages.iter().any(|message| matches!(message.kind, MessageKind::RecordKey { .. })) {
         let path = paths.record_schema().join(format!("{}.schema", coordinator_name(jar)));
         let text = listing::print(&messages.iter().collect::<Vec<_>>());

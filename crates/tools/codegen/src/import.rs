@@ -1,34 +1,46 @@
 //! From the message schemas in a published archive (`kafka-clients`, a coordinator's) to the listing: names, types, versions
 //! and defaults are taken over, descriptions are left behind.
 
+use std::path::Path;
+use std::process::Command;
+
 use serde_json::Value;
 
-use crate::archive;
 use crate::error::SchemaError;
 use crate::schema::{Field, FieldType, Message, MessageKind, Struct, Tag, Versions};
 
-/// The directory of the schemas in the archive.
-const FOLDER: &str = "common/message/";
+/// The schemas in the archive.
+const SCHEMAS: &str = "common/message/*.json";
 
-/// The messages of an archive, given as bytes, ordered by name. Messages without a supported version are left out.
+/// The messages of an archive, ordered by name. Messages without a supported version are left out.
 ///
 /// # Errors
 /// When the archive cannot be read, or a schema has a property that this importer does not know: an unknown
 /// property may change the encoding, so it must not be skipped.
-pub(crate) fn import(jar: &[u8]) -> Result<Vec<Message>, SchemaError> {
-    let files = archive::read_entries(jar, |name| name.starts_with(FOLDER) && name.ends_with(".json"))?;
+pub(crate) fn import(jar: &Path) -> Result<Vec<Message>, SchemaError> {
     let mut messages = Vec::new();
-    for (file, contents) in files {
-        let text = without_comments(&String::from_utf8_lossy(&contents));
+    for file in unzip("-Z1", jar, SCHEMAS)?.lines() {
+        let text = without_comments(&unzip("-p", jar, file)?);
         let value = serde_json::from_str::<Value>(&text)
-            .map_err(|source| SchemaError::BadJson { file: file.clone(), source })?;
-        let message = message(&Object { of: &file, value: &value })?;
+            .map_err(|source| SchemaError::BadJson { file: file.to_owned(), source })?;
+        let message = message(&Object { of: file, value: &value })?;
         if !message.versions.is_empty() {
             messages.push(message);
         }
     }
     messages.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(messages)
+}
+
+/// The output of `unzip`: with `-Z1` the names of the files that match `pattern`, with `-p` their contents.
+fn unzip(mode: &str, jar: &Path, pattern: &str) -> Result<String, SchemaError> {
+    let failed = |problem| SchemaError::Unzip { jar: jar.to_owned(), problem };
+    let output = Command::new("unzip").arg(mode).arg(jar).arg(pattern).output();
+    let output = output.map_err(|error| failed(error.to_string()))?;
+    if !output.status.success() {
+        return Err(failed(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// The schema files carry whole-line `//` comments, which JSON does not allow.

@@ -9,7 +9,6 @@
 //! The steps are: JSON in the archive → [`import`] → [`schema::Message`] → [`listing`] (committed, reviewed) →
 //! [`layout::Layout`] → [`emit`] → rustfmt → committed Rust. The listing leaves out the descriptions in the archive.
 
-mod archive;
 mod emit;
 mod error;
 mod files;

@@ -4,6 +4,8 @@
 //! A sample is canonical: tagged fields appear only with a value other than their default, lengths are as short
 //! as they can be. Decoding a sample and encoding the result must give the same bytes.
 
+use klamm_types::SplitMix64;
+
 use crate::layout::{DefaultValue, FieldLayout, Layout, StructLayout};
 use crate::schema::{Item, Scalar};
 
@@ -19,7 +21,7 @@ pub struct Bounds {
 /// Draws samples from a seed; the same seed gives the same samples.
 #[derive(Clone, Debug)]
 pub struct Sampler {
-    state: u64,
+    random: SplitMix64,
     bounds: Bounds,
 }
 
@@ -33,21 +35,17 @@ struct Place<'a> {
 impl Sampler {
     /// A sampler for this seed.
     pub fn new(seed: u64, bounds: Bounds) -> Self {
-        Self { state: seed, bounds }
+        Self { random: SplitMix64::new(seed), bounds }
     }
 
-    /// The next 64 random bits (SplitMix64).
+    /// The next 64 random bits.
     pub fn bits(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let z = (self.state ^ (self.state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.random.next_u64()
     }
 
     /// A number below `bound`, which is at least 1.
     pub fn below(&mut self, bound: usize) -> usize {
-        let bound = u64::try_from(bound.max(1)).unwrap_or(u64::MAX);
-        usize::try_from(self.bits() % bound).unwrap_or(0)
+        self.random.index(bound.max(1))
     }
 
     /// The body of a message in `version`.

@@ -9,7 +9,7 @@ use crate::workspace::Workspace;
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// First rewrite the listing from the message schemas in this `kafka-clients` archive
+    /// First rewrite the listing from the message schemas in this `kafka-clients` archive; needs `unzip`
     #[arg(long, value_name = "JAR")]
     import: Option<PathBuf>,
 }

@@ -100,8 +100,8 @@ const TABLE: [Row; 27] = [
     // A tool that measures the program from outside; nothing uses it.
     row(BENCH, 8, &[TYPES, RECORD, PROTOCOL, CLIENT, TESTS]),
     row(KLAMM, 8, &[NODE, CLI, CONSOLE]),
-    // A tool: it sees no product crate, and of those only tests see it.
-    row(CODEGEN, 0, &[]),
+    // A tool: it sees no product crate but the basic types, and of those only tests see it.
+    row(CODEGEN, 0, &[TYPES]),
     row(XTASK, 8, &[CODEGEN]),
 ];
 
