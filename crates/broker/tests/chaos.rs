@@ -11,7 +11,7 @@ use std::time::Duration;
 use cluster::{Cluster, TOPIC, ZERO, batch, options, until};
 use klamm_broker::ReplicaManager;
 use klamm_broker::partition::{Acks, AppendOptions};
-use klamm_types::{BrokerId, Offset};
+use klamm_types::{BrokerId, Offset, XorShift64};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -21,18 +21,6 @@ const ROUNDS: usize = 12;
 
 /// Acknowledged values by offset.
 type Acknowledged = Arc<Mutex<BTreeMap<i64, String>>>;
-
-/// A seeded xorshift generator.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, end: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        usize::try_from(self.0 % end as u64).unwrap()
-    }
-}
 
 /// Sends to the current leader until stopped.
 async fn produce(
@@ -102,7 +90,7 @@ async fn power_cut(cluster: &mut Cluster, id: i32) {
 }
 
 async fn run(seed: u64) {
-    let mut random = Random(seed);
+    let mut random = XorShift64::new(seed);
     let mut cluster = Cluster::of(&NODES).await;
     cluster.create_topic(&NODES, &[("min.insync.replicas", "2")]).await;
     let (acknowledged, stop) = (Acknowledged::default(), CancellationToken::new());
@@ -115,8 +103,8 @@ async fn run(seed: u64) {
         // After all faults, records must be accepted again.
         let before = acknowledged.lock().len();
         until("appends are acknowledged", || (acknowledged.lock().len() >= before + 10).then_some(())).await;
-        let id = NODES[random.below(3)];
-        match random.below(4) {
+        let id = NODES[random.index(3)];
+        match random.index(4) {
             0 => power_cut(&mut cluster, id).await,
             1 => {
                 cluster.network.cut(id);

@@ -1,7 +1,5 @@
 //! Delays between retries, limited by a deadline.
 
-use std::time::Duration;
-
 use tokio::time::{Instant, sleep};
 
 use crate::error::ClientError;
@@ -10,14 +8,13 @@ use crate::options::ClientOptions;
 /// The retries of one operation. Each [`pause`](Self::pause) is twice as long as the previous one, up to a maximum.
 #[derive(Debug)]
 pub(crate) struct Backoff {
-    next: Duration,
-    max: Duration,
+    pauses: klamm_types::Backoff,
     deadline: Instant,
 }
 
 impl Backoff {
     pub(crate) fn new(options: &ClientOptions, deadline: Instant) -> Self {
-        Self { next: options.retry_backoff, max: options.retry_backoff_max, deadline }
+        Self { pauses: klamm_types::Backoff::new(options.retry_backoff, options.retry_backoff_max), deadline }
     }
 
     pub(crate) fn for_operation(options: &ClientOptions) -> Self {
@@ -26,11 +23,11 @@ impl Backoff {
 
     /// Waits before the next attempt. Returns `cause` if the wait would exceed the deadline.
     pub(crate) async fn pause(&mut self, cause: ClientError) -> Result<(), ClientError> {
-        if Instant::now() + self.next >= self.deadline {
+        let pause = self.pauses.next_pause();
+        if Instant::now() + pause >= self.deadline {
             return Err(cause);
         }
-        sleep(self.next).await;
-        self.next = self.next.saturating_mul(2).min(self.max);
+        sleep(pause).await;
         Ok(())
     }
 }

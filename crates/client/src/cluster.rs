@@ -11,9 +11,9 @@ use klamm_types::{BrokerId, LeaderEpoch, TopicName, TopicPartition};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
+use crate::Endpoint;
 use crate::backoff::Backoff;
 use crate::connection::Connection;
-use crate::endpoint::Endpoint;
 use crate::error::ClientError;
 use crate::options::ClientOptions;
 use crate::view::{ClusterView, Leader, TopicView};

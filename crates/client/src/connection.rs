@@ -28,7 +28,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
 
-use crate::endpoint::Endpoint;
+use crate::Endpoint;
 use crate::error::{ApiError, ClientError};
 use crate::options::ClientOptions;
 

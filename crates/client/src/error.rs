@@ -8,7 +8,7 @@ use klamm_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, FrameError};
 use klamm_record::BatchError;
 use klamm_types::TopicPartition;
 
-use crate::endpoint::Endpoint;
+use crate::Endpoint;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {}", self.text())]

@@ -18,7 +18,6 @@ mod backoff;
 mod cluster;
 mod connection;
 mod consumer;
-mod endpoint;
 mod error;
 mod group_consumer;
 mod offsets;
@@ -38,7 +37,6 @@ pub use admin::{
 pub use cluster::Cluster;
 pub use connection::{Connection, PendingResponse};
 pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, Position, Reset, Stall};
-pub use endpoint::{Endpoint, EndpointError};
 pub use error::{ApiError, ClientError};
 pub use group_consumer::{GroupConsumer, MemberOptions, Subscription};
 pub use klamm_security::quota::{EntityType, QuotaEntity};
@@ -48,6 +46,7 @@ pub use klamm_security::{
     AclBinding, AclEntry, ClientSecurity, Login, Operation, PatternType, Permission, ResourcePattern,
     ResourceType, Secret,
 };
+pub use klamm_types::{NodeAddress as Endpoint, ParseAddressError as EndpointError};
 pub use offsets::{Isolation, OffsetSpec, PartitionOffset};
 pub use options::ClientOptions;
 pub use partitioner::partition_of_key;

@@ -8,8 +8,8 @@ use klamm_protocol::messages::MetadataResponse;
 use klamm_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use klamm_types::{BrokerId, LeaderEpoch, PartitionId, TopicPartition};
 
+use crate::Endpoint;
 use crate::connection::Connection;
-use crate::endpoint::Endpoint;
 use crate::error::{ApiError, ClientError};
 
 /// The metadata of a partition.

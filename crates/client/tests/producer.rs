@@ -12,7 +12,7 @@ use klamm_client::{
     ProducerOptions,
 };
 use klamm_protocol::ErrorCode;
-use klamm_types::{Offset, Timestamp};
+use klamm_types::{Offset, Timestamp, XorShift64};
 
 use broker::{Broker, Fault, partition};
 
@@ -93,14 +93,8 @@ fn plan(seed: u64) -> Vec<Fault> {
         Fault::Reject(ErrorCode::NotLeaderOrFollower),
         Fault::WriteAndReject(ErrorCode::RequestTimedOut),
     ];
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let next = |_| {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        kinds[(state % kinds.len() as u64) as usize]
-    };
-    (0..30).map(next).collect()
+    let mut random = XorShift64::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    (0..30).map(|_| kinds[random.index(kinds.len())]).collect()
 }
 
 #[tokio::test]

@@ -5,13 +5,13 @@ use std::sync::OnceLock;
 use divan::Bencher;
 use klamm_control::{
     ClusterControl, ConfigSchema, ConfigValueError, ControlConfig, ControlResult, Liveness, NewTopic,
-    ReplicationControl, SplitMix64,
+    ReplicationControl,
 };
 use klamm_metadata::{
     BrokerChanged, BrokerRegistration, ConfigResource, DirectoryId, IncarnationId, MetadataDelta,
     MetadataImage, MetadataProvenance, MetadataRecord, SnapshotReader, SnapshotWriter, encode_batch,
 };
-use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp};
+use klamm_types::{BrokerEpoch, BrokerId, Offset, SplitMix64, Timestamp};
 
 const BROKERS: i32 = 6;
 const TOPICS: i32 = 1_000;

@@ -62,7 +62,7 @@ pub use liveness::{Evidence, Liveness, Suspicion};
 pub use offline_replicas::{OfflineReplica, OfflineReport, OfflineReportError};
 pub use placement::{Placement, PlacementError, ReplicaPlacer, UsableBroker};
 pub use producer_id_control::{PRODUCER_ID_BLOCK, ProducerIdBlock, ProducerIdControl, ProducerIdError};
-pub use randomness::{Randomness, SplitMix64};
+pub use randomness::Randomness;
 pub use reassignment::{Reassignment, ReassignmentError};
 pub use recovery::{LogReport, LogReports, LostLog, LostLogs, Recovered};
 pub use replication_control::ReplicationControl;

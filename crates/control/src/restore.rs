@@ -150,7 +150,7 @@ fn next_timeline(images: &[&MetadataImage], randomness: &mut dyn Randomness) -> 
 
 /// Leaves 10^9 to 10^12 ids after `end` unused, which 2^63 ids allow millions of times.
 fn skip_producer_ids(end: ProducerId, randomness: &mut dyn Randomness) -> Option<MetadataRecord> {
-    let blocks = SKIPPED_BLOCKS_MIN + randomness.below(999 * SKIPPED_BLOCKS_MIN);
+    let blocks = SKIPPED_BLOCKS_MIN + randomness.scaled_below(999 * SKIPPED_BLOCKS_MIN);
     let end = end.0.checked_add(i64::try_from(blocks).ok()? * i64::from(PRODUCER_ID_BLOCK))?;
     Some(MetadataRecord::ProducerIdsAllocated {
         broker: BrokerId(0),

@@ -9,7 +9,7 @@ use klamm_record::{
     BatchBuilder, Codec, CodecMemory, Compressor, Decompressor, NewRecord, Origin, RecordBatch,
     RecordBatchMut, TimestampType, ValidationOptions, recompress, validate, validate_with,
 };
-use klamm_types::{LeaderEpoch, Offset, Timestamp};
+use klamm_types::{LeaderEpoch, Offset, Timestamp, XorShift64};
 
 fn main() {
     divan::main();
@@ -25,13 +25,12 @@ fn batch(codec: Codec) -> Vec<u8> {
 
 fn batch_of(codec: Codec, batch_len: usize, record_len: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new(codec.into());
-    let mut random = 0x2545_f491_4f6c_dd1d_u64;
+    let mut generator = XorShift64::new(0x2545_f491_4f6c_dd1d);
+    let mut random = 0;
     while builder.size() < batch_len {
         let mut value = String::new();
         while value.len() < record_len {
-            random ^= random << 13;
-            random ^= random >> 7;
-            random ^= random << 17;
+            random = generator.next_u64();
             let (user, price) = (random % 100_000, random >> 32 & 0xffff);
             value += &format!(
                 r#"{{"user":{user},"event":"purchase","item":"item-{}","price":{price}}},"#,

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use klamm_replica::Durability;
+use klamm_types::XorShift64;
 use model::{Action, Cluster, Limits, Setup};
 
 /// What a search has seen.
@@ -140,13 +141,8 @@ fn sample_deep(setup: &Setup, seeds: std::ops::Range<u64>, states_max: usize) {
 
 /// Takes between 20 and 80 random actions under the seed.
 fn wander(setup: &Setup, seed: u64) -> (Cluster, Vec<Action>) {
-    let mut chance = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut draw = |bound: usize| {
-        chance ^= chance << 13;
-        chance ^= chance >> 7;
-        chance ^= chance << 17;
-        (chance % bound as u64) as usize
-    };
+    let mut random = XorShift64::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+    let mut draw = |bound: usize| random.index(bound);
     let mut cluster = Cluster::new(setup.clone());
     let mut prefix = Vec::new();
     for _ in 0..20 + draw(61) {

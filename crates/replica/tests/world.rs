@@ -5,44 +5,19 @@ mod model;
 use std::collections::BTreeMap;
 
 use klamm_replica::{Durability, Event};
-use klamm_types::{BrokerId, Timestamp};
+use klamm_types::{BrokerId, SplitMix64, Timestamp};
 use model::{Action, Cluster, Limits, Message, Setup};
-
-/// A small generator of numbers (SplitMix64): the same seed gives the same run on every machine.
-struct Chance(u64);
-
-impl Chance {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        (self.next() % bound as u64) as usize
-    }
-
-    fn one_in(&mut self, n: usize) -> bool {
-        self.below(n) == 0
-    }
-
-    fn pick<T: Copy>(&mut self, of: &[T]) -> Option<T> {
-        if of.is_empty() { None } else { Some(of[self.below(of.len())]) }
-    }
-}
 
 /// One run.
 struct World {
     cluster: Cluster,
-    chance: Chance,
+    chance: SplitMix64,
     seed: u64,
     trace: u64,
     /// One in this many actions is a fault of this kind; 0 means never. Drawn per seed.
-    crash_rate: usize,
-    fence_rate: usize,
-    loss_rate: usize,
+    crash_rate: u64,
+    fence_rate: u64,
+    loss_rate: u64,
     /// Whether a lost disk has not been replaced by replication yet.
     disk_at_risk: bool,
 }
@@ -51,7 +26,7 @@ const STEPS: usize = 400;
 
 impl World {
     fn new(seed: u64) -> Self {
-        let mut chance = Chance(seed);
+        let mut chance = SplitMix64::new(seed);
         let unlimited = Limits {
             values: u32::MAX,
             crashes: u32::MAX,
@@ -64,21 +39,21 @@ impl World {
         let brokers = if chance.one_in(4) { 2 } else { 3 };
         let setup = Setup {
             brokers,
-            min_in_sync_replicas: [1, 2, 2, 3][chance.below(4)],
+            min_in_sync_replicas: [1, 2, 2, 3][chance.index(4)],
             durability: if chance.one_in(4) { Durability::PageCache } else { Durability::Flushed },
             limits: unlimited,
             instant_flush: chance.one_in(4),
             instant_replies: false,
-            records_per_response_max: [1, 2, 1_000][chance.below(3)],
+            records_per_response_max: [1, 2, 1_000][chance.index(3)],
             stale_fetches_max: 6,
             skip_images: true,
         };
         let rates = [0, 10, 20, 40, 80];
         Self {
             cluster: Cluster::new(setup),
-            crash_rate: rates[chance.below(rates.len())],
-            fence_rate: rates[chance.below(rates.len())],
-            loss_rate: rates[chance.below(rates.len())],
+            crash_rate: rates[chance.index(rates.len())],
+            fence_rate: rates[chance.index(rates.len())],
+            loss_rate: rates[chance.index(rates.len())],
             chance,
             seed,
             trace: 0,
@@ -106,10 +81,10 @@ impl World {
 
     fn fault(&mut self) -> Option<Action> {
         let running = self.running();
-        let rate = |chance: &mut Chance, rate: usize| rate > 0 && chance.one_in(rate);
+        let rate = |chance: &mut SplitMix64, rate: u64| rate > 0 && chance.one_in(rate);
         if rate(&mut self.chance, self.crash_rate) {
             let victim = self.chance.pick(&running)?;
-            return Some(match self.chance.below(8) {
+            return Some(match self.chance.index(8) {
                 // At most `min.insync.replicas - 1` disks may be lost at a time.
                 0 if !self.disk_at_risk && self.cluster.setup.min_in_sync_replicas > 1 => {
                     self.disk_at_risk = true;
@@ -124,7 +99,7 @@ impl World {
             return self.chance.pick(&self.cluster.ids()).map(Action::Fence);
         }
         if rate(&mut self.chance, self.loss_rate) {
-            let at = self.chance.below(self.cluster.wire.len().max(1));
+            let at = self.chance.index(self.cluster.wire.len().max(1));
             return match self.cluster.wire.get(at)? {
                 // A node stops waiting for a response; the request may still arrive.
                 Message::Proposal { from, .. } | Message::ProposalReply { to: from, .. } => {
@@ -146,7 +121,7 @@ impl World {
         let node = self.cluster.node(any);
         let state = self.cluster.controller.brokers[&any];
         let behind = self.cluster.controller.images.len() - node.applied;
-        match self.chance.below(16) {
+        match self.chance.index(16) {
             0 | 1 => self.chance.pick(&leaders).map(Action::Append),
             2 | 3 => (!node.flushes.is_empty()).then_some(Action::Flush(any)),
             4 | 5 if behind > 0 && node.replica.is_some() => {
@@ -171,14 +146,14 @@ impl World {
             }
             _ => {
                 let len = self.cluster.wire.len();
-                (len > 0).then(|| Action::Deliver(self.chance.below(len)))
+                (len > 0).then(|| Action::Deliver(self.chance.index(len)))
             }
         }
     }
 
     fn safety_phase(&mut self) {
         for _ in 0..STEPS {
-            self.cluster.now = self.cluster.now.plus_millis(self.chance.below(40) as i64);
+            self.cluster.now = self.cluster.now.plus_millis(self.chance.index(40) as i64);
             // Limit the number of old requests; the rest is lost.
             if self.cluster.wire.len() > 12 {
                 self.act(Action::Lose(0));

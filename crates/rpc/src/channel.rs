@@ -141,7 +141,7 @@ impl ChannelPool {
 
     fn endpoint(address: &NodeAddress, traffic_class: TrafficClass) -> Result<Endpoint, AddressError> {
         let limits = traffic_class.limits();
-        let endpoint = Endpoint::from(address.uri()?)
+        let endpoint = Endpoint::from(crate::address::uri(address)?)
             .initial_stream_window_size(limits.stream_window_bytes)
             .initial_connection_window_size(limits.connection_window_bytes)
             .max_frame_size(FRAME_BYTES_MAX)

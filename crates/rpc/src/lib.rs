@@ -10,7 +10,6 @@
 //! **Called by:** `controller`, `broker`, `node`. **Calls:** `pb`, `types`.
 
 mod address;
-mod backoff;
 mod channel;
 mod deadline;
 mod first_bytes;
@@ -26,12 +25,12 @@ pub mod stubs;
 mod tcp;
 mod traffic_class;
 
-pub use address::{AddressError, NodeAddress};
-pub use backoff::Backoff;
+pub use address::AddressError;
 pub use channel::{ChannelConfig, ChannelPool};
 pub use deadline::Deadline;
 pub use first_bytes::{FirstBytesError, Protocol, first_bytes, likely_protocol};
 pub use identity::NodeIdentity;
+pub use klamm_types::{Backoff, NodeAddress};
 pub use known_quorum::{ForeignQuorum, KnownQuorum};
 pub use link::{Link, LinkCredentials, LinkKind, LinkPeer, LinkTls};
 pub use log_limiter::LogLimiter;

@@ -4,6 +4,7 @@ use std::io::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use klamm_types::XorShift64;
 use serde::{Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 use tempfile::NamedTempFile;
@@ -78,13 +79,10 @@ impl Record {
 
 /// Bytes without a pattern, the same in every run.
 fn noise(seed: u64, length: usize) -> Vec<u8> {
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
+    let mut random = XorShift64::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
     let mut bytes = Vec::with_capacity(length + 8);
     while bytes.len() < length {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        bytes.extend(state.to_le_bytes());
+        bytes.extend(random.next_u64().to_le_bytes());
     }
     bytes.truncate(length);
     bytes

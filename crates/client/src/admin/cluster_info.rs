@@ -1,7 +1,7 @@
 //! Describes the cluster and its brokers.
 
 use klamm_protocol::messages::DescribeClusterRequest;
-use klamm_types::BrokerId;
+use klamm_types::{BrokerId, format_address};
 
 use super::Admin;
 use crate::error::{ApiError, ClientError};
@@ -27,6 +27,13 @@ pub struct BrokerDescription {
     pub rack: Option<String>,
     /// Whether the controller has fenced the broker. A fenced broker leads no partitions and is hidden from clients.
     pub is_fenced: bool,
+}
+
+impl BrokerDescription {
+    /// `host:port`, with an IPv6 address in brackets.
+    pub fn address(&self) -> String {
+        format_address(&self.host, self.port)
+    }
 }
 
 impl Admin {

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use crate::endpoint::Endpoint;
+use crate::Endpoint;
 use crate::error::ClientError;
 use crate::options::ClientOptions;
 

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use klamm_metadata::{FeatureRange, feature_to_pb};
 use klamm_pb::raft::v1 as pb;
 use klamm_rpc::{Backoff, NodeIdentity};
-use klamm_types::QuorumId;
+use klamm_types::{QuorumId, format_address};
 use openraft::raft::VoteRequest;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -126,8 +126,10 @@ impl VoterRecovery {
                 }
                 Decision::Ask(silent) => silent,
             };
-            let names: Vec<_> =
-                silent.iter().map(|(id, node)| format!("{id}@{}:{}", node.host, node.port)).collect();
+            let names: Vec<_> = silent
+                .iter()
+                .map(|(id, node)| format!("{id}@{}", format_address(&node.host, node.port)))
+                .collect();
             if last_logged.elapsed() >= PATIENCE {
                 last_logged = Instant::now();
                 self.log_waiting(at_start, &names.join(","), &others);

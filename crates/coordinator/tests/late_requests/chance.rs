@@ -1,15 +1,17 @@
-//! Chance that repeats itself: `SplitMix64`.
+//! Seeded random numbers, as the `i64` that times have here.
 
-pub(crate) struct Chance(pub(crate) u64);
+use klamm_types::SplitMix64;
+
+pub(crate) struct Chance(SplitMix64);
 
 impl Chance {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self(SplitMix64::new(seed))
+    }
+
     /// A number below `end`.
     pub(crate) fn below(&mut self, end: i64) -> i64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)).cast_signed().rem_euclid(end)
+        self.0.next_u64().cast_signed().rem_euclid(end)
     }
 
     /// True in `percent` of all cases.

@@ -85,7 +85,7 @@ impl World {
     pub(crate) fn new(seed: u64, level: Level) -> Self {
         let mut world = Self {
             now: 0,
-            chance: Chance(seed),
+            chance: Chance::new(seed),
             coordinator: if seed.is_multiple_of(2) {
                 Coordinator::new()
             } else {

@@ -111,7 +111,7 @@ pub(crate) struct ClusterView {
 
 /// The address of a broker on the client's listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NodeAddress {
+pub(crate) struct AdvertisedBroker {
     pub(crate) id: BrokerId,
     pub(crate) host: String,
     pub(crate) port: i32,
@@ -121,10 +121,10 @@ pub(crate) struct NodeAddress {
 
 impl ClusterView {
     /// The brokers with an endpoint on the client's listener, including fenced ones, by id.
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeAddress> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = AdvertisedBroker> {
         self.image.cluster.brokers().filter_map(|broker| {
             let endpoint = broker.endpoint(&self.listener)?;
-            Some(NodeAddress {
+            Some(AdvertisedBroker {
                 id: broker.id,
                 host: endpoint.host.clone(),
                 port: i32::from(endpoint.port),
@@ -135,7 +135,7 @@ impl ClusterView {
     }
 
     /// The same without fenced brokers, which clients cannot use.
-    pub(crate) fn usable_nodes(&self) -> impl Iterator<Item = NodeAddress> {
+    pub(crate) fn usable_nodes(&self) -> impl Iterator<Item = AdvertisedBroker> {
         self.nodes().filter(|node| !node.fenced)
     }
 
@@ -143,9 +143,9 @@ impl ClusterView {
     /// If a response contains no broker at all, librdkafka (2.16) drops the addresses that it has and never recovers.
     /// If a response names a new leader but lacks the old one, librdkafka's thread for the old one may act last, and
     /// take the partition away from the new leader for a second.
-    pub(crate) fn advertised_nodes(&self, recently_fenced: &BTreeSet<BrokerId>) -> Vec<NodeAddress> {
+    pub(crate) fn advertised_nodes(&self, recently_fenced: &BTreeSet<BrokerId>) -> Vec<AdvertisedBroker> {
         let has_usable = self.usable_nodes().next().is_some();
-        let is_told = |node: &NodeAddress| {
+        let is_told = |node: &AdvertisedBroker| {
             !node.fenced || recently_fenced.contains(&node.id) || (!has_usable && node.id == self.broker)
         };
         self.nodes().filter(is_told).collect()

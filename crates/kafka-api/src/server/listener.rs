@@ -8,6 +8,7 @@ use std::{fmt, io};
 use klamm_broker::supervision::essential;
 use klamm_log::fs::descriptors::is_reserved;
 use klamm_protocol::FrameError;
+use klamm_types::Backoff;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
@@ -165,7 +166,7 @@ impl Listener {
             shutdown: shutdown.clone(),
             closing: shutdown.child_token(),
             connections: JoinSet::new(),
-            backoff: BACKOFF_MIN,
+            backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
             drain_max,
         };
         RunningListener {
@@ -208,7 +209,7 @@ struct Acceptor {
     /// Closes the current connections: at the shutdown, or when the broker is isolated.
     closing: CancellationToken,
     connections: JoinSet<()>,
-    backoff: Duration,
+    backoff: Backoff,
     drain_max: Duration,
 }
 
@@ -320,7 +321,7 @@ async fn accept_one(
     server: &Arc<SocketServer>,
     socket: &TcpListener,
     shared: bool,
-    backoff: &mut Duration,
+    backoff: &mut Backoff,
 ) -> Option<Accepted> {
     let slot = if shared { None } else { Some(server.connection_slot().await?) };
     let (socket, address) = match socket.accept().await {
@@ -329,14 +330,13 @@ async fn accept_one(
         Err(error) if is_about_one_client(&error) => return None,
         Err(error) => {
             server.metrics.accept_backed_off();
-            tracing::warn!(%error, wait_ms = backoff.as_millis(), "cannot accept connections");
-            let wait = *backoff;
-            *backoff = (wait * 2).min(BACKOFF_MAX);
+            let wait = backoff.next_pause();
+            tracing::warn!(%error, wait_ms = wait.as_millis(), "cannot accept connections");
             sleep(wait).await;
             return None;
         }
     };
-    *backoff = BACKOFF_MIN;
+    backoff.reset();
     if is_reserved(&socket) {
         server.metrics.refused_full();
         if server.is_first_rejection(address.ip(), "descriptors") {

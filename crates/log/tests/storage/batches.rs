@@ -1,9 +1,7 @@
 //! Batches as clients and coordinators send them.
 
 use klamm_record::{BatchBuilder, Compression, EndTxnMarker, NewRecord, TransactionResult};
-use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
-
-use crate::random::Random;
+use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId, SplitMix64, Timestamp};
 
 /// How many different keys the records have.
 const KEYS: u8 = 7;
@@ -29,12 +27,12 @@ pub(crate) struct Writer {
 
 impl DataBatch {
     /// The batch as a client sends it, with base offset 0.
-    pub(crate) fn build(&self, random: &mut Random) -> Vec<u8> {
+    pub(crate) fn build(&self, random: &mut SplitMix64) -> Vec<u8> {
         self.build_at(0, -1, random)
     }
 
     /// The batch as a leader sends it to a follower.
-    pub(crate) fn build_at(&self, base_offset: i64, leader_epoch: i32, random: &mut Random) -> Vec<u8> {
+    pub(crate) fn build_at(&self, base_offset: i64, leader_epoch: i32, random: &mut SplitMix64) -> Vec<u8> {
         let mut builder = BatchBuilder::new(Compression::NONE)
             .base_offset(Offset(base_offset))
             .leader_epoch(LeaderEpoch(leader_epoch));

@@ -8,12 +8,11 @@ mod second_life;
 use std::collections::HashSet;
 
 use klamm_log::fs::{CrashPlan, CrashPoint, MemoryFs};
-use klamm_types::Timestamp;
+use klamm_types::{SplitMix64, Timestamp};
 
 use self::plans::{Effort, fingerprint, plans};
 use crate::node::Node;
 use crate::oracle::{self, Broken};
-use crate::random::Random;
 use crate::timeline::{Expectation, Promise};
 use crate::workload::{Run, Step, random_steps, small_segments};
 
@@ -54,7 +53,7 @@ impl Search {
             run.step(*step);
         }
         let timeline = run.timeline();
-        let mut random = Random::new(seed);
+        let mut random = SplitMix64::new(seed);
         let mut points = fs.crash_points();
         while let Some(point) = points.next() {
             let expected = timeline.expectation(point.position());
@@ -69,7 +68,7 @@ impl Search {
         &self,
         point: &CrashPoint,
         expected: &Expectation<'_>,
-        random: &mut Random,
+        random: &mut SplitMix64,
         tally: &mut Tally,
     ) -> Result<(), (Broken, String)> {
         let mut seen = HashSet::new();
@@ -82,7 +81,7 @@ impl Search {
             tally.disks.insert(print);
             self.examine(disk, expected, false, random, tally).map_err(|broken| (broken, plan()))
         };
-        let selection = plans(point, self.effort, &mut Random::new(point.position()));
+        let selection = plans(point, self.effort, &mut SplitMix64::new(point.position()));
         for plan in &selection {
             examine(point.power_cut(plan), &|| format!("{plan:?}"))?;
         }
@@ -102,7 +101,7 @@ impl Search {
         disk: MemoryFs,
         expected: &Expectation<'_>,
         undone_may_return: bool,
-        random: &mut Random,
+        random: &mut SplitMix64,
         tally: &mut Tally,
     ) -> Result<(), Broken> {
         if random.one_in(self.nested_one_in) {
@@ -135,7 +134,7 @@ impl Search {
         &self,
         disk: MemoryFs,
         expected: &Expectation<'_>,
-        random: &mut Random,
+        random: &mut SplitMix64,
         tally: &mut Tally,
     ) -> Result<(), Broken> {
         disk.record();
@@ -292,7 +291,7 @@ fn crash_enumeration_short() {
         Search::SHORT.enumerate(name, &steps, 1, &mut tally);
     }
     for seed in 1..4 {
-        let steps = random_steps(30, &mut Random::new(seed));
+        let steps = random_steps(30, &mut SplitMix64::new(seed));
         Search::SHORT.enumerate("random", &steps, seed, &mut tally);
     }
     tally.print("crash_enumeration_short");
@@ -311,7 +310,7 @@ fn crashes_with_a_journal_lose_and_resurrect_nothing() {
 #[ignore = "takes minutes; `cargo test --profile ci -p klamm-log --test storage -- --ignored crash_enumeration_full`"]
 fn crash_enumeration_full() {
     let scripted = scripted().map(|(name, steps)| (name, steps, 1));
-    let random = (1..=8).map(|seed| ("random", random_steps(60, &mut Random::new(seed)), seed));
+    let random = (1..=8).map(|seed| ("random", random_steps(60, &mut SplitMix64::new(seed)), seed));
     let enumerate = |(name, steps, seed): (&str, Vec<Step>, u64)| {
         let mut tally = Tally::default();
         Search::FULL.enumerate(name, &steps, seed, &mut tally);

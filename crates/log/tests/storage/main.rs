@@ -11,7 +11,6 @@ mod model;
 mod node;
 mod oracle;
 mod plain_log;
-mod random;
 mod repair;
 mod rot;
 mod timeline;

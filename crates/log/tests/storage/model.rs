@@ -2,19 +2,18 @@
 
 use klamm_log::FetchIsolation;
 use klamm_log::fs::MemoryFs;
-use klamm_types::{Offset, Timestamp};
+use klamm_types::{Offset, SplitMix64, Timestamp};
 use proptest::prelude::*;
 
 use crate::node::Node;
 use crate::oracle;
 use crate::plain_log::{PlainBatch, PlainLog, producers_of};
-use crate::random::Random;
 use crate::workload::{Run, Step, random_step, small_segments};
 
 const READS_PER_STEP: usize = 4;
 
 fn any_step() -> impl Strategy<Value = Step> {
-    any::<u64>().prop_map(|seed| random_step(&mut Random::new(seed)))
+    any::<u64>().prop_map(|seed| random_step(&mut SplitMix64::new(seed)))
 }
 
 proptest! {
@@ -24,7 +23,7 @@ proptest! {
     fn a_log_reads_as_the_model_does(steps in prop::collection::vec(any_step(), 1..80), seed: u64) {
         let fs = MemoryFs::new();
         let mut run = Run::start_empty(&fs, seed);
-        let mut random = Random::new(seed);
+        let mut random = SplitMix64::new(seed);
         // After loading a snapshot of a later offset, a transaction whose marker is above the high watermark cannot
         // be distinguished from a decided one, since Kafka's snapshots contain only open transactions.
         let mut from_snapshot = false;
@@ -49,7 +48,7 @@ proptest! {
 }
 
 /// Reads from a random offset, with a random limit, and compares with the model.
-fn read_somewhere(run: &Run, random: &mut Random) {
+fn read_somewhere(run: &Run, random: &mut SplitMix64) {
     let (log, plain) = (run.log(), &run.promise().log);
     let isolations = [FetchIsolation::LogEnd, FetchIsolation::HighWatermark, FetchIsolation::LastStable];
     let isolation = isolations[random.below(3) as usize];

@@ -10,16 +10,15 @@ use klamm_log::fs::{CrashPlan, FaultKind, FaultRule, LogFs, MemoryFs, Operation,
 use klamm_log::inspect::{Problem, Severity, verify};
 use klamm_log::{Cleaner, CleanupPolicy, DamagedRange, FetchIsolation, LogConfig, ReadError, RepairError};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
-use klamm_types::{LeaderEpoch, Offset, Timestamp};
+use klamm_types::{LeaderEpoch, Offset, SplitMix64, Timestamp};
 
-use crate::random::Random;
 use replicas::{
     DIR, NOW, Peers, Records, Replica, all_records, base_of, config, consume, damage, files, history,
     segments,
 };
 
 /// Three closed replicas of one history, whose segments end at different offsets.
-fn three(random: &mut Random, compact: bool) -> [Replica; 3] {
+fn three(random: &mut SplitMix64, compact: bool) -> [Replica; 3] {
     let batches = history(random);
     [900, 1000, 1300].map(|segment_bytes| {
         let cleanup_policy = CleanupPolicy { compact, delete: !compact };
@@ -53,7 +52,7 @@ fn errors(fs: &MemoryFs) -> Vec<Problem> {
 }
 
 /// Damages any files of one or two replicas, or another segment of each of the three; before their start or after it.
-fn damaged(sound: &[Replica; 3], random: &mut Random) -> (Vec<Replica>, String) {
+fn damaged(sound: &[Replica; 3], random: &mut SplitMix64) -> (Vec<Replica>, String) {
     let spared = random.below(4) as usize;
     let mut story = String::new();
     let mut replicas = Vec::new();
@@ -81,7 +80,7 @@ fn damaged(sound: &[Replica; 3], random: &mut Random) -> (Vec<Replica>, String) 
 }
 
 fn survive_random_damage(rounds: u64, compact: bool) {
-    let mut random = Random::new(u64::from(compact));
+    let mut random = SplitMix64::new(u64::from(compact));
     let mut fetched_bytes = 0;
     for _ in 0..rounds / 50 {
         let sound = three(&mut random, compact);
@@ -152,7 +151,7 @@ fn without(replica: &Replica, lost: &[usize]) -> (Replica, DamagedRange) {
 
 #[test]
 fn lost_segments_are_found_at_every_start_and_raise_no_log_start() {
-    let sound = three(&mut Random::new(1), false);
+    let sound = three(&mut SplitMix64::new(1), false);
     let count = segments(&sound[0].fs).len();
     for lost in [vec![0], vec![0, 1, 2], vec![2], vec![2, 3], (0..count).collect()] {
         let (replica, range) = without(&sound[0], &lost);
@@ -173,7 +172,7 @@ fn lost_segments_are_found_at_every_start_and_raise_no_log_start() {
 
 #[test]
 fn a_segment_that_is_lost_before_the_first_checkpoint_does_not_cut_the_log() {
-    let replica = Replica::with_batches(&history(&mut Random::new(2)), &config(900));
+    let replica = Replica::with_batches(&history(&mut SplitMix64::new(2)), &config(900));
     for lost in [0, 2] {
         let (restarted, range) = without(&replica, &[lost]);
         assert_eq!(restarted.log.damage(), [range]);
@@ -183,7 +182,7 @@ fn a_segment_that_is_lost_before_the_first_checkpoint_does_not_cut_the_log() {
 
 #[test]
 fn a_wrong_digit_in_a_checkpoint_raises_no_log_start() {
-    let replica = Replica::with_batches(&history(&mut Random::new(3)), &config(900));
+    let replica = Replica::with_batches(&history(&mut SplitMix64::new(3)), &config(900));
     replica.log.advance_log_start(Offset(11)).unwrap();
     replica.close();
     let path = Path::new("/data/log-start-offset-checkpoint");
@@ -197,7 +196,7 @@ fn a_wrong_digit_in_a_checkpoint_raises_no_log_start() {
 
 #[test]
 fn a_wrong_letter_in_the_topic_id_is_not_taken_for_another_topic() {
-    let replica = Replica::with_batches(&history(&mut Random::new(3)), &config(900));
+    let replica = Replica::with_batches(&history(&mut SplitMix64::new(3)), &config(900));
     let path = Path::new(DIR).join("partition.metadata");
     assert!(read_topic_id(&replica.fs, &path).unwrap().is_some());
     replica.fs.flip(&path, "version: 0\ntopic_id: ".len() as u64, 1).unwrap();
@@ -206,7 +205,7 @@ fn a_wrong_letter_in_the_topic_id_is_not_taken_for_another_topic() {
 
 #[test]
 fn retention_deletes_lost_records_only_when_later_ones_have_expired() {
-    let sound = three(&mut Random::new(4), false);
+    let sound = three(&mut SplitMix64::new(4), false);
     let (replica, range) = without(&sound[0], &[1]);
     let log = &replica.log;
     log.set_config(LogConfig { retention_ms: Some(0), ..config(900) }.into());
@@ -223,7 +222,7 @@ fn retention_deletes_lost_records_only_when_later_ones_have_expired() {
 
 #[test]
 fn without_a_sound_copy_reads_fail_until_the_loss_is_accepted() {
-    let sound = three(&mut Random::new(5), false);
+    let sound = three(&mut SplitMix64::new(5), false);
     let (replica, own) = without(&sound[0], &[0]);
     let (peer, _) = without(&sound[2], &[0]);
     // The third replica lacks only its second batch.
@@ -308,7 +307,7 @@ fn repairing_a_compacted_log_revives_no_deleted_key() {
 
 #[test]
 fn a_bad_sector_is_damage_and_not_the_end_of_the_directory() {
-    let sound = three(&mut Random::new(6), false);
+    let sound = three(&mut SplitMix64::new(6), false);
     let replica = sound[0].restarted(|_| ());
     replica.fs.add_fault(
         FaultRule::always(Operation::Read, FaultKind::Io).on_paths_with("00000000000000000000.log"),
@@ -324,7 +323,7 @@ fn a_bad_sector_is_damage_and_not_the_end_of_the_directory() {
 #[test]
 fn a_power_cut_during_a_repair_loses_nothing() {
     for compact in [false, true] {
-        let sound = three(&mut Random::new(7), compact);
+        let sound = three(&mut SplitMix64::new(7), compact);
         let expected = all_records(&sound[0].log).unwrap();
         let (replica, _) = without(&sound[0], &[2, 3]);
         replica.fs.record();

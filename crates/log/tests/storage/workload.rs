@@ -7,13 +7,12 @@ use klamm_log::{
     AppendError, AppendOrigin, Cleaner, CleaningError, CleanupPolicy, FlushListener, Log, LogConfig, LogError,
 };
 use klamm_record::{Batches, RecordBatchMut, TransactionResult};
-use klamm_types::{LeaderEpoch, Offset, Timestamp};
+use klamm_types::{LeaderEpoch, Offset, SplitMix64, Timestamp};
 use parking_lot::Mutex;
 
 use crate::batches::{DataBatch, Writer, marker};
 use crate::node::Node;
 use crate::plain_log::{PlainBatch, PlainLog};
-use crate::random::Random;
 use crate::timeline::{Moment, Promise, Timeline};
 use crate::{compacted, oracle};
 
@@ -124,7 +123,7 @@ pub(crate) struct Run {
     node: Option<Node>,
     promise: Promise,
     timeline: Timeline,
-    random: Random,
+    random: SplitMix64,
     now: i64,
     published: Arc<Mutex<Vec<(u64, i64)>>>,
     /// The current step removes everything: until it is done, any part may remain.
@@ -145,7 +144,7 @@ impl Run {
             node: None,
             promise,
             timeline: Timeline::default(),
-            random: Random::new(seed),
+            random: SplitMix64::new(seed),
             now,
             published: Arc::default(),
             discards: false,
@@ -463,11 +462,11 @@ impl Run {
 }
 
 /// Steps at random, with a bias towards appending.
-pub(crate) fn random_steps(count: usize, random: &mut Random) -> Vec<Step> {
+pub(crate) fn random_steps(count: usize, random: &mut SplitMix64) -> Vec<Step> {
     (0..count).map(|_| random_step(random)).collect()
 }
 
-pub(crate) fn random_step(random: &mut Random) -> Step {
+pub(crate) fn random_step(random: &mut SplitMix64) -> Step {
     let producer = random.below(3) as i64;
     match random.below(40) {
         0..=12 => Step::Append {

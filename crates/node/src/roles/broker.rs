@@ -13,7 +13,7 @@ use klamm_broker::{Isolation, TransactionService};
 use klamm_kafka_api::{ListenerSecurity, SocketServer};
 use klamm_log::fs::LogFs;
 use klamm_metadata::{Endpoint, IncarnationId, SecurityProtocol};
-use klamm_rpc::{Deadline, KnownQuorum, NodeAddress};
+use klamm_rpc::{Deadline, KnownQuorum};
 use klamm_security::audit::AuditLog;
 use klamm_security::sasl::SaslMechanism;
 use tokio::runtime::Handle;
@@ -101,7 +101,7 @@ impl BrokerRole {
         let bound = BoundSockets::bind(config, derived.socket_server.listen_backlog, links.clone()).await?;
         let options = BrokerOptions {
             config: derived::broker(config, cluster_id, open_files_max),
-            quorum: quorum(config),
+            quorum: config.quorum.addresses.clone(),
             known_quorum: known_quorum.clone(),
             inter_broker_listener: config.listeners.inter_broker.clone(),
             endpoints: endpoints(config, &bound),
@@ -251,11 +251,6 @@ async fn disconnect_when_blocked(mut is_blocked: watch::Receiver<bool>, socket_s
             socket_server.abort_connections();
         }
     }
-}
-
-fn quorum(config: &NodeConfig) -> Vec<NodeAddress> {
-    let addresses = config.quorum.addresses.iter();
-    addresses.map(|(host, port)| NodeAddress::new(host.clone(), *port)).collect()
 }
 
 fn endpoints(config: &NodeConfig, bound: &BoundSockets) -> Vec<Endpoint> {

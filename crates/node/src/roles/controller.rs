@@ -163,8 +163,7 @@ pub(crate) fn voters(config: &NodeConfig) -> Vec<Voter> {
 }
 
 fn bootstrap_servers(config: &NodeConfig) -> BootstrapServers {
-    let addresses = config.quorum.addresses.iter().map(|(host, port)| NodeAddress::new(host.clone(), *port));
-    BootstrapServers { addresses: addresses.collect(), may_found: config.quorum.may_found }
+    BootstrapServers { addresses: config.quorum.addresses.clone(), may_found: config.quorum.may_found }
 }
 
 /// Whether a directory of this node has a partition in it, which no new node has.

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use klamm_types::format_address;
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 
 use crate::error::NodeError;
@@ -70,7 +71,7 @@ impl ListenAt<'_> {
 
     async fn addresses(&self) -> Result<Vec<IpAddr>, NodeError> {
         let unknown = |source| NodeError::Bind {
-            address: format!("{}:{}", self.host, self.port),
+            address: format_address(self.host, self.port),
             name: format!("{}, no such host", self.name),
             setting: self.setting,
             source,

@@ -81,7 +81,8 @@ fn advertised(config: &NodeConfig, listener: &Endpoint) -> Option<Endpoint> {
         return Some(at(&own.host, own.port));
     }
     // Among bootstrap servers that are all on this machine, the port shows which one is this node.
-    let servers: Vec<_> = config.quorum.addresses.iter().map(|(host, port)| at(host, *port)).collect();
+    let servers: Vec<_> =
+        config.quorum.addresses.iter().map(|server| at(&server.host, server.port)).collect();
     let is_local = servers.iter().all(Endpoint::is_loopback);
     servers.into_iter().find(|server| is_local && server.port == listener.port)
 }

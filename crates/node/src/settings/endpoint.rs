@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use klamm_types::{NodeAddress, format_address};
+
 /// `NAME://host:port`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Endpoint {
@@ -20,7 +22,7 @@ impl Endpoint {
         let (name, address) = text.trim().split_once("://")?;
         let is_name = !name.is_empty()
             && name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.'));
-        let (host, port) = host_and_port(address)?;
+        let NodeAddress { host, port } = host_and_port(address)?;
         is_name.then(|| Self { name: name.to_ascii_uppercase(), host, port })
     }
 
@@ -41,17 +43,13 @@ impl Endpoint {
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, host, port } = self;
-        if host.contains(':') {
-            write!(f, "{name}://[{host}]:{port}")
-        } else {
-            write!(f, "{name}://{host}:{port}")
-        }
+        write!(f, "{name}://{}", format_address(host, *port))
     }
 }
 
 /// `host:port`, the host of IPv6 in brackets; the host may be empty.
 #[must_use]
-pub fn host_and_port(text: &str) -> Option<(String, u16)> {
+pub fn host_and_port(text: &str) -> Option<NodeAddress> {
     let (host, port) = text.trim().rsplit_once(':')?;
     let host = match host.strip_prefix('[') {
         Some(rest) => {
@@ -66,7 +64,7 @@ pub fn host_and_port(text: &str) -> Option<(String, u16)> {
         bracketed || host.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_'));
     let is_port = port.bytes().all(|b| b.is_ascii_digit());
     (is_host && is_port && (!bracketed || text.trim().starts_with('['))).then_some(())?;
-    Some((host.to_owned(), port.parse().ok()?))
+    Some(NodeAddress::new(host, port.parse().ok()?))
 }
 
 /// A voter of the metadata quorum: `id@host:port`.
@@ -84,7 +82,7 @@ impl Voter {
     pub fn read(text: &str) -> Option<Self> {
         let (id, address) = text.trim().split_once('@')?;
         let id = id.parse().ok().filter(|id| *id >= 0)?;
-        let (host, port) = host_and_port(address)?;
+        let NodeAddress { host, port } = host_and_port(address)?;
         (!host.is_empty() && port > 0).then_some(Self { id, host, port })
     }
 }
@@ -92,7 +90,7 @@ impl Voter {
 impl fmt::Display for Voter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { id, host, port } = self;
-        if host.contains(':') { write!(f, "{id}@[{host}]:{port}") } else { write!(f, "{id}@{host}:{port}") }
+        write!(f, "{id}@{}", format_address(host, *port))
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use klamm_config::ServerSettings;
 use klamm_security::jaas::JaasModule;
 use klamm_security::sasl::SaslMechanism;
-use klamm_types::BrokerId;
+use klamm_types::{BrokerId, NodeAddress};
 
 use crate::settings::endpoint::Voter;
 use crate::settings::endpoint::host_and_port;
@@ -33,8 +33,8 @@ const CLUSTER_ID_BYTES_MAX: usize = 200;
 pub struct Quorum {
     /// The voters; empty if only their addresses are known.
     pub voters: Vec<Voter>,
-    /// Addresses of controllers, as host and port; at least one.
-    pub addresses: Vec<(String, u16)>,
+    /// Addresses of controllers; at least one.
+    pub addresses: Vec<NodeAddress>,
     /// Whether this node has no voters, and may create a quorum with the controllers at the addresses.
     pub may_found: bool,
 }
@@ -192,8 +192,8 @@ fn admin(loaded: &LoadedSettings) -> Result<Option<AdminAddress>, ConfigError> {
     let name = "klamm.admin.listener";
     match loaded.settings.text(name).as_deref() {
         None | Some("none") => Ok(None),
-        Some(text) => match host_and_port(text).filter(|(host, _)| !host.is_empty()) {
-            Some((host, port)) => {
+        Some(text) => match host_and_port(text).filter(|address| !address.host.is_empty()) {
+            Some(NodeAddress { host, port }) => {
                 let is_default = loaded.settings.given(name).is_none();
                 Ok(Some(AdminAddress { host, port, is_default }))
             }
@@ -246,7 +246,7 @@ fn quorum(
     }
     // A single voter must be this node. Several controllers ask each other for their ids.
     match (addresses.as_slice(), listeners.controller.first()) {
-        ([(host, port)], Some(own)) if *port == own.port => {
+        ([NodeAddress { host, port }], Some(own)) if *port == own.port => {
             let only = Voter { id: node_id.0, host: host.clone(), port: *port };
             Ok(Quorum { voters: vec![only], addresses, may_found: false })
         }
@@ -269,15 +269,15 @@ fn of_voters(
         };
         return Err(loaded.unfit("controller.quorum.voters", problem));
     }
-    let addresses = voters.iter().map(|voter| (voter.host.clone(), voter.port)).collect();
+    let addresses = voters.iter().map(|voter| NodeAddress::new(&voter.host, voter.port)).collect();
     Ok(Quorum { voters, addresses, may_found: false })
 }
 
-fn bootstrap_addresses(loaded: &LoadedSettings) -> Result<Vec<(String, u16)>, ConfigError> {
+fn bootstrap_addresses(loaded: &LoadedSettings) -> Result<Vec<NodeAddress>, ConfigError> {
     const SERVERS: &str = "controller.quorum.bootstrap.servers";
     let mut addresses = Vec::new();
     for text in loaded.settings.list(SERVERS) {
-        match host_and_port(&text).filter(|(host, port)| !host.is_empty() && *port > 0) {
+        match host_and_port(&text).filter(|address| !address.host.is_empty() && address.port > 0) {
             Some(address) if addresses.contains(&address) => {}
             Some(address) => addresses.push(address),
             None => {

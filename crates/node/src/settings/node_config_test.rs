@@ -31,7 +31,7 @@ fn a_combined_node_is_read() {
     assert_eq!(config.listeners.controller.len(), 1);
     assert_eq!(config.listeners.advertised, config.listeners.clients);
     assert_eq!(config.listeners.inter_broker, "PLAINTEXT");
-    assert_eq!(config.quorum.addresses, [("127.0.0.1".to_owned(), 9093)]);
+    assert_eq!(config.quorum.addresses, [klamm_types::NodeAddress::new("127.0.0.1", 9093)]);
     assert_eq!(config.metadata_dir, PathBuf::from("/a"));
     assert_eq!(config.rack.as_deref(), Some("r1"));
     assert_eq!(config.worker_threads, Some(2));

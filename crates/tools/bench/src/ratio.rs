@@ -1,5 +1,7 @@
 //! Ratios of contenders that took turns, and how far they can be trusted.
 
+use klamm_types::XorShift64;
+
 /// The number of bootstrap samples for the range of a ratio.
 const DRAWS: usize = 2_000;
 
@@ -27,10 +29,10 @@ impl Ratio {
     /// `over` by `under`, pass by pass.
     pub(crate) fn of(over: &[f64], under: &[f64]) -> Self {
         let ratios: Vec<f64> = over.iter().zip(under).map(|(over, under)| over / under).collect();
-        let mut state = 0x2545_f491_4f6c_dd1d_u64;
+        let mut random = XorShift64::new(0x2545_f491_4f6c_dd1d);
         let mut medians: Vec<f64> = (0..DRAWS)
             .map(|_| {
-                let drawn: Vec<f64> = ratios.iter().filter_map(|_| draw(&mut state, &ratios)).collect();
+                let drawn: Vec<f64> = ratios.iter().filter_map(|_| draw(&mut random, &ratios)).collect();
                 median(&drawn)
             })
             .collect();
@@ -40,12 +42,9 @@ impl Ratio {
     }
 }
 
-/// One of `values` (xorshift).
-fn draw(state: &mut u64, values: &[f64]) -> Option<f64> {
-    *state ^= *state << 13;
-    *state ^= *state >> 7;
-    *state ^= *state << 17;
-    values.get((*state >> 33) as usize % values.len().max(1)).copied()
+/// One of `values`.
+fn draw(random: &mut XorShift64, values: &[f64]) -> Option<f64> {
+    values.get((random.next_u64() >> 33) as usize % values.len().max(1)).copied()
 }
 
 impl std::fmt::Display for Ratio {

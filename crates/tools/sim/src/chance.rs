@@ -1,6 +1,7 @@
 //! Everything that is left to chance, from one seed.
 
-use klamm_control::{Randomness, SplitMix64};
+use klamm_control::Randomness;
+use klamm_types::SplitMix64;
 
 /// The dice of one run.
 #[derive(Clone, Debug)]
@@ -13,13 +14,13 @@ impl Chance {
 
     /// Whether something of a probability in thousandths comes true.
     pub(crate) fn per_mille(&mut self, probability: u32) -> bool {
-        self.0.below(1_000) < probability as usize
+        self.0.scaled_below(1_000) < probability as usize
     }
 
     /// A number in `low..=high`.
     pub(crate) fn range(&mut self, low: u64, high: u64) -> u64 {
         let width = usize::try_from(high.saturating_sub(low)).unwrap_or(usize::MAX - 1);
-        low + self.0.below(width + 1) as u64
+        low + self.0.scaled_below(width + 1) as u64
     }
 
     /// 64 bits.

@@ -3,6 +3,7 @@
 
 mod restore;
 
+use klamm_control::LogReports;
 use klamm_control::{
     AlterPartitionRequest, AlterResource, ClusterControl, ConfigOperation, ConfigSchema, ConfigValueError,
     ConfigurationControl, ControlConfig, ControlResult, ElectionKind, Evidence, FeatureControl,
@@ -10,11 +11,10 @@ use klamm_control::{
     MIN_INSYNC_REPLICAS, NewTopic, OfflineReport, Reassignment, RegisterRequest, ReplicationControl,
     Suspicion, check_image,
 };
-use klamm_control::{LogReports, SplitMix64};
 use klamm_metadata::{ConfigResource, MetadataDelta, MetadataImage, MetadataProvenance, MetadataRecord};
 use klamm_replica as replica;
 use klamm_types::{
-    BrokerEpoch, BrokerId, Offset, PartitionId, QuorumId, Timestamp, TopicName, TopicPartition,
+    BrokerEpoch, BrokerId, Offset, PartitionId, QuorumId, SplitMix64, Timestamp, TopicName, TopicPartition,
 };
 
 use crate::chance::Chance;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use klamm_types::BrokerId;
+use klamm_types::{BrokerId, format_address};
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure};
@@ -77,7 +77,7 @@ pub(super) async fn run(args: &BrokersArgs, stdout: &mut impl Write) -> Result<E
             for row in rows {
                 columns.row([
                     row.broker.to_string(),
-                    if row.host.is_empty() { "-".to_owned() } else { format!("{}:{}", row.host, row.port) },
+                    if row.host.is_empty() { "-".to_owned() } else { format_address(&row.host, row.port) },
                     or_hyphen(row.rack),
                     if row.fenced { "FENCED".to_owned() } else { "active".to_owned() },
                     row.replicas.to_string(),

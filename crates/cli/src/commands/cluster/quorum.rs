@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use klamm_client::{QuorumDescription, QuorumReplica};
+use klamm_types::format_address;
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure};
@@ -100,5 +101,5 @@ fn row(quorum: &QuorumDescription, replica: &QuorumReplica, role: &'static str) 
 fn listens_at(quorum: &QuorumDescription, node: i32) -> String {
     let node = quorum.nodes.iter().find(|known| known.id.0 == node);
     let listener = node.and_then(|node| node.listeners.first());
-    listener.map_or_else(|| "-".to_owned(), |(_, host, port)| format!("{host}:{port}"))
+    listener.map_or_else(|| "-".to_owned(), |(_, host, port)| format_address(host, *port))
 }

@@ -10,7 +10,7 @@ use klamm_protocol::messages::ProduceRequest;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_protocol::{ApiKey, Records};
 use klamm_record::{BatchBuilder, Codec, CompressionError, NewRecord};
-use klamm_types::{Timestamp, TopicPartition};
+use klamm_types::{Timestamp, TopicPartition, XorShift64};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -110,22 +110,19 @@ impl Encoded {
 
 /// A pseudo-random generator with a fixed seed.
 pub(super) struct Chance {
-    state: u64,
+    random: XorShift64,
 }
 
 impl Default for Chance {
     fn default() -> Self {
-        Self { state: 0x9e37_79b9_7f4a_7c15 }
+        Self { random: XorShift64::new(0x9e37_79b9_7f4a_7c15) }
     }
 }
 
 impl Chance {
-    /// One of `n` numbers (xorshift).
+    /// One of `n` numbers.
     pub(super) fn draw(&mut self, n: u64) -> u64 {
-        self.state ^= self.state << 13;
-        self.state ^= self.state >> 7;
-        self.state ^= self.state << 17;
-        (self.state >> 33) % n.max(1)
+        (self.random.next_u64() >> 33) % n.max(1)
     }
 
     /// Lines of JSON as applications log them, and about as compressible.

@@ -160,7 +160,7 @@ pub(crate) async fn show(app: App) -> Result<Response, Failure> {
         BrokerRow {
             id: id.0,
             state: if is_up { "up" } else { "offline" },
-            address: broker.map(|broker| format!("{}:{}", broker.host, broker.port)).unwrap_or_default(),
+            address: broker.map(|broker| broker.address()).unwrap_or_default(),
             rack: broker.and_then(|broker| broker.rack.clone()).unwrap_or_default(),
             counts: counts.get(&id).copied().unwrap_or_default(),
             lag: lags.as_ref().and_then(|lags| lags.value.get(&id)).copied().map(count),

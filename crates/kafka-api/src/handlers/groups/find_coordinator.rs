@@ -18,8 +18,8 @@ use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::Handler;
 use crate::dispatch::table::PendingResponse;
 use crate::dispatch::table::Response;
+use crate::handlers::cluster::AdvertisedBroker;
 use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::NodeAddress;
 use crate::handlers::groups::requests::coordinator_code;
 
 /// How long a response waits for the internal topic to be created, or for a coordinator to serve.
@@ -118,7 +118,7 @@ impl Finder {
         }
     }
 
-    async fn node(&self, kind: i8, key: &str, deadline: Deadline) -> Result<NodeAddress, ErrorCode> {
+    async fn node(&self, kind: i8, key: &str, deadline: Deadline) -> Result<AdvertisedBroker, ErrorCode> {
         let found = match kind {
             GROUP => self.groups.find(key, deadline).await,
             TRANSACTION => self.transactions.find(key, deadline).await,

@@ -4,8 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 
 use klamm_log::fs::{CrashPlan, CrashPoint, Fate, LogFs, MemoryFs, PendingKind, read_file};
-
-use crate::random::Random;
+use klamm_types::SplitMix64;
 
 /// How thoroughly a crash point is looked at.
 #[derive(Clone, Copy)]
@@ -28,7 +27,7 @@ impl Effort {
 
 /// The plans for one crash point: nothing pending survives, all does, all but one, only one, every prefix, all
 /// subsets of few, torn writes, and some at random.
-pub(crate) fn plans(point: &CrashPoint, effort: Effort, random: &mut Random) -> Vec<CrashPlan> {
+pub(crate) fn plans(point: &CrashPoint, effort: Effort, random: &mut SplitMix64) -> Vec<CrashPlan> {
     let pending = point.pending();
     let mut plans = vec![CrashPlan::nothing_pending(), CrashPlan::everything_pending()];
     for index in chosen(pending.len(), effort.singles, random) {
@@ -54,7 +53,7 @@ pub(crate) fn plans(point: &CrashPoint, effort: Effort, random: &mut Random) -> 
 }
 
 /// All indexes below `count`, or `most` of them at random.
-fn chosen(count: usize, most: usize, random: &mut Random) -> Vec<usize> {
+fn chosen(count: usize, most: usize, random: &mut SplitMix64) -> Vec<usize> {
     if count <= most {
         (0..count).collect()
     } else {
@@ -75,11 +74,11 @@ fn tears(sectors: u64) -> Vec<Fate> {
     fates.collect()
 }
 
-fn random_plan(pending: usize, random: &mut Random) -> CrashPlan {
+fn random_plan(pending: usize, random: &mut SplitMix64) -> CrashPlan {
     let loss = 1 + random.below(4);
-    let fate = |random: &mut Random| match random.below(6) {
+    let fate = |random: &mut SplitMix64| match random.below(6) {
         n if n < loss => Fate::Lost,
-        5 => Fate::Torn { sectors: random.next(), extends: random.one_in(2) },
+        5 => Fate::Torn { sectors: random.next_u64(), extends: random.one_in(2) },
         _ => Fate::Kept,
     };
     let fates = (0..pending).map(|_| fate(random)).collect();

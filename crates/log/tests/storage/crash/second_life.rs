@@ -1,11 +1,11 @@
 //! A recovered log lives on, and the power fails again: what the first crash left must not come back to haunt it.
 
 use klamm_log::fs::MemoryFs;
+use klamm_types::SplitMix64;
 
 use super::plans::{Effort, plans};
 use super::{Tally, recover};
 use crate::oracle::Broken;
-use crate::random::Random;
 use crate::timeline::Promise;
 use crate::workload::{Run, random_steps};
 
@@ -15,11 +15,11 @@ const STEPS: usize = 8;
 pub(crate) fn crash_again(
     disk: &MemoryFs,
     promise: Promise,
-    random: &mut Random,
+    random: &mut SplitMix64,
     tally: &mut Tally,
 ) -> Result<(), Broken> {
     disk.record();
-    let seed = random.next();
+    let seed = random.next_u64();
     let steps = random_steps(STEPS, random);
     let mut run = Run::start(disk, promise, seed, super::AFTER_THE_CRASH.0);
     for step in &steps {

@@ -10,11 +10,10 @@ use klamm_log::{
     RangeRead, ReadError, RepairError, RepairSource, Repaired,
 };
 use klamm_record::{Batches, TransactionResult};
-use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, Timestamp, TopicId};
+use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, SplitMix64, Timestamp, TopicId};
 
 use crate::batches::{DataBatch, Writer, marker};
 use crate::node::partition;
-use crate::random::Random;
 
 pub(super) const NOW: Timestamp = Timestamp(1_000_000);
 pub(super) const DIR: &str = "/data/orders-3";
@@ -122,7 +121,7 @@ pub(super) fn config(segment_bytes: u32) -> LogConfig {
 }
 
 /// The batches of a leader: several epochs, an idempotent producer, and two whose transactions overlap.
-pub(super) fn history(random: &mut Random) -> Vec<Vec<u8>> {
+pub(super) fn history(random: &mut SplitMix64) -> Vec<Vec<u8>> {
     let leader = Replica::open(MemoryFs::new(), &config(1 << 20));
     let mut writers = [0, 1, 2].map(|id| Writer { id, epoch: 0, sequence: 0, transactional: id > 0 });
     let mut open = BTreeSet::new();
@@ -197,7 +196,7 @@ pub(super) fn files(fs: &MemoryFs, dir: &str) -> Vec<PathBuf> {
 }
 
 /// Damages a file in a random way, which it returns.
-pub(super) fn damage(fs: &MemoryFs, path: &Path, random: &mut Random) -> String {
+pub(super) fn damage(fs: &MemoryFs, path: &Path, random: &mut SplitMix64) -> String {
     let Ok(file) = fs.open(path, OpenMode::Write) else { return String::new() };
     let len = file.len().unwrap();
     let at = random.below(len.max(1));

@@ -12,7 +12,7 @@ use klamm_client::{ConfigOperation, ConfigResource, OwnedRecord, Producer, Produ
 use klamm_record::{Codec, Compression};
 use klamm_tests::cluster::wait_for;
 use klamm_tests::distribution::Distribution;
-use klamm_types::{BrokerId, PartitionId, Timestamp, TopicName, TopicPartition};
+use klamm_types::{BrokerId, PartitionId, Timestamp, TopicName, TopicPartition, XorShift64};
 use rustix::fs::{Advice, fadvise};
 use tokio::time::{Instant, interval, sleep};
 
@@ -145,15 +145,12 @@ async fn write(side: &Side, topic: &str, records: u64, codec: Codec) -> anyhow::
     let options = ProducerOptions { compression, batch_bytes: 256 << 10, ..ProducerOptions::default() };
     let producer = Producer::new(side.admin.cluster().clone(), options);
     let keys = (records / VALUES_PER_KEY).max(1);
-    let mut state = 0x2545_f491_4f6c_dd1d_u64;
+    let mut random = XorShift64::new(0x2545_f491_4f6c_dd1d);
     let mut last = None;
     for number in 0..records {
         let mut value = vec![b'v'; RECORD_LEN];
         for bytes in value[..RECORD_LEN / 2].chunks_exact_mut(8) {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            bytes.copy_from_slice(&state.to_le_bytes());
+            bytes.copy_from_slice(&random.next_u64().to_le_bytes());
         }
         let key = Some(Bytes::from((number % keys).to_be_bytes().to_vec()));
         let record = OwnedRecord { timestamp: Timestamp(0), key, value: Some(value.into()), headers: vec![] };

@@ -220,8 +220,8 @@ mod tests {
         let layer = |name: &str| TABLE.iter().find(|row| row.package == name).unwrap().layer;
         for row in &TABLE {
             for used in row.may_use {
-                // `record` rests on `types`, both in the bottom layer; its own row must not use it back.
-                let is_bottom = row.package == RECORD && *used == TYPES;
+                // `record` and `codegen` rest on `types`, all in the bottom layer.
+                let is_bottom = [RECORD, CODEGEN].contains(&row.package) && *used == TYPES;
                 assert!(is_bottom || layer(used) < row.layer, "{} uses {used}", row.package);
             }
         }

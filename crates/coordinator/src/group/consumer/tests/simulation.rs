@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_types::{PartitionId, Timestamp, TopicId, TopicName};
+use klamm_types::{PartitionId, Timestamp, TopicId, TopicName, XorShift64};
 use proptest::prelude::*;
 
 use super::classic_client::ClassicClient;
@@ -139,7 +139,7 @@ struct World {
     clients: BTreeMap<u8, Client>,
     /// How many of a thousand requests and responses are lost.
     loss: u64,
-    random: u64,
+    random: XorShift64,
     started: u32,
     /// The last owner of each partition in the log, and the epoch in which it got the partition.
     owners: BTreeMap<(TopicId, PartitionId), (String, i32)>,
@@ -155,7 +155,7 @@ impl World {
             coordinator,
             clients: BTreeMap::new(),
             loss: 150,
-            random: seed | 1,
+            random: XorShift64::new(seed | 1),
             started: 0,
             owners: BTreeMap::new(),
             checked: 0,
@@ -163,10 +163,7 @@ impl World {
     }
 
     fn draw(&mut self, below: u64) -> u64 {
-        self.random ^= self.random << 13;
-        self.random ^= self.random >> 7;
-        self.random ^= self.random << 17;
-        self.random % below
+        self.random.below(below)
     }
 
     fn fate(&mut self, losses: u32) -> Fate {
