@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_control::*;
 use klamm_metadata::*;
-use klamm_types::SplitMix64;
 use klamm_types::*;
 
 /// The settings that these tests know.

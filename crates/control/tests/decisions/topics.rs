@@ -2,7 +2,6 @@
 
 use klamm_control::*;
 use klamm_metadata::*;
-use klamm_types::SplitMix64;
 use klamm_types::*;
 
 use crate::context::*;
