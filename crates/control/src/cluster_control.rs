@@ -117,7 +117,7 @@ pub enum LifecycleError {
     #[error("{broker} is not a valid broker id")]
     BadId { broker: BrokerId },
     /// `UNSUPPORTED_VERSION`: the cluster uses a feature at a level that the broker's binary does not support.
-    #[error("broker {broker} does not support {feature} at level {level}")]
+    #[error("broker {broker} does not support {feature} at level {}", klamm_metadata::shown_level(.feature, *.level))]
     UnsupportedFeature {
         broker: BrokerId,
         feature: String,

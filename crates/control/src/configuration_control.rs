@@ -80,7 +80,8 @@ pub enum ConfigError {
     NoName,
     /// `UNSUPPORTED_VERSION`: nodes of an earlier version may still be in the cluster, and could not read the change.
     #[error(
-        "users, ACLs and quotas need metadata.version {SECURITY_LEVEL}; raise it with kafka-features.sh upgrade"
+        "users, ACLs and quotas need metadata.version {}; raise it with `klamm cluster upgrade`",
+        klamm_metadata::shown_level(METADATA_VERSION, SECURITY_LEVEL)
     )]
     MetadataVersion,
     /// `INVALID_CONFIG`.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use klamm_metadata::{METADATA_VERSION, MetadataImage, MetadataRecord, QUORUM_ID_LEVEL};
+use klamm_metadata::{METADATA_VERSION, MetadataImage, MetadataRecord, QUORUM_ID_LEVEL, shown_level};
 use klamm_types::{BrokerId, ErrorCode, QuorumId};
 
 use crate::{ControlConfig, ControlResult, HasErrorCode};
@@ -35,7 +35,7 @@ pub enum FeatureError {
     #[error("feature {name} is named twice")]
     NamedTwice { name: String },
     /// `INVALID_UPDATE_VERSION`: a level below the finalized one needs a downgrade, one above it an upgrade.
-    #[error("feature {name} is at level {current}, so a change to {level} is not of type {wanted:?}")]
+    #[error("feature {name} is at level {}, so a change to {} is not of type {wanted:?}", shown_level(.name, *.current), shown_level(.name, *.level))]
     WrongDirection {
         name: String,
         /// The finalized level.
@@ -46,14 +46,14 @@ pub enum FeatureError {
         wanted: FeatureUpdateKind,
     },
     /// `INVALID_UPDATE_VERSION`: this controller's binary does not support the level.
-    #[error("the controller does not support {name} at level {level}")]
+    #[error("the controller does not support {name} at level {}", shown_level(.name, *.level))]
     UnsupportedByController {
         name: String,
         /// The requested level.
         level: u16,
     },
     /// `INVALID_UPDATE_VERSION`: a registered broker's binary does not support the level.
-    #[error("broker {broker} does not support {name} at level {level}")]
+    #[error("broker {broker} does not support {name} at level {}", shown_level(.name, *.level))]
     UnsupportedByBroker {
         /// The first such broker.
         broker: BrokerId,
@@ -62,7 +62,7 @@ pub enum FeatureError {
         level: u16,
     },
     /// `FEATURE_UPDATE_FAILED`: the log may contain records of the higher level, which the lower one cannot read.
-    #[error("{METADATA_VERSION} cannot go back from {current} to {level}")]
+    #[error("{METADATA_VERSION} cannot go back from {} to {}", shown_level(METADATA_VERSION, *.current), shown_level(METADATA_VERSION, *.level))]
     MetadataDowngrade {
         /// The finalized level.
         current: u16,

@@ -23,6 +23,7 @@ mod partition;
 mod persistent_map;
 mod record;
 mod registration;
+mod shown_level;
 mod snapshot;
 
 pub use convert::history::{position_from_pb, position_to_pb};
@@ -45,4 +46,5 @@ pub use record::{BrokerChanged, ConfigResource, MetadataRecord, PartitionChanged
 pub use registration::{
     BrokerRegistration, DirectoryId, Endpoint, FeatureRange, IncarnationId, SecurityProtocol,
 };
+pub use shown_level::{meant_level, shown_level};
 pub use snapshot::{SnapshotError, SnapshotReader, SnapshotWriter, snapshot_records};

@@ -4,7 +4,7 @@
 //! that does not support the records of a level stops at the first one, and if a majority stops, the quorum is lost.
 
 use futures_util::future::join_all;
-use klamm_metadata::{FeatureRange, RecordError, feature_from_pb};
+use klamm_metadata::{FeatureRange, RecordError, feature_from_pb, shown_level};
 use klamm_pb::controller::v1 as pb;
 use klamm_pb::metadata::v1::FeatureRange as PbRange;
 use klamm_types::ErrorCode;
@@ -57,7 +57,8 @@ fn problem_of(supported: &[FeatureRange], updates: &[pb::FeatureUpdate]) -> Opti
         update.level == 0 || range.is_some_and(|range| level.is_ok_and(|level| range.supports(level)))
     };
     let unsupported = updates.iter().find(|update| !is_supported(update))?;
-    Some(format!("does not support level {} of {}", unsupported.level, unsupported.name))
+    let level = shown_level(&unsupported.name, u16::try_from(unsupported.level).unwrap_or(u16::MAX));
+    Some(format!("does not support level {level} of {}", unsupported.name))
 }
 
 #[cfg(test)]
@@ -72,7 +73,7 @@ mod tests {
         assert_eq!(problem(update("metadata.version", 2)), None);
         assert_eq!(problem(update("other", 0)), None);
         let reported = problem(update("metadata.version", 3));
-        assert_eq!(reported.as_deref(), Some("does not support level 3 of metadata.version"));
+        assert_eq!(reported.as_deref(), Some("does not support level 29 of metadata.version"));
         assert!(problem(update("other", 1)).is_some());
         // A binary that cannot answer this request yet supports no new levels.
         assert!(problem_of(&[], &[update("metadata.version", 2)]).is_some());

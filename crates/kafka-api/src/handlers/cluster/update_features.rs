@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use klamm_metadata::meant_level;
 use klamm_pb::controller::v1::feature_update::Kind;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::submit_response::Outcome;
@@ -21,7 +22,6 @@ use crate::handlers::cluster::controller_request::ApiError;
 use crate::handlers::cluster::controller_request::code_and_message;
 use crate::handlers::cluster::controller_request::item_result;
 use crate::handlers::cluster::controller_request::submit;
-use crate::handlers::cluster::features::meant_level;
 use crate::handlers::cluster::timeout;
 
 /// First version with a single result for all updates.
