@@ -50,7 +50,7 @@ pub enum AdminCommand {
     /// List and change the quotas of users, client ids and addresses.
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
-    /// Show the cluster's health, brokers and metadata quorum; drain a broker.
+    /// Show the cluster's health, brokers and metadata quorum; remove a broker; upgrade features.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Save clusters under names, so that commands do not need --bootstrap-server.

@@ -34,6 +34,7 @@ pub use admin::{
     Reassignment, SecurityAdmin, TopicDescription, TopicSummary, TransactionDescription, TransactionSummary,
     UserDescription,
 };
+pub use admin::{FeatureDescription, LifecycleAdmin};
 pub use cluster::Cluster;
 pub use connection::{Connection, PendingResponse};
 pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, Position, Reset, Stall};

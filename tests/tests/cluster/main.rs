@@ -14,6 +14,7 @@ mod damage;
 mod digests;
 mod directories;
 mod elect;
+mod features;
 mod first_batches;
 mod first_start;
 mod full_disk;

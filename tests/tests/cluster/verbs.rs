@@ -36,7 +36,7 @@ impl Verbs {
     }
 
     /// The objects that a command line prints, with a time-out for a busy machine.
-    async fn rows(&self, line: &str) -> Vec<Value> {
+    pub(super) async fn rows(&self, line: &str) -> Vec<Value> {
         self.lines(&line.split(' ').chain(["--timeout", "60"]).collect::<Vec<_>>()).await
     }
 

@@ -10,10 +10,13 @@ use crate::session::block_on;
 
 mod brokers;
 mod drain;
+mod features;
 mod health;
 mod quorum;
+mod unregister;
+mod upgrade;
 
-/// Inspect the cluster, and move replicas off brokers.
+/// Inspect and upgrade the cluster, and remove brokers.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
     /// Check the cluster, and list problems.
@@ -24,6 +27,12 @@ pub enum ClusterCommand {
     Brokers(brokers::BrokersArgs),
     /// Move all partitions off a broker, so that it can be removed.
     Drain(drain::DrainArgs),
+    /// Remove the registration of a broker that is drained and stopped.
+    Unregister(unregister::UnregisterArgs),
+    /// Show the levels of features such as metadata.version, and the levels that all active brokers support.
+    Features(features::FeaturesArgs),
+    /// Raise the levels of features after all nodes run a new program. metadata.version cannot be lowered again.
+    Upgrade(upgrade::UpgradeArgs),
 }
 
 impl ClusterCommand {
@@ -33,6 +42,9 @@ impl ClusterCommand {
             Self::Quorum(args) => block_on(quorum::run(&args, stdout)),
             Self::Brokers(args) => block_on(brokers::run(&args, stdout)),
             Self::Drain(args) => drain::run(&args, stdout),
+            Self::Unregister(args) => block_on(unregister::run(&args, stdout)),
+            Self::Features(args) => block_on(features::run(&args, stdout)),
+            Self::Upgrade(args) => upgrade::run(&args, stdout),
         }
     }
 }
