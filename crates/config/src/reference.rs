@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::{Scope, Setting, Table, Treatment, server_synonyms, topic_synonyms};
 
 const HEAD: &str = "\
-# Configuration
+# Settings
 
 <!-- Made from the table in crates/config/settings by
      `cargo run -p klamm-config --example configuration_reference > docs/reference/settings.md`; a test compares. -->
@@ -27,12 +27,8 @@ if it looks like a misspelt setting; otherwise it gets a warning. Empty variable
 services, are ignored. `klamm.unknown.settings=warn` turns all errors about unknown names into warnings. Settings that
 Kafka has removed, and those of clients, get a warning that says what replaced them, or an error if ignoring them would change the behaviour.
 
-In the column **Klamm**:
-
-- *used*: it does what it says.
-- *no effect*: it is accepted, with a notice in the log that says why it does nothing. Variables of the Apache image
-  for Java, JMX and Log4j (`KAFKA_HEAP_OPTS`, `KAFKA_OPTS`, `KAFKA_JMX_OPTS`, `KAFKA_LOG4J_...` and the like) get the same.
-- *only the default*: any other value is rejected, because Klamm would not honour it.
+The first tables list the settings that have an effect. Those that accept [only their default](#settings-that-accept-only-their-default) and those
+[without an effect](#settings-without-an-effect) follow at the end.
 
 The column **Changes** says when a value can change: *start* means with a restart of the node, *broker* for one broker
 while it runs, *cluster* for one broker or for all while they run. Some that Kafka changes in a running broker need a
@@ -40,59 +36,103 @@ restart here, and an attempt to change them is refused.
 
 ";
 
+const UNSUPPORTED: &str = "\
+## Settings that accept only their default
+
+Any other value is rejected, because Klamm would not honour it.
+";
+
+const IGNORED: &str = "\
+## Settings without an effect
+
+They are accepted, with a notice in the log. So are the variables of the Apache image for Java, JMX and Log4j
+(`KAFKA_HEAP_OPTS`, `KAFKA_JMX_OPTS`, `KAFKA_LOG4J_...` and the like).
+";
+
 /// The reference as Markdown.
 #[must_use]
 pub fn configuration_reference() -> String {
     let mut text = HEAD.to_owned();
-    let server = |own: bool| {
-        let settings = Table::Server.settings().iter();
-        settings.filter(move |setting| !setting.internal && setting.name.starts_with("klamm.") == own)
-    };
+    let used = |table| public(table).filter(|setting| matches!(setting.treatment, Treatment::Used));
+    let server =
+        |own: bool| used(Table::Server).filter(move |setting| setting.name.starts_with("klamm.") == own);
     section(&mut text, "Settings of nodes that only Klamm has", Table::Server, server(true));
     section(&mut text, "Settings of nodes", Table::Server, server(false));
-    let shown = |table: Table| table.settings().iter().filter(|setting| !setting.internal);
-    section(&mut text, "Settings of topics", Table::Topic, shown(Table::Topic));
-    section(&mut text, "Settings of groups", Table::Group, shown(Table::Group));
+    section(&mut text, "Settings of topics", Table::Topic, used(Table::Topic));
+    section(&mut text, "Settings of groups", Table::Group, used(Table::Group));
     let subscriptions = "Settings of subscriptions to clients' metrics";
-    section(&mut text, subscriptions, Table::ClientMetrics, shown(Table::ClientMetrics));
+    section(&mut text, subscriptions, Table::ClientMetrics, used(Table::ClientMetrics));
+    reasons(&mut text, UNSUPPORTED, |setting| match setting.treatment {
+        Treatment::Unsupported(reason) => Some(reason),
+        Treatment::Used | Treatment::Ignored(_) => None,
+    });
+    reasons(&mut text, IGNORED, |setting| match setting.treatment {
+        Treatment::Ignored(reason) => Some(reason),
+        Treatment::Used | Treatment::Unsupported(_) => None,
+    });
     text.truncate(text.trim_end().len());
     text.push('\n');
     text
 }
 
+fn public(table: Table) -> impl Iterator<Item = &'static Setting> {
+    table.settings().iter().filter(|setting| !setting.internal)
+}
+
+/// One table of the settings for which `reason` returns why they are not used.
+fn reasons(text: &mut String, head: &str, reason: fn(&Setting) -> Option<&'static str>) {
+    let _ = writeln!(text, "{head}\n| name | of | default | why |\n|---|---|---|---|");
+    let tables = [
+        (Table::Server, "node"),
+        (Table::Topic, "topic"),
+        (Table::Group, "group"),
+        (Table::ClientMetrics, "subscription"),
+    ];
+    for (table, owner) in tables {
+        for setting in public(table) {
+            let Some(why) = reason(setting) else { continue };
+            let _ = writeln!(text, "| `{}` | {owner} | {} | {why} |", setting.name, default_text(setting));
+        }
+    }
+    text.push('\n');
+}
+
 fn section<'a>(text: &mut String, title: &str, table: Table, settings: impl Iterator<Item = &'a Setting>) {
+    let mut settings = settings.peekable();
+    if settings.peek().is_none() {
+        return;
+    }
     let of_nodes = table == Table::Server;
     // Writing to a string does not fail.
     let _ = writeln!(text, "## {title}\n");
     let _ = writeln!(
         text,
-        "| name | type | default | allowed |{} Klamm | meaning |",
+        "| name | type | default | allowed |{} meaning |",
         if of_nodes { " Changes |" } else { "" }
     );
-    let _ = writeln!(text, "|---|---|---|---|{}---|---|", if of_nodes { "---|" } else { "" });
+    let _ = writeln!(text, "|---|---|---|---|{}---|", if of_nodes { "---|" } else { "" });
     for setting in settings {
         let _ = writeln!(text, "{}", row(setting, table));
     }
     text.push('\n');
 }
 
-fn row(setting: &Setting, table: Table) -> String {
-    let default = match setting.default {
+fn default_text(setting: &Setting) -> String {
+    match setting.default {
         _ if setting.required => "must be given".to_owned(),
         None => "none".to_owned(),
         Some("") => "empty".to_owned(),
         Some(text) => format!("`{text}`"),
-    };
+    }
+}
+
+fn row(setting: &Setting, table: Table) -> String {
+    let default = default_text(setting);
     let changes = match (table, setting.scope) {
         (Table::Server, Scope::ReadOnly) => " start |",
         (Table::Server, Scope::PerBroker) => " broker |",
         (Table::Server, Scope::ClusterWide) => " cluster |",
         (Table::Topic | Table::Group | Table::ClientMetrics, _) => "",
-    };
-    let treatment = match setting.treatment {
-        Treatment::Used => "used".to_owned(),
-        Treatment::Ignored(reason) => format!("no effect: {reason}"),
-        Treatment::Unsupported(reason) => format!("only the default: {reason}"),
     };
     let synonyms = match table {
         Table::Topic => topic_synonyms(setting.name),
@@ -112,5 +152,5 @@ fn row(setting: &Setting, table: Table) -> String {
     let (name, kind, allowed) = (setting.name, setting.kind, setting.allowed_text());
     let allowed = allowed.replace('|', "\\|").replace('*', "\\*");
     let doc = setting.doc.replace('*', "\\*");
-    format!("| `{name}` | {kind} | {default} | {allowed} |{changes} {treatment} | {doc}{also} |")
+    format!("| `{name}` | {kind} | {default} | {allowed} |{changes} {doc}{also} |")
 }
