@@ -10,6 +10,8 @@ mod kafka_names;
 mod manual;
 mod probe;
 mod recovery;
+#[cfg(test)]
+mod reference_test;
 
 use std::io::{self, Write};
 use std::path::PathBuf;

@@ -6,7 +6,7 @@ use std::process::{Output, Stdio};
 
 use bytes::Bytes;
 use klamm_client::{NewTopic, OwnedRecord, Producer, ProducerOptions};
-use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::cluster::{Cluster, ClusterSpec, HarnessError, wait_for};
 use klamm_tests::node_process::binary;
 use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
 use tokio::process::Command;
@@ -16,6 +16,7 @@ use super::verbs::Verbs;
 use super::{SECOND, broker, three};
 
 const MANUAL: &str = include_str!("../../../docs/operate/damaged-files.md");
+const RECOVERY: &str = include_str!("../../../docs/operate/recovery.md");
 /// Three records fill a segment.
 const VALUE_BYTES: usize = 300_000;
 const RECORDS: u8 = 14;
@@ -165,6 +166,42 @@ async fn a_loss_without_a_sound_copy_is_reported_until_it_is_accepted() {
     cluster.node(1).terminate(60 * SECOND).await.unwrap();
     let output = verify(&cluster, 1).await;
     assert!(output.status.success(), "{output:?}");
+}
+
+/// The manual's remedies for a single node, which has no other replica or voter to copy from.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_node_is_repaired_by_hand() {
+    let mut cluster = Cluster::start(&ClusterSpec { nodes: 1, ..ClusterSpec::default() }).await.unwrap();
+    fill(&cluster, &[1]).await;
+    let backup = cluster.path().join("backup");
+    let directory = cluster.home(1).join("data/orders-0");
+    for (lost, alarm) in [(segment(&cluster, 1, 3), "no-sound-copy"), (directory, "only-copy-missing")] {
+        cluster.node(1).terminate(60 * SECOND).await.unwrap();
+        fs::rename(&lost, &backup).unwrap();
+        cluster.node(1).restart().unwrap();
+        assert!(!health_with(&cluster, alarm).await);
+        cluster.node(1).terminate(60 * SECOND).await.unwrap();
+        if lost.is_dir() {
+            fs::remove_dir_all(&lost).unwrap();
+        }
+        fs::rename(&backup, &lost).unwrap();
+        cluster.node(1).restart().unwrap();
+        health_with(&cluster, "").await;
+        assert_records(&cluster, 0..RECORDS).await;
+    }
+
+    cluster.node(1).terminate(60 * SECOND).await.unwrap();
+    flip(&cluster.home(1).join(format!("data/metadata/__cluster_metadata-0/{:020}.log", 0)), 100);
+    cluster.node(1).restart().unwrap();
+    assert!(matches!(cluster.node(1).ended(60 * SECOND).await, Err(HarnessError::Ended { .. })));
+    let recover = RECOVERY.lines().find(|line| line.starts_with("klamm quorum recover")).unwrap();
+    let mut command = Command::new(binary().unwrap());
+    let output =
+        command.args(recover.split(' ').skip(1)).current_dir(cluster.home(1)).output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    cluster.node(1).restart().unwrap();
+    health_with(&cluster, "").await;
+    assert_records(&cluster, 0..RECORDS).await;
 }
 
 /// The result of a `klamm perf` command.

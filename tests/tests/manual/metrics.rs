@@ -1,0 +1,101 @@
+//! Generates `docs/reference/metrics.md` from what the nodes of a cluster serve.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs;
+use std::time::Duration;
+
+use klamm_client::Endpoint;
+use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use crate::pages::Page;
+use crate::shell::Shell;
+
+const PAGE: &str = "docs/reference/metrics.md";
+/// The page is written by hand up to this line.
+const MARKER: &str = "<!-- The rest is generated from what running nodes serve; a test compares. -->\n";
+
+/// A metric shows its labels only when it has a sample. This gives samples to those of topics, groups and errors.
+const LOAD: &str = "klamm topic create orders -p 3 -r 3
+    klamm topic produce orders --partition 0 --value first
+    klamm group reset-offsets billing --topic orders --to-earliest --execute
+    klamm topic create orders || true";
+
+#[derive(Default)]
+struct Metric {
+    kind: String,
+    help: String,
+    /// `None` until there is a sample.
+    labels: Option<Vec<String>>,
+}
+
+#[tokio::test]
+async fn the_reference_of_metrics_is_up_to_date() {
+    let mut cluster =
+        Cluster::start(&ClusterSpec::default().with("offsets.topic.num.partitions", "1")).await.unwrap();
+    let shell = Shell::new(&cluster.endpoint(1).to_string());
+    shell.run(LOAD, &[]).await.unwrap();
+    // A follower that lags has metrics of its own.
+    cluster.node(3).terminate(Duration::from_secs(60)).await.unwrap();
+    shell.run("klamm topic produce orders --partition 0 --value second", &[]).await.unwrap();
+    let mut metrics = BTreeMap::new();
+    let sampled = wait_for("a sample of every metric", Duration::from_secs(60), async || {
+        for id in [1, 2] {
+            collect(&scrape(&cluster.admin_endpoint(id)).await, &mut metrics);
+        }
+        let empty: Vec<_> =
+            metrics.iter().filter(|(_, metric)| metric.labels.is_none()).map(|(name, _)| name).collect();
+        if empty.is_empty() { Ok(()) } else { Err(format!("`LOAD` gives no sample to {empty:?}")) }
+    });
+    sampled.await.unwrap();
+
+    let page = Page::read(PAGE).text;
+    let (guidance, _) = page.split_once(MARKER).unwrap();
+    let wanted = format!("{guidance}{MARKER}\n{}", table(&metrics));
+    if page != wanted {
+        let copy = std::env::temp_dir().join("klamm-metrics.md");
+        fs::write(&copy, wanted).unwrap();
+        panic!("the page is out of date; run: cp {} {PAGE}", copy.display());
+    }
+}
+
+async fn scrape(admin: &Endpoint) -> String {
+    let mut stream = TcpStream::connect(admin.to_string()).await.unwrap();
+    stream.write_all(b"GET /metrics HTTP/1.1\r\nhost: klamm\r\nconnection: close\r\n\r\n").await.unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
+}
+
+/// Adds the metrics of a text in the OpenMetrics format.
+fn collect(text: &str, metrics: &mut BTreeMap<String, Metric>) {
+    for family in text.split("# HELP ").skip(1) {
+        let mut lines = family.lines();
+        let (name, help) = lines.next().unwrap().split_once(' ').unwrap();
+        let (_, kind) = lines.next().unwrap().rsplit_once(' ').unwrap();
+        let suffix = match kind {
+            "counter" => "_total",
+            "info" => "_info",
+            _ => "",
+        };
+        let metric = metrics.entry(format!("{name}{suffix}")).or_default();
+        kind.clone_into(&mut metric.kind);
+        help.trim_end_matches('.').clone_into(&mut metric.help);
+        // The first sample of a histogram is its sum, which lacks the label of the buckets.
+        if let Some(sample) = lines.find(|line| line.starts_with(name)) {
+            let pairs = sample.split(['{', ',']).skip(1).filter_map(|pair| pair.split_once("=\""));
+            metric.labels = Some(pairs.map(|(label, _)| format!("`{label}`")).collect());
+        }
+    }
+}
+
+fn table(metrics: &BTreeMap<String, Metric>) -> String {
+    let mut table = "| metric | type | labels | meaning |\n| --- | --- | --- | --- |\n".to_owned();
+    for (name, Metric { kind, help, labels }) in metrics {
+        let labels = labels.as_deref().unwrap_or_default().join(", ");
+        writeln!(table, "| `{name}` | {kind} | {labels} | {help} |").unwrap();
+    }
+    table
+}
