@@ -6,6 +6,7 @@
 mod dependencies;
 mod layers;
 mod limits;
+mod links;
 mod manifests;
 mod mutant_ids;
 mod names;
@@ -84,6 +85,7 @@ pub(crate) fn check(workspace: &Workspace) -> anyhow::Result<()> {
     findings.extend(sizes::check(&sources, &Ratchet::parse(RATCHET, &read_ratchet(workspace)?)));
     findings.extend(names::check(&files, &sources));
     findings.extend(text::check(&files));
+    findings.extend(links::check(&files));
     findings.extend(top_level::check(&files));
     findings.extend(manifests::check(workspace, &files));
     findings.extend(mutant_ids::check(&files));
