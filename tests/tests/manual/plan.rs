@@ -23,15 +23,20 @@ const NOT_RUN: &[&str] = &[
     "git ls-files | tar",
     "kubectl ",
     "apt ",
+    "sudo ",
     "systemctl ",
     // They fetch the repository, compile, or start tests and benchmarks.
     "git clone ",
     "cargo ",
+    "KLAMM_RECORD_REQUESTS=1 cargo ",
+    "cp target/release/klamm ",
+    // Scripts of Apache Kafka's distribution. The test `exactly_once` runs Connect with Kafka's libraries.
+    "bin/connect-",
     // They download a client. The tests `clients` and `groups` run such programs.
     "pip ",
     "mvn ",
     "go ",
-    // They run until they are stopped, on fixed ports. The tests `server` and `dev` of the crate `klamm` start them.
+    // They run until they are stopped, on fixed ports. The tests of the crate `klamm` start them.
     "klamm dev",
     "klamm server server.properties --override",
     // They need a damaged log. `cluster/damage.rs` reads them from the page and runs them.
@@ -39,6 +44,10 @@ const NOT_RUN: &[&str] = &[
     "klamm partition accept-loss ",
     "klamm config set brokers klamm.log.scrub",
 ];
+
+/// The programs that may run outside the worked path. A block with another one fails the test until it is listed here
+/// or above, so that no new command runs on a developer's machine unseen.
+const PROGRAMS: [&str; 6] = ["klamm", "echo", "printf", "curl", "ln", "./kafka-topics.sh"];
 
 /// What a page expects to exist.
 const GIVEN: &[(&str, &str)] = &[
@@ -51,8 +60,14 @@ const GIVEN: &[(&str, &str)] = &[
 ];
 
 /// Changes that make a command end, or end sooner.
-const SHORTENED: &[(&str, &str)] =
-    &[(" --follow", ""), ("--rate 20000 --duration 60", "--rate 100 --duration 1")];
+const SHORTENED: &[(&str, &str)] = &[
+    (" --follow", ""),
+    ("--rate 20000 --duration 60", "--rate 100 --duration 1"),
+    ("--record-size 1024 --duration 30", "--record-size 1024 --records 100"),
+    ("--rate 20000 --acks all", "--rate 100 --acks all --duration 1"),
+    ("--topic load --rate 500", "--topic load --rate 100 --records 10"),
+    ("--producers 100 --rate 10000", "--producers 3 --rate 100 --duration 1"),
+];
 
 /// The blocks of a page that are run, as one script.
 pub(crate) fn script(page: &Page) -> String {
@@ -61,6 +76,12 @@ pub(crate) fn script(page: &Page) -> String {
     let blocks: String = page.blocks().into_iter().filter(is_run).collect();
     if blocks.is_empty() || page.path == RECOVERY {
         return String::new();
+    }
+    if !WORKED_PATH.contains(&page.path.as_str()) {
+        for line in blocks.replace("\\\n", " ").lines() {
+            let is_known = line.split_whitespace().next().is_none_or(|program| PROGRAMS.contains(&program));
+            assert!(is_known, "{}: `{line}` is neither in `PROGRAMS` nor in `NOT_RUN`", page.path);
+        }
     }
     let given = GIVEN.iter().find(|(path, _)| *path == page.path).map_or("", |(_, script)| script);
     let blocks = SHORTENED.iter().fold(blocks, |blocks, (printed, short)| blocks.replace(printed, short));
