@@ -5,7 +5,7 @@
 //!
 //! **Not for:** deciding anything: who may do what is up to the cluster. Without a login it serves this machine only.
 //!
-//! **Called by:** the program `klamm`. **Calls:** `client`.
+//! **Called by:** the program `klamm`. **Calls:** `client`, `schema`.
 //!
 //! HTML is made here and escaped by its templates; the browser gets one small script that needs no build. Every request
 //! passes `auth/guard.rs` first.

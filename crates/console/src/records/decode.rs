@@ -5,10 +5,10 @@
 
 use std::fmt::Write as _;
 
+use klamm_schema::SchemaId;
 use serde::de::IgnoredAny;
 
 use crate::schemas::Decoding;
-use crate::schemas::id::SchemaId;
 
 /// The bytes of a value that a page shows unless the user requests all of it.
 pub(crate) const SHOWN_BYTES_MAX: usize = 20 << 10;

@@ -10,11 +10,11 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use klamm_client::{HttpsTrust, Secret, Store, TlsError};
+use klamm_schema::SchemaId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use ureq::{Agent, Body, http};
 
-use super::id::SchemaId;
 use crate::html::text::urlencoded;
 
 /// How long a request may take.
@@ -119,11 +119,6 @@ pub(crate) struct Reference {
 impl Schema {
     pub(crate) fn kind(&self) -> &str {
         self.schema_type.as_deref().unwrap_or("AVRO")
-    }
-
-    #[cfg(test)]
-    pub(super) fn of(kind: &str, schema: &str) -> Self {
-        Self { schema: schema.to_owned(), schema_type: Some(kind.to_owned()), ..Self::default() }
     }
 }
 

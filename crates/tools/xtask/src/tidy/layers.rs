@@ -20,6 +20,7 @@ const TYPES: &str = "klamm-types";
 const RECORD: &str = "klamm-record";
 const RAFT_HISTOGRAM: &str = "base2histogram";
 const PB: &str = "klamm-pb";
+const SCHEMA: &str = "klamm-schema";
 const CONFIG: &str = "klamm-config";
 const METADATA: &str = "klamm-metadata";
 const PROTOCOL: &str = "klamm-protocol";
@@ -37,7 +38,6 @@ const KAFKA_API: &str = "klamm-kafka-api";
 const NODE: &str = "klamm-node";
 const CLI: &str = "klamm-cli";
 const CONSOLE: &str = "klamm-console";
-const SCHEMA_REGISTRY: &str = "klamm-schema-registry";
 const TESTS: &str = "klamm-tests";
 const BENCH: &str = "klamm-bench";
 const KLAMM: &str = "klamm";
@@ -49,6 +49,7 @@ const TABLE: [Row; 27] = [
     row(TYPES, 0, &[]),
     row(RECORD, 0, &[TYPES]),
     row(PB, 0, &[]),
+    row(SCHEMA, 0, &[]),
     // A dependency of a library; not used directly.
     row(RAFT_HISTOGRAM, 0, &[]),
     row(CONFIG, 1, &[TYPES]),
@@ -94,8 +95,7 @@ const TABLE: [Row; 27] = [
     ),
     // `log dump` and `log verify` read the files of a stopped node, which no public API can show.
     row(CLI, 7, &[CONFIG, TYPES, RECORD, PROTOCOL, SECURITY, CLIENT, LOG]),
-    row(CONSOLE, 7, &[TYPES, PROTOCOL, CLIENT]),
-    row(SCHEMA_REGISTRY, 7, &[TYPES, RECORD, PROTOCOL, CLIENT]),
+    row(CONSOLE, 7, &[TYPES, SCHEMA, PROTOCOL, CLIENT]),
     row(TESTS, 7, &[TYPES, RECORD, PROTOCOL, CLIENT]),
     // A tool that measures the program from outside; nothing uses it.
     row(BENCH, 8, &[TYPES, RECORD, PROTOCOL, CLIENT, TESTS]),
@@ -109,8 +109,8 @@ const TABLE: [Row; 27] = [
 const TESTS_MAY_USE: [&str; 4] = [TYPES, RECORD, LOG, CODEGEN];
 
 /// The crates without a runtime, files, sockets, clocks or randomness.
-pub(super) const PURE: [&str; 9] =
-    [TYPES, RECORD, PB, CONFIG, METADATA, PROTOCOL, REPLICA, CONTROL, COORDINATOR];
+pub(super) const PURE: [&str; 10] =
+    [TYPES, RECORD, PB, SCHEMA, CONFIG, METADATA, PROTOCOL, REPLICA, CONTROL, COORDINATOR];
 
 /// Checks the dependency tables of all members.
 pub(super) fn check(workspace: &Workspace) -> Vec<Finding> {

@@ -1,12 +1,13 @@
 //! Values with schemas, as serialisers write them.
 
 use super::*;
+use crate::id::SchemaId;
 
 fn decoded(kind: &str, schema: &str, references: &[(&str, &str)], data: &[u8]) -> Result<String, String> {
-    let references =
-        references.iter().map(|(name, text)| ((*name).to_owned(), Schema::of(kind, text))).collect();
-    let decoder = Decoder::new(&Schema::of(kind, schema), &references)?;
-    decoder.decode(&Framed { schema: SchemaId::Number(1), indexes: data, data: None }).1
+    let references = references.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
+    let decoder = Decoder::new(kind.parse().unwrap(), schema, &references).map_err(|error| error.to_string())?;
+    let framed = Framed { schema: SchemaId::Number(1), indexes: data, data: None };
+    decoder.decode(&framed).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -67,16 +68,4 @@ fn data_that_does_not_fit_its_schema_is_an_error() {
     assert!(decoded("JSON", "{}", &[], b"not json").is_err());
     // Eight million nulls in five bytes.
     assert!(decoded("AVRO", r#"{"type":"array","items":"null"}"#, &[], &[0x80, 0x80, 0x80, 8, 0]).is_err());
-}
-
-#[test]
-fn the_id_in_a_header_comes_first() {
-    let guid = Bytes::from([&[1][..], &[7; 16], &[0]].concat());
-    let headers = [(Bytes::from_static(b"__value_schema_id"), Some(guid))];
-    let value = Bytes::from_static(&[0, 0, 0, 0, 12, 9]);
-    let framed = frame("__value_schema_id", &value, &headers);
-    let expected = Framed { schema: SchemaId::Guid([7; 16]), indexes: &[0], data: Some(&value) };
-    assert_eq!(framed, Some(expected));
-    let framed = frame("__value_schema_id", &value, &[]);
-    assert_eq!(framed, Some(Framed { schema: SchemaId::Number(12), indexes: &[9], data: None }));
 }

@@ -8,10 +8,11 @@ use prost_reflect::{
 use protox::Compiler;
 use protox::file::{ChainFileResolver, File, FileResolver, GoogleFileResolver};
 
-use super::registry::Schema;
+use crate::decoder::References;
+use crate::error::{DecodeError, SchemaError};
 
 /// The name that the schema itself has among its files.
-const ROOT: &str = "klamm-console-schema.proto";
+const ROOT: &str = "klamm-schema.proto";
 
 /// Imports that registries know without a reference, as far as Kafka Connect's converters use them.
 const BUILT_IN: [(&str, &str); 4] = [
@@ -42,7 +43,7 @@ const BUILT_IN: [(&str, &str); 4] = [
 
 /// Reads messages of one schema.
 #[derive(Debug)]
-pub(super) struct ProtobufDecoder {
+pub(crate) struct ProtobufDecoder {
     file: FileDescriptor,
 }
 
@@ -57,35 +58,34 @@ impl FileResolver for Files {
 }
 
 impl ProtobufDecoder {
-    pub(super) fn new(schema: &Schema, references: &BTreeMap<String, Schema>) -> Result<Self, String> {
+    pub(crate) fn new(schema: &str, references: &References) -> Result<Self, SchemaError> {
         let built_in = BUILT_IN.map(|(name, text)| (name.to_owned(), format!("syntax = \"proto3\"; {text}")));
         let mut files = BTreeMap::from(built_in);
-        files.extend(references.iter().map(|(name, schema)| (name.clone(), schema.schema.clone())));
-        files.insert(ROOT.to_owned(), schema.schema.clone());
+        files.extend(references.clone());
+        files.insert(ROOT.to_owned(), schema.to_owned());
         let mut resolver = ChainFileResolver::new();
         resolver.add(Files(files));
         resolver.add(GoogleFileResolver::new());
         let mut compiler = Compiler::with_file_resolver(resolver);
-        compiler.include_imports(true).open_file(ROOT).map_err(|error| error.to_string())?;
+        compiler.include_imports(true).open_file(ROOT)?;
         let pool: DescriptorPool = compiler.descriptor_pool();
-        let file = pool.get_file_by_name(ROOT).ok_or("the schema has no messages")?;
+        let file = pool.get_file_by_name(ROOT).ok_or(SchemaError::NoMessages)?;
         Ok(Self { file })
     }
 
     /// `indexes` begins with the path to the message's type; `data` follows it, or is separate.
-    pub(super) fn decode(&self, indexes: &[u8], data: Option<&[u8]>) -> Result<String, String> {
-        let (path, rest) = path(indexes).ok_or("the path to the message's type is damaged")?;
-        let descriptor = self.message(&path).ok_or_else(|| format!("the schema has no message {path:?}"))?;
-        let message = DynamicMessage::decode(descriptor, data.unwrap_or(rest));
-        let message = message.map_err(|error| error.to_string())?;
+    pub(crate) fn decode(&self, indexes: &[u8], data: Option<&[u8]>) -> Result<String, DecodeError> {
+        let (path, rest) = path(indexes).ok_or(DecodeError::DamagedMessagePath)?;
+        let descriptor = self.message(&path).ok_or(DecodeError::UnknownMessage { path })?;
+        let message = DynamicMessage::decode(descriptor, data.unwrap_or(rest))?;
         let options = SerializeOptions::new()
             .stringify_64_bit_integers(false)
             .use_proto_field_name(true)
             .skip_default_fields(false);
         let mut text = Vec::new();
         let mut serializer = serde_json::Serializer::new(&mut text);
-        message.serialize_with_options(&mut serializer, &options).map_err(|error| error.to_string())?;
-        let mut text = String::from_utf8(text).map_err(|error| error.to_string())?;
+        message.serialize_with_options(&mut serializer, &options)?;
+        let mut text = String::from_utf8(text)?;
         // JSON has no form for fields that the schema lacks, so they are at least counted.
         let unknown = unknown_fields(&message);
         if unknown > 0 && text.ends_with('}') {

@@ -4,7 +4,7 @@ use std::fmt;
 
 /// How a record names its schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum SchemaId {
+pub enum SchemaId {
     Number(u32),
     Guid([u8; 16]),
 }
@@ -20,7 +20,7 @@ impl fmt::Display for SchemaId {
 
 impl SchemaId {
     /// The wire format of schema registries: 0 and a number, or 1 and a GUID. Returns what follows as well.
-    pub(crate) fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
+    pub fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
         match bytes {
             // Ids begin at 1, and every small 64-bit number begins with these bytes.
             [0, 0, 0, 0, 0, ..] => None,

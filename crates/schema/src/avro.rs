@@ -8,7 +8,8 @@ use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::types::Value;
 use num_bigint::BigInt;
 
-use super::registry::Schema;
+use crate::decoder::References;
+use crate::error::{DecodeError, SchemaError};
 
 /// The memory for one decoded value. A few bytes can declare an array of millions of items.
 const DECODED_BYTES_MAX: usize = 64 << 20;
@@ -17,30 +18,29 @@ const PLAIN_SCALE_MAX: usize = 100;
 
 /// Reads values of one schema.
 #[derive(Debug)]
-pub(super) struct AvroDecoder {
+pub(crate) struct AvroDecoder {
     schema: Avro,
     references: Vec<Avro>,
 }
 
 impl AvroDecoder {
-    pub(super) fn new(schema: &Schema, references: &BTreeMap<String, Schema>) -> Result<Self, String> {
+    pub(crate) fn new(schema: &str, references: &References) -> Result<Self, SchemaError> {
         apache_avro::util::max_allocation_bytes(DECODED_BYTES_MAX);
-        let others = references.values().map(|reference| reference.schema.as_str());
+        let others = references.values().map(String::as_str);
         let (schema, references) =
-            Avro::parse_str_with_list(&schema.schema, others).map_err(|error| error.to_string())?;
+            Avro::parse_str_with_list(schema, others)?;
         Ok(Self { schema, references })
     }
 
-    pub(super) fn decode(&self, mut data: &[u8]) -> Result<String, String> {
+    pub(crate) fn decode(&self, mut data: &[u8]) -> Result<String, DecodeError> {
         let schemata = self.references.iter().chain([&self.schema]).collect();
-        let reader = GenericDatumReader::builder(&self.schema).writer_schemata(schemata);
-        let reader = reader.and_then(|reader| reader.build()).map_err(|error| error.to_string())?;
-        let value = reader.read_value(&mut data).map_err(|error| error.to_string())?;
+        let reader = GenericDatumReader::builder(&self.schema).writer_schemata(schemata)?.build()?;
+        let value = reader.read_value(&mut data)?;
         if !data.is_empty() {
-            return Err(format!("{} bytes are left after the value that the schema describes", data.len()));
+            return Err(DecodeError::TrailingBytes { count: data.len() });
         }
         let mut text =
-            JsonText { names: Names::of(self.references.iter().chain([&self.schema])), text: String::new() };
+            JsonText { names: Names::new(self.references.iter().chain([&self.schema])), text: String::new() };
         text.value(&value, &self.schema);
         Ok(text.text)
     }
@@ -50,7 +50,7 @@ impl AvroDecoder {
 struct Names<'a>(BTreeMap<String, &'a Avro>);
 
 impl<'a> Names<'a> {
-    fn of(schemas: impl Iterator<Item = &'a Avro>) -> Self {
+    fn new(schemas: impl Iterator<Item = &'a Avro>) -> Self {
         let mut names = Self(BTreeMap::new());
         schemas.for_each(|schema| names.add(schema));
         names

@@ -1,0 +1,61 @@
+//! Turns keys and values of any format into JSON text.
+
+use std::collections::BTreeMap;
+
+use serde::de::IgnoredAny;
+
+use crate::avro::AvroDecoder;
+use crate::error::{DecodeError, SchemaError};
+use crate::format::SchemaFormat;
+use crate::framing::Framed;
+use crate::protobuf::ProtobufDecoder;
+
+/// The texts of the schemas that a schema uses, directly or indirectly, by the name of their reference.
+pub type References = BTreeMap<String, String>;
+
+/// Reads data of one schema.
+#[derive(Debug)]
+pub struct Decoder(Parsed);
+
+#[derive(Debug)]
+enum Parsed {
+    Avro(AvroDecoder),
+    Protobuf(ProtobufDecoder),
+    /// JSON can be read without its schema, and is not validated against it.
+    Json,
+}
+
+impl Decoder {
+    pub fn new(format: SchemaFormat, schema: &str, references: &References) -> Result<Self, SchemaError> {
+        Ok(Self(match format {
+            SchemaFormat::Avro => Parsed::Avro(AvroDecoder::new(schema, references)?),
+            SchemaFormat::Protobuf => Parsed::Protobuf(ProtobufDecoder::new(schema, references)?),
+            SchemaFormat::Json => Parsed::Json,
+        }))
+    }
+
+    pub fn format(&self) -> SchemaFormat {
+        match self.0 {
+            Parsed::Avro(_) => SchemaFormat::Avro,
+            Parsed::Protobuf(_) => SchemaFormat::Protobuf,
+            Parsed::Json => SchemaFormat::Json,
+        }
+    }
+
+    /// Returns the data as JSON text.
+    pub fn decode(&self, framed: &Framed<'_>) -> Result<String, DecodeError> {
+        let data = framed.data.unwrap_or(framed.indexes);
+        match &self.0 {
+            Parsed::Avro(decoder) => decoder.decode(data),
+            Parsed::Protobuf(decoder) => decoder.decode(framed.indexes, framed.data),
+            Parsed::Json => {
+                serde_json::from_slice::<IgnoredAny>(data)?;
+                Ok(String::from_utf8(data.to_vec())?)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "decoder_test.rs"]
+mod tests;

@@ -1,0 +1,63 @@
+//! Finds the schema id of a key or value: in a header of the record, or in front of the data.
+
+use bytes::Bytes;
+
+use crate::id::SchemaId;
+
+/// The name and the value of a record's header.
+pub type Header = (Bytes, Option<Bytes>);
+
+/// The key and the value of a record each have their own schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecordPart {
+    Key,
+    Value,
+}
+
+impl RecordPart {
+    fn header_name(self) -> &'static [u8] {
+        match self {
+            Self::Key => b"__key_schema_id",
+            Self::Value => b"__value_schema_id",
+        }
+    }
+}
+
+/// A key or value that names its schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Framed<'a> {
+    pub schema: SchemaId,
+    /// Begins with the indexes that Protobuf needs; the data follow, unless the id is in a header.
+    pub(crate) indexes: &'a [u8],
+    /// The data, if the id is in a header.
+    pub(crate) data: Option<&'a [u8]>,
+}
+
+impl<'a> Framed<'a> {
+    /// Returns `None` if `bytes` names no schema. A header takes precedence, as in the deserialisers.
+    pub fn find(part: RecordPart, bytes: &'a [u8], headers: &'a [Header]) -> Option<Self> {
+        let named = headers.iter().rev().find(|(name, _)| name.as_ref() == part.header_name());
+        if let Some((schema, indexes)) = named.and_then(|(_, value)| SchemaId::split(value.as_ref()?)) {
+            return Some(Self { schema, indexes, data: Some(bytes) });
+        }
+        let (schema, indexes) = SchemaId::split(bytes)?;
+        Some(Self { schema, indexes, data: None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_id_in_a_header_comes_first() {
+        let guid = Bytes::from([&[1][..], &[7; 16], &[0]].concat());
+        let headers = [(Bytes::from_static(b"__value_schema_id"), Some(guid))];
+        let bytes = [0, 0, 0, 0, 12, 9];
+        let in_header = Framed { schema: SchemaId::Guid([7; 16]), indexes: &[0], data: Some(&bytes) };
+        let in_front = Framed { schema: SchemaId::Number(12), indexes: &[9], data: None };
+        assert_eq!(Framed::find(RecordPart::Value, &bytes, &headers), Some(in_header));
+        assert_eq!(Framed::find(RecordPart::Value, &bytes, &[]), Some(in_front));
+        assert_eq!(Framed::find(RecordPart::Key, &bytes, &headers), Some(in_front));
+    }
+}
