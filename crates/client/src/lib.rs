@@ -3,12 +3,13 @@
 //! **For:** administration, producing and consuming over the public protocol, with any Kafka-compatible broker.
 //! **Not for:** applications, since it lacks transactions and interceptors.
 //!
-//! **Called by:** `cli`, tests. **Calls:** `protocol`, `record`.
+//! **Called by:** `cli`, `console`, tests. **Calls:** `protocol`, `record`.
 //!
 //! - [`Connection`]: one TCP connection. It negotiates versions, pipelines requests, matches responses by correlation
 //!   id, and applies a timeout to every request.
 //! - [`Cluster`]: the known brokers and partition leaders, and one connection to each broker in use.
 //! - [`Admin`], [`Producer`], [`Consumer`], [`GroupConsumer`]: the operations on a cluster.
+//! - [`status`]: the state of partitions and disks, the lag of a commit, and the offsets of a reset.
 //!
 //! Every queue is bounded. [`ClientError::is_retryable`] returns whether a retry makes sense. If the connection was
 //! closed before the response arrived, the request may or may not have been carried out.
@@ -24,6 +25,7 @@ mod offsets;
 mod options;
 mod partitioner;
 mod producer;
+pub mod status;
 mod view;
 
 pub use admin::{

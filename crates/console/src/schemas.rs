@@ -78,7 +78,9 @@ impl Schemas {
         let framed = Framed::find(part, bytes?, headers)?;
         let schema = framed.schema;
         let (format, json) = match self.decoder(schema).await {
-            Ok(decoder) => (decoder.format().name(), decoder.decode(&framed).map_err(|error| error.to_string())),
+            Ok(decoder) => {
+                (decoder.format().name(), decoder.decode(&framed).map_err(|error| error.to_string()))
+            }
             Err(reason) => ("schema", Err(reason)),
         };
         Some(Decoding { schema, format, json })

@@ -27,8 +27,7 @@ impl AvroDecoder {
     pub(crate) fn new(schema: &str, references: &References) -> Result<Self, SchemaError> {
         apache_avro::util::max_allocation_bytes(DECODED_BYTES_MAX);
         let others = references.values().map(String::as_str);
-        let (schema, references) =
-            Avro::parse_str_with_list(schema, others)?;
+        let (schema, references) = Avro::parse_str_with_list(schema, others)?;
         Ok(Self { schema, references })
     }
 

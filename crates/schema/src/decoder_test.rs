@@ -5,7 +5,8 @@ use crate::id::SchemaId;
 
 fn decoded(kind: &str, schema: &str, references: &[(&str, &str)], data: &[u8]) -> Result<String, String> {
     let references = references.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
-    let decoder = Decoder::new(kind.parse().unwrap(), schema, &references).map_err(|error| error.to_string())?;
+    let decoder =
+        Decoder::new(kind.parse().unwrap(), schema, &references).map_err(|error| error.to_string())?;
     let framed = Framed { schema: SchemaId::Number(1), indexes: data, data: None };
     decoder.decode(&framed).map_err(|error| error.to_string())
 }

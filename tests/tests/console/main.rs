@@ -284,6 +284,8 @@ async fn groups_are_reset_as_previewed(browser: &Browser, admin: &Admin) {
     browser.see("/search?q=SCRIPT", DRAWN).await;
     let preview = browser.get(&format!("/group/reset?id={id}&topic=orders&to=earliest")).await.body;
     assert!(preview.contains("1 read again") && preview.contains("no commit"), "{preview}");
+    let shift = browser.get(&format!("/group/reset?id={id}&topic=orders&to=shift&at=-1")).await.body;
+    assert!(shift.contains("value=\"orders-0:0\"") && shift.contains("no commit to shift from"), "{shift}");
     assert_eq!(
         admin.committed_offsets(&group).await.unwrap()[&at].offset,
         Offset(1),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use klamm_client::status::LogRange;
 use klamm_client::{ApiError, ClientError, Cluster, Isolation, OffsetSpec, PartitionOffset, TopicView};
 use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, Timestamp, TopicName, TopicPartition};
@@ -133,6 +134,8 @@ impl Bounds {
 
     /// Moves each start to the first record at or after `time`, or to the end if there is none.
     pub(crate) async fn start_at(&mut self, cluster: &Cluster, time: Timestamp) {
+        // In ListOffsets, negative times have other meanings, such as the log end.
+        let time = time.max(Timestamp(0));
         let queries: Vec<_> = self.found.keys().map(|at| (at.clone(), OffsetSpec::At(time))).collect();
         for (at, result) in cluster.offsets(&queries, Isolation::ReadUncommitted).await {
             match result {
@@ -158,7 +161,7 @@ impl Bounds {
 
     /// The lag of a committed offset. Deleted records do not count.
     pub(crate) fn lag(&self, at: &TopicPartition, committed: Offset) -> Option<u64> {
-        self.found.get(at).map(|(start, end)| committed.max(*start).distance_to(*end))
+        self.found.get(at).map(|&(start, end)| LogRange { start, end }.lag(committed))
     }
 
     /// A few lines about the partitions that failed.
@@ -182,7 +185,7 @@ async fn leaderless(cluster: &Cluster, partitions: &[TopicPartition]) -> Vec<(To
     let names = partitions.iter().map(|at| at.topic.clone()).collect();
     let topics = cluster.topics(&names).await;
     let error = |at: &TopicPartition| match topics.get(&at.topic)? {
-        Ok(topic) if topic.partition(at.partition).is_some_and(|one| one.leader.is_some()) => None,
+        Ok(topic) if topic.partition(at.partition).is_some_and(|one| !one.is_offline()) => None,
         Ok(_) => Some(ClientError::from(ApiError { code: ErrorCode::LeaderNotAvailable, message: None })),
         Err(error) => Some(error.clone()),
     };

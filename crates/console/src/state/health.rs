@@ -1,8 +1,9 @@
-//! Classifies partitions by what is wrong with them, and finds the lag of replicas.
+//! Lists partitions with their states, and finds the lag of replicas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use klamm_client::status::PartitionState;
 use klamm_client::{Admin, PartitionDescription, PartitionView, TopicDescription, TopicView};
 use klamm_types::BrokerId;
 
@@ -13,63 +14,39 @@ use crate::state::topic_list::Topics;
 /// For each broker, the largest lag in records of its replicas of under-replicated partitions.
 pub(crate) type ReplicaLags = BTreeMap<BrokerId, u64>;
 
-/// The worst first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum PartitionState {
-    Offline,
-    BelowMinimum,
-    UnderReplicated,
-    NotPreferred,
-    InSync,
+/// How pages show the state of a partition.
+pub(crate) trait StateText {
+    /// Its name in an address.
+    fn key(&self) -> &'static str;
+    fn label(&self) -> &'static str;
+    /// The CSS class of its badge.
+    fn class(&self) -> &'static str;
 }
 
-impl PartitionState {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Offline, Self::BelowMinimum, Self::UnderReplicated, Self::NotPreferred, Self::InSync];
-
-    /// `minimum` is the topic's `min.insync.replicas`, if it is known.
-    pub(crate) fn of(partition: &PartitionView, minimum: Option<usize>) -> Self {
-        let in_sync = partition.in_sync_replicas.len();
-        if partition.leader.is_none() {
-            Self::Offline
-        } else if in_sync < partition.replicas.len() {
-            if minimum.is_some_and(|minimum| in_sync < minimum) {
-                Self::BelowMinimum
-            } else {
-                Self::UnderReplicated
-            }
-        } else if partition.leader.as_ref() != partition.replicas.first() {
-            Self::NotPreferred
-        } else {
-            Self::InSync
-        }
-    }
-
-    /// Its name in an address.
-    pub(crate) fn key(self) -> &'static str {
+impl StateText for PartitionState {
+    fn key(&self) -> &'static str {
         match self {
             Self::Offline => "offline",
-            Self::BelowMinimum => "under-min-isr",
+            Self::UnderMinIsr => "under-min-isr",
             Self::UnderReplicated => "under-replicated",
             Self::NotPreferred => "not-preferred",
             Self::InSync => "in-sync",
         }
     }
 
-    pub(crate) fn label(self) -> &'static str {
+    fn label(&self) -> &'static str {
         match self {
             Self::Offline => "offline",
-            Self::BelowMinimum => "below min.insync.replicas",
+            Self::UnderMinIsr => "below min.insync.replicas",
             Self::UnderReplicated => "under-replicated",
             Self::NotPreferred => "not led by the preferred replica",
             Self::InSync => "in sync",
         }
     }
 
-    /// The CSS class of its badge.
-    pub(crate) fn class(self) -> &'static str {
+    fn class(&self) -> &'static str {
         match self {
-            Self::Offline | Self::BelowMinimum => "bad",
+            Self::Offline | Self::UnderMinIsr => "bad",
             Self::UnderReplicated => "warn",
             Self::NotPreferred => "",
             Self::InSync => "good",
@@ -91,7 +68,7 @@ pub(crate) fn partitions(topics: &Topics) -> impl Iterator<Item = Partition<'_>>
         topic.partitions.iter().map(move |view| Partition {
             topic,
             view,
-            state: PartitionState::of(view, minimum),
+            state: PartitionState::new(view, minimum),
         })
     })
 }
@@ -120,7 +97,7 @@ pub(crate) async fn load_replica_lags(
     topics: Arc<Topics>,
     pace: Pace,
 ) -> Result<ReplicaLags, Failure> {
-    let is_lagging = |state| matches!(state, PartitionState::BelowMinimum | PartitionState::UnderReplicated);
+    let is_lagging = |state| matches!(state, PartitionState::UnderMinIsr | PartitionState::UnderReplicated);
     let lagging: Vec<_> = partitions(&topics).filter(|one| is_lagging(one.state)).collect();
     let mut largest = ReplicaLags::new();
     for slice in lagging.chunks(SLICE_PARTITIONS) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use klamm_client::status::{MIN_ISR_SETTING, min_isr};
 use klamm_client::{Admin, ApiError, Cluster, ConfigEntry, PartitionView, TopicView};
 use klamm_protocol::messages::DescribeTopicPartitionsRequest;
 use klamm_protocol::messages::describe_topic_partitions_request::Cursor;
@@ -45,15 +46,13 @@ impl Topics {
         };
         let under_replicated: Vec<String> = all
             .iter()
-            .filter(|topic| {
-                topic.partitions.iter().any(|one| one.in_sync_replicas.len() < one.replicas.len())
-            })
+            .filter(|topic| topic.partitions.iter().any(PartitionView::is_under_replicated))
             .map(|topic| topic.name.clone())
             .collect();
         let mut minimums = BTreeMap::new();
         for names in under_replicated.chunks(TOPICS_PER_REQUEST) {
-            for (topic, entries) in ConfigEntry::of_topics(&admin, names, &["min.insync.replicas"]).await? {
-                if let Some(minimum) = entries.first().and_then(|entry| entry.value.as_ref()?.parse().ok()) {
+            for (topic, entries) in ConfigEntry::of_topics(&admin, names, &[MIN_ISR_SETTING]).await? {
+                if let Some(minimum) = min_isr(&entries) {
                     minimums.insert(topic, minimum);
                 }
             }

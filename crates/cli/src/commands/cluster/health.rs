@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use klamm_client::status::{DiskSpace, PartitionCounts};
 use klamm_client::{
     Admin, BrokerAlarm, BrokerAlarms, ClusterDescription, LogDirDescription, LogDirs, QuorumDescription,
     TopicSummary,
@@ -17,11 +18,6 @@ use crate::exit::{Exit, Failure};
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs};
 
-/// A disk counts as full below this many thousandths of free space, to leave time to react.
-const FREE_PER_MILLE_MIN: u64 = 20;
-/// The space that nodes leave free on a disk, in bytes, or as a fraction of a smaller disk.
-const RESERVE: u64 = 64 << 20;
-const RESERVE_PART: u64 = 20;
 /// The polling interval of `--wait` and `--watch`.
 const TICK: Duration = Duration::from_millis(200);
 
@@ -85,11 +81,7 @@ impl Seen {
         let fenced: Vec<i32> =
             self.cluster.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| broker.id.0).collect();
         let brokers = self.cluster.brokers.len() - fenced.len();
-        let partitions = || self.topics.iter().flat_map(|topic| &topic.view.partitions);
-        let leaderless = partitions().filter(|partition| partition.leader.is_none()).count();
-        let under_replicated = partitions()
-            .filter(|partition| partition.in_sync_replicas.len() < partition.replicas.len())
-            .count();
+        let partitions = PartitionCounts::new(self.topics.iter().flat_map(|topic| &topic.view.partitions));
         let mut problems = Vec::new();
         if self.quorum.leader.is_none() {
             problems.push("no controller is active; `klamm cluster quorum` shows the voters".to_owned());
@@ -104,8 +96,8 @@ impl Seen {
             problems.push(format!("{brokers} brokers are active, expected at least {wanted}"));
         }
         for (count, what, flag) in [
-            (leaderless, "have no leader", "--unavailable"),
-            (under_replicated, "lack in-sync replicas", "--under-replicated"),
+            (partitions.offline, "have no leader", "--unavailable"),
+            (partitions.under_replicated, "lack in-sync replicas", "--under-replicated"),
         ] {
             if count > 0 {
                 problems.push(format!("{count} partitions {what}; `klamm partition list {flag}` shows them"));
@@ -126,9 +118,9 @@ impl Seen {
             active_controller: self.quorum.leader.map(|id| id.0),
             brokers,
             fenced_brokers: fenced,
-            partitions: partitions().count(),
-            leaderless_partitions: leaderless,
-            under_replicated_partitions: under_replicated,
+            partitions: partitions.total,
+            leaderless_partitions: partitions.offline,
+            under_replicated_partitions: partitions.under_replicated,
             problems,
         }
     }
@@ -155,9 +147,7 @@ fn problem_of(broker: BrokerId, dir: &LogDirDescription) -> Option<String> {
         return Some(format!("directory {path} of broker {broker} is out of service: {error}"));
     }
     let (total, free) = (dir.total_bytes?, dir.usable_bytes?);
-    // Nodes reject records while this much is still free, which is more than the limit on a small disk.
-    let reserve = RESERVE.min(total / RESERVE_PART);
-    let is_full = free / (total / 1_000).max(1) < FREE_PER_MILLE_MIN || free <= reserve + reserve / 4;
+    let is_full = DiskSpace::new(total, free) == DiskSpace::Full;
     is_full.then(|| format!("the disk of {path} of broker {broker} is full: {} MiB are free", free >> 20))
 }
 

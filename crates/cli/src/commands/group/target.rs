@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use chrono::DateTime;
+use klamm_client::status::{LogRange, ResetTarget};
 use klamm_client::{Admin, CommittedOffset, Isolation, OffsetSpec, PartitionOffset};
 use klamm_types::{Offset, Timestamp, TopicPartition};
 
@@ -57,25 +58,26 @@ pub(crate) async fn offsets(
         None => Bounds::new(),
     };
     let mut targets = BTreeMap::new();
-    for (at, (start, end)) in partitions.iter().zip(log_ranges(admin, partitions).await?) {
+    for (at, log) in partitions.iter().zip(log_ranges(admin, partitions).await?) {
         let target = if args.to_earliest {
-            start
+            ResetTarget::Earliest
         } else if let Some(offset) = args.to_offset {
-            Offset(offset)
+            ResetTarget::Offset(Offset(offset))
         } else if let Some(shift) = args.shift_by {
-            let from = committed.get(at).ok_or_else(|| Failure::Usage {
-                message: format!("Cannot shift offset for partition {at} since there is no current committed offset"),
-                hint: "check the name of the group, or name the partitions that have offsets as --topic TOPIC:0,1",
-            })?;
-            Offset(from.offset.0.saturating_add(shift))
+            ResetTarget::Shift(shift)
         } else if time.is_some() {
-            found(&at_time, at)?.unwrap_or(end)
+            ResetTarget::FoundByTime(found(&at_time, at)?)
         } else if args.to_current {
-            committed.get(at).map_or(end, |committed| committed.offset)
+            ResetTarget::Current
         } else {
-            end
+            ResetTarget::Latest
         };
-        targets.insert(at.clone(), target.clamp(start, end));
+        let offset = target.new_offset(committed.get(at).map(|committed| committed.offset), log);
+        let offset = offset.map_err(|reason| Failure::Usage {
+            message: format!("Cannot shift offset for partition {at} since {reason}"),
+            hint: "check the name of the group, or name the partitions that have offsets as --topic TOPIC:0,1",
+        })?;
+        targets.insert(at.clone(), offset);
     }
     Ok(targets)
 }
@@ -87,8 +89,8 @@ pub(crate) async fn within_logs(
 ) -> Result<BTreeMap<TopicPartition, Offset>, Failure> {
     let partitions: Vec<_> = offsets.keys().cloned().collect();
     check_existing(admin, &partitions).await?;
-    for (offset, (start, end)) in offsets.values_mut().zip(log_ranges(admin, &partitions).await?) {
-        *offset = (*offset).clamp(start, end);
+    for (offset, log) in offsets.values_mut().zip(log_ranges(admin, &partitions).await?) {
+        *offset = log.clamp(*offset);
     }
     Ok(offsets)
 }
@@ -102,11 +104,15 @@ async fn check_existing(admin: &Admin, partitions: &[TopicPartition]) -> Result<
 }
 
 /// The start and end offset of each partition.
-async fn log_ranges(admin: &Admin, partitions: &[TopicPartition]) -> Result<Vec<(Offset, Offset)>, Failure> {
+async fn log_ranges(admin: &Admin, partitions: &[TopicPartition]) -> Result<Vec<LogRange>, Failure> {
     let starts = look_up(admin, partitions, OffsetSpec::Earliest).await;
     let ends = look_up(admin, partitions, OffsetSpec::Latest).await;
-    let range =
-        |at| Ok((found(&starts, at)?.unwrap_or(Offset::ZERO), found(&ends, at)?.unwrap_or(Offset::ZERO)));
+    let range = |at| {
+        Ok(LogRange {
+            start: found(&starts, at)?.unwrap_or(Offset::ZERO),
+            end: found(&ends, at)?.unwrap_or(Offset::ZERO),
+        })
+    };
     partitions.iter().map(range).collect()
 }
 

@@ -72,10 +72,7 @@ async fn needy(args: &ElectArgs) -> Result<Vec<TopicPartition>, Failure> {
         for partition in &topic.view.partitions {
             let at = TopicPartition::new(name.clone(), PartitionId(partition.partition.0));
             let is_wanted = args.all || args.partitions.iter().any(|wanted| wanted.0 == at);
-            let needs_it = match partition.leader {
-                None => true,
-                Some(leader) => !args.unclean && partition.replicas.first() != Some(&leader),
-            };
+            let needs_it = partition.is_offline() || !(args.unclean || partition.is_led_by_preferred());
             if is_wanted && needs_it {
                 needy.push(at);
             }

@@ -56,9 +56,9 @@ impl ListArgs {
         let has = |id: i32| partition.replicas.iter().any(|replica| replica.0 == id);
         self.broker.is_none_or(has)
             && self.leader.is_none_or(|id| leader == Some(id))
-            && (!self.under_replicated || partition.in_sync_replicas.len() < partition.replicas.len())
-            && (!self.unavailable || leader.is_none())
-            && (!self.not_preferred || partition.leader != partition.replicas.first().copied())
+            && (!self.under_replicated || partition.is_under_replicated())
+            && (!self.unavailable || partition.is_offline())
+            && (!self.not_preferred || !partition.is_led_by_preferred())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use klamm_client::status::min_isr;
 use klamm_client::{
     Admin, ConfigEntry, ConfigResource, ConfigSource, FollowerLag, FollowerLags, PartitionDescription,
     TopicDescription,
@@ -50,9 +51,9 @@ struct AilingArgs {
 impl AilingArgs {
     fn shows(self, partition: &PartitionDescription, min_insync_replicas: Option<usize>) -> bool {
         let all = !(self.under_replicated || self.under_min_isr || self.unavailable);
-        all || (self.under_replicated && is_under_replicated(partition))
+        all || (self.under_replicated && partition.view.is_under_replicated())
             || (self.under_min_isr && is_under_min_isr(partition, min_insync_replicas) == Some(true))
-            || (self.unavailable && partition.view.leader.is_none())
+            || (self.unavailable && partition.view.is_offline())
     }
 }
 
@@ -143,8 +144,7 @@ async fn look_up(
             }
             configs => configs?,
         };
-        let minimum = configs.iter().find(|config| config.name == "min.insync.replicas");
-        let min_insync_replicas = minimum.and_then(|config| config.value.as_deref()?.parse().ok());
+        let min_insync_replicas = min_isr(&configs);
         let before = topic.partitions.len();
         topic.partitions.retain(|partition| args.ailing.shows(partition, min_insync_replicas));
         if before == 0 || !topic.partitions.is_empty() {
@@ -162,19 +162,9 @@ fn lag_of<'a>(
     lags.get(&(described.topic.name.clone(), partition.view.partition)).map(Vec::as_slice)
 }
 
-fn is_under_replicated(partition: &PartitionDescription) -> bool {
-    partition.view.in_sync_replicas.len() < partition.view.replicas.len()
-}
-
-/// `None` if the minimum is unknown. It is at most the number of replicas.
+/// `None` if the minimum is unknown.
 fn is_under_min_isr(partition: &PartitionDescription, min_insync_replicas: Option<usize>) -> Option<bool> {
-    let view = &partition.view;
-    let effective = min_insync_replicas?.min(view.replicas.len()).max(1);
-    Some(view.in_sync_replicas.len() < effective)
-}
-
-fn is_led_by_preferred(partition: &PartitionDescription) -> bool {
-    partition.view.leader.is_some() && partition.view.leader == partition.view.replicas.first().copied()
+    Some(partition.view.is_under_min_isr(min_insync_replicas?))
 }
 
 fn numbers(ids: &[BrokerId]) -> Vec<i32> {
@@ -199,9 +189,9 @@ fn row<'a>(
         elr: partition.eligible_leader_replicas.as_deref().map(numbers),
         last_known_elr: partition.last_known_elr.as_deref().map(numbers),
         offline: numbers(&view.offline_replicas),
-        under_replicated: is_under_replicated(partition),
+        under_replicated: view.is_under_replicated(),
         under_min_isr: is_under_min_isr(partition, described.min_insync_replicas),
-        preferred_leader: is_led_by_preferred(partition),
+        preferred_leader: view.is_led_by_preferred(),
         lag: lag.map(|followers| followers.iter().map(lag_row).collect()),
     }
 }
@@ -235,9 +225,9 @@ fn summary(described: &Described) -> String {
     let minimum = described.min_insync_replicas;
     let mut parts = vec![format!("{} partitions", partitions.len())];
     for (what, ailing) in [
-        ("under-replicated", count(&is_under_replicated)),
+        ("under-replicated", count(&|p| p.view.is_under_replicated())),
         ("under min.insync.replicas", count(&|p| is_under_min_isr(p, minimum) == Some(true))),
-        ("without a leader", count(&|p| p.view.leader.is_none())),
+        ("without a leader", count(&|p| p.view.is_offline())),
     ] {
         if ailing > 0 {
             parts.push(format!("{ailing} {what}"));
@@ -275,10 +265,10 @@ fn lag_text(lag: Option<&[FollowerLag]>) -> String {
 fn note(partition: &PartitionDescription, min_insync_replicas: Option<usize>) -> String {
     let view = &partition.view;
     let mut notes = Vec::new();
-    if view.leader.is_none() {
+    if view.is_offline() {
         notes.push("NO LEADER".to_owned());
     }
-    if is_under_replicated(partition) {
+    if view.is_under_replicated() {
         notes.push("under-replicated".to_owned());
     }
     if is_under_min_isr(partition, min_insync_replicas) == Some(true) {
@@ -287,7 +277,7 @@ fn note(partition: &PartitionDescription, min_insync_replicas: Option<usize>) ->
     if !view.offline_replicas.is_empty() {
         notes.push(format!("offline {}", ids(&view.offline_replicas)));
     }
-    if view.leader.is_some() && !is_led_by_preferred(partition) {
+    if !view.is_offline() && !view.is_led_by_preferred() {
         notes.push("not led by its preferred replica".to_owned());
     }
     if let Some(last) = partition.last_known_elr.as_deref().filter(|last| !last.is_empty()) {

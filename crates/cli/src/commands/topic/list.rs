@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use klamm_client::status::PartitionCounts;
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure};
@@ -36,18 +37,17 @@ struct TopicRow<'a> {
 pub(super) async fn run(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let topics = args.connect.admin().await?.list_topics().await?;
     let views = topics.iter().map(|topic| &topic.view);
-    let rows = views.filter(|view| !(args.exclude_internal && view.is_internal)).map(|view| TopicRow {
-        topic: &view.name,
-        topic_id: view.topic_id.to_string(),
-        internal: view.is_internal,
-        partitions: view.partitions.len(),
-        replication_factor: view.partitions.first().map_or(0, |partition| partition.replicas.len()),
-        under_replicated_partitions: view
-            .partitions
-            .iter()
-            .filter(|partition| partition.in_sync_replicas.len() < partition.replicas.len())
-            .count(),
-        leaderless_partitions: view.partitions.iter().filter(|partition| partition.leader.is_none()).count(),
+    let rows = views.filter(|view| !(args.exclude_internal && view.is_internal)).map(|view| {
+        let counts = PartitionCounts::new(&view.partitions);
+        TopicRow {
+            topic: &view.name,
+            topic_id: view.topic_id.to_string(),
+            internal: view.is_internal,
+            partitions: counts.total,
+            replication_factor: view.partitions.first().map_or(0, |partition| partition.replicas.len()),
+            under_replicated_partitions: counts.under_replicated,
+            leaderless_partitions: counts.offline,
+        }
     });
     match args.format.format() {
         Format::Json => {

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use klamm_client::status::min_isr;
 use klamm_client::{
     Admin, ConfigEntry, ConfigResource, ConfigSource, PartitionDescription, Reassignment, TopicSummary,
 };
@@ -45,12 +46,11 @@ impl Filter {
 
     fn shows(self, partition: &PartitionDescription, minimum: usize, adding: usize) -> bool {
         let view = &partition.view;
-        let in_sync = view.in_sync_replicas.len();
         !self.is_set()
-            || (self.under_replicated_partitions && in_sync < view.replicas.len() - adding)
-            || (self.unavailable_partitions && view.leader.is_none())
-            || (self.under_min_isr_partitions && in_sync < minimum)
-            || (self.at_min_isr_partitions && in_sync == minimum)
+            || (self.under_replicated_partitions && view.is_under_replicated_except(adding))
+            || (self.unavailable_partitions && view.is_offline())
+            || (self.under_min_isr_partitions && view.compare_isr_with(minimum).is_lt())
+            || (self.at_min_isr_partitions && view.compare_isr_with(minimum).is_eq())
     }
 }
 
@@ -94,8 +94,7 @@ pub(super) async fn run(
         if filter.topics_with_overrides {
             continue;
         }
-        let minimum = configs.iter().find(|config| config.name == "min.insync.replicas");
-        let minimum = minimum.and_then(|config| config.value.as_deref()?.parse().ok()).unwrap_or(1);
+        let minimum = min_isr(&configs).unwrap_or(1);
         for partition in &topic.partitions {
             let is_it = |one: &&Reassignment| {
                 one.partition.topic.as_str() == name && one.partition.partition == partition.view.partition

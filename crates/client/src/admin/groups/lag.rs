@@ -11,6 +11,7 @@ use crate::cluster::Cluster;
 use crate::consumer::{Consumer, ConsumerOptions, Position, Reset};
 use crate::error::ClientError;
 use crate::offsets::{Isolation, OffsetSpec};
+use crate::status::LogRange;
 
 /// How long to search for the next unread records. Partitions whose record is not found in time have no lag in time.
 const SEARCH_MAX: Duration = Duration::from_secs(3);
@@ -35,8 +36,8 @@ impl PartitionLag {
     /// The number of unread offsets. `None` without a committed offset or a response from the leader.
     #[must_use]
     pub fn records(&self) -> Option<u64> {
-        let next = self.committed.as_ref()?.offset.max(self.log_start?);
-        Some(self.log_end?.0.saturating_sub(next.0).try_into().unwrap_or(0))
+        let log = LogRange { start: self.log_start?, end: self.log_end? };
+        Some(log.lag(self.committed.as_ref()?.offset))
     }
 
     /// The age of the next unread record in milliseconds; 0 if there is none.

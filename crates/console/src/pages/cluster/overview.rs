@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::response::Response;
+use klamm_client::status::{DiskSpace, PartitionState};
 use klamm_client::{Admin, BrokerDescription, ClientError, TopicView};
 use klamm_types::BrokerId;
 use tokio::time::timeout;
@@ -17,11 +18,9 @@ use crate::html::picture::Picture;
 use crate::html::text::{bytes, count};
 use crate::state::cached::Freshness;
 use crate::state::disks::Disk;
-use crate::state::health::{self, PartitionState};
+use crate::state::health::{self, StateText as _};
 use crate::state::topic_list::Topics;
 
-/// A disk is nearly full if its free space is less than its size divided by this.
-const FREE_PART_MIN: u64 = 10;
 /// Partitions that one problem names.
 const NAMED_MAX: usize = 3;
 /// How long the page waits for the quorum. Without a majority, the request is retried until its timeout.
@@ -269,7 +268,7 @@ fn explanation(state: PartitionState) -> Option<(Severity, &'static str, &'stati
             "No in-sync replica is on a broker that runs. Start the brokers that have them.",
             "klamm partition list --unavailable",
         ),
-        PartitionState::BelowMinimum => (
+        PartitionState::UnderMinIsr => (
             Severity::Failing,
             "Producers with acks=all get errors until enough replicas have caught up.",
             "klamm topic describe --under-min-isr",
@@ -301,7 +300,7 @@ fn of_disk(broker: BrokerId, dir: &Disk) -> Option<Problem> {
         });
     }
     let (total, free) = (dir.total_bytes?, dir.usable_bytes?);
-    (free < total / FREE_PART_MIN).then(|| Problem {
+    (DiskSpace::new(total, free) >= DiskSpace::NearlyFull).then(|| Problem {
         severity: Severity::Endangered,
         what: format!("the disk of {path} of broker {broker} is nearly full"),
         link: format!("/broker?id={broker}"),

@@ -4,6 +4,7 @@ use askama::Template;
 use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::FollowerLags;
+use klamm_client::status::PartitionState;
 use klamm_types::BrokerId;
 use serde::Deserialize;
 
@@ -12,7 +13,7 @@ use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{count, urlencoded};
 use crate::state::cached::Freshness;
-use crate::state::health::{Partition, PartitionState, broker_list, description, partitions};
+use crate::state::health::{Partition, StateText as _, broker_list, description, partitions};
 
 /// What the list shows; an empty field means all.
 #[derive(Clone, Debug, Default, Deserialize)]

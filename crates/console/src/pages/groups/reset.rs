@@ -7,6 +7,7 @@ use axum::Form;
 use axum::extract::Query;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use klamm_client::CommittedOffset;
+use klamm_client::status::{LogRange, NoCommitToShift, ResetTarget};
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 use serde::Deserialize;
 
@@ -88,6 +89,21 @@ impl ResetForm {
     fn is_to(&self, to: &str) -> bool {
         self.to == to
     }
+
+    fn target(&self) -> Result<ResetTarget, Failure> {
+        let number = || {
+            let number = self.at.trim().parse::<i64>();
+            number.map_err(|_| Failure::form("Offset", "write a number, as 1200, or -100 to shift back"))
+        };
+        match self.to.as_str() {
+            // For a time, `Bounds::start_at` moves the starts.
+            "earliest" | "time" => Ok(ResetTarget::Earliest),
+            "latest" => Ok(ResetTarget::Latest),
+            "offset" => Ok(ResetTarget::Offset(Offset(number()?))),
+            "shift" => Ok(ResetTarget::Shift(number()?)),
+            _ => Err(Failure::form("To", "choose earliest, latest, time, offset or shift")),
+        }
+    }
 }
 
 /// `GET /group/reset?id=`: without `to` only the form.
@@ -151,23 +167,24 @@ async fn changes_of(app: &App, form: &ResetForm) -> Result<(Vec<Change>, Vec<Str
         })?;
         bounds.start_at(app.cluster(), time).await;
     }
-    let notes = bounds.notes();
-    let number = || {
-        let number = form.at.trim().parse::<i64>();
-        number.map_err(|_| Failure::form("Offset", "write a number, as 1200, or -100 to shift back"))
-    };
+    let mut notes = bounds.notes();
+    let target = form.target()?;
     let mut changes = Vec::new();
+    let mut uncommitted = Vec::new();
     for (partition, (start, end)) in bounds.found {
         let old = committed.get(&partition).map(|committed| committed.offset);
-        let wanted = match form.to.as_str() {
-            "earliest" | "time" => start,
-            "latest" => end,
-            "offset" => Offset(number()?),
-            "shift" => Offset(old.unwrap_or(start).0.saturating_add(number()?)),
-            _ => return Err(Failure::form("To", "choose earliest, latest, time, offset or shift")),
-        };
-        changes.push(Change { partition, old, new: wanted.clamp(start, end.max(start)), end });
+        match target.new_offset(old, LogRange { start, end }) {
+            Ok(new) => changes.push(Change { partition, old, new, end }),
+            Err(NoCommitToShift) => uncommitted.push(partition),
+        }
     }
+    notes.extend(match uncommitted.as_slice() {
+        [] => None,
+        [only] => Some(format!("partition {only} has no commit to shift from")),
+        [first, more @ ..] => {
+            Some(format!("partition {first} and {} more have no commit to shift from", more.len()))
+        }
+    });
     Ok((changes, notes))
 }
 

@@ -122,8 +122,8 @@ pub(crate) async fn show(
         is_internal: topic.is_internal,
         partitions: topic.partitions.len(),
         replicas: topic.partitions.iter().map(|one| one.replicas.len()).max().unwrap_or(0),
-        offline: topic.partitions.iter().filter(|one| one.leader.is_none()).count(),
-        behind: topic.partitions.iter().filter(|one| one.in_sync_replicas.len() < one.replicas.len()).count(),
+        offline: topic.partitions.iter().filter(|one| one.is_offline()).count(),
+        behind: topic.partitions.iter().filter(|one| one.is_under_replicated()).count(),
         records: records.get(&topic.name).copied().map(count),
         rate: (topic.partitions.len() <= SAMPLED_MAX)
             .then(|| app.sampler().topic_rate(topic))

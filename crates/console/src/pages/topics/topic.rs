@@ -7,6 +7,7 @@ use askama::Template;
 use axum::Form;
 use axum::extract::{Path, Query};
 use axum::response::{IntoResponse as _, Redirect, Response};
+use klamm_client::status::PartitionState;
 use klamm_client::{ApiError, Operation};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 use serde::Deserialize;
@@ -20,7 +21,7 @@ use crate::html::text::count;
 use crate::html::token::Token;
 use crate::state::bounds::{Bounds, RecordCount, partitions_of};
 use crate::state::cached::{Aged, Freshness};
-use crate::state::health::{PartitionState, broker_list};
+use crate::state::health::{StateText as _, broker_list};
 use crate::state::loader::SLICE_PARTITIONS;
 use crate::state::readers::Readers;
 use crate::state::topic::Topic;
@@ -109,15 +110,14 @@ pub(crate) async fn partitions(
     let at = |number: PartitionId| TopicPartition::new(topic_name.clone(), number);
     let mut views = topic.partitions.iter().collect::<Vec<_>>();
     let pagination = Pagination::of(&mut views, query.page);
-    let asked: Vec<_> =
-        views.iter().filter(|one| one.leader.is_some()).map(|one| at(one.partition)).collect();
+    let asked: Vec<_> = views.iter().filter(|one| !one.is_offline()).map(|one| at(one.partition)).collect();
     let found = Bounds::of(app.cluster(), &asked).await.found;
     let rows = views.iter().map(|one| PartitionRow {
         number: one.partition.0,
         leader: one.leader.map(|id| id.0),
         replicas: broker_list(&one.replicas),
         in_sync: broker_list(&one.in_sync_replicas),
-        state: PartitionState::of(one, None),
+        state: PartitionState::new(one, None),
         range: found
             .get(&at(one.partition))
             .map(|(start, end)| (count(start.0), count(end.0), count(start.distance_to(*end)))),

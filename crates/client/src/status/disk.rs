@@ -1,0 +1,53 @@
+//! Whether the disk of a log directory has room.
+
+/// A disk is nearly full if its free space is less than its size divided by this.
+const FREE_PART_MIN: u64 = 10;
+/// A disk counts as full below this many thousandths of free space, to leave time to react.
+const FREE_PER_MILLE_MIN: u64 = 20;
+/// The space that nodes leave free on a disk, in bytes, or as a fraction of a smaller disk.
+const RESERVE: u64 = 64 << 20;
+const RESERVE_PART: u64 = 20;
+
+/// How full a disk is, the worst last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DiskSpace {
+    Enough,
+    NearlyFull,
+    /// The broker rejects records, or will do so soon.
+    Full,
+}
+
+impl DiskSpace {
+    pub fn new(total_bytes: u64, free_bytes: u64) -> Self {
+        // Nodes reject records while this much is still free, which is more than the limit on a small disk.
+        let reserve = RESERVE.min(total_bytes / RESERVE_PART);
+        let free_per_mille = free_bytes / (total_bytes / 1_000).max(1);
+        if free_per_mille < FREE_PER_MILLE_MIN || free_bytes <= reserve + reserve / 4 {
+            Self::Full
+        } else if free_bytes < total_bytes / FREE_PART_MIN {
+            Self::NearlyFull
+        } else {
+            Self::Enough
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_disk_is_judged_by_the_free_fraction() {
+        let space = |free_gib: u64| DiskSpace::new(1_000 << 30, free_gib << 30);
+        assert_eq!(space(100), DiskSpace::Enough);
+        assert_eq!(space(99), DiskSpace::NearlyFull);
+        assert_eq!(space(20), DiskSpace::NearlyFull);
+        assert_eq!(space(19), DiskSpace::Full);
+    }
+
+    #[test]
+    fn a_small_disk_is_full_before_it_reaches_the_reserve() {
+        assert_eq!(DiskSpace::new(400 << 20, 26 << 20), DiskSpace::NearlyFull);
+        assert_eq!(DiskSpace::new(400 << 20, 25 << 20), DiskSpace::Full);
+    }
+}

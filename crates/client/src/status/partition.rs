@@ -1,0 +1,148 @@
+//! What is wrong with a partition.
+
+use std::cmp::Ordering;
+
+use crate::admin::ConfigEntry;
+use crate::view::PartitionView;
+
+/// The topic setting that [`min_isr`] reads.
+pub const MIN_ISR_SETTING: &str = "min.insync.replicas";
+
+/// The minimum of in-sync replicas among the settings of a topic.
+pub fn min_isr(settings: &[ConfigEntry]) -> Option<usize> {
+    settings.iter().find(|setting| setting.name == MIN_ISR_SETTING)?.value.as_deref()?.parse().ok()
+}
+
+impl PartitionView {
+    pub fn is_offline(&self) -> bool {
+        self.leader.is_none()
+    }
+
+    pub fn is_under_replicated(&self) -> bool {
+        self.is_under_replicated_except(0)
+    }
+
+    /// Like [`Self::is_under_replicated`], but does not expect the replicas that a reassignment is `adding`.
+    pub fn is_under_replicated_except(&self, adding: usize) -> bool {
+        self.in_sync_replicas.len() + adding < self.replicas.len()
+    }
+
+    /// Whether too few replicas are in sync for `acks=all`. Brokers require no more replicas than the partition has.
+    pub fn is_under_min_isr(&self, min_isr: usize) -> bool {
+        self.compare_isr_with(min_isr.min(self.replicas.len()).max(1)).is_lt()
+    }
+
+    /// Compares the number of in-sync replicas with the minimum as it is configured, as `kafka-topics.sh` does.
+    pub fn compare_isr_with(&self, min_isr: usize) -> Ordering {
+        self.in_sync_replicas.len().cmp(&min_isr)
+    }
+
+    pub fn is_led_by_preferred(&self) -> bool {
+        self.leader.is_some() && self.leader.as_ref() == self.replicas.first()
+    }
+}
+
+/// The worst that applies to a partition. The worst state comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PartitionState {
+    Offline,
+    UnderMinIsr,
+    UnderReplicated,
+    NotPreferred,
+    InSync,
+}
+
+impl PartitionState {
+    pub const ALL: [Self; 5] =
+        [Self::Offline, Self::UnderMinIsr, Self::UnderReplicated, Self::NotPreferred, Self::InSync];
+
+    /// `min_isr` is the topic's `min.insync.replicas`, if it is known.
+    pub fn new(partition: &PartitionView, min_isr: Option<usize>) -> Self {
+        if partition.is_offline() {
+            Self::Offline
+        } else if min_isr.is_some_and(|min_isr| partition.is_under_min_isr(min_isr)) {
+            Self::UnderMinIsr
+        } else if partition.is_under_replicated() {
+            Self::UnderReplicated
+        } else if partition.is_led_by_preferred() {
+            Self::InSync
+        } else {
+            Self::NotPreferred
+        }
+    }
+}
+
+/// How many partitions have a problem. An offline partition may also count as under-replicated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PartitionCounts {
+    pub total: usize,
+    pub offline: usize,
+    pub under_replicated: usize,
+}
+
+impl PartitionCounts {
+    pub fn new<'a>(partitions: impl IntoIterator<Item = &'a PartitionView>) -> Self {
+        let mut counts = Self::default();
+        for partition in partitions {
+            counts.total += 1;
+            counts.offline += usize::from(partition.is_offline());
+            counts.under_replicated += usize::from(partition.is_under_replicated());
+        }
+        counts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_types::{BrokerId, LeaderEpoch, PartitionId};
+
+    use super::*;
+
+    /// A partition with the replicas 1, 2 and 3.
+    fn partition(leader: Option<i32>, in_sync: &[i32]) -> PartitionView {
+        PartitionView {
+            partition: PartitionId(0),
+            leader: leader.map(BrokerId),
+            leader_epoch: LeaderEpoch(0),
+            replicas: [1, 2, 3].map(BrokerId).into(),
+            in_sync_replicas: in_sync.iter().copied().map(BrokerId).collect(),
+            offline_replicas: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn the_state_is_the_worst_that_applies() {
+        for (leader, in_sync, min_isr, expected) in [
+            (None, &[1][..], Some(2), PartitionState::Offline),
+            (Some(2), &[2], Some(2), PartitionState::UnderMinIsr),
+            (Some(2), &[2], None, PartitionState::UnderReplicated),
+            (Some(2), &[2, 3], Some(2), PartitionState::UnderReplicated),
+            (Some(2), &[1, 2, 3], Some(2), PartitionState::NotPreferred),
+            (Some(1), &[1, 2, 3], Some(2), PartitionState::InSync),
+        ] {
+            assert_eq!(PartitionState::new(&partition(leader, in_sync), min_isr), expected);
+        }
+    }
+
+    #[test]
+    fn the_minimum_is_at_most_the_number_of_replicas() {
+        let complete = partition(Some(1), &[1, 2, 3]);
+        assert!(!complete.is_under_min_isr(5));
+        assert_eq!(complete.compare_isr_with(5), Ordering::Less);
+        assert!(partition(Some(1), &[1, 2]).is_under_min_isr(5));
+        assert!(partition(None, &[]).is_under_min_isr(0));
+    }
+
+    #[test]
+    fn a_replica_that_is_being_added_need_not_be_in_sync() {
+        assert!(!partition(Some(1), &[1, 2]).is_under_replicated_except(1));
+        assert!(partition(Some(1), &[1]).is_under_replicated_except(1));
+        assert!(!partition(Some(1), &[1]).is_under_replicated_except(4));
+    }
+
+    #[test]
+    fn a_partition_is_counted_for_each_of_its_problems() {
+        let all = [partition(Some(1), &[1, 2, 3]), partition(Some(1), &[1]), partition(None, &[])];
+        assert_eq!(PartitionCounts::new(&all), PartitionCounts { total: 3, offline: 1, under_replicated: 2 });
+    }
+}
