@@ -210,8 +210,7 @@ impl ReplicationControl<'_> {
         let &IsrProposal { topic, partition, leader_epoch, partition_epoch, .. } = proposal;
         let topic = self.image.topics.topic(topic).ok_or(IsrError::UnknownTopic { topic })?;
         let current = topic.partition(partition).ok_or(IsrError::UnknownPartition { partition })?;
-        let is_newer = leader_epoch > current.leader_epoch || partition_epoch > current.partition_epoch;
-        if is_newer && !mutant!("B11") {
+        if leader_epoch > current.leader_epoch || partition_epoch > current.partition_epoch {
             return Err(IsrError::FutureEpoch { leader_epoch, partition_epoch });
         }
         if leader_epoch != current.leader_epoch {
@@ -243,8 +242,7 @@ impl ReplicationControl<'_> {
                 return Err(IsrError::BadMember { broker });
             }
         }
-        let lacks_leader = isr.iter().all(|member| member.broker != leader);
-        if lacks_leader && !(mutant!("B44") && isr.is_empty()) {
+        if isr.iter().all(|member| member.broker != leader) {
             return Err(IsrError::LeaderMissing { leader });
         }
         let recovering = proposal.recovery == LeaderRecovery::Recovering;
@@ -266,6 +264,6 @@ impl ReplicationControl<'_> {
         let Some(registration) = self.image.cluster.broker(member.broker) else { return false };
         let active = registration.is_active() || (member.broker == leader && !registration.fenced);
         let same = registration.epoch == member.epoch;
-        (active || mutant!("B09")) && (same || mutant!("B10-controller"))
+        (active || mutant!("isr-admits-fenced-broker")) && (same || mutant!("isr-admits-restarted-broker"))
     }
 }

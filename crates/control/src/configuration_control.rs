@@ -283,7 +283,7 @@ fn apply(draft: &mut Draft, resource: &ConfigResource, values: NewValues, config
         builder.election = Election::Clean;
         builder.min_isr = min_isr;
         builder.forget_elr = true;
-        if !mutant!("B17") {
+        if !mutant!("elr-survives-new-minimum") {
             builder.build().into_iter().for_each(|record| draft.push(record));
         }
     }

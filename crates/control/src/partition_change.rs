@@ -98,7 +98,7 @@ impl PartitionChangeBuilder<'_> {
 
     /// Chooses the leader. Returns whether the election was unclean, which resets the sets.
     fn elect(&mut self) -> bool {
-        if mutant!("B15") && self.target.isr.is_empty() {
+        if mutant!("last-replica-stays-in-isr") && self.target.isr.is_empty() {
             self.target.isr.clone_from(&self.old.isr);
         }
         let preferred = self.target.preferred_leader();
@@ -174,7 +174,6 @@ impl PartitionChangeBuilder<'_> {
 
     fn keep_eligible_replicas(&mut self) {
         let full = self.target.isr.len() >= self.target.effective_min_isr(self.min_isr);
-        let full = full && !(mutant!("B16") && !self.old.elr.is_empty());
         let forget = self.forget_elr && !self.target.isr.is_empty();
         if full || forget {
             self.target.elr.clear();

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use klamm_metadata::{MetadataRecord, PartitionRegistration};
 use klamm_types::{
-    BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicPartition, mutant,
+    BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicPartition,
 };
 
 use crate::election::ElectionError;
@@ -212,7 +212,7 @@ impl ReplicationControl<'_> {
         located: Located<'_>,
         reports: &BTreeMap<BrokerId, LogReport>,
     ) -> Option<LogReport> {
-        let active = self.is_active_replica(broker, located) != mutant!("B18");
+        let active = self.is_active_replica(broker, located);
         let known = self.image.cluster.broker(broker)?.epoch;
         let is_current = |report: &LogReport| {
             report.broker_epoch == known && report.leader_epoch == located.registration.leader_epoch

@@ -135,7 +135,7 @@ impl LogFlusher<'_> {
         }
         let size = active.size();
         let tail = FlushedTail { base_offset: active.base_offset(), flushed_bytes: size, synced_bytes: size };
-        if mutant!("B39") {
+        if mutant!("ack-before-flush") {
             self.publish_flushed(end, tail);
         }
         let postponed = match self.sync_all(&work, &active) {
@@ -221,7 +221,7 @@ impl LogFlusher<'_> {
         // The first flush of a segment also makes its file name durable. (Sealed segments that were never flushed are
         // after the flushed end, too.)
         let new_segment = self.flushed_end_offset() <= active.base_offset();
-        if new_segment || work.created || (work.epochs_changed && !mutant!("B26")) {
+        if new_segment || work.created || work.epochs_changed {
             self.dir.sync()?;
         }
         if work.created {

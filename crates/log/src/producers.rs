@@ -104,7 +104,10 @@ impl Producers {
         if epoch == entry.epoch
             && let Some(duplicate) = entry.find(sequence, batch.last_sequence())
         {
-            return Ok(SequenceCheck::Duplicate(duplicate));
+            if !mutant!("retry-appended-twice") {
+                return Ok(SequenceCheck::Duplicate(duplicate));
+            }
+            return Ok(SequenceCheck::New);
         }
         if epoch == entry.epoch
             && entry.has_forgotten(sequence, batch.last_sequence())
@@ -175,7 +178,7 @@ impl Producers {
         let entry = self.entries.get(&producer_id).filter(|entry| entry.epoch == batch.producer_epoch());
         let is_open = entry.is_some_and(|entry| entry.txn_first_offset.is_some());
         let is_verified = guard.is_some_and(|guard| self.verifications.holds(producer_id, guard));
-        if is_open || is_verified || mutant!("T02") {
+        if is_open || is_verified || mutant!("late-write-opens-transaction") {
             return Ok(());
         }
         Err(ProducerError::TransactionNotOpen { producer_id })
@@ -198,12 +201,12 @@ impl Producers {
             let (epoch, current) = (batch.producer_epoch(), entry.epoch);
             return Err(ProducerError::Fenced { producer_id, epoch, current });
         }
-        if marker.coordinator_epoch < entry.coordinator_epoch && !mutant!("T17") {
+        if marker.coordinator_epoch < entry.coordinator_epoch && !mutant!("old-coordinator-writes-marker") {
             let (epoch, current) = (marker.coordinator_epoch.0, entry.coordinator_epoch.0);
             return Err(ProducerError::CoordinatorFenced { epoch, current });
         }
         // The marker of the transaction before this one, sent again.
-        let is_open = entry.txn_first_offset.is_some() || mutant!("T04");
+        let is_open = entry.txn_first_offset.is_some();
         if bumps_epoch && batch.producer_epoch() == entry.epoch && is_open {
             let epoch = batch.producer_epoch();
             return Err(ProducerError::Fenced { producer_id, epoch, current: entry.epoch });
@@ -250,13 +253,9 @@ impl Producers {
 
     /// The first offset of a transaction that is open, or whose marker may still be lost.
     pub(crate) fn first_unstable_offset(&self) -> Option<Offset> {
-        if mutant!("T26") {
-            return None;
-        }
         let open = self.open.keys().next();
         let unreplicated = self.unreplicated.keys().next();
-        let first = open.into_iter().chain(unreplicated).min().copied();
-        if mutant!("T25") { first.map(Offset::next) } else { first }
+        open.into_iter().chain(unreplicated).min().copied().filter(|_| !mutant!("open-transaction-is-stable"))
     }
 
     /// Removes ended transactions whose marker is below `high_watermark`, since their result is final. Returns

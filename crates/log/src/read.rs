@@ -8,7 +8,7 @@ pub(crate) mod time_lookup;
 use std::ops::Range;
 use std::sync::Arc;
 
-use klamm_types::{Offset, Timestamp, mutant};
+use klamm_types::{Offset, Timestamp};
 
 use crate::damage::Checked;
 use crate::disk::fs::LogFile;
@@ -148,7 +148,7 @@ impl LogReader {
             slice => slice?,
         };
         let aborted = match (&slice, isolation) {
-            (Some(slice), isolation) if isolation == FetchIsolation::LastStable || mutant!("T27") => {
+            (Some(slice), FetchIsolation::LastStable) => {
                 if slice.checked.is_none_or(|checked| checked.is_transactional) {
                     self.check_transactions(offset)?;
                 }
@@ -157,8 +157,6 @@ impl LogReader {
             }
             _ => Vec::new(),
         };
-        // B21: reads the log's offsets a second time for the same response (KAFKA-9807).
-        let last_stable_offset = if mutant!("B21") { self.last_stable_offset() } else { last_stable_offset };
         Ok(ReadOutcome {
             slice,
             log_start_offset,
@@ -254,10 +252,6 @@ impl LogReader {
             if known.bound == bound && known.segment_base == segment_base {
                 return Ok(known.position);
             }
-            // The bug: treats a position in an older segment as being after all older records (KAFKA-9196).
-            if mutant!("B22") && known.segment_base != segment_base {
-                return Ok(size);
-            }
         }
         let position = segment.position_of(bound, size)?;
         let found = BoundPosition { bound, segment_base, position };
@@ -312,13 +306,11 @@ fn aborted_in(segments: &[Arc<Segment>], start: Offset, end: Offset) -> Result<V
     for segment in segments.iter().skip(floor_segment(segments, start)) {
         let entries = segment.aborted_txns()?;
         aborted.extend(entries.iter().filter(|txn| txn.last_offset >= start && txn.first_offset < end));
-        if entries.iter().any(|txn| txn.last_stable_offset >= end) || mutant!("T29") {
+        if entries.iter().any(|txn| txn.last_stable_offset >= end) {
             break;
         }
     }
-    if !mutant!("T28") {
-        aborted.sort_unstable_by_key(|txn| txn.first_offset);
-    }
+    aborted.sort_unstable_by_key(|txn| txn.first_offset);
     Ok(aborted)
 }
 

@@ -44,7 +44,7 @@ pub struct ReplicaChange {
 
 impl ReplicaChange {
     /// Whether a new leader epoch has begun. If not, the replica keeps its role, possibly with another ISR. A replica
-    /// that was removed and added again within one step also gets a new epoch (mutant B06).
+    /// that was removed and added again within one step also gets a new epoch.
     #[must_use]
     pub fn is_new_leader_epoch(&self) -> bool {
         self.old.as_ref().is_none_or(|old| old.leader_epoch != self.new.leader_epoch)

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use klamm_types::{Offset, Timestamp, mutant};
+use klamm_types::{Offset, Timestamp};
 
 use crate::event::{AppendId, DeletionId};
 
@@ -79,9 +79,7 @@ impl PendingAcks {
             return None;
         }
         self.remove(end_offset, id, self.deadline_of(end_offset, &pending));
-        // B33: responds with the end of the acknowledged prefix instead of the offset of the records.
-        let wrong = mutant!("B33").then(|| Offset(high_watermark.0 - 1));
-        Some(Released { id, base_offset: wrong.unwrap_or(pending.base_offset) })
+        Some(Released { id, base_offset: pending.base_offset })
     }
 
     /// Removes the append whose deadline passed first, if any has passed.

@@ -105,14 +105,11 @@ impl Follower {
             appends_since_flush: 0,
         };
         let log = &partition.log;
-        // B01: truncates to the local high watermark, which may be below the leader's (KIP-101).
-        if mutant!("B01") && log.high_watermark < log.log_end_offset {
-            follower.truncate(log.high_watermark, partition, step);
-            return follower;
-        }
         // Drop an epoch that this replica led without writing: the leader may have records of other epochs there.
         if log.epochs.latest().is_some_and(|latest| latest.start_offset >= log.log_end_offset) {
             follower.truncate(log.log_end_offset, partition, step);
+        } else if mutant!("truncate-to-high-watermark") && log.high_watermark < log.log_end_offset {
+            follower.truncate(log.high_watermark, partition, step);
         }
         follower.maybe_fetch(partition, step);
         follower
@@ -299,8 +296,8 @@ impl Follower {
     fn on_rejected(&mut self, rejection: FetchError, partition: &mut Partition, step: &mut Step<'_>) {
         match rejection {
             FetchError::Diverging { epoch, end_offset, high_watermark } => {
-                // KAFKA-14704: the logs diverge, so the records below the leader's high watermark may differ here.
-                if mutant!("B19") {
+                // KAFKA-14704: the leader's high watermark does not apply, because the records below it may differ here.
+                if mutant!("diverged-log-committed") {
                     self.leader_high_watermark.advance_to(high_watermark);
                     self.advance_high_watermark(partition, step);
                 }

@@ -22,7 +22,7 @@
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 
-use klamm_types::{BrokerId, Timestamp, mutant};
+use klamm_types::{BrokerId, Timestamp};
 
 use crate::effect::IsrProposal;
 use crate::event::IsrError;
@@ -151,8 +151,7 @@ impl PendingIsr {
             IsrError::IneligibleReplica if self.change == IsrChange::Withdraw => {
                 ProposalOutcome::AwaitMetadata
             }
-            // B46: takes the rejection of the last attempt as that of all attempts.
-            IsrError::IneligibleReplica if self.attempts == 1 || mutant!("B46") => ProposalOutcome::RollBack,
+            IsrError::IneligibleReplica if self.attempts == 1 => ProposalOutcome::RollBack,
             IsrError::IneligibleReplica => ProposalOutcome::Withdraw,
             IsrError::FencedLeaderEpoch
             | IsrError::InvalidUpdateVersion

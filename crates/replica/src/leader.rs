@@ -44,15 +44,13 @@ impl Leader {
         let entry = EpochEntry { epoch: registration.leader_epoch, start_offset: epoch_start_offset };
         // KAFKA-7415: record the epoch even if it never writes, or later leaders would compare logs at the wrong
         // epoch.
-        if !mutant!("B04") {
-            partition.log.epochs.assign(entry.epoch, entry.start_offset);
-            step.push(Effect::RecordEpochStart(entry));
-        }
-        let (acks, deletions, earlier) = previous
-            .map_or_else(Default::default, |leader| (leader.acks, leader.deletions, leader.followers));
+        partition.log.epochs.assign(entry.epoch, entry.start_offset);
+        step.push(Effect::RecordEpochStart(entry));
+        let (acks, deletions) =
+            previous.map_or_else(Default::default, |leader| (leader.acks, leader.deletions));
         let isr = IsrState::Committed(registration.in_sync_replicas.clone());
-        // B06: keeps the followers' positions of an earlier epoch.
-        let followers = if mutant!("B06") { earlier } else { BTreeMap::new() };
+        // Positions that followers reported in an earlier epoch do not count.
+        let followers = BTreeMap::new();
         let mut leader = Self { epoch: entry.epoch, epoch_start_offset, followers, isr, acks, deletions };
         leader.adopt_replicas(registration, partition.broker, step.now);
         leader.on_in_sync_set_known(partition, step);
@@ -70,7 +68,7 @@ impl Leader {
         self.adopt_replicas(registration, partition.broker, step.now);
         // The metadata of the partition epoch that a proposal is based on does not show the proposal's result. That
         // of a later epoch does: the proposal has been applied, or can no longer be.
-        if is_new || mutant!("B12") {
+        if is_new {
             self.isr = IsrState::Committed(registration.in_sync_replicas.clone());
         }
         self.on_in_sync_set_known(partition, step);
@@ -259,13 +257,16 @@ impl Leader {
         partition: &Partition,
         now: Timestamp,
     ) -> bool {
-        // B07: waits for the committed set only, although the controller may already have the larger one.
-        let members = if mutant!("B07") { self.isr.committed() } else { self.isr.maximal() };
+        // Wait for proposed members too: the controller may already have the larger set.
+        let mut members = self.isr.maximal();
+        if mutant!("commit-without-proposed-member") {
+            members = self.isr.committed();
+        }
         if members.contains(&broker) {
             return true;
         }
         // KAFKA-15021: a replica that may not join must not hold back the high watermark, however close it is.
-        let may_join = mutant!("B14") || Self::may_join(broker, progress, partition);
+        let may_join = Self::may_join(broker, progress, partition);
         let lag_max_ms = self.lag_max_ms(broker, partition);
         may_join && progress.is_about_to_join(now, partition.log.log_end_offset, lag_max_ms)
     }

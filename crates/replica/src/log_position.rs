@@ -138,9 +138,8 @@ impl LogPosition {
     #[must_use]
     pub fn held_end_offset(&self, durability: Durability) -> Offset {
         match durability {
-            Durability::Flushed if mutant!("B27") => self.log_end_offset,
-            Durability::Flushed => self.flushed_end_offset,
-            Durability::PageCache => self.log_end_offset,
+            Durability::Flushed if !mutant!("unflushed-counts-as-held") => self.flushed_end_offset,
+            Durability::Flushed | Durability::PageCache => self.log_end_offset,
         }
     }
 
@@ -155,9 +154,8 @@ impl LogPosition {
 
     /// Whether `epoch` is older than the oldest epoch in the history.
     pub(crate) fn is_before_history(&self, epoch: LeaderEpoch) -> bool {
-        // B47: takes the log start as the end of every earlier epoch.
         let earliest = self.epochs.entries().first();
-        !mutant!("B47") && earliest.is_some_and(|earliest| epoch < earliest.epoch)
+        earliest.is_some_and(|earliest| epoch < earliest.epoch)
     }
 
     /// Records that the log now ends at `log_end_offset`: drops epochs and the flushed end after it.
@@ -179,9 +177,7 @@ impl LogPosition {
         self.log_end_offset = offset;
         self.flushed_end_offset = offset;
         // KAFKA-9491: move the high watermark along, or it would lie outside the log.
-        if !mutant!("B23") {
-            self.high_watermark = offset;
-        }
+        self.high_watermark = offset;
         self.epochs.clear();
         self.generation += 1;
     }

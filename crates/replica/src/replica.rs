@@ -4,7 +4,7 @@ mod view;
 
 use std::collections::BTreeSet;
 
-use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp, mutant};
+use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp};
 
 use crate::effect::{Effect, Effects, FetchBounds};
 use crate::errors::{Alarm, AppendError, DeletionError, FetchError};
@@ -90,10 +90,6 @@ impl Replica {
             Event::RegistrationChanged { config, registration, brokers } => {
                 if let Some(config) = config {
                     self.adopt_config(config, step);
-                    // B48: applies the new settings under the old registration, too.
-                    if mutant!("B48") {
-                        self.on_brokers_changed(step);
-                    }
                 }
                 self.on_registration_changed(registration, brokers, step);
             }
@@ -358,7 +354,7 @@ impl Replica {
         let checked = self.check_fetch(fetch);
         if let Role::Leader(leader) = &mut self.role {
             // KAFKA-8400: a fetch that fails a check does not show what the follower has.
-            if checked.is_ok() || mutant!("B20") {
+            if checked.is_ok() {
                 leader.on_follower_fetched(fetch, &mut self.partition, step);
             }
         }
@@ -385,14 +381,11 @@ impl Replica {
     pub fn check_fetch(&self, fetch: &FollowerFetch) -> Result<FetchBounds, FetchError> {
         let partition = &self.partition;
         let current = partition.leader_epoch();
-        // B03: serves every request, whatever leader epoch it has (KIP-320).
-        if !mutant!("B03") {
-            if fetch.leader_epoch < current {
-                return Err(FetchError::FencedLeaderEpoch { current });
-            }
-            if fetch.leader_epoch > current {
-                return Err(FetchError::UnknownLeaderEpoch { current });
-            }
+        if fetch.leader_epoch < current {
+            return Err(FetchError::FencedLeaderEpoch { current });
+        }
+        if fetch.leader_epoch > current {
+            return Err(FetchError::UnknownLeaderEpoch { current });
         }
         match &self.role {
             Role::Failed => return Err(FetchError::LogFailed),
@@ -405,7 +398,6 @@ impl Replica {
         // a broker epoch newer than the known metadata may read, but may not join the in-sync set yet.
         if let Some(state) = partition.brokers.get(&fetch.broker)
             && fetch.broker_epoch < state.epoch
-            && !mutant!("B10")
         {
             return Err(FetchError::StaleBrokerEpoch { current: state.epoch });
         }

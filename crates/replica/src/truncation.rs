@@ -22,8 +22,7 @@ pub fn truncation_target(
     leader: EpochEndOffset,
 ) -> Option<Offset> {
     let mut own = ours.end_offset_for(leader.epoch, log_end_offset)?;
-    // B02: trusts the leader's end offset even for an epoch that this log does not have.
-    if mutant!("B02") {
+    if mutant!("unknown-epoch-trusted") {
         own = EpochEndOffset { epoch: leader.epoch, end_offset: own.end_offset.max(log_end_offset) };
     }
     if own.epoch == leader.epoch { Some(own.end_offset.min(leader.end_offset)) } else { Some(own.end_offset) }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use klamm_metadata::MetadataImage;
+use klamm_types::mutant;
 
 use crate::acl::{AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType, stored_name};
 use crate::principal::Principal;
@@ -53,7 +54,9 @@ impl Authorizer {
                 for entry in entries.filter(|entry| matches_host(&entry.host, request.host)) {
                     match entry.permission {
                         Permission::Deny
-                            if entry.operation == request.operation || entry.operation == Operation::All =>
+                            if (entry.operation == request.operation
+                                || entry.operation == Operation::All)
+                                && !mutant!("acl-denial-ignored") =>
                         {
                             return false;
                         }
@@ -63,7 +66,8 @@ impl Authorizer {
                 }
             }
         }
-        is_allowed || (!has_acl && self.allow_without_acl)
+        let is_unprotected = !has_acl || mutant!("protected-resource-open-to-all");
+        is_allowed || (is_unprotected && self.allow_without_acl)
     }
 
     /// Whether the principal may do `operation` to at least one resource of the kind (KIP-679).

@@ -107,7 +107,7 @@ async fn the_checker_sees_records_of_aborted_transactions() {
     let spec = ClusterSpec { nodes: 1, ..three() }
         .with("default.replication.factor", "1")
         .with("min.insync.replicas", "1")
-        .with_mutant("T26");
+        .with_mutant("open-transaction-is-stable");
     let results = run(&spec, [franz_go], Vec::new()).await;
     let findings: String = results.iter().map(|(_, result)| result.findings.join("\n")).collect();
     assert!(findings.contains("was copied 2 times"), "{findings}");

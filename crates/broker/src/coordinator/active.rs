@@ -158,9 +158,6 @@ impl<S: Shard> ActiveShard<S> {
             coordinator_epoch: end.coordinator_epoch,
         };
         let (id, epoch) = end.producer;
-        if mutant!("T31") && self.host.partition.log().producers().iter().all(|(known, _)| *known != id) {
-            return respond(responder, Err(CoordinatorError::NotAvailable));
-        }
         let wall = self.host.clock.wall();
         let Ok(batch) = marker.batch(id, ProducerEpoch(epoch), wall, self.epoch) else {
             return respond(responder, Err(CoordinatorError::Unstorable));
@@ -168,7 +165,7 @@ impl<S: Shard> ActiveShard<S> {
         let before = self.state.clone();
         self.state.replay_end_transaction(self.log_end_offset, id, end.committed);
         let mut replies = vec![Reply::TransactionEnded(responder)];
-        if mutant!("G14") {
+        if mutant!("marker-ack-before-commit") {
             self.send(std::mem::take(&mut replies));
         }
         let origin = if end.bumps_epoch { AppendOrigin::EndOfTransaction } else { AppendOrigin::Internal };
@@ -258,9 +255,7 @@ impl<S: Shard> ActiveShard<S> {
         appended.map_err(|(error, _)| {
             // Only the requests of these steps fail. These steps may also have responded to earlier requests, such as
             // those of members that waited for a rebalance. They are pending again in `before`, and are answered later.
-            if !mutant!("G23") {
-                self.state = before;
-            }
+            self.state = before;
             for request in requests {
                 self.fail(Some(request), error);
             }
@@ -341,7 +336,6 @@ impl<S: Shard> ActiveShard<S> {
                 self.fail_replies(replies, CoordinatorError::NotCoordinator);
                 return Err(Diverged);
             }
-            Err(_) if mutant!("G25") => self.send(replies),
             // For example after a timeout, the records are still in the log and may be committed later.
             Err(failure) => self.fail_replies(replies, (&failure).into()),
         }
@@ -402,12 +396,7 @@ impl<S: Shard> ActiveShard<S> {
     }
 
     /// Stops handling requests: all pending ones fail with `error`.
-    pub(super) fn resign(mut self, error: CoordinatorError) {
-        while mutant!("G25")
-            && let Some(append) = self.awaited.pop_front()
-        {
-            self.send(append.replies);
-        }
+    pub(super) fn resign(self, error: CoordinatorError) {
         for (_, responder) in self.waiting {
             respond(responder, Err(error));
         }

@@ -3,7 +3,7 @@
 use klamm_coordinator::{MalformedRecord, RecordPosition, Shard};
 use klamm_log::{FetchIsolation, ReadError, ReadOutcome};
 use klamm_record::{BatchError, Batches, ControlError, ControlRecord, RecordBatch, TransactionResult};
-use klamm_types::{LeaderEpoch, Offset, mutant};
+use klamm_types::{LeaderEpoch, Offset};
 
 use crate::partition::PartitionHandle;
 
@@ -120,9 +120,6 @@ impl<S: Shard> Replay<S> {
             };
             if batch.next_offset() <= next {
                 continue;
-            }
-            if mutant!("G22") && batch.record_count() == 0 {
-                break;
             }
             let replayed = batch.verify_crc().map_err(|reason| (batch.base_offset(), reason));
             let replayed = replayed.map_err(|(offset, reason)| ReplayError::Batch { offset, reason });

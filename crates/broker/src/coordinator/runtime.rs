@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::BoxFuture;
 use klamm_coordinator::{Context, Shard, TopicChanges};
 use klamm_metadata::{MetadataDelta, MetadataImage, TopicImage};
-use klamm_types::{LeaderEpoch, Offset, PartitionId, mutant};
+use klamm_types::{LeaderEpoch, Offset, PartitionId};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
@@ -119,8 +119,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
         let image = self.0.replicas.image();
         // Use the real number of partitions: the topic may have been created with other settings.
         let topic = image.topics.topic_by_name(&self.0.config.topic);
-        let count = topic.map(|topic| if mutant!("G20") { 50 } else { topic.partition_count() });
-        let partition = count.and_then(|count| partition_for_key(key, count));
+        let partition = topic.and_then(|topic| partition_for_key(key, topic.partition_count()));
         partition.ok_or(CoordinatorError::NotCoordinator)
     }
 

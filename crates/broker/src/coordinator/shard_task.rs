@@ -165,14 +165,14 @@ impl<'a, S: Shard> ShardTask<'a, S> {
             None => self.loading_since = None,
         }
         let Phase::Resting { replay, not_before } = &self.phase else { return };
-        if !replay.is_valid(&self.host.partition) && !mutant!("T39") {
+        if !replay.is_valid(&self.host.partition) {
             self.phase = Phase::starting(&self.host, Instant::now());
             return self.advance();
         }
         // A new leader skips the rest of a follower's pause, but not the pause after a failure, which starts over.
         let may_read = leads_in.is_some() && !replay.is_new() || *not_before <= Instant::now();
         match leads_in {
-            Some(epoch) if self.is_complete() || mutant!("G19") => self.activate(epoch),
+            Some(epoch) if self.is_complete() || mutant!("serve-before-load") => self.activate(epoch),
             _ if self.has_more() && may_read => self.read(leads_in.is_some()),
             _ => {}
         }
@@ -263,7 +263,6 @@ impl<'a, S: Shard> ShardTask<'a, S> {
     fn on_event(&mut self, first: ShardEvent<S>) {
         self.advance();
         let error = match self.loading_since {
-            Some(_) if mutant!("G36") => CoordinatorError::NotCoordinator,
             Some(_) => CoordinatorError::Loading,
             None => CoordinatorError::NotCoordinator,
         };

@@ -13,7 +13,7 @@ use klamm_coordinator::transaction::{
 use klamm_metadata::{MetadataImage, PartitionRegistration};
 use klamm_pb::transaction::v1 as pb;
 use klamm_rpc::Deadline;
-use klamm_types::{BrokerId, CoordinatorEpoch, LeaderEpoch, TopicPartition, mutant};
+use klamm_types::{BrokerId, CoordinatorEpoch, LeaderEpoch, TopicPartition};
 
 use super::{BrokerPeers, Marker, MarkerOutcome, Transactions};
 
@@ -98,7 +98,7 @@ impl WrittenMarkers {
     fn next_step(&self, decision: &Decision, at: &TopicPartition) -> MarkerStep {
         if self.partitions.get(decision).is_none_or(|written| !written.contains(at)) {
             MarkerStep::Send
-        } else if self.reporting.contains(decision) || mutant!("T12") {
+        } else if self.reporting.contains(decision) {
             MarkerStep::Wait
         } else {
             MarkerStep::Report

@@ -7,7 +7,7 @@ use futures_util::future::{BoxFuture, ready};
 use klamm_coordinator::transaction::{MarkerAttempt, MarkerFence, Producer};
 use klamm_log::{FetchIsolation, Log};
 use klamm_record::{BatchHeader, EndTxnMarker, TransactionResult};
-use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, TopicPartition, mutant};
+use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, TopicPartition};
 use parking_lot::RwLock;
 
 use crate::clock::Clock;
@@ -173,7 +173,6 @@ fn outcome_of(error: CoordinatorError) -> MarkerOutcome {
     match error {
         CoordinatorError::ProducerFenced => MarkerOutcome::ProducerFenced,
         CoordinatorError::TransactionCoordinatorFenced => MarkerOutcome::CoordinatorFenced,
-        CoordinatorError::NotCoordinator if mutant!("T14") => MarkerOutcome::Done,
         CoordinatorError::NotCoordinator
         | CoordinatorError::Loading
         | CoordinatorError::NotAvailable

@@ -5,7 +5,7 @@ use std::time::Duration;
 use klamm_control::Evidence;
 use klamm_metadata::MetadataImage;
 use klamm_rpc::{ControllerLocation, NodeAddress};
-use klamm_types::{BrokerEpoch, BrokerId, Timestamp, mutant};
+use klamm_types::{BrokerEpoch, BrokerId, Timestamp};
 use tokio::sync::{oneshot, watch};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -99,19 +99,16 @@ impl ActiveController {
         let committed = self.committed.borrow().clone();
         let provenance = committed.provenance;
         let has_applied_own = u64::try_from(provenance.last_epoch) == Ok(term) && self.is_acknowledged();
-        if !has_applied_own && !mutant!("B42") {
+        if !has_applied_own {
             return;
         }
         let Some(last) = last_log_id(&self.raft).await else { return };
         let has_applied_all =
             last.leader_id.term == term && u64::try_from(provenance.last_offset.0) == Ok(last.index);
-        if !has_applied_all && !mutant!("B42") {
+        if !has_applied_all {
             return;
         }
-        let mut appender = Appender::new(self.raft.clone(), term, committed);
-        if mutant!("B42") {
-            appender.skip_to(last);
-        }
+        let appender = Appender::new(self.raft.clone(), term, committed);
         let mut leading = Leadership::new(term, appender, &self.settings.control, self.now());
         if leading.bootstrap(&self.settings.control).await.is_err() {
             return;
@@ -128,7 +125,7 @@ impl ActiveController {
 
     /// Whether a quorum has acknowledged this leader within the lease.
     fn is_acknowledged(&self) -> bool {
-        mutant!("B43") || is_acknowledged_within(&self.raft, self.settings.lease)
+        is_acknowledged_within(&self.raft, self.settings.lease)
     }
 
     fn step_down(&mut self) {

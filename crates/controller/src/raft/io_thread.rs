@@ -140,11 +140,8 @@ impl Worker {
             self.flushed.push(flushed);
             return;
         }
-        // B41: a truncation overtakes the completions of earlier appends, so openraft considers removed entries
-        // flushed.
-        if !(mutant!("B41") && matches!(command, Command::TruncateFrom(..))) {
-            self.flush();
-        }
+        // Complete earlier appends first. Otherwise openraft would take entries that a truncation removes as flushed.
+        self.flush();
         match command {
             Command::Flush(_) => {}
             Command::SaveVote(vote, done) => self.on_save_vote(vote, done),
@@ -160,8 +157,7 @@ impl Worker {
         if self.flushed.is_empty() {
             return;
         }
-        // B40: acknowledges entries before they are flushed.
-        if mutant!("B40") {
+        if mutant!("raft-ack-before-flush") {
             self.flushed.drain(..).for_each(|flushed| flushed.io_completed(Ok(())));
         }
         let result = self.shared.log.flush();
@@ -174,15 +170,12 @@ impl Worker {
     }
 
     fn on_save_vote(&mut self, vote: Vote, done: Done) {
-        // B40-vote: acknowledges a vote before it is on disk.
-        if mutant!("B40-vote") {
-            self.shared.state().vote = Some(vote);
-            answer(done, Ok(()));
-            let _ = self.save_state(|state| state.vote = Some(vote));
-            return;
-        }
         let checked = self.shared.state().vote.map_or(Ok(()), |saved| check_vote(&vote, &saved));
-        answer(done, checked.and_then(|()| self.save_state(|state| state.vote = Some(vote))));
+        let saved = checked.and_then(|()| self.save_state(|state| state.vote = Some(vote)));
+        if mutant!("unsaved-vote-granted") {
+            return answer(done, Ok(()));
+        }
+        answer(done, saved);
     }
 
     /// Applies `change` to the state file, and then to the state that readers see.
@@ -240,10 +233,6 @@ impl Worker {
             .ok_or(LogStoreError::Entry { index, source: EntryError::Index { index } })?;
         if self.shared.state().last_purged.is_some_and(|purged| purged.index >= index) {
             return Ok(());
-        }
-        // B40-purge: removes entries before the file records it.
-        if mutant!("B40-purge") {
-            remove_before(&self.shared, end)?;
         }
         self.save_state(|state| state.last_purged = Some(log_id))?;
         remove_before(&self.shared, end)

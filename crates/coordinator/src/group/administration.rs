@@ -5,7 +5,6 @@ use std::sync::Arc;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use klamm_protocol::messages::list_groups_response::ListedGroup;
-use klamm_types::mutant;
 
 use super::classic::{ClassicGroup, State};
 use super::offsets::OffsetStep;
@@ -119,12 +118,8 @@ impl GroupShard {
             Some(Membership::Consumer(group)) => group.tombstones(id),
             Some(Membership::Simple) | None => Vec::new(),
         };
-        let written = step.effects.records.len();
         for tombstone in tombstones {
             self.write(step, tombstone);
-        }
-        if mutant!("G18") {
-            step.effects.records.truncate(written);
         }
     }
 }

@@ -7,7 +7,6 @@ mod write;
 
 use bytes::Bytes;
 use klamm_protocol::records::GroupCoordinatorRecord;
-use klamm_types::mutant;
 
 use self::read::Problem;
 use super::GroupRecord;
@@ -26,10 +25,8 @@ pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRec
     if !matches!(key_type, -1..=8 | 16) {
         return Ok(None);
     }
-    let (key, mut value) = (Bytes::copy_from_slice(key), value.map(Bytes::copy_from_slice));
-    if mutant!("G35") && value.as_ref().is_some_and(|value| value.starts_with(&[0, 5])) {
-        value = value.map(|value| [&[0, 4], &value[2..]].concat().into());
-    }
+    let key = Bytes::copy_from_slice(key);
+    let value = value.map(Bytes::copy_from_slice);
     let decoded = GroupCoordinatorRecord::decode(&key, value.as_ref()).map_err(Problem::from);
     let record = decoded.and_then(|record| record.map_or(Ok(None), read::record));
     record.map_err(|problem| MalformedRecord { key_type, reason: problem.to_string() })

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use klamm_protocol::records::transaction_log_value::PartitionsSchema;
 use klamm_protocol::records::{TransactionLogKey, TransactionLogValue};
 use klamm_protocol::{Budget, DecodeError, EncodeError, Reader, Tags, Writer};
-use klamm_types::{PartitionId, ProducerId, TopicName, TopicPartition, mutant};
+use klamm_types::{PartitionId, ProducerId, TopicName, TopicPartition};
 
 use super::{Producer, ProducerClient, TransactionRecord, TransactionState, TransactionValue};
 use crate::MalformedRecord;
@@ -42,7 +42,7 @@ fn bytes_of(write: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Bytes
 
 fn write_value(writer: &mut Writer, value: &TransactionValue) -> Result<(), EncodeError> {
     writer.int16(VALUE_VERSION);
-    let mut stored = TransactionLogValue {
+    let stored = TransactionLogValue {
         producer_id: value.producer.id.0,
         producer_epoch: value.producer.epoch,
         previous_producer_id: value.previous_producer.0,
@@ -55,15 +55,11 @@ fn write_value(writer: &mut Writer, value: &TransactionValue) -> Result<(), Enco
         transaction_start_timestamp_ms: value.start_time,
         client_transaction_version: if value.bumps_epoch { BUMPS_EPOCH } else { 0 },
     };
-    if mutant!("T05") {
-        stored.previous_producer_id = -1;
-        stored.next_producer_id = -1;
-    }
     stored.encode_with_tags(VALUE_VERSION, writer, |writer, tags| write_own_tags(writer, tags, value))
 }
 
 fn write_own_tags(writer: &mut Writer, tags: Tags, value: &TransactionValue) -> Result<(), EncodeError> {
-    if value.last_epoch != implied_last_epoch(value) && !mutant!("T06") {
+    if value.last_epoch != implied_last_epoch(value) {
         writer.tag(tags, TAG_LAST_EPOCH, |writer| {
             writer.int16(value.last_epoch);
             Ok(())

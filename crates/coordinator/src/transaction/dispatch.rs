@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use klamm_protocol::ErrorCode;
-use klamm_types::{Offset, ProducerId, Timestamp, mutant};
+use klamm_types::{Offset, ProducerId, Timestamp};
 
 use super::request::{Addition, DeferredAdd, ListedTransaction};
 use super::shard::{TimerKey, TransactionEffects, TransactionShard};
@@ -45,7 +45,7 @@ impl Shard for TransactionShard {
                 let addition = Addition { producer, partitions, bumps_epoch, connection };
                 // Not checked yet: the client may already use the next producer id, which is valid only after completion.
                 let has_to_wait = self.value(&id).is_some_and(|value| value.state.is_prepared());
-                if has_to_wait && !mutant!("T08") {
+                if has_to_wait {
                     return self.defer(context, effects, &id, DeferredAdd { request_id, addition });
                 }
                 TransactionResponse::Done(self.add_partitions(context, effects, &id, addition))

@@ -84,7 +84,6 @@ impl TransactionShard {
                 self.prepare(context, effects, &end.id, Preparation::bumping(end.committed, next, true));
                 let epoch = value.producer.epoch + 1;
                 let known = Producer { id: value.producer.id, epoch };
-                let next = next.filter(|_| !mutant!("T09"));
                 TransactionResponse::Producer(Ok(next.map_or(known, |id| Producer { id, epoch: 0 })))
             }
             EndAction::Decide | EndAction::BumpOnly => {
@@ -136,8 +135,10 @@ impl TransactionShard {
         may_recover: bool,
     ) {
         if self.value(id).is_some_and(|value| value.state == TransactionState::Ongoing) {
-            let preparation = Preparation::bumping(false, None, may_recover);
-            let preparation = if mutant!("T32") { Preparation::plain(false) } else { preparation };
+            let mut preparation = Preparation::bumping(false, None, may_recover);
+            if mutant!("timeout-does-not-fence") {
+                preparation = Preparation::plain(false);
+            }
             self.prepare(context, effects, id, preparation);
         }
     }
@@ -157,8 +158,7 @@ impl TransactionShard {
         } else {
             TransactionState::PrepareAbort
         };
-        let bump = if mutant!("T10") { 2 } else { 1 };
-        let epoch = value.producer.epoch.saturating_add(if preparation.bumps_epoch { bump } else { 0 });
+        let epoch = value.producer.epoch.saturating_add(i16::from(preparation.bumps_epoch));
         let last_epoch = match (preparation.bumps_epoch, preparation.may_repeat) {
             (true, true) => value.producer.epoch,
             (true, false) => -1,
@@ -191,10 +191,13 @@ impl TransactionShard {
         partitions: &BTreeSet<TopicPartition>,
     ) {
         // Ignore a late report about an earlier transaction.
-        let is_current = self.value(id).is_some_and(|value| Decided::of(&value) == decided) || mutant!("T13");
+        let is_current = self.value(id).is_some_and(|value| Decided::of(&value) == decided)
+            || mutant!("late-report-completes-next-transaction");
         let Some(unmarked) = self.unmarked(id).filter(|all| is_current && !all.is_empty()) else { return };
-        let left: BTreeSet<_> =
-            unmarked.difference(partitions).filter(|_| !mutant!("T16")).cloned().collect();
+        let mut left: BTreeSet<_> = unmarked.difference(partitions).cloned().collect();
+        if mutant!("complete-before-last-marker") {
+            left.clear();
+        }
         let may_wait = left.is_empty() && !self.has_deferred(id);
         self.set_unmarked(id, left);
         if may_wait {
@@ -268,8 +271,6 @@ fn validate_bumping_end(value: &TransactionValue, end: &End) -> EndAction {
     }
     if value.is_repeated_by(end.producer) {
         return match (value.state, end.committed) {
-            (CompleteCommit, true) if mutant!("T30") => EndAction::Rejected(ErrorCode::InvalidTxnState),
-            (CompleteAbort, true) if mutant!("T07") => EndAction::Rejected(ErrorCode::InvalidTxnState),
             (CompleteCommit, true) | (CompleteAbort, false) => EndAction::Repeated,
             (CompleteCommit, false) => EndAction::Rejected(ErrorCode::InvalidTxnState),
             // The transaction timed out before the commit arrived.
@@ -282,12 +283,10 @@ fn validate_bumping_end(value: &TransactionValue, end: &End) -> EndAction {
         return EndAction::Rejected(ErrorCode::InvalidProducerIdMapping);
     }
     if !value.is_current_epoch(end.producer.epoch) {
-        let code = if mutant!("T23") { ErrorCode::InvalidTxnState } else { ErrorCode::ProducerFenced };
-        return EndAction::Rejected(code);
+        return EndAction::Rejected(ErrorCode::ProducerFenced);
     }
     match (value.state, end.committed) {
         (Ongoing, _) => EndAction::Decide,
-        (Empty, false) if mutant!("T36") => EndAction::Rejected(ErrorCode::InvalidTxnState),
         (_, true) => EndAction::Rejected(ErrorCode::InvalidTxnState),
         (_, false) => EndAction::BumpOnly,
     }

@@ -30,7 +30,10 @@ impl TransactionShard {
     /// Whether an EndTxn may be a delayed copy of one for an earlier transaction. A repetition is not.
     pub(super) fn may_be_late(&mut self, id: &TransactionalId, connection: Option<ClientConnection>) -> bool {
         let known = self.connections(id);
-        if mutant!("T01") || connection.is_none() || [known.adds, known.rejected].contains(&connection) {
+        if connection.is_none()
+            || [known.adds, known.rejected].contains(&connection)
+            || mutant!("late-end-ends-next-transaction")
+        {
             return false;
         }
         self.set_connections(id, Connections { rejected: connection, ..known });

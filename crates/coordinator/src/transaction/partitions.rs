@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use klamm_protocol::ErrorCode;
-use klamm_types::{ProducerId, TopicPartition, mutant};
+use klamm_types::{ProducerId, TopicPartition};
 
 use super::request::Addition;
 use super::shard::{TransactionEffects, TransactionShard};
@@ -77,7 +77,7 @@ impl TransactionShard {
     ) -> Result<Arc<TransactionValue>, ErrorCode> {
         let value = self.value(id).ok_or(ErrorCode::InvalidProducerIdMapping)?;
         // Check this first: the client may already use the next producer id, which is valid only after completion.
-        if value.state.is_prepared() && !mutant!("T08") {
+        if value.state.is_prepared() {
             return Err(ErrorCode::ConcurrentTransactions);
         }
         if producer.id != value.producer.id {

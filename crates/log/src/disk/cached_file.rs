@@ -217,6 +217,9 @@ impl Closable for CachedFile {
 
 fn sync(handle: &dyn LogFile) -> io::Result<()> {
     let synced = handle.sync_data();
-    // The bug: trusts a second sync, although the kernel has marked the lost pages clean.
-    if mutant!("B28") { synced.or_else(|_| handle.sync_data()) } else { synced }
+    // A failed sync is never repeated: the kernel has marked the lost pages clean.
+    if synced.is_err() && mutant!("failed-sync-repeated") {
+        return handle.sync_data();
+    }
+    synced
 }

@@ -20,7 +20,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use klamm_types::{Timestamp, mutant};
+use klamm_types::Timestamp;
 
 pub mod descriptors;
 mod memory;
@@ -293,8 +293,6 @@ pub fn put_file(fs: &dyn LogFs, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = Path::new(&temporary);
     let file = fs.open(temporary, OpenMode::Truncate)?;
     write_all_at(file.as_ref(), bytes, 0)?;
-    if !mutant!("B26") {
-        file.sync_data()?;
-    }
+    file.sync_data()?;
     fs.rename(temporary, path)
 }

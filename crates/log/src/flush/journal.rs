@@ -180,7 +180,7 @@ impl Journal {
     /// Makes sure that a replay does not write to `segment`. Durable on return.
     pub(crate) fn release(&self, segment: &Arc<CachedFile>) -> Result<(), StorageError> {
         let mut state = self.state.lock();
-        if !state.segments.contains_key(&address(segment)) || mutant!("B51") {
+        if !state.segments.contains_key(&address(segment)) {
             return Ok(());
         }
         self.reset_locked(&mut state)
@@ -203,7 +203,7 @@ impl Journal {
     }
 
     fn sync_segments(&self, state: &State) -> Result<(), StorageError> {
-        if !mutant!("B50") {
+        if !mutant!("journal-emptied-before-sync") {
             let synced = in_parallel(state.segments.values().collect(), SYNC_THREADS, |file| file.sync());
             synced.into_iter().try_for_each(|(_, result)| result)?;
         }

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use klamm_types::{ProducerEpoch, ProducerId, mutant};
+use klamm_types::{ProducerEpoch, ProducerId};
 
 /// Proves at the first write of a transaction that no marker has ended it since its coordinator was asked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,7 +62,7 @@ impl Verifications {
     pub(super) fn on_marker(&mut self, producer: ProducerId, epoch: ProducerEpoch, bumps_epoch: bool) {
         let is_ended =
             |guard: &TransactionGuard| guard.epoch < epoch || (guard.epoch == epoch && !bumps_epoch);
-        if self.guards.get(&producer).is_some_and(is_ended) && !mutant!("T03") {
+        if self.guards.get(&producer).is_some_and(is_ended) {
             self.guards.remove(&producer);
         }
     }

@@ -168,8 +168,7 @@ impl Log {
         self.check_online()?;
         writer.check_continues(&ready)?;
         writer.write(&mut [IoSlice::new(records)], &ready, now)?;
-        // The bug: knows only the producers that this replica itself has served (Redpanda #3039).
-        if mutant!("B32") {
+        if mutant!("follower-forgets-producers") {
             writer.state.producers.clear();
         }
         Ok(AppendInfo { first_offset, last_offset, append_time: Timestamp::NONE, duplicate: None })
@@ -187,10 +186,6 @@ impl Log {
     }
 
     fn check_online(&self) -> Result<(), AppendError> {
-        // The bug: accepts appends after the disk has failed (KAFKA-10778).
-        if mutant!("B24") {
-            return Ok(());
-        }
         self.dir.log_dir.check()?;
         match self.dir.is_deleted() {
             true => Err(AppendError::Deleted(self.partition().clone())),

@@ -298,7 +298,7 @@ fn crash_enumeration_short() {
     assert!(tally.states >= 3000, "{} states", tally.states);
 }
 
-/// The mutants of the journal need only this part.
+/// The mutant of the journal needs only this part.
 #[test]
 fn crashes_with_a_journal_lose_and_resurrect_nothing() {
     let search = Search { effort: Effort::SAMPLE, nested_one_in: 1_000, second_life_one_in: 1_000 };

@@ -30,11 +30,10 @@ impl Leader {
     /// fenced nor shutting down.
     pub(super) fn may_join(broker: BrokerId, progress: &FollowerProgress, partition: &Partition) -> bool {
         let Some(fetched) = progress.fetched() else { return false };
-        let same_incarnation = |epoch| mutant!("B10") || epoch == fetched.broker_epoch;
         partition
             .brokers
             .get(&broker)
-            .is_some_and(|state| !state.fenced && !state.shutting_down && same_incarnation(state.epoch))
+            .is_some_and(|state| !state.fenced && !state.shutting_down && state.epoch == fetched.broker_epoch)
     }
 
     fn wants_to_join(
@@ -47,7 +46,7 @@ impl Leader {
         // KAFKA-7128: a new leader's high watermark may be too low, so followers must also reach the start of its
         // epoch.
         let mut needed = partition.log.high_watermark;
-        if !mutant!("B05") {
+        if !mutant!("join-before-epoch-start") {
             needed = needed.max(self.epoch_start_offset);
         }
         // With too few replicas in sync the high watermark does not move. A follower that has exceeded the lag limit
@@ -124,9 +123,6 @@ impl Leader {
         if broker == partition.broker {
             return partition.broker_epoch;
         }
-        if mutant!("B10") {
-            return registered;
-        }
         let fetched = self.followers.get(&broker).and_then(FollowerProgress::fetched);
         fetched.map_or(registered, |fetched| fetched.broker_epoch)
     }
@@ -174,8 +170,8 @@ impl Leader {
             }
             IsrResponse::Rejected(rejection) => pending.classify(rejection),
             // Never roll back when the result is unknown: the controller may have applied the larger set.
-            IsrResponse::Lost if mutant!("B08") => ProposalOutcome::RollBack,
-            IsrResponse::Lost => ProposalOutcome::Resend,
+            IsrResponse::Lost if !mutant!("lost-proposal-rolled-back") => ProposalOutcome::Resend,
+            IsrResponse::Lost => ProposalOutcome::RollBack,
         };
         self.act_on(verdict, partition, step);
     }
@@ -211,9 +207,7 @@ impl Leader {
             progress.set_in_sync(step.now, committed.contains(broker));
         }
         // KAFKA-13091: also when the set grew; there may be no later event that advances the high watermark.
-        if !mutant!("B13") {
-            self.maybe_advance_high_watermark(partition, step);
-        }
+        self.maybe_advance_high_watermark(partition, step);
         let (in_sync, required) = (self.isr.committed().len(), partition.required_in_sync());
         if in_sync < required {
             let outcome = Err(AppendError::NotEnoughReplicasAfterAppend { in_sync, required });

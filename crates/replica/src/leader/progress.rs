@@ -52,8 +52,11 @@ impl FollowerProgress {
     /// Records a fetch that passed all checks. A follower is caught up *now* if it has flushed up to the leader's
     /// end, and was caught up at an earlier fetch if it has now flushed up to the end that the leader had then.
     pub(crate) fn record(&mut self, now: Timestamp, fetch: &FollowerFetch, leader_end_offset: Offset) {
-        // B49: counts records that the follower has fetched, although a power cut can still take them.
-        let end_offset = if mutant!("B49") { fetch.offset } else { fetch.flushed_offset };
+        // Only flushed records count: a power cut can still take the others.
+        let mut end_offset = fetch.flushed_offset;
+        if mutant!("fetched-counts-as-flushed") {
+            end_offset = fetch.offset;
+        }
         let mut target = (now, leader_end_offset);
         if end_offset >= leader_end_offset {
             self.caught_up_at = self.caught_up_at.max(Some(now));

@@ -57,7 +57,7 @@ enum Verb {
     /// Regenerates the code of the wire protocol's messages from its listing
     Codegen(codegen::Options),
     /// Checks layers, purity, sizes, names, texts and manifests
-    Tidy(tidy::Options),
+    Tidy,
     /// Runs the tests with known bugs, one at a time, and checks that they fail
     Mutants(mutants::Options),
 }
@@ -83,7 +83,7 @@ fn run(verb: Verb) -> anyhow::Result<()> {
         Verb::Codegen(options) => codegen::run(&workspace, &options),
         Verb::Soak(options) => soak::run(&workspace, &options),
         Verb::Fix => fix::run(&workspace),
-        Verb::Tidy(options) => tidy::run(&workspace, &options),
+        Verb::Tidy => tidy::check(&workspace),
         Verb::Mutants(options) => mutants::run(&workspace, &options),
     }
 }

@@ -8,10 +8,9 @@ mod layers;
 mod limits;
 mod links;
 mod manifests;
-mod mutant_ids;
+mod mutant_names;
 mod names;
 mod purity;
-mod ratchet;
 mod sizes;
 mod source;
 mod text;
@@ -19,25 +18,11 @@ mod top_level;
 mod tracked;
 
 use std::fmt;
-use std::fs;
 
-use anyhow::{Context, bail};
-use clap::Args;
+use anyhow::bail;
 
-use self::ratchet::Ratchet;
 use self::source::Sources;
 use crate::workspace::Workspace;
-
-/// The exceptions from the size limits, relative to the root.
-const RATCHET: &str = "crates/tools/xtask/ratchet.txt";
-
-/// The command line of `tidy`.
-#[derive(Args)]
-pub(crate) struct Options {
-    /// Lowers or removes exceptions in the ratchet file that are no longer needed; never raises one
-    #[arg(long)]
-    update: bool,
-}
 
 /// A violation of a rule: the place, the problem, and how to fix it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -68,27 +53,19 @@ pub(crate) fn is_pure(package: &str) -> bool {
     layers::PURE.contains(&package)
 }
 
-/// Updates the ratchet if requested, then checks all rules.
-pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
-    if options.update {
-        update_ratchet(workspace)?;
-    }
-    check(workspace)
-}
-
 /// Checks every rule. Prints each finding; an error if there is any.
 pub(crate) fn check(workspace: &Workspace) -> anyhow::Result<()> {
     let files = tracked::files(&workspace.root)?;
     let (sources, mut findings) = Sources::parse(&files);
     findings.extend(layers::check(workspace));
     findings.extend(purity::check(workspace, &sources));
-    findings.extend(sizes::check(&sources, &Ratchet::parse(RATCHET, &read_ratchet(workspace)?)));
+    findings.extend(sizes::check(&sources));
     findings.extend(names::check(&files, &sources));
     findings.extend(text::check(&files));
     findings.extend(links::check(&files));
     findings.extend(top_level::check(&files));
     findings.extend(manifests::check(workspace, &files));
-    findings.extend(mutant_ids::check(&files));
+    findings.extend(mutant_names::check(&files));
     findings.extend(dependencies::check(&workspace.root)?);
     findings.sort();
     findings.dedup();
@@ -100,23 +77,6 @@ pub(crate) fn check(workspace: &Workspace) -> anyhow::Result<()> {
         return Ok(());
     }
     bail!("{} to mend", findings.len())
-}
-
-fn update_ratchet(workspace: &Workspace) -> anyhow::Result<()> {
-    let files = tracked::files(&workspace.root)?;
-    let (sources, unreadable) = Sources::parse(&files);
-    if let Some(finding) = unreadable.first() {
-        bail!("{finding}");
-    }
-    let old = Ratchet::parse(RATCHET, &read_ratchet(workspace)?);
-    let new = old.lowered_to(&sizes::excesses(&sources));
-    let path = workspace.root.join(RATCHET);
-    fs::write(&path, new.to_text()).with_context(|| path.display().to_string())
-}
-
-fn read_ratchet(workspace: &Workspace) -> anyhow::Result<String> {
-    let path = workspace.root.join(RATCHET);
-    fs::read_to_string(&path).with_context(|| path.display().to_string())
 }
 
 #[cfg(test)]

@@ -2,8 +2,6 @@
 
 use std::collections::VecDeque;
 
-use klamm_types::mutant;
-
 use super::assignable::{Assignable, Owners};
 use crate::group::PartitionsByTopic;
 
@@ -25,7 +23,7 @@ pub(super) fn assign(input: &Assignable<'_>) -> Vec<PartitionsByTopic> {
     let mut extra = total % input.members.len();
     let mut rooms = Vec::with_capacity(held.len());
     for held in &mut held {
-        let room = if (held.len() > share || mutant!("G37")) && extra > 0 { share + 1 } else { share };
+        let room = if held.len() > share && extra > 0 { share + 1 } else { share };
         extra -= room - share;
         for (topic, partition) in surplus(held, room) {
             owners.0[topic][partition] = None;

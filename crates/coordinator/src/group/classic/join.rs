@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
-use klamm_types::mutant;
 
 use super::group::{ClassicGroup, State};
 use super::members::{DeferredRequest, Member, Protocols};
@@ -161,10 +160,6 @@ impl ClassicGroup {
     /// Whether `joiner` may join without exceeding `size_max`.
     fn has_room_for(&self, joiner: &Joiner, size_max: usize) -> bool {
         let known = self.member_of(joiner).map(|(_, member)| member);
-        let known = known.filter(|_| !(mutant!("G33") && joiner.member.is_empty()));
-        if mutant!("G34") && self.pending.contains_key(&joiner.member) {
-            return true;
-        }
         match self.state {
             State::Empty => true,
             // Accept members in the order in which they join, whether known or not. This way a group above the limit
@@ -217,9 +212,7 @@ impl ClassicStep<'_, '_> {
                 group.pending.insert(Arc::clone(&new_id), ());
                 group.awaited.insert(Arc::clone(&new_id), ());
                 self.set_timer(ClassicTimer::Session(Arc::clone(&new_id)), joiner.session_timeout_ms);
-                let handshake_ms =
-                    if mutant!("G07") { joiner.session_timeout_ms } else { HANDSHAKE_TIMEOUT_MS };
-                self.set_timer(ClassicTimer::Handshake(Arc::clone(&new_id)), handshake_ms);
+                self.set_timer(ClassicTimer::Handshake(Arc::clone(&new_id)), HANDSHAKE_TIMEOUT_MS);
                 self.reject_join(joiner.request, &new_id, ErrorCode::MemberIdRequired);
             }
             None => self.add_member(new_id, joiner),
@@ -229,7 +222,7 @@ impl ClassicStep<'_, '_> {
     fn join_with_id(&mut self, joiner: Joiner) -> Result<(), ErrorCode> {
         let id = Arc::clone(&joiner.member);
         let group = self.group();
-        let is_pending = group.pending.contains_key(&id) && !(mutant!("G06") && !group.members.is_empty());
+        let is_pending = group.pending.contains_key(&id);
         if joiner.instance.is_none() && is_pending {
             self.remove_member(&id, ErrorCode::UnknownMemberId);
             self.add_member(id, joiner);
@@ -302,14 +295,11 @@ impl ClassicStep<'_, '_> {
         if old_leader.as_ref() == Some(old_id) {
             group.leader = Some(Arc::clone(&new_id));
         }
-        let has_assignment =
-            group.state == State::Stable || mutant!("G10") && group.state == State::CompletingRebalance;
+        let has_assignment = group.state == State::Stable;
         if !has_assignment || !is_alike || group.members.choose_protocol() != protocol {
             return self.rebalance();
         }
-        if !mutant!("G11") {
-            self.store();
-        }
+        self.store();
         self.answer_join(&new_id, |group| {
             let mut response = group.current_generation(&new_id);
             if request.version >= VERSION_WITH_SKIP_ASSIGNMENT {

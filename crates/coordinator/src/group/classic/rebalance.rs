@@ -5,7 +5,6 @@ use std::sync::Arc;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::join_group_response::JoinGroupResponseMember;
 use klamm_protocol::messages::{JoinGroupResponse, SyncGroupResponse};
-use klamm_types::mutant;
 
 use super::group::{ClassicGroup, InitialDelay, State};
 use super::members::{DeferredRequest, Member};
@@ -116,10 +115,7 @@ impl ClassicStep<'_, '_> {
     /// Removes members that did not send SyncGroup in time.
     pub(super) fn on_sync_timeout(&mut self) {
         let silent = self.group().members.ids(|member| !member.is_synced);
-        if mutant!("G08")
-            || silent.is_empty()
-            || !matches!(self.group().state, State::CompletingRebalance | State::Stable)
-        {
+        if silent.is_empty() || !matches!(self.group().state, State::CompletingRebalance | State::Stable) {
             return;
         }
         for member in silent {
@@ -128,7 +124,7 @@ impl ClassicStep<'_, '_> {
         self.rebalance();
     }
 
-    /// Stops waiting for a client that may never have received its member id (G07).
+    /// Stops waiting for a client that may never have received its member id.
     pub(super) fn on_handshake_timeout(&mut self, member: &MemberId) {
         self.group_mut().awaited.remove(member);
         self.maybe_complete_join();

@@ -6,7 +6,6 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::leave_group_request::MemberIdentity;
 use klamm_protocol::messages::leave_group_response::MemberResponse;
 use klamm_protocol::messages::{HeartbeatRequest, HeartbeatResponse, LeaveGroupRequest, LeaveGroupResponse};
-use klamm_types::mutant;
 
 use super::group::State;
 use super::step::ClassicStep;
@@ -111,10 +110,6 @@ impl ClassicStep<'_, '_> {
     pub(super) fn on_session_timeout(&mut self, id: &MemberId) {
         if self.group().members.get(id).is_some_and(|member| member.has_deferred_request() && !member.is_new)
         {
-            return;
-        }
-        if mutant!("G09") && self.group().members.get(id).is_some_and(|member| member.is_new) {
-            self.answer_join(id, |group| group.current_generation(id));
             return;
         }
         let lost_member = self.remove_member(id, ErrorCode::UnknownMemberId);

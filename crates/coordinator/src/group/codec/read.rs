@@ -12,7 +12,7 @@ use klamm_protocol::records::{
     ConsumerGroupTargetAssignmentMemberValue, GroupCoordinatorRecord as Written, GroupMetadataValue,
     OffsetCommitKey, OffsetCommitValue,
 };
-use klamm_types::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName, TopicNameError, mutant};
+use klamm_types::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName, TopicNameError};
 
 use super::super::{
     ClassicGroupValue, ClassicMemberValue, ClassicProtocol, CommittedOffset, ConsumerGroupValue,
@@ -97,9 +97,8 @@ fn offset_record(key: OffsetCommitKey, value: Option<OffsetCommitValue>) -> Resu
         // Avoid an allocation for each empty string.
         metadata: if value.metadata.is_empty() { Arc::default() } else { value.metadata.into() },
         commit_time: Timestamp(value.commit_timestamp),
-        // -1 means "not set", not a time in the past (G32).
-        expire_time: (value.expire_timestamp >= 0 || mutant!("G32"))
-            .then_some(Timestamp(value.expire_timestamp)),
+        // -1 means "not set", not a time in the past.
+        expire_time: (value.expire_timestamp >= 0).then_some(Timestamp(value.expire_timestamp)),
         topic_id: value.topic_id.into(),
     });
     Ok(GroupRecord::Offset {

@@ -11,7 +11,6 @@ use klamm_protocol::messages::{
     ConsumerProtocolSubscription, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse,
     LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
-use klamm_types::mutant;
 
 use super::embedded::{self, CONSUMER_PROTOCOL_TYPE};
 use super::group::ConsumerGroup;
@@ -174,7 +173,7 @@ impl ConsumerStep<'_, '_> {
         let assignment = group.assignment(&member);
         let revokes = assignment.state == MemberState::Unrevoked.code();
         let is_outdated = group.assignment_epoch() > assignment.epoch && !revokes;
-        if is_outdated && !mutant!("G05") {
+        if is_outdated {
             self.expect_join(&member);
             return Err(ErrorCode::RebalanceInProgress);
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use klamm_metadata::PersistentMap;
 use klamm_protocol::ErrorCode;
-use klamm_types::{Offset, PartitionId, Timestamp, TopicId, TopicName, mutant};
+use klamm_types::{Offset, PartitionId, Timestamp, TopicId, TopicName};
 
 use super::reconciliation::MemberState;
 use super::subscriptions::Subscriptions;
@@ -250,9 +250,6 @@ impl ConsumerGroup {
             if self.owners.get(partition) != Some(id) {
                 self.owners.insert(*partition, Arc::clone(id));
             }
-        }
-        if mutant!("G02") {
-            old.revoking.keys().for_each(|partition| drop(self.owners.remove(partition)));
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use klamm_types::{PartitionId, Timestamp, TopicId, mutant};
+use klamm_types::{PartitionId, Timestamp, TopicId};
 
 use super::error::ApiError;
 use super::group::ConsumerGroup;
@@ -280,9 +280,6 @@ impl ConsumerGroup {
             "" => new_member_id(context),
             member => member.into(),
         };
-        if mutant!("G04") && self.members.contains_key(&member) {
-            self.check_epoch(&member, JOIN_EPOCH, owned)?;
-        }
         let holder = instance.and_then(|instance| self.instances.get(instance));
         // The same process may join again if it did not get the first response.
         let Some(holder) = holder.filter(|holder| **holder != member) else {

@@ -108,8 +108,7 @@ impl ConsumerStep<'_, '_> {
         if !changed && group.topics_checked_at == checked_at {
             return;
         }
-        let by_regex = group.regexes.values().filter(|_| !mutant!("G26"));
-        let by_regex = by_regex.flat_map(|resolved| &resolved.topics).map(String::as_str);
+        let by_regex = group.regexes.values().flat_map(|resolved| &resolved.topics).map(String::as_str);
         let topics: BTreeSet<&str> = group.subscriptions.topics().chain(by_regex).collect();
         let metadata_hash = self.shard.topic_hashes.of_topics(image, topics.into_iter());
         if changed || metadata_hash != group.epoch.map_or(0, |value| value.metadata_hash) {
@@ -171,8 +170,10 @@ impl ConsumerStep<'_, '_> {
             subscription_changed,
             owned,
         };
-        let is_free =
-            |partition: &_| mutant!("G01") || group.owners.get(partition).is_none_or(|owner| owner == member);
+        let is_free = |partition: &_| {
+            group.owners.get(partition).is_none_or(|owner| owner == member)
+                || mutant!("assigned-before-revoked")
+        };
         let after = reconciliation.next(is_free);
         if after == *before {
             return unchanged;

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use klamm_types::{PartitionId, TopicId, mutant};
+use klamm_types::{PartitionId, TopicId};
 
 use crate::group::{CurrentAssignmentValue, PartitionsByTopic};
 
@@ -103,8 +103,7 @@ impl Reconciliation<'_> {
                     continue;
                 }
                 if is_free(&partition) {
-                    let since = if mutant!("G03") { current.epoch } else { self.target_epoch };
-                    next.assigned.insert(partition, since);
+                    next.assigned.insert(partition, self.target_epoch);
                 } else {
                     next.state = MemberState::Unreleased.code();
                 }

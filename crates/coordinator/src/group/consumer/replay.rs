@@ -1,7 +1,5 @@
 //! Applies the records of consumer groups.
 
-use klamm_types::mutant;
-
 use crate::group::GroupRecord;
 use crate::group::shard::{GroupShard, Membership};
 
@@ -22,9 +20,6 @@ impl GroupShard {
             return;
         }
         let group = self.group_or_create(id);
-        if mutant!("G38") && matches!(group.membership, Membership::Simple) && !group.offsets.is_empty() {
-            return;
-        }
         if !matches!(group.membership, Membership::Consumer(_)) {
             // The group is simple if its offsets were replayed first. A classic group was deleted by an earlier
             // record.

@@ -196,7 +196,7 @@ fn a_full_group_takes_known_members_only() {
     assert_eq!(
         error(&coordinator.heartbeat(join_static("a2", "i"))),
         ErrorCode::None,
-        "it takes its own place (G33)"
+        "it takes its own place"
     );
 }
 
@@ -212,7 +212,7 @@ fn a_member_that_missed_one_answer_goes_on_and_others_join_again() {
         "it does not say what it has"
     );
     assert_eq!(error(&coordinator.report("a", 1, &[0])), FencedMemberEpoch);
-    // A fenced member gives up its partitions and rejoins, as often as necessary (G04).
+    // A fenced member gives up its partitions and rejoins, as often as necessary.
     for _ in 0..2 {
         assert_eq!(answer(&coordinator.heartbeat(join("a", &["t"]))), (3, Some(vec![0])));
     }
@@ -269,11 +269,7 @@ fn a_partition_may_come_back_to_the_member_that_gives_it_back() {
     assert_eq!(answer(&coordinator.heartbeat(request("a", 2))), (2, Some(vec![0])));
     coordinator.heartbeat(request("b", -1));
     coordinator.pass(1_000);
-    assert_eq!(
-        answer(&coordinator.report("a", 2, &[0])),
-        (4, Some(vec![0, 1])),
-        "no other member needs it (G02)"
-    );
+    assert_eq!(answer(&coordinator.report("a", 2, &[0])), (4, Some(vec![0, 1])), "no other member needs it");
     coordinator.group().check_invariants();
     coordinator.pass(1_000);
     assert_eq!(answer(&coordinator.heartbeat(join("c", &["t"]))), (5, Some(vec![])), "it still has an owner");
@@ -355,7 +351,7 @@ fn expressions_find_topics_now_and_later() {
     assert_eq!(
         answer(&coordinator.heartbeat(request("a", 3))),
         (4, Some(vec![0, 0, 1, 0])),
-        "a known topic grew (G26)"
+        "a known topic grew"
     );
 
     // A second expression is resolved only after the interval. A known expression needs no resolution.

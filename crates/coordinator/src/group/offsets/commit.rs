@@ -12,7 +12,7 @@ use klamm_protocol::messages::txn_offset_commit_response::{
 use klamm_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
-use klamm_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId, TopicName, mutant};
+use klamm_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 
 use super::step::OffsetStep;
 use crate::RequestId;
@@ -135,10 +135,6 @@ impl OffsetStep<'_, '_> {
         }
         let errors = offered.iter().map(|partition| {
             let topic = partition.topic.clone().ok_or(ErrorCode::UnknownTopicOrPartition)?;
-            if mutant!("G15") && committer.transactional {
-                let key = (topic.clone(), PartitionId(partition.partition));
-                self.shard.group_or_create(&id).offsets.pending.insert(key, Arc::default());
-            }
             let value = self.committed_offset(self.step.context.wall, partition)?;
             let (group, partition) = (Arc::clone(&id), PartitionId(partition.partition));
             self.write(GroupRecord::Offset { group, topic, partition, value: Some(value) });

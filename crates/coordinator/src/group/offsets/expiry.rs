@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use klamm_types::{TopicId, mutant};
+use klamm_types::TopicId;
 
 use super::deletion::{BatchRoom, Subscriptions};
 use super::step::OffsetStep;
@@ -81,10 +81,8 @@ fn expired_partitions(group: &Group, context: &Context, retention_ms: i64) -> Ve
         Membership::Simple => None,
         Membership::Classic(classic) => match classic.state() {
             State::Empty => classic.empty_since(),
-            State::PreparingRebalance { .. } | State::CompletingRebalance if !mutant!("G17") => {
-                return Vec::new();
-            }
-            State::PreparingRebalance { .. } | State::CompletingRebalance | State::Stable => None,
+            State::PreparingRebalance { .. } | State::CompletingRebalance => return Vec::new(),
+            State::Stable => None,
         },
         Membership::Consumer(group) => group.empty_since(),
     };
@@ -111,7 +109,7 @@ fn expired_partitions(group: &Group, context: &Context, retention_ms: i64) -> Ve
     expired
         .filter(|(topic, partition, offset)| {
             let is_used = subscriptions.contain(topic) && !is_orphan(offset);
-            !is_used && (mutant!("G12") || !group.offsets.is_pending(topic, *partition))
+            !is_used && !group.offsets.is_pending(topic, *partition)
         })
         .map(|(topic, partition, _)| (topic.clone(), partition))
         .collect()

@@ -6,7 +6,6 @@ use klamm_types::{PartitionId, ProducerId, TopicName, mutant};
 
 use super::store::{Partition, StoredOffset};
 use crate::RecordPosition;
-use crate::group::classic::State;
 use crate::group::shard::GroupShard;
 use crate::group::{CommittedOffset, GroupId};
 
@@ -52,18 +51,13 @@ impl GroupShard {
     pub(in crate::group) fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
         let Some(partitions) = self.transactions.partitions.remove(&producer) else { return };
         for (group, partition) in partitions.keys() {
-            let is_rebalancing = || {
-                let state = self.classic_group(group).map(|classic| classic.state());
-                matches!(state, Some(State::PreparingRebalance { .. }))
-            };
-            if mutant!("G24") && !committed || mutant!("T37") && is_rebalancing() {
-                continue;
-            }
             let Some(offsets) = self.group_mut(group).map(|group| &mut group.offsets) else { continue };
             let (topic, index) = (&partition.0, partition.1);
             if let Some(pending) = offsets.take_pending(partition, producer) {
                 let newer = |stored: &StoredOffset| stored.record_offset > pending.record_offset;
-                if committed && (mutant!("G13") || !offsets.get(topic, index).is_some_and(newer)) {
+                if committed
+                    && (!offsets.get(topic, index).is_some_and(newer) || mutant!("older-offset-wins"))
+                {
                     offsets.insert(topic, index, pending);
                 }
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_metadata::PersistentMap;
-use klamm_types::{Offset, PartitionId, ProducerId, TopicId, TopicName, mutant};
+use klamm_types::{Offset, PartitionId, ProducerId, TopicId, TopicName};
 
 use crate::group::{CommittedOffset, GroupId};
 
@@ -34,7 +34,7 @@ pub(in crate::group) struct OpenTransactions {
 impl GroupOffsets {
     /// Whether there is no offset, neither committed nor pending.
     pub(in crate::group) fn is_empty(&self) -> bool {
-        self.committed.is_empty() && (mutant!("G16") || self.pending.is_empty())
+        self.committed.is_empty() && self.pending.is_empty()
     }
 
     pub(super) fn get(&self, topic: &TopicName, partition: PartitionId) -> Option<&StoredOffset> {

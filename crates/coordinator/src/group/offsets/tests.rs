@@ -186,7 +186,7 @@ fn a_client_without_membership_commits_and_fetches() {
 
 #[test]
 fn a_simple_group_becomes_a_consumer_group() {
-    // Its offsets come before the records of its members in the log (G38).
+    // Its offsets come before the records of its members in the log.
     let mut test = TestShard::new(GroupConfig::default());
     test.commit("t", &[(0, 5)]);
     let join = ConsumerGroupHeartbeatRequest {

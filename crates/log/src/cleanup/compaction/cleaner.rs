@@ -148,7 +148,7 @@ impl Cleaner {
         let mut done = CleanerStats { end: end.max(pass.start), ..CleanerStats::default() };
         for group in groups(&extents, u64::from(config.segment_bytes)) {
             let old = &pass.segments[group.clone()];
-            if mutant!("G29") {
+            if mutant!("marker-removed-before-records") {
                 rules.remaining = RemainingTransactions::default();
             }
             let mut rewrite = Rewrite { pass, rules: &mut rules, buffer, replaced };
@@ -293,7 +293,7 @@ impl<'l> Rewrite<'_, 'l, '_> {
             let mut reader = BatchReader::new(segment, file.as_ref(), 0, self.buffer);
             while let Some((batch, is_last)) = reader.next(throttle)? {
                 self.replaced.clear();
-                let is_last = is_last && i + 1 == old.len() && !mutant!("G30");
+                let is_last = is_last && i + 1 == old.len();
                 let fate = self.rules.apply(&batch, is_last, self.replaced).map_err(|error| match error {
                     RecompressError::Read(error) => self.pass.corrupt(segment, batch.base_offset(), error),
                     RecompressError::Write(error) => CleaningError::Build(error),

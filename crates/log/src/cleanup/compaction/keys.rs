@@ -55,7 +55,7 @@ impl OffsetMapBuilder<'_> {
         filter: &mut BatchFilter,
     ) -> Result<(), klamm_record::BatchError> {
         let is_aborted = self.aborted.has(batch);
-        let is_control = batch.attributes().is_control() && !mutant!("T18");
+        let is_control = batch.attributes().is_control() && !mutant!("marker-replaces-record");
         if is_control || is_aborted || batch.last_offset() < self.start {
             return Ok(());
         }

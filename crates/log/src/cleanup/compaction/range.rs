@@ -57,11 +57,12 @@ impl Log {
         }
         self.dir.log_dir.check()?;
         // Read the bounds before the segments: both only grow, so the segments then cover the bounds.
-        let (high_watermark, last_stable_offset) = (self.high_watermark(), self.last_stable_offset());
-        let (high_watermark, last_stable_offset) = match mutant!("G27") {
-            true => (self.log_end_offset(), self.log_end_offset()),
-            false => (high_watermark, last_stable_offset),
-        };
+        let mut high_watermark = self.high_watermark();
+        let mut last_stable_offset = self.last_stable_offset();
+        if mutant!("uncommitted-records-compacted") {
+            high_watermark = self.log_end_offset();
+            last_stable_offset = high_watermark;
+        }
         let segments = self.segments();
         let first_dirty_offset = self.first_dirty_offset();
         Offsets::store(&self.offsets.cleaned, first_dirty_offset);
@@ -155,7 +156,7 @@ impl Log {
 
 /// The offset of the last committed record, which always stays. Consumers such as Faust wait for it.
 pub(super) fn last_offset(log: &Log) -> Offset {
-    if mutant!("G30") { Offset(i64::MAX) } else { log.high_watermark().plus(-1) }
+    log.high_watermark().plus(-1)
 }
 
 /// See [`CleanableRange::removable_end`].

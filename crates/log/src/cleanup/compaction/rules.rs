@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use klamm_record::{
     BatchFilter, BatchHeader, RecompressError, RecordBatch, RecordOutline, RecordVisitor, empty_batch,
 };
-use klamm_types::{Offset, Timestamp, mutant};
+use klamm_types::{Offset, Timestamp};
 
 use super::DECOMPRESSED_BYTES_MAX;
 use super::keys::KeyHasher;
@@ -30,7 +30,6 @@ impl NeededBatches {
     fn has_producer_state(&self, batch: &BatchHeader) -> bool {
         match batch.attributes().is_control() {
             true if self.producers.epochs.get(&batch.producer_id()) == Some(&batch.producer_epoch()) => true,
-            false if mutant!("G39") && batch.base_sequence() == 0 => true,
             _ => self.producers.batches.contains(&batch.last_offset()),
         }
     }
@@ -92,11 +91,10 @@ impl CleaningRules<'_> {
         is_last: bool,
         output: &mut Vec<u8>,
     ) -> Result<BatchOutcome, RecompressError> {
-        if batch.attributes().is_control() && !mutant!("G28") {
+        if batch.attributes().is_control() {
             return self.apply_to_marker(batch, is_last, output);
         }
         let selected = match self.aborted.has(batch) {
-            true if mutant!("T19") && batch.base_offset() >= self.end => Some(BatchOutcome::Kept),
             true => None,
             false => self.select(batch, output)?,
         };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_types::{Offset, Timestamp, TopicPartition, mutant};
+use klamm_types::{Offset, Timestamp, TopicPartition};
 
 use super::{CleanableRange, CleanerStats};
 use crate::config::LogConfig;
@@ -144,7 +144,7 @@ impl LogState {
         let Candidate { found, config, .. } = candidate;
         let with_held = CleanableRange { dirty_bytes: found.dirty_bytes + found.held_bytes, ..*found };
         let is_held = found.held_bytes > 0 && with_held.dirty_ratio() > config.min_cleanable_dirty_ratio;
-        self.held_since = if is_held && !mutant!("G31") { self.held_since.or(Some(now)) } else { None };
+        self.held_since = if is_held { self.held_since.or(Some(now)) } else { None };
         self.dirty_bytes = with_held.dirty_bytes;
     }
 

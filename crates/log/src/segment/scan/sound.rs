@@ -261,15 +261,12 @@ impl<'f> SoundScanner<'f> {
 
     /// Whether damage after the accepted batches affects flushed bytes.
     fn is_rot(&self, followed: bool) -> bool {
-        // B29: truncates the log at any damage, so that one flipped bit loses everything after it.
-        if mutant!("B29") && self.verify {
-            return false;
-        }
-        match self.promise {
+        let is_flushed = match self.promise {
             Promise::Everything => true,
             Promise::Below(promised) => self.fit.expected < promised,
             Promise::IfFollowed => followed,
-        }
+        };
+        is_flushed && !(self.verify && mutant!("log-truncated-at-damage"))
     }
 
     /// The offset or epoch of a complete batch decreases: either this batch or the previous one is wrong.

@@ -96,7 +96,7 @@ fn sim(context: &Context<'_>) -> anyhow::Result<()> {
 }
 
 fn mutants(context: &Context<'_>) -> anyhow::Result<()> {
-    mutants::run_for_change(context.workspace)
+    mutants::run_all(context.workspace)
 }
 
 fn bench(context: &Context<'_>) -> anyhow::Result<()> {

@@ -14,9 +14,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 4] = [Self::FileLines, Self::FunctionLines, Self::Parameters, Self::Methods];
-
-    /// Its name in the ratchet file.
+    /// Its name in a finding.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::FileLines => "file-lines",

@@ -9,11 +9,10 @@ use syn::{Block, FnArg, Signature};
 
 use super::Finding;
 use super::limits::{Excess, Kind, Subject};
-use super::ratchet::Ratchet;
 use super::source::{Source, Sources};
 
 /// Everything above a limit. Of functions of one name in one file the largest counts.
-pub(super) fn excesses(sources: &Sources<'_>) -> BTreeMap<Subject, Excess> {
+fn excesses(sources: &Sources<'_>) -> BTreeMap<Subject, Excess> {
     let mut found = BTreeMap::new();
     let mut methods = BTreeMap::new();
     for source in &sources.files {
@@ -33,36 +32,17 @@ pub(super) fn excesses(sources: &Sources<'_>) -> BTreeMap<Subject, Excess> {
     found
 }
 
-/// Compares what exceeds a limit with the exceptions.
-pub(super) fn check(sources: &Sources<'_>, ratchet: &Ratchet) -> Vec<Finding> {
-    let excesses = excesses(sources);
-    let mut findings: Vec<_> = excesses
-        .iter()
-        .filter_map(|(subject, excess)| compare_with_ratchet(subject, *excess, ratchet))
-        .collect();
-    findings.extend(ratchet.unused(&excesses));
-    findings.extend(ratchet.unreadable());
-    findings
+/// Finds everything that exceeds a limit.
+pub(super) fn check(sources: &Sources<'_>) -> Vec<Finding> {
+    excesses(sources).iter().map(|(subject, excess)| finding(subject, *excess)).collect()
 }
 
-fn compare_with_ratchet(subject: &Subject, excess: Excess, ratchet: &Ratchet) -> Option<Finding> {
+fn finding(subject: &Subject, excess: Excess) -> Finding {
     let Excess { number, line } = excess;
     let kind = subject.kind;
     let name = subject.name.split_once('#').map_or("the file", |(_, function)| function);
-    let what = match ratchet.allowed(subject) {
-        None => {
-            let limit = kind.limit();
-            format!("{name}: {number} {}, the limit is {limit}: {}", kind.name(), kind.remedy())
-        }
-        Some(allowed) if number > allowed => {
-            format!("{name}: {number} {}, its exception allows {allowed}: {}", kind.name(), kind.remedy())
-        }
-        Some(allowed) if number < allowed => {
-            format!("{name}: {number} {} now: lower its exception of {allowed} (tidy --update)", kind.name())
-        }
-        Some(_) => return None,
-    };
-    Some(Finding::new(subject.path(), line, what))
+    let what = format!("{name}: {number} {}, the limit is {}: {}", kind.name(), kind.limit(), kind.remedy());
+    Finding::new(subject.path(), line, what)
 }
 
 /// Visits all functions of a file, keeping the name of the type or module that contains them.
@@ -179,12 +159,10 @@ mod tests {
     use super::super::tracked::TrackedFile;
     use super::*;
 
-    const NO_EXCEPTIONS: &str = "";
-
-    fn findings(files: &[TrackedFile], ratchet: &str) -> Vec<String> {
+    fn findings(files: &[TrackedFile]) -> Vec<String> {
         let (sources, unreadable) = Sources::parse(files);
         assert_eq!(unreadable, []);
-        check(&sources, &Ratchet::parse("ratchet.txt", ratchet)).iter().map(ToString::to_string).collect()
+        check(&sources).iter().map(ToString::to_string).collect()
     }
 
     /// A method of `lines` lines, in an `impl` that starts in line 1.
@@ -196,43 +174,43 @@ mod tests {
     #[test]
     fn a_file_at_the_limit_passes_and_one_above_fails() {
         let good = file("crates/log/src/a.rs", &"//! x\n".repeat(600));
-        assert!(findings(&[good], NO_EXCEPTIONS).is_empty());
+        assert!(findings(&[good]).is_empty());
         let bad = file("crates/log/src/a.rs", &"//! x\n".repeat(601));
         let expected = ["crates/log/src/a.rs: the file: 601 file-lines, the limit is 600: split the module"];
-        assert_eq!(findings(&[bad], NO_EXCEPTIONS), expected);
+        assert_eq!(findings(&[bad]), expected);
     }
 
     #[test]
     fn tests_do_not_count_towards_a_file() {
         let text = format!("fn f() {{}}\n#[cfg(test)]\nmod tests {{\n{}}}\n", "    // x\n".repeat(700));
-        assert!(findings(&[file("crates/log/src/a.rs", &text)], NO_EXCEPTIONS).is_empty());
-        assert!(findings(&[file("crates/log/tests/a.rs", &"// x\n".repeat(700))], NO_EXCEPTIONS).is_empty());
+        assert!(findings(&[file("crates/log/src/a.rs", &text)]).is_empty());
+        assert!(findings(&[file("crates/log/tests/a.rs", &"// x\n".repeat(700))]).is_empty());
     }
 
     #[test]
     fn a_function_above_the_limit_is_named_with_its_type() {
-        assert!(findings(&[method(70)], NO_EXCEPTIONS).is_empty());
+        assert!(findings(&[method(70)]).is_empty());
         let expected =
             ["crates/log/src/a.rs:2: Log::read: 71 function-lines, the limit is 70: split the function"];
-        assert_eq!(findings(&[method(71)], NO_EXCEPTIONS), expected);
+        assert_eq!(findings(&[method(71)]), expected);
     }
 
     #[test]
     fn parameters_are_counted_without_the_receiver() {
         let good = "impl A { fn f(&self, a: u8, b: u8, c: u8, d: u8, e: u8) {} }\n";
-        assert!(findings(&[file("a.rs", good)], NO_EXCEPTIONS).is_empty());
+        assert!(findings(&[file("a.rs", good)]).is_empty());
         let bad = "trait A { fn f(&self, a: u8, b: u8, c: u8, d: u8, e: u8, f: u8); }\n";
         let expected = ["a.rs:1: A::f: 6 parameters, the limit is 5: make it a struct"];
-        assert_eq!(findings(&[file("a.rs", bad)], NO_EXCEPTIONS), expected);
+        assert_eq!(findings(&[file("a.rs", bad)]), expected);
     }
 
     #[test]
     fn members_of_a_tuple_are_parameters() {
         let good = "fn f(a: (u8, u8), b: &(u8, u8), c: u8) {}\n";
-        assert!(findings(&[file("a.rs", good)], NO_EXCEPTIONS).is_empty());
+        assert!(findings(&[file("a.rs", good)]).is_empty());
         let bad = "fn f(a: (u8, (u8, u8)), b: &(u8, u8), c: u8) {}\n";
         let expected = ["a.rs:1: f: 6 parameters, the limit is 5: make it a struct"];
-        assert_eq!(findings(&[file("a.rs", bad)], NO_EXCEPTIONS), expected);
+        assert_eq!(findings(&[file("a.rs", bad)]), expected);
     }
 
     #[test]
@@ -243,28 +221,8 @@ mod tests {
         };
         let files =
             |second| [file("crates/log/src/a.rs", &part(30)), file("crates/log/src/b/c.rs", &part(second))];
-        assert!(findings(&files(20), NO_EXCEPTIONS).is_empty());
+        assert!(findings(&files(20)).is_empty());
         let expected = ["crates/log: Log: 51 methods, the limit is 50: divide the type"];
-        assert_eq!(findings(&files(21), NO_EXCEPTIONS), expected);
-        assert!(findings(&files(21), "methods crates/log#Log 51\n").is_empty());
-    }
-
-    #[test]
-    fn an_exception_holds_for_its_number_only() {
-        let exception = "function-lines crates/log/src/a.rs#Log::read 80\n";
-        assert!(findings(&[method(80)], exception).is_empty());
-        let above = findings(&[method(81)], exception);
-        assert!(
-            above[0].ends_with("81 function-lines, its exception allows 80: split the function"),
-            "{above:?}"
-        );
-        let below = findings(&[method(79)], exception);
-        assert!(
-            below[0].ends_with("79 function-lines now: lower its exception of 80 (tidy --update)"),
-            "{below:?}"
-        );
-        let gone = findings(&[method(70)], exception);
-        assert_eq!(gone.len(), 1);
-        assert!(gone[0].starts_with("ratchet.txt:1: "), "{gone:?}");
+        assert_eq!(findings(&files(21)), expected);
     }
 }

@@ -108,7 +108,7 @@ fn offsets_of_a_stable_group_expire_if_no_member_subscribes_to_the_topic() {
 
 #[test]
 fn offsets_do_not_expire_during_a_rebalance() {
-    // The subscriptions are not known before all members have joined (G17).
+    // The subscriptions are not known before all members have joined.
     let (mut test, mut clients) = forgetful_group(2);
     test.commit_for(&clients[0], &["u"]);
     test.begin_join(&mut clients[0]);
@@ -159,7 +159,7 @@ fn only_empty_groups_are_deleted_and_they_stay_away() {
     test.call(clients[0].leave());
     assert_eq!(test.call(delete()), GroupResponse::DeleteGroup(ErrorCode::None));
     assert_eq!(test.call(delete()), GroupResponse::DeleteGroup(ErrorCode::GroupIdNotFound));
-    // The deleted group must not exist again after a change of the coordinator (G18).
+    // The deleted group must not exist again after a change of the coordinator.
     test.fail_over();
     assert!(test.shard.group(GROUP).is_none());
 }

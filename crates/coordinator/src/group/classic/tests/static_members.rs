@@ -27,7 +27,7 @@ fn a_restart_keeps_generation_and_assignment() {
     let response = test.end_join(&mut new, request);
     assert_eq!((response.generation_id, response.leader.as_str()), (1, clients[0].id.as_str()));
     assert_ne!(new.id, clients[1].id);
-    assert_eq!(test.log.len(), before + 1, "the new id is written (G11)");
+    assert_eq!(test.log.len(), before + 1, "the new id is written");
     assert_eq!(test.state(), State::Stable);
     assert_eq!(sync_response(Some(test.call(new.sync(&[])))).assignment, clients[1].id);
 
@@ -71,7 +71,7 @@ fn a_restart_rebalances_if_the_client_wants_something_else() {
 
 #[test]
 fn a_restart_before_the_assignment_starts_over() {
-    // Otherwise the leader would assign to the old member id, and the new one would get nothing (G10).
+    // Otherwise the leader would assign to the old member id, and the new one would get nothing.
     let mut test = TestShard::new(GroupConfig::default());
     let mut clients = vec![Client::with_instance("a"), Client::with_instance("b")];
     test.join_all(&mut clients);

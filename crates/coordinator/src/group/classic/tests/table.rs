@@ -233,7 +233,7 @@ fn keep_alive(test: &mut TestShard, client: &Client, millis: i32) {
 
 #[test]
 fn members_that_do_not_sync_are_removed() {
-    // Heartbeats alone are not enough to stay in the group (G08).
+    // Heartbeats alone are not enough to stay in the group.
     for leader_syncs in [false, true] {
         let (mut test, clients) = group_in(COMPLETING);
         if leader_syncs {
@@ -469,7 +469,7 @@ fn the_protocol_is_the_one_most_members_prefer() {
 
 #[test]
 fn a_new_member_that_waits_too_long_is_removed() {
-    // Its client does not know its member id, and may have joined again with another one (G09).
+    // Its client does not know its member id, and may have joined again with another one.
     let (mut test, mut clients) = stable_group(1);
     let slow = JoinGroupRequest { rebalance_timeout_ms: 600_000, ..clients[0].join_request() };
     let request = test.send(GroupRequest::Join(caller(9), slow));
@@ -485,7 +485,7 @@ fn a_new_member_that_waits_too_long_is_removed() {
 
 #[test]
 fn a_lost_handshake_delays_a_rebalance_by_three_seconds_at_most() {
-    // The client never received its member id, and requests another one (G07).
+    // The client never received its member id, and requests another one.
     let (mut test, mut clients) = group_in(PREPARING);
     test.call(Client::new().join());
     let mut retried = Client::new();
@@ -519,11 +519,11 @@ fn a_full_group_takes_no_one_but_its_own() {
     test.sync_all(&clients);
     assert_eq!(error_of(&test.call(Client::new().join())), GroupMaxSizeReached);
     assert_eq!(error_of(&test.call(Client::with_instance("j").join())), GroupMaxSizeReached);
-    // An existing static member may return without its member id (G33).
+    // An existing static member may return without its member id.
     clients[0].id.clear();
     assert_eq!(error_of(&test.call(clients[0].join())), Done);
 
-    // During a rebalance, clients that already have a member id are limited, too (G34).
+    // During a rebalance, clients that already have a member id are limited, too.
     let (mut test, mut clients) = (TestShard::new(test.config()), vec![Client::new(); 4]);
     for client in &mut clients {
         client.id = join_response(Some(test.call(client.join()))).member_id;

@@ -24,7 +24,7 @@ fn a_commit_may_ask_for_a_retention_time_of_its_own() {
     let mut test = TestShard::new(GroupConfig::default());
     let request = OffsetCommitRequest { retention_time_ms: HOUR_MS, ..commit_request("t", &[(0, 1)]) };
     test.send_commit(4, request);
-    // -1 means the default retention, not a time in the past (G32).
+    // -1 means the default retention, not a time in the past.
     let request = OffsetCommitRequest { retention_time_ms: -1, ..commit_request("t", &[(1, 1)]) };
     test.send_commit(4, request);
     test.fail_over();
@@ -36,7 +36,7 @@ fn a_commit_may_ask_for_a_retention_time_of_its_own() {
 
 #[test]
 fn an_offset_in_an_open_transaction_does_not_expire() {
-    // A tombstone would also remove the pending offset (G12).
+    // A tombstone would also remove the pending offset.
     let mut test = TestShard::new(GroupConfig::default());
     test.commit("t", &[(0, 1)]);
     test.advance(6 * DAY_MS);
@@ -48,7 +48,7 @@ fn an_offset_in_an_open_transaction_does_not_expire() {
 
 #[test]
 fn a_group_with_only_pending_offsets_is_not_deleted() {
-    // Otherwise the offsets of the transaction would be lost (G16).
+    // Otherwise the offsets of the transaction would be lost.
     let mut test = TestShard::new(GroupConfig::default());
     test.commit_in_transaction(PRODUCER, "t", &[(0, 2)]);
     test.advance(8 * DAY_MS);

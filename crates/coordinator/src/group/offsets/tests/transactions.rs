@@ -48,7 +48,7 @@ fn a_group_that_only_an_aborted_transaction_knew_is_gone() {
 
 #[test]
 fn the_later_record_wins_whenever_its_transaction_ends() {
-    // Compaction keeps the last record of a key, so the live state must do the same (G13).
+    // Compaction keeps the last record of a key, so the live state must do the same.
     let mut test = TestShard::new(GroupConfig::default());
     test.commit_in_transaction(PRODUCER, "t", &[(0, 1)]);
     test.commit("t", &[(0, 2)]);
@@ -67,7 +67,7 @@ fn the_later_record_wins_whenever_its_transaction_ends() {
 
 #[test]
 fn refused_offsets_leave_no_open_transaction() {
-    // Otherwise the partition would stay unstable forever (G15).
+    // Otherwise the partition would stay unstable forever.
     let mut test = TestShard::new(GroupConfig { offset_metadata_len_max: 1, ..GroupConfig::default() });
     let partition = TxnOffsetCommitRequestPartition {
         committed_metadata: Some("long".into()),

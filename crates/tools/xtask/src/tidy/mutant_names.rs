@@ -2,17 +2,17 @@
 
 use super::Finding;
 use super::tracked::TrackedFile;
-use crate::mutants::{MUTANTS, ids_in};
+use crate::mutants::{MUTANTS, names_in};
 
 /// Checks the sources of all crates but this one, which only talks of mutants.
 pub(super) fn check(files: &[TrackedFile]) -> Vec<Finding> {
     let is_source = |path: &str| path.ends_with(".rs") && !path.starts_with("crates/tools/xtask/");
     let mut findings = Vec::new();
     for file in files.iter().filter(|file| is_source(&file.path)) {
-        for (id, line) in ids_in(file.text.as_deref().unwrap_or_default()) {
-            if !MUTANTS.iter().any(|mutant| mutant.id == id) {
+        for (name, line) in names_in(file.text.as_deref().unwrap_or_default()) {
+            if !MUTANTS.iter().any(|mutant| mutant.name == name) {
                 let what =
-                    format!("mutant {id} has no row in crates/tools/xtask/src/mutants/table.rs: add one");
+                    format!("mutant {name} has no row in crates/tools/xtask/src/mutants/table.rs: add one");
                 findings.push(Finding::new(&file.path, line, what));
             }
         }
@@ -27,11 +27,11 @@ mod tests {
 
     #[test]
     fn only_unregistered_mutants_are_found() {
-        let text = "if mutant!(\"B24\") {}\n\nif !mutant!(\"B99\") {}\n";
+        let text = "if mutant!(\"ack-before-flush\") {}\n\nif !mutant!(\"unknown-bug\") {}\n";
         let found = check(&[file("crates/log/src/log.rs", text)]);
         assert_eq!(found.len(), 1);
         assert!(
-            found[0].to_string().starts_with("crates/log/src/log.rs:3: mutant B99 has no row"),
+            found[0].to_string().starts_with("crates/log/src/log.rs:3: mutant unknown-bug has no row"),
             "{}",
             found[0]
         );
