@@ -428,7 +428,7 @@ async fn a_compacted_log_with_gaps_and_empty_batches_is_loaded() {
     let (before, started) = (reads(), tokio::time::Instant::now());
     all.cluster.elect(1, &[1]).await;
     while let Err(error) = all.get(1, "a").await {
-        assert!(reads() - before < 200, "G-9: the load reads the same batches again and again");
+        assert!(reads() - before < 200, "every-wait-ends: the load reads the same batches again and again");
         assert!(started.elapsed() < PATIENCE, "{error}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
@@ -455,7 +455,7 @@ async fn shards_hear_of_topics_that_change() {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_are_spread_over_the_partitions_that_the_topic_has() {
     let all = Coordinators::of(&[1], &[]).await;
-    assert_eq!(all.runtimes[&1].partition_of("any"), Ok(ZERO), "G-7");
+    assert_eq!(all.runtimes[&1].partition_of("any"), Ok(ZERO), "only-loaded-leader-answers");
 }
 
 /// On one thread, all requests are queued before the shard takes the first.
@@ -479,13 +479,17 @@ async fn a_record_that_is_truncated_is_neither_confirmed_nor_served() {
         .await;
     // In its next epoch the broker loads the record, and waits in vain for its commit.
     all.cluster.elect(1, &[1, 2]).await;
-    assert_eq!(lost.done().await, Err(CoordinatorError::NotCoordinator), "G-4");
+    assert_eq!(lost.done().await, Err(CoordinatorError::NotCoordinator), "committed-offsets-stay");
     until("the load", || LOST_WAS_READ.load(Ordering::Relaxed).then_some(())).await;
     all.cluster.elect(2, &[1, 2]).await;
     all.cluster.network.heal(2);
     all.put(2, "b", "3").await;
     all.cluster.elect(1, &[1, 2]).await;
-    assert_eq!((all.value(1, LOST).await, all.value(1, "b").await), (None, some("3")), "T-13");
+    assert_eq!(
+        (all.value(1, LOST).await, all.value(1, "b").await),
+        (None, some("3")),
+        "transaction-replay-matches"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -495,12 +499,12 @@ async fn a_marker_is_answered_when_its_records_are_visible() {
     let coordinator_epoch = CoordinatorEpoch(1);
     let end = TransactionEnd { producer: PRODUCER, coordinator_epoch, committed: true, bumps_epoch: false };
     let repeated = all.runtimes[&1].end_transaction(ZERO, end).done().await;
-    assert_eq!(repeated, Ok(()), "T-10: the partition need not know the producer");
+    assert_eq!(repeated, Ok(()), "every-transaction-ends: the partition need not know the producer");
     all.ask(1, Request::PutInTransaction("a".to_owned(), "2".to_owned())).done().await.unwrap();
     all.cluster.network.cut(2);
     let mut ended = Box::pin(all.runtimes[&1].end_transaction(ZERO, end).done());
     assert_eq!(all.value(1, "a").await, some("1"));
-    assert_eq!(ended.as_mut().now_or_never(), None, "G-6");
+    assert_eq!(ended.as_mut().now_or_never(), None, "stable-offsets-are-decided");
     all.cluster.network.heal(2);
     assert_eq!((ended.await, all.value(1, "a").await), (Ok(()), some("2")));
 }

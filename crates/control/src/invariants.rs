@@ -5,25 +5,28 @@ use klamm_metadata::{MetadataImage, PartitionRegistration};
 use crate::ControlConfig;
 use crate::settings::min_insync_replicas;
 
-/// Asserts INV7 and INV8 on one partition, given `min.insync.replicas` as configured.
+/// Asserts `valid-replica-sets` and `last-known-elr-kept` on one partition, given `min.insync.replicas` as configured.
 ///
 /// # Panics
 /// If one is violated: the decision was wrong and must not reach the log.
 pub fn check_partition(partition: &PartitionRegistration, min_isr: usize) {
     let PartitionRegistration { isr, elr, last_known_elr, .. } = partition;
     if let Err(broken) = partition.check() {
-        panic!("INV7: {broken}: {partition:?}");
+        panic!("valid-replica-sets: {broken}: {partition:?}");
     }
     let full = isr.len() >= partition.effective_min_isr(min_isr);
-    assert!(!full || elr.is_empty(), "INV7: an elr beside a full isr: {partition:?}");
-    assert!(!full || last_known_elr.is_empty(), "INV7: a last known elr beside a full isr: {partition:?}");
+    assert!(!full || elr.is_empty(), "valid-replica-sets: an elr beside a full isr: {partition:?}");
+    assert!(
+        !full || last_known_elr.is_empty(),
+        "valid-replica-sets: a last known elr beside a full isr: {partition:?}"
+    );
     let forgotten = isr.is_empty() && elr.is_empty() && last_known_elr.is_empty();
-    assert!(!forgotten, "INV8: no replica is left to recover from: {partition:?}");
+    assert!(!forgotten, "last-known-elr-kept: no replica is left to recover from: {partition:?}");
 }
 
-/// Asserts INV7 and INV8 on a whole image, and what needs more than one partition: no ISR has a fenced or
-/// unregistered broker or an offline replica, and every leader is allowed to lead. For tests and the simulation,
-/// after every step.
+/// Asserts `valid-replica-sets` and `last-known-elr-kept` on a whole image, and what needs more than one partition: no
+/// ISR has a fenced or unregistered broker or an offline replica, and every leader is allowed to lead. For tests and
+/// the simulation, after every step.
 ///
 /// # Panics
 /// If one is violated.
@@ -33,7 +36,7 @@ pub fn check_image(image: &MetadataImage, config: &ControlConfig) {
         assert!(
             image.cluster.broker(broker).is_some()
                 && partition.is_some_and(|partition| partition.replicas.contains(&broker)),
-            "INV7: {topic}-{id} has no replica on {broker} that could be offline: {partition:?}"
+            "valid-replica-sets: {topic}-{id} has no replica on {broker} that could be offline: {partition:?}"
         );
     }
     for (topic, id, partition) in image.topics.partitions() {
@@ -43,12 +46,12 @@ pub fn check_image(image: &MetadataImage, config: &ControlConfig) {
             let offline = image.offline.contains(*member, topic.id, id);
             assert!(
                 !offline,
-                "INV7: {}-{id} has the offline replica of {member} in its isr: {partition:?}",
+                "valid-replica-sets: {}-{id} has the offline replica of {member} in its isr: {partition:?}",
                 topic.name
             );
             assert!(
                 !fenced,
-                "INV7: {}-{id} has the fenced broker {member} in its isr: {partition:?}",
+                "valid-replica-sets: {}-{id} has the fenced broker {member} in its isr: {partition:?}",
                 topic.name
             );
         }

@@ -16,7 +16,8 @@
 //!                                     commit, replay, answer
 //! ```
 //!
-//! **Invariants** (`docs/internals/invariants.md`), asserted for every decision: INV7, INV8, R-9.
+//! **Invariants** (`docs/internals/invariants.md`), asserted for every decision: `valid-replica-sets`,
+//! `last-known-elr-kept`, `epochs-only-grow`.
 
 mod alter_partition;
 mod balancer;

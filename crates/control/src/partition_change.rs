@@ -26,7 +26,7 @@ pub(crate) enum Election {
 /// ```
 /// While `|ISR| < m`, the leader does not advance its high watermark, so former members of the ISR still have all
 /// committed records. Together the sets therefore keep at least `m` members, whatever fails, until the ISR is large
-/// enough again (INV8).
+/// enough again (`last-known-elr-kept`).
 pub(crate) struct PartitionChangeBuilder<'a> {
     pub(crate) topic: TopicId,
     pub(crate) partition: PartitionId,
@@ -193,7 +193,7 @@ impl PartitionChangeBuilder<'_> {
         self.target.elr = elr;
     }
 
-    /// Increases the epochs (R-9). `None` if nothing else would change and no proposal requires it.
+    /// Increases the epochs (`epochs-only-grow`). `None` if nothing else would change and no proposal requires it.
     pub(crate) fn count_epochs(&mut self) -> Option<()> {
         let (old, target) = (self.old, &mut self.target);
         target.leader_epoch = old.leader_epoch;
@@ -203,11 +203,13 @@ impl PartitionChangeBuilder<'_> {
         }
         let removed = old.replicas.iter().any(|replica| !target.replicas.contains(replica));
         if target.leader != old.leader || removed {
-            target.leader_epoch = old.leader_epoch.next().expect("R-9: leader epochs are used up");
+            target.leader_epoch =
+                old.leader_epoch.next().expect("epochs-only-grow: leader epochs are used up");
         }
-        target.partition_epoch = old.partition_epoch.next().expect("R-9: partition epochs are used up");
-        assert!(target.leader_epoch >= old.leader_epoch, "R-9: a leader epoch falls");
-        assert!(target.partition_epoch > old.partition_epoch, "R-9: a partition epoch stays");
+        target.partition_epoch =
+            old.partition_epoch.next().expect("epochs-only-grow: partition epochs are used up");
+        assert!(target.leader_epoch >= old.leader_epoch, "epochs-only-grow: a leader epoch falls");
+        assert!(target.partition_epoch > old.partition_epoch, "epochs-only-grow: a partition epoch stays");
         Some(())
     }
 }

@@ -21,12 +21,14 @@
 //! none of openraft's types is written to disk.
 //!
 //! # Invariants
-//! - RAFT-1: an entry is acknowledged only when the log has flushed it, a vote only when its file has been replaced
-//!   and both the file and its directory have been synced.
-//! - RAFT-2: everything acknowledged survives a crash; the term of the vote and the last purged entry never decrease.
-//! - RAFT-3: the log has no hole: it starts after the last purged entry and every entry has the next index.
-//! - VOTER-1, VOTER-2: a voter that may have lost state gives no vote that it could not have given with that state
-//!   (`voter_recovery`).
+//! - `raft-flush-before-ack`: an entry is acknowledged only when the log has flushed it, a vote only when its file has
+//!   been replaced and both the file and its directory have been synced.
+//! - `raft-survives-crash`: everything acknowledged survives a crash; the term of the vote and the last purged entry
+//!   never decrease.
+//! - `raft-log-has-no-gaps`: the log has no hole: it starts after the last purged entry and every entry has the next
+//!   index.
+//! - `no-contradicting-vote`, `founders-are-empty`: a voter that may have lost state gives no vote that it could not
+//!   have given with that state (`voter_recovery`).
 
 mod active;
 mod clock;

@@ -16,9 +16,9 @@
 //! ```
 //!
 //! # Invariants
-//! - VOTER-1: a node never gives a vote that contradicts what it once acknowledged, even if it has lost that state:
-//!   neither a second vote in a term, nor one for a candidate that lacks an acknowledged entry.
-//! - VOTER-2: a quorum is created only after all its founders have confirmed that they have no metadata.
+//! - `no-contradicting-vote`: a node never gives a vote that contradicts what it once acknowledged, even if it has lost
+//!   that state: neither a second vote in a term, nor one for a candidate that lacks an acknowledged entry.
+//! - `founders-are-empty`: a quorum is created only after all its founders have confirmed that they have no metadata.
 
 mod decision;
 mod task;

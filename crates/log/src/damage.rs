@@ -7,9 +7,10 @@
 //! ```
 //!
 //! # Invariants
-//! - LOG-8: a lost file never raises the log start.
-//! - LOG-9: a read below the recovery point or in a sealed segment returns only checked batches, and skips none.
-//! - LOG-10: repair replaces a segment only by a complete and durable copy.
+//! - `lost-file-keeps-log-start`: a lost file never raises the log start.
+//! - `reads-are-checked`: a read below the recovery point or in a sealed segment returns only checked batches, and
+//!   skips none.
+//! - `repair-is-atomic`: repair replaces a segment only by a complete and durable copy.
 
 mod checked_read;
 mod copy;

@@ -247,7 +247,7 @@ impl LogFlusher<'_> {
     }
 
     pub(crate) fn publish_flushed(&self, end: Offset, tail: FlushedTail) {
-        debug_assert!(end <= self.log_end_offset(), "INV9: flushed end {end} past the log end");
+        debug_assert!(end <= self.log_end_offset(), "offsets-in-order: flushed end {end} past the log end");
         let _unflushed = self.flush.lock();
         *self.flush.tail.lock() = Some(tail);
         if end > self.flushed_end_offset() {

@@ -10,8 +10,8 @@
 //! Start at [`Log`]; its picture names the offsets. [`LogManager`] manages many logs in several directories.
 //!
 //! # Invariants
-//! - INV9: log start <= high watermark <= log end; flushed end <= log end; recovery point <= flushed end.
-//! - INV10: the leader epochs are strictly increasing, and agree with those of the batches.
+//! - `offsets-in-order`: log start <= high watermark <= log end; flushed end <= log end; recovery point <= flushed end.
+//! - `epoch-history-in-order`: the leader epochs are strictly increasing, and agree with those of the batches.
 //! - A crash loses nothing below [`Log::flushed_end_offset`].
 //! - A directory with a failed write or sync accepts no more writes.
 //! - Damage below the flush point is reported, never truncated. It raises no log start and is not served; see

@@ -29,8 +29,9 @@ use crate::write::writer::WriterState;
 ///                      | committed  | uncommitted      |                 | lost in a power cut
 /// ```
 ///
-/// Invariants (INV9): `log start <= last stable <= high watermark <= log end` and `flushed end <= log end`. An offset
-/// is never reused for another record within the same leader epoch history, even after a truncation and new appends.
+/// Invariants (`offsets-in-order`): `log start <= last stable <= high watermark <= log end` and `flushed end <= log
+/// end`. An offset is never reused for another record within the same leader epoch history, even after a truncation and
+/// new appends.
 ///
 /// # What a returned call promises
 /// - [`append_as_leader`](Self::append_as_leader), [`append_as_follower`](Self::append_as_follower): the records are

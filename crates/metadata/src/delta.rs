@@ -55,7 +55,7 @@ pub enum ReplayError {
         /// The number that it should have.
         next: usize,
     },
-    /// the epochs of a change do not follow those before it.
+    /// `epochs-only-grow`: the epochs of a change do not follow those before it.
     #[error("partition {partition} of topic {topic}: epochs {found:?} do not follow {known:?}")]
     PartitionEpochs {
         topic: TopicId,
@@ -168,7 +168,8 @@ impl MetadataDelta {
         }
     }
 
-    /// Applies one record. This is the only code that changes an image, on controllers and brokers alike.
+    /// Applies one record. This is the only code that changes an image (`deterministic-replay`), on controllers and
+    /// brokers alike.
     ///
     /// # Errors
     /// [`ReplayError`] if the record contradicts the image; nothing has changed then.

@@ -46,8 +46,8 @@ impl Default for MetadataProvenance {
 
 /// Everything known about the cluster at one offset. Immutable; a copy costs a few pointers.
 ///
-/// It changes only by [`MetadataDelta::replay`](crate::MetadataDelta::replay). Two images with equal
-/// provenance are equal, and so are the bytes of their snapshots.
+/// It changes only by [`MetadataDelta::replay`](crate::MetadataDelta::replay) (`deterministic-replay`). Two images with
+/// equal provenance are equal, and so are the bytes of their snapshots.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MetadataImage {
     pub provenance: MetadataProvenance,

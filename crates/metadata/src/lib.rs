@@ -12,8 +12,7 @@
 //!
 //! **Called by:** `control`, `controller`, `broker`, `kafka-api`. **Calls:** `pb`, `types`.
 //!
-//! **Invariants** (`docs/internals/invariants.md`): R-9 (epochs only increase), R-10 (the image depends only on the replayed
-//! records), INV7 (the replica sets of a partition are disjoint).
+//! **Invariants** (`docs/internals/invariants.md`): `epochs-only-grow`, `deterministic-replay`, `valid-replica-sets`.
 
 mod convert;
 mod delta;

@@ -15,11 +15,12 @@ pub enum LeaderRecovery {
 ///
 /// Invariants (`docs/internals/invariants.md`), checked by [`check`](Self::check):
 /// - `replicas` is not empty and names no broker twice; the other sets are duplicate-free parts of it;
-/// - INV7: ISR and ELR are disjoint, and neither meets the last known ELR;
+/// - `valid-replica-sets`: ISR and ELR are disjoint, and neither meets the last known ELR;
 /// - a leader is in the ISR, and a partition without ISR has no leader;
 /// - epochs are not negative.
 ///
-/// INV7's second half (no ELR beside a full ISR) and INV8 need `min.insync.replicas`: `control` asserts them.
+/// The second half of `valid-replica-sets` (no ELR beside a full ISR) and `last-known-elr-kept` need
+/// `min.insync.replicas`: `control` asserts them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionRegistration {
     /// All replicas; the first is the preferred leader.
@@ -36,9 +37,9 @@ pub struct PartitionRegistration {
     pub removing: Vec<BrokerId>,
     /// `None` if no replica can lead.
     pub leader: Option<BrokerId>,
-    /// Grows with every change of leader and with every removal of a replica; never falls.
+    /// Grows with every change of leader and with every removal of a replica; never falls (`epochs-only-grow`).
     pub leader_epoch: LeaderEpoch,
-    /// Grows by one with every change; never falls.
+    /// Grows by one with every change; never falls (`epochs-only-grow`).
     pub partition_epoch: PartitionEpoch,
     /// Whether the leader was elected cleanly.
     pub recovery: LeaderRecovery,

@@ -200,7 +200,10 @@ impl Follower {
         if outstanding.id != id {
             return;
         }
-        assert_eq!(outstanding.offset, partition.log.log_end_offset, "INV12: the log moved under a fetch");
+        assert_eq!(
+            outstanding.offset, partition.log.log_end_offset,
+            "one-fetch-in-flight: the log moved under a fetch"
+        );
         self.fetch = FetchState::Ready;
         match answer {
             FetchResponse::Records(records) => self.on_records(id, records, partition, step),
@@ -343,7 +346,8 @@ impl Follower {
         }
     }
 
-    /// Truncates to `target`, unless that drops committed records without an unclean election that explains it.
+    /// Truncates to `target`, unless that drops committed records without an unclean election that explains it
+    /// (`committed-never-truncated`).
     fn truncate(&mut self, target: Offset, partition: &mut Partition, step: &mut Step<'_>) {
         let high_watermark = partition.log.high_watermark;
         if target < high_watermark && !partition.may_lose_committed() {

@@ -118,7 +118,10 @@ impl IsrState {
         let proposed = proposal.members.iter().map(|member| member.broker);
         let maximal = self.maximal().iter().copied().chain(proposed).collect();
         if let Self::Pending(pending) = self {
-            assert!(change == IsrChange::Withdraw, "R-6: {change:?} proposed while {pending:?} is under way");
+            assert!(
+                change == IsrChange::Withdraw,
+                "one-isr-proposal: {change:?} proposed while {pending:?} is under way"
+            );
         }
         let committed = self.committed().clone();
         let delivery = Delivery::Sent;

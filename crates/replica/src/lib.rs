@@ -17,11 +17,9 @@
 //! A follower's high watermark never exceeds its own log end. The last stable offset is computed by the log.
 //!
 //! # Invariants
-//! Asserted after each step: R-1 (one leader per epoch), R-2 (the high watermark waits for the *maximal* in-sync
-//! set), R-4 (acknowledgements), R-5 (no truncation of what was committed), R-6 (one change at a time), R-7 (fetches
-//! with a stale broker epoch do not count), R-9 (epochs only increase), INV3, INV9, INV10, INV11, INV12. Those that
-//! span several replicas (R-3, R-8, R-11, INV1, INV2, INV5, INV13) are checked by the world and the search in
-//! `tests/`. `docs/internals/protocols/replication.md` explains the rules.
+//! Those of one replica are asserted after each step, in `invariants.rs`. Those that span several replicas, such as
+//! `log-matching` and `no-acknowledged-loss`, are checked by the world and the search in `tests/`.
+//! `docs/internals/protocols/replication.md` explains the rules.
 
 mod acks;
 mod disk;

@@ -12,8 +12,8 @@ use crate::registration::Durability;
 ///   log_start  <=  high_watermark  <=  log_end          flushed_end  <=  log_end
 /// ```
 ///
-/// All but `log_start` are exclusive ends. **Invariant** INV9: the picture; INV10: no cached epoch starts past
-/// `log_end`.
+/// All but `log_start` are exclusive ends. The picture is the invariant `offsets-in-order`. No cached epoch starts past
+/// `log_end` (`epoch-history-in-order`).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogPosition {
     pub(crate) log_start_offset: Offset,
@@ -162,7 +162,7 @@ impl LogPosition {
     pub(crate) fn truncate_to(&mut self, log_end_offset: Offset) {
         assert!(
             self.log_start_offset <= log_end_offset && log_end_offset <= self.log_end_offset,
-            "INV9: a truncation to {log_end_offset} leaves {self:?}"
+            "offsets-in-order: a truncation to {log_end_offset} leaves {self:?}"
         );
         self.log_end_offset = log_end_offset;
         self.flushed_end_offset = self.flushed_end_offset.min(log_end_offset);
@@ -183,7 +183,10 @@ impl LogPosition {
     }
 
     pub(crate) fn advance_log_start(&mut self, to: Offset) -> bool {
-        assert!(to <= self.high_watermark, "INV9: log start {to} would pass high watermark {self:?}");
+        assert!(
+            to <= self.high_watermark,
+            "offsets-in-order: log start {to} would pass high watermark {self:?}"
+        );
         self.epochs.truncate_from_start(to);
         self.log_start_offset.advance_to(to)
     }

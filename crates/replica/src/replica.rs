@@ -287,7 +287,7 @@ impl Replica {
     fn on_appended(&mut self, id: AppendId, records: std::ops::Range<Offset>, step: &mut Step<'_>) {
         let request = self.take_append(id);
         let Role::Leader(leader) = &mut self.role else {
-            panic!("R-1: append {id:?} ends on a replica that does not lead");
+            panic!("one-leader-per-epoch: append {id:?} ends on a replica that does not lead");
         };
         leader.on_appended(request, records, &mut self.partition, step);
     }
@@ -339,7 +339,10 @@ impl Replica {
             // The flush began before a truncation: what it covered may have been dropped and written again.
             return;
         }
-        assert!(token.end_offset <= log.log_end_offset, "INV9: flushed up to {token:?}, past {log:?}");
+        assert!(
+            token.end_offset <= log.log_end_offset,
+            "offsets-in-order: flushed up to {token:?}, past {log:?}"
+        );
         if !log.flushed_end_offset.advance_to(token.end_offset) {
             return;
         }
@@ -395,7 +398,8 @@ impl Replica {
             }
             Role::Leader(_) => {}
         }
-        // a broker epoch newer than the known metadata may read, but may not join the in-sync set yet.
+        // `stale-fetch-ignored`: a broker epoch newer than the known metadata may read, but may not join the in-sync
+        // set yet.
         if let Some(state) = partition.brokers.get(&fetch.broker)
             && fetch.broker_epoch < state.epoch
         {

@@ -11,9 +11,9 @@ use tokio::sync::watch;
 /// The quorum whose metadata this node has applied, shared by all its parts. Clones share the value.
 ///
 /// # Invariants
-/// - QUORUM-1: a node changes its quorum only for one that has replaced it. If the metadata was lost and a new quorum created, that one starts
-///   again at term 1 and offset 0. A node that followed it as if it were the old one would silently lose acknowledged
-///   records.
+/// - `one-quorum-per-node`: a node changes its quorum only for one that has replaced it. If the metadata was lost and a
+///   new quorum created, that one starts again at term 1 and offset 0. A node that followed it as if it were the old
+///   one would silently lose acknowledged records.
 #[derive(Clone, Debug, Default)]
 pub struct KnownQuorum(Arc<watch::Sender<Option<QuorumId>>>, Arc<Mutex<Lineage>>);
 

@@ -37,8 +37,8 @@ pub struct EpochOrderError {
 ///   0              40          55
 /// ```
 ///
-/// **Invariant** INV10: entries are strictly increasing in epoch *and* in start offset. An entry may be of an epoch
-/// without records (KAFKA-7415); it is replaced when a later epoch starts at the same offset.
+/// **Invariant** `epoch-history-in-order`: entries are strictly increasing in epoch *and* in start offset. An entry may
+/// be of an epoch without records (KAFKA-7415); it is replaced when a later epoch starts at the same offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaderEpochCache {
     entries: Vec<EpochEntry>,
@@ -146,7 +146,7 @@ impl LeaderEpochCache {
     fn check_invariants(&self) {
         debug_assert!(
             self.entries.windows(2).all(|w| w[0].epoch < w[1].epoch && w[0].start_offset < w[1].start_offset),
-            "INV10: leader epochs out of order: {:?}",
+            "epoch-history-in-order: leader epochs out of order: {:?}",
             self.entries
         );
     }

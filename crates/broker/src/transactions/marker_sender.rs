@@ -447,7 +447,7 @@ mod tests {
         assert_eq!(written.next_step(&decision, &at), MarkerStep::Wait);
         written.on_report_answered(&decision);
         written.retain(&BTreeSet::from([decision.clone()]));
-        assert_eq!(written.next_step(&decision, &at), MarkerStep::Report, "T-10");
+        assert_eq!(written.next_step(&decision, &at), MarkerStep::Report, "every-transaction-ends");
         assert_eq!(written.next_step(&Decision { started: 2, ..decision }, &at), MarkerStep::Send);
         written.retain(&BTreeSet::new());
         assert!(written.partitions.is_empty());

@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn a_marker_is_sent_again_after_a_storage_error() {
         let failure = AppendFailure::Replica(AppendError::LogFailed { appended: false });
-        assert_eq!(outcome_of((&failure).into()), MarkerOutcome::Retry, "T-10");
+        assert_eq!(outcome_of((&failure).into()), MarkerOutcome::Retry, "every-transaction-ends");
     }
 
     #[test]

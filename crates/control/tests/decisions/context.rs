@@ -178,7 +178,7 @@ impl Cluster {
                 for member in eligible {
                     assert!(
                         complete.contains(member),
-                        "INV2: {member} is eligible and incomplete: {partition:?}"
+                        "candidates-complete: {member} is eligible and incomplete: {partition:?}"
                     );
                 }
             }
@@ -186,8 +186,8 @@ impl Cluster {
         }
     }
 
-    /// INV2: every replica that may be elected cleanly has all acknowledged records. A leader with a large enough ISR
-    /// commits another record at once, which no replica outside the ISR has.
+    /// `candidates-complete`: every replica that may be elected cleanly has all acknowledged records. A leader with a
+    /// large enough ISR commits another record at once, which no replica outside the ISR has.
     fn commit_writes(&mut self) {
         for (topic, id, partition) in self.image.topics.partitions() {
             let complete = self.complete.entry((topic.id, id)).or_default();
@@ -407,15 +407,19 @@ impl Cluster {
     }
 }
 
-/// Checks R-9 between any two images.
+/// Checks `epochs-only-grow` between any two images.
 pub fn check_epochs(before: &MetadataImage, after: &MetadataImage) {
     for (topic, id, new) in after.topics.partitions() {
         let Some(old) = before.topics.partition(topic.id, id) else { continue };
-        assert!(new.leader_epoch >= old.leader_epoch, "R-9: {old:?} {new:?}");
-        assert!(new.partition_epoch >= old.partition_epoch, "R-9: {old:?} {new:?}");
-        assert_eq!(new.partition_epoch == old.partition_epoch, new == old, "R-9: {old:?} {new:?}");
+        assert!(new.leader_epoch >= old.leader_epoch, "epochs-only-grow: {old:?} {new:?}");
+        assert!(new.partition_epoch >= old.partition_epoch, "epochs-only-grow: {old:?} {new:?}");
+        assert_eq!(
+            new.partition_epoch == old.partition_epoch,
+            new == old,
+            "epochs-only-grow: {old:?} {new:?}"
+        );
         if new.leader != old.leader {
-            assert!(new.leader_epoch > old.leader_epoch, "R-9: {old:?} {new:?}");
+            assert!(new.leader_epoch > old.leader_epoch, "epochs-only-grow: {old:?} {new:?}");
         }
     }
 }

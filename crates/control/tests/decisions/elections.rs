@@ -92,7 +92,7 @@ fn lost() -> Cluster {
     cluster.set_isr("t", &[1, 2]);
     cluster.restart(2, RecoveryVerdict::Lossy);
     cluster.restart(1, RecoveryVerdict::Lossy);
-    assert_eq!(state(&cluster.partition("t", 0)), (None, vec![], vec![], vec![1, 2]), "INV8");
+    assert_eq!(state(&cluster.partition("t", 0)), (None, vec![], vec![], vec![1, 2]), "last-known-elr-kept");
     cluster
 }
 

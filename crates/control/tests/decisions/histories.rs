@@ -1,5 +1,6 @@
-//! Random histories of a small cluster. After every step the context checks INV2, INV7, INV8 and R-9, record by
-//! record; at the end the log is replayed twice and the snapshot is read back.
+//! Random histories of a small cluster. After every step the context checks `candidates-complete`,
+//! `valid-replica-sets`, `last-known-elr-kept` and `epochs-only-grow`, record by record; at the end the log is replayed
+//! twice and the snapshot is read back (`deterministic-replay`).
 
 use klamm_control::*;
 use klamm_metadata::*;
@@ -307,7 +308,7 @@ impl History {
         }
     }
 
-    /// the image depends only on the log, however it is replayed.
+    /// `deterministic-replay`: the image depends only on the log, however it is replayed.
     fn check_replay(&self) {
         let mut entry_by_entry = MetadataImage::empty();
         let mut at_once = MetadataDelta::new(MetadataImage::empty());

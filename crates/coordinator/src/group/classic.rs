@@ -14,8 +14,8 @@
 //! to the log when the group becomes stable or empty. If the coordinator changes during a rebalance, the new one
 //! starts from the stored part.
 //!
-//! **Every wait ends** (G-9): a deferred JoinGroup at the deadline `ClassicTimer::Join`, and a deferred SyncGroup at
-//! `ClassicTimer::Sync`. A member without a deferred request has a `ClassicTimer::Session`.
+//! **Every wait ends** (`every-wait-ends`): a deferred JoinGroup at the deadline `ClassicTimer::Join`, and a deferred
+//! SyncGroup at `ClassicTimer::Sync`. A member without a deferred request has a `ClassicTimer::Session`.
 
 mod conversion;
 mod group;

@@ -22,8 +22,8 @@
 //! | `embedded` | the encoding of subscriptions and assignments for classic members |
 //! | `conversion` | upgrades from classic groups, and downgrades to them |
 //!
-//! **Invariants** (`docs/internals/invariants.md`): G-1 a partition has at most one owner, also while it is being revoked; G-2
-//! member epoch <= assignment epoch <= group epoch; G-5 replaying the log gives the same group.
+//! **Invariants** (`docs/internals/invariants.md`): `one-owner-per-partition`, also while it is being revoked;
+//! `group-epochs-in-order` (member epoch <= assignment epoch <= group epoch); `group-replay-matches`.
 
 mod classic_member;
 mod conversion;

@@ -213,7 +213,8 @@ impl TestShard {
         self.log.iter().filter(keeps).cloned().collect()
     }
 
-    /// Checks that a replay gives the same durable state (G-5), and that every wait has a deadline (G-9).
+    /// Checks that a replay gives the same durable state (`group-replay-matches`), and that every wait has a deadline
+    /// (`every-wait-ends`).
     pub(super) fn check_invariants(&self) {
         let live = durable(&self.shard);
         assert_eq!(durable(&self.replayed(&self.log)), live, "replay of the log gives another state");

@@ -438,7 +438,7 @@ fn an_old_instance_does_not_get_the_producer_id_of_its_successor() {
     let old = bed.shard.value(ID).unwrap().producer;
     assert_ne!(bed.init(None).unwrap().id, old.id);
     bed.fail_over();
-    assert_eq!(bed.init(Some(old)), Err(ProducerFenced), "T-3");
+    assert_eq!(bed.init(Some(old)), Err(ProducerFenced), "old-epochs-fenced");
 }
 
 /// A partition rejects a marker that claims an epoch bump without one, and the transaction would hang there.

@@ -131,7 +131,7 @@ impl Coordinator {
             shard.replay(RecordPosition { offset: Offset(offset), producer: None }, &read);
         }
         if let Some(value) = self.shard.value(ID) {
-            assert_eq!(shard.value(ID), Some(value), "T-13");
+            assert_eq!(shard.value(ID), Some(value), "transaction-replay-matches");
         }
         self.epoch += 1;
         let mut effects = Effects::default();
@@ -152,7 +152,7 @@ impl Coordinator {
             let (before, after) = (pair[0].value.as_ref().unwrap(), pair[1].value.as_ref().unwrap());
             let (old, new) = (before.producer, after.producer);
             let epochs = if new.id == old.id { old.epoch..=old.epoch.saturating_add(1) } else { 0..=0 };
-            assert!(new >= old && epochs.contains(&new.epoch), "T-8: {pair:?}");
+            assert!(new >= old && epochs.contains(&new.epoch), "producer-epochs-rise-by-one: {pair:?}");
             let is_allowed = match before.state {
                 TransactionState::PrepareCommit => after.state == TransactionState::CompleteCommit,
                 TransactionState::PrepareAbort => after.state == TransactionState::CompleteAbort,
@@ -162,7 +162,7 @@ impl Coordinator {
                     !matches!(after.state, TransactionState::CompleteCommit | TransactionState::CompleteAbort)
                 }
             };
-            assert!(is_allowed, "T-2: {:?} after {:?}", after.state, before.state);
+            assert!(is_allowed, "one-decision: {:?} after {:?}", after.state, before.state);
         }
     }
 }

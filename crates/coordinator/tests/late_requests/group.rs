@@ -68,10 +68,10 @@ impl Group {
         let expected = (committed.map_or(-1, u64::cast_signed), 0);
         let plain =
             self.shard.query(&self.context, GroupQuery::FetchOffsets(Caller::default(), fetch.clone()));
-        assert_eq!(offset_and_error(&plain), expected, "T-12");
+        assert_eq!(offset_and_error(&plain), expected, "offsets-follow-commit");
         let stable = self.ask(GroupRequest::FetchStableOffsets(Caller::default(), fetch));
         let expected = if is_stable { expected } else { (-1, ErrorCode::UnstableOffsetCommit.code()) };
-        assert_eq!(offset_and_error(&stable), expected, "G-6");
+        assert_eq!(offset_and_error(&stable), expected, "stable-offsets-are-decided");
     }
 
     fn ask(&mut self, request: GroupRequest) -> GroupResponse {

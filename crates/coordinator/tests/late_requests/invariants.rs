@@ -54,17 +54,24 @@ impl Invariants {
             TransactionRequest::AddPartitions { producer, .. } | TransactionRequest::End { producer, .. }
                 if Some(producer) < self.initialised =>
             {
-                assert_eq!(step.before, step.after, "T-3, seed {seed}: {request:?} is fenced");
+                assert_eq!(step.before, step.after, "old-epochs-fenced, seed {seed}: {request:?} is fenced");
             }
             _ => {}
         }
         if let TransactionRequest::End { producer, committed, bumps_epoch: true, .. } = *request {
             if let Some(first) = self.ended.get(&(producer, committed)).copied() {
-                assert_eq!(step.before, step.after, "T-9, seed {seed}: {request:?} is repeated");
+                assert_eq!(
+                    step.before, step.after,
+                    "retries-change-nothing, seed {seed}: {request:?} is repeated"
+                );
                 let is_latest = step.before.is_some_and(|value| value.producer == first && !is_open(value));
-                assert_eq!(answered, is_latest.then_some(first), "T-9, seed {seed}: {request:?}");
+                assert_eq!(
+                    answered,
+                    is_latest.then_some(first),
+                    "retries-change-nothing, seed {seed}: {request:?}"
+                );
             } else if let Some(next) = answered {
-                assert!(next.epoch < i16::MAX, "T-8, seed {seed}: {request:?}");
+                assert!(next.epoch < i16::MAX, "producer-epochs-rise-by-one, seed {seed}: {request:?}");
                 self.ended.insert((producer, committed), next);
             }
         }
@@ -73,24 +80,35 @@ impl Invariants {
     /// A record was appended.
     pub(crate) fn on_write(&mut self, write: &Write) {
         let seed = self.seed;
-        assert!(Some(write.producer) >= self.initialised, "T-3, seed {seed}: {write:?} is fenced");
+        assert!(
+            Some(write.producer) >= self.initialised,
+            "old-epochs-fenced, seed {seed}: {write:?} is fenced"
+        );
         if self.level == Level::New {
             let first = *self.writers.entry(write.producer).or_insert(write.transaction());
-            assert_eq!(first, write.transaction(), "T-4, seed {seed}: {write:?}");
+            assert_eq!(first, write.transaction(), "one-epoch-per-transaction, seed {seed}: {write:?}");
         }
     }
 
     /// A marker was appended.
     pub(crate) fn on_marker(&mut self, at: &TopicPartition, producer: ProducerId, coordinator_epoch: i32) {
         let before = self.coordinator_epochs.insert((at.clone(), producer), coordinator_epoch);
-        assert!(before <= Some(coordinator_epoch), "T-7, seed {}: {at} had {before:?}", self.seed);
+        assert!(
+            before <= Some(coordinator_epoch),
+            "coordinator-epoch-never-falls, seed {}: {at} had {before:?}",
+            self.seed
+        );
     }
 
     /// A marker has ended an open transaction, while the coordinator had the decisions `prepared`.
     pub(crate) fn on_transaction_ended(&self, marker: &PendingMarkers, prepared: &[PendingMarkers]) {
         let decision = |one: &PendingMarkers| (one.producer, one.started, one.committed);
         let is_decided = prepared.iter().any(|one| decision(one) == decision(marker));
-        assert!(is_decided, "T-6, seed {}: {marker:?} has ended another transaction", self.seed);
+        assert!(
+            is_decided,
+            "markers-follow-decision, seed {}: {marker:?} has ended another transaction",
+            self.seed
+        );
     }
 
     /// Checks that the coordinator will send a marker for each transaction that is open in a partition.
@@ -99,7 +117,11 @@ impl Invariants {
             let is_known = value.is_some_and(|value| {
                 is_open(value) && value.producer.id == producer && value.partitions.contains(&leader.at)
             });
-            assert!(is_known, "T-5, seed {}: {producer:?} in {}, but {value:?}", self.seed, leader.at);
+            assert!(
+                is_known,
+                "coordinator-knows-partition, seed {}: {producer:?} in {}, but {value:?}",
+                self.seed, leader.at
+            );
         }
     }
 }

@@ -49,11 +49,11 @@ pub(crate) fn run(world: World) {
     world.wait(20_000);
 
     let what = format!("seed {seed}, {level:?}");
-    assert!(!world.coordinator.is_busy(), "T-10, {what}: a transaction does not end");
+    assert!(!world.coordinator.is_busy(), "every-transaction-ends, {what}: a transaction does not end");
     world.coordinator.check_log();
     let mut visible = BTreeSet::new();
     for (at, leader) in world.leaders.iter().enumerate() {
-        assert!(leader.is_stable(), "T-10, {what}: a transaction hangs in {}", leader.at);
+        assert!(leader.is_stable(), "every-transaction-ends, {what}: a transaction hangs in {}", leader.at);
         let values = leader.committed();
         assert!(values.is_sorted(), "{what}: {} is out of order: {values:?}", leader.at);
         for value in values {
@@ -67,7 +67,10 @@ pub(crate) fn run(world: World) {
             Outcome::Aborted => seen == 0,
             Outcome::Unknown => seen == 0 || seen == sent.len(),
         };
-        assert!(is_whole, "T-1, {what}: {seen} of {sent:?} of transaction {number} are visible: {outcome:?}");
+        assert!(
+            is_whole,
+            "transactions-are-atomic, {what}: {seen} of {sent:?} of transaction {number} are visible: {outcome:?}"
+        );
     }
 }
 

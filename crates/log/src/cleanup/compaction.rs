@@ -4,7 +4,7 @@
 //! of each key ([`offset_map`]). The second reads everything up to there and rewrites it without superseded records
 //! ([`rules`]), a few segments at a time ([`group`]), and replaces the old segments ([`swap`]).
 //!
-//! # What never changes (G-8)
+//! # What never changes (`compaction-keeps-state`)
 //! - the newest record of a key, and the offsets, order, sequences and leader epochs of all remaining records;
 //! - the state of the producers that the log remembers: their last batches stay, if necessary without records,
 //!   and so does the last one of each before the end of the pass ([`last_batches`]);

@@ -1,4 +1,4 @@
-//! Checks the batches of a read before they are served (LOG-9).
+//! Checks the batches of a read before they are served (`reads-are-checked`).
 
 use std::cell::RefCell;
 use std::ops::Range;

@@ -299,8 +299,8 @@ impl<'a> Copier<'a> {
         Some(Piece::Batches { bytes: bytes.slice(taken), end })
     }
 
-    /// Logs with the same leader epoch at an offset have the same batch there. If the own epochs are what is
-    /// damaged, the committed batches of an in-sync replica decide.
+    /// Logs with the same leader epoch at an offset have the same batch there (`log-matching`). If the own epochs are
+    /// what is damaged, the committed batches of an in-sync replica decide.
     fn is_of_own_history(&mut self, replica: Replica, header: &BatchHeader) -> bool {
         let Replica::Peer(peer) = replica else { return true };
         let offset = header.base_offset().max(self.log.log_start_offset());

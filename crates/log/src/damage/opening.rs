@@ -11,8 +11,9 @@ use crate::disk::partition_dir::PartitionDir;
 use crate::error::LogError;
 use crate::segment::{Segment, floor_segment};
 
-/// Creates an empty first segment if the real one is lost, so that the log start stays where it was (LOG-8). Returns
-/// its base offset. `first` is the oldest segment on the disk; everything below `flushed_end` had been flushed.
+/// Creates an empty first segment if the real one is lost, so that the log start stays where it was
+/// (`lost-file-keeps-log-start`). Returns its base offset. `first` is the oldest segment on the disk; everything below
+/// `flushed_end` had been flushed.
 pub(crate) fn restore_first_segment(
     dir: &Arc<PartitionDir>,
     list: Option<&SegmentList>,

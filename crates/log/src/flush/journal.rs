@@ -4,8 +4,8 @@
 //! later. After a crash, [`replay`] writes the bytes to their segments again, before any log is opened.
 //!
 //! A *reset* syncs all segments with bytes in the journal and then empties it. That happens when it is full, and before
-//! such a segment is truncated, replaced or deleted, because a replay would undo that change (LOG-7). The file keeps its
-//! length, so that later syncs only overwrite blocks and need not update the file system's metadata.
+//! such a segment is truncated, replaced or deleted, because a replay would undo that change (`journal-reset-order`).
+//! The file keeps its length, so that later syncs only overwrite blocks and need not update the file system's metadata.
 
 mod format;
 mod replay;

@@ -172,7 +172,7 @@ impl FlushState {
         self.running.try_lock()
     }
 
-    /// Must be called before the file of `segment` is truncated, renamed or removed (LOG-7).
+    /// Must be called before the file of `segment` is truncated, renamed or removed (`journal-reset-order`).
     pub(crate) fn release_from_journal(&self, segment: &Segment) -> Result<(), StorageError> {
         self.journal.get().map_or(Ok(()), |journal| journal.release(segment.log()))
     }

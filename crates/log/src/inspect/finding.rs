@@ -115,7 +115,7 @@ pub enum Problem {
         /// The newest before it.
         previous: LeaderEpoch,
     },
-    /// `leader-epoch-checkpoint` names another epoch for an offset than the batch there (INV10).
+    /// `leader-epoch-checkpoint` names another epoch for an offset than the batch there (`epoch-history-in-order`).
     #[error("the batch has leader epoch {batch}, but leader-epoch-checkpoint says {}", or_none(*.checkpoint))]
     EpochDisagrees { batch: LeaderEpoch, checkpoint: Option<LeaderEpoch> },
     /// `leader-epoch-checkpoint` has an epoch that starts past the end of the log.
@@ -239,7 +239,7 @@ pub enum Problem {
     /// A checkpoint names a partition that has no directory.
     #[error("{partition} has no directory here")]
     NoSuchPartition { partition: String },
-    /// Durable records are missing: the recovery point is after the log end (INV9).
+    /// Durable records are missing: the recovery point is after the log end (`offsets-in-order`).
     #[error("the recovery point {recovery_point} lies past the log end {log_end_offset}")]
     RecoveryPointPastEnd { recovery_point: Offset, log_end_offset: Offset },
     /// The directory was closed cleanly, and the log does not end where it did then.
@@ -248,7 +248,7 @@ pub enum Problem {
     /// The high watermark is after the log end.
     #[error("the high watermark {high_watermark} lies past the log end {log_end_offset}")]
     HighWatermarkPastEnd { high_watermark: Offset, log_end_offset: Offset },
-    /// The log start is after the log end (INV9).
+    /// The log start is after the log end (`offsets-in-order`).
     #[error("the log start {log_start_offset} lies past the log end {log_end_offset}")]
     LogStartPastEnd { log_start_offset: Offset, log_end_offset: Offset },
 }

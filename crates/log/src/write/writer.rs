@@ -106,15 +106,15 @@ impl LogWriter<'_> {
         *self.reader.segments.write() = segments.into();
     }
 
-    /// Asserts INV9.
+    /// Asserts `offsets-in-order`.
     pub(crate) fn check_invariants(&self) {
         let (start, hw, end) = (self.log_start_offset(), self.high_watermark(), self.log_end_offset());
         debug_assert!(
             start <= hw && hw <= end,
-            "INV9: log start {start}, high watermark {hw}, log end {end}"
+            "offsets-in-order: log start {start}, high watermark {hw}, log end {end}"
         );
         let flushed = self.flushed_end_offset();
-        debug_assert!(flushed <= end, "INV9: flushed end {flushed}, log end {end}");
+        debug_assert!(flushed <= end, "offsets-in-order: flushed end {flushed}, log end {end}");
         let recovery_point = self.recovery_point();
         debug_assert!(recovery_point <= flushed, "recovery point {recovery_point}, flushed end {flushed}");
     }

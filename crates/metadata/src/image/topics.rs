@@ -159,8 +159,8 @@ impl TopicsImage {
         Ok(())
     }
 
-    /// R-9 is enforced here: the partition epoch grows by one, the leader epoch never falls, and a change of
-    /// leader or a removal of a replica raises it.
+    /// `epochs-only-grow` is enforced here: the partition epoch grows by one, the leader epoch never falls, and a
+    /// change of leader or a removal of a replica raises it.
     pub(crate) fn change_partition(&mut self, change: &PartitionChanged) -> Result<(), ReplayError> {
         let &PartitionChanged { topic, partition, partition_epoch, leader_epoch, .. } = change;
         let image = self.topic_mut(topic)?;

@@ -1,8 +1,9 @@
 //! How a leader that has no session with the controller knows that it has not been replaced.
 //!
-//! While the committed in-sync set is at its minimum, the controller can elect only members of the maximal set (INV3),
-//! and the set grows only by a leader's proposals. So the first replica that takes over is one of them, and it knows a
-//! newer leader epoch from then on. If all of them confirm the leader's epoch, none has taken over.
+//! While the committed in-sync set is at its minimum, the controller can elect only members of the maximal set
+//! (`maximal-isr-has-candidates`), and the set grows only by a leader's proposals. So the first replica that takes over
+//! is one of them, and it knows a newer leader epoch from then on. If all of them confirm the leader's epoch, none has
+//! taken over (`confirmed-leader-is-current`).
 
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Timestamp};
 

@@ -204,10 +204,16 @@ impl Controller {
         Ok(())
     }
 
-    /// INV7.
+    /// Asserts `valid-replica-sets`.
     fn check(&self) {
-        assert!(self.isr.is_disjoint(&self.elr), "INV7: {self:?}");
-        assert!(self.isr.len() < self.min_in_sync_replicas || self.elr.is_empty(), "INV7: {self:?}");
-        assert!(self.isr.iter().all(|id| self.is_active(*id)), "INV7: inactive in the in-sync set: {self:?}");
+        assert!(self.isr.is_disjoint(&self.elr), "valid-replica-sets: {self:?}");
+        assert!(
+            self.isr.len() < self.min_in_sync_replicas || self.elr.is_empty(),
+            "valid-replica-sets: {self:?}"
+        );
+        assert!(
+            self.isr.iter().all(|id| self.is_active(*id)),
+            "valid-replica-sets: inactive in the in-sync set: {self:?}"
+        );
     }
 }

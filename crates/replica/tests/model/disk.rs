@@ -56,7 +56,7 @@ impl Log {
     /// What recovery finds.
     pub(crate) fn position(&self, high_watermark: i64) -> LogPosition {
         let epochs = LeaderEpochCache::from_entries(self.epoch_starts(self.start, self.end()))
-            .expect("INV10: epochs of a log grow");
+            .expect("epoch-history-in-order: epochs of a log grow");
         let (start, end) = (Offset(self.start as i64), Offset(self.end() as i64));
         LogPosition::recovered(start, Offset(high_watermark), end, epochs).expect("a recovered log is sound")
     }

@@ -68,7 +68,11 @@ impl Cluster {
         for (value, &offset) in &self.oracle.acknowledged {
             match self.oracle.committed.get(&offset) {
                 Some(entry) if entry.value == *value => {}
-                other => return Err(format!("R-4: {value} acknowledged at {offset}, where {other:?} is")),
+                other => {
+                    return Err(format!(
+                        "acknowledged-is-committed: {value} acknowledged at {offset}, where {other:?} is"
+                    ));
+                }
             }
         }
         let alive: Vec<&Node> = self.nodes.values().filter(|node| node.replica.is_some()).collect();
@@ -78,7 +82,8 @@ impl Cluster {
         }
         for (i, a) in alive.iter().enumerate() {
             for b in &alive[i + 1..] {
-                log_matching(&a.log, &b.log).map_err(|why| format!("R-3: {} and {}: {why}", a.id, b.id))?;
+                log_matching(&a.log, &b.log)
+                    .map_err(|why| format!("log-matching: {} and {}: {why}", a.id, b.id))?;
             }
         }
         self.check_candidates()
@@ -91,7 +96,7 @@ impl Cluster {
                 let first = *self.oracle.leaders.entry(replica.leader_epoch()).or_insert(node.id);
                 if first != node.id {
                     return Err(format!(
-                        "R-1: {first} and {} lead epoch {}",
+                        "one-leader-per-epoch: {first} and {} lead epoch {}",
                         node.id,
                         replica.leader_epoch()
                     ));
@@ -100,11 +105,17 @@ impl Cluster {
             let high_watermark = usize::try_from(replica.log().high_watermark().0).unwrap_or(0);
             for offset in node.log.start..high_watermark {
                 let Some(entry) = node.log.get(offset) else {
-                    return Err(format!("INV9: {} holds no {offset} below its high watermark", node.id));
+                    return Err(format!(
+                        "offsets-in-order: {} holds no {offset} below its high watermark",
+                        node.id
+                    ));
                 };
                 let seen = *self.oracle.committed.entry(offset).or_insert(entry);
                 if seen != entry {
-                    return Err(format!("INV5: {seen:?} was at {offset}, {} shows {entry:?}", node.id));
+                    return Err(format!(
+                        "visible-on-every-replica: {seen:?} was at {offset}, {} shows {entry:?}",
+                        node.id
+                    ));
                 }
             }
         }
@@ -118,32 +129,36 @@ impl Cluster {
         if position.log_end_offset().0 != node.log.end() as i64
             || position.log_start_offset().0 != node.log.start as i64
         {
-            return Err(format!("INV9: {id} believes {position:?}, its log is {:?}", node.log));
+            return Err(format!("offsets-in-order: {id} believes {position:?}, its log is {:?}", node.log));
         }
         for offset in node.log.start..node.log.end() {
             let cached = position.epochs().epoch_at(Offset(offset as i64));
             if cached != node.log.get(offset).map(|entry| entry.epoch) {
-                return Err(format!("INV10: {id} takes {offset} for epoch {cached:?}: {:?}", node.log));
+                return Err(format!(
+                    "epoch-history-in-order: {id} takes {offset} for epoch {cached:?}: {:?}",
+                    node.log
+                ));
             }
         }
         if let Some(&value) = self.oracle.rejected.iter().find(|&&v| holds(&node.log, v)) {
             return Err(format!("{id} holds {value}, whose append was rejected"));
         }
         if self.active_leader() == Some(id) {
-            self.holds_committed(&node.log).map_err(|why| format!("INV1: leader {id} {why}"))?;
+            self.holds_committed(&node.log)
+                .map_err(|why| format!("leader-has-committed: leader {id} {why}"))?;
             let Some(isr) = replica.isr() else { return Ok(()) };
             let candidates = self.controller.isr.union(&self.controller.elr);
             let missing: Vec<_> = candidates.filter(|member| !isr.maximal().contains(member)).collect();
             let required = self.setup.min_in_sync_replicas.min(self.nodes.len());
             if isr.committed().len() >= required && !missing.is_empty() {
-                return Err(format!("INV3: leader {id} does not wait for {missing:?}"));
+                return Err(format!("maximal-isr-has-candidates: leader {id} does not wait for {missing:?}"));
             }
         }
         Ok(())
     }
 
-    /// from the moment when a successor leads, its answer alone keeps the old leader from being confirmed, even if
-    /// all other answers are from before.
+    /// `confirmed-leader-is-current`: from the moment when a successor leads, its answer alone keeps the old leader
+    /// from being confirmed, even if all other answers are from before.
     fn check_witnesses(&self, node: &Node) -> Result<(), String> {
         let Some(replica) = &node.replica else { return Ok(()) };
         let Some(witnesses) = replica.witnesses() else { return Ok(()) };
@@ -163,15 +178,16 @@ impl Cluster {
             is_member.then_some(Confirmation { asked_at: self.now, broker_epoch, leader_epoch })
         };
         match witnesses.confirmed_at(self.now, answer_of) {
-            Some(_) => {
-                Err(format!("R-11: {} is confirmed in {epoch}, and {successor} has led {later}", node.id))
-            }
+            Some(_) => Err(format!(
+                "confirmed-leader-is-current: {} is confirmed in {epoch}, and {successor} has led {later}",
+                node.id
+            )),
             None => Ok(()),
         }
     }
 
-    /// INV2 and INV13: every replica that may be elected has all records that were ever committed, now and after a
-    /// crash.
+    /// `candidates-complete` and `no-acknowledged-loss`: every replica that may be elected has all records that were
+    /// ever committed, now and after a crash.
     fn check_candidates(&self) -> Result<(), String> {
         let candidates = self.controller.isr.union(&self.controller.elr);
         for node in candidates.map(|id| self.node(*id)).filter(|node| !node.disk_lost) {
@@ -180,7 +196,8 @@ impl Cluster {
                 klamm_replica::Durability::PageCache => &node.log,
             };
             for log in [survives, &node.log] {
-                self.holds_committed(log).map_err(|why| format!("INV2: candidate {} {why}", node.id))?;
+                self.holds_committed(log)
+                    .map_err(|why| format!("candidates-complete: candidate {} {why}", node.id))?;
             }
         }
         Ok(())

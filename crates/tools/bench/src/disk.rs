@@ -33,7 +33,7 @@ const FUSE_OPTIONS: &str = "fd=0,rootmode=100000,user_id=0,group_id=0";
 const REMOVAL_TIME_MAX: Duration = Duration::from_secs(60);
 const WRITE_TIME: Duration = Duration::from_secs(1);
 const MIB_PER_SYNC: usize = 16;
-/// What P5 has in flight, and so the most that one of its syncs can cover.
+/// What `replicated-small` has in flight, and so the most that one of its syncs can cover.
 const KIB_PER_SMALL_SYNC: usize = 80;
 const SYNCS: u64 = 200;
 

@@ -37,7 +37,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Names the rows
+    /// Lists the rows, each with its name and its alias
     List,
     /// A part of the bare work
     #[command(subcommand)]
@@ -50,7 +50,7 @@ enum Verb {
 /// The rows to measure, and the number of passes.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Only these rows
+    /// Only these rows, by name or alias
     #[arg(long, value_name = "ROW", value_delimiter = ',')]
     rows: Vec<String>,
     /// The programs that generate load

@@ -229,7 +229,7 @@ mod tests {
         let line =
             |contender: &str, rate| Line { contender: contender.to_owned(), samples: vec![sample(rate); 3] };
         let table = Table {
-            row: "P1",
+            row: "produce-large",
             what: "large batches".to_owned(),
             tool: "klamm perf",
             figures: Figures::Throughput,

@@ -1,6 +1,7 @@
-//! The benchmarks, and how they are run. Each is a *row* of the report with an id such as `P1` or `L1`;
-//! `cargo xtask bench -- list` explains the ids.
+//! The benchmarks, and how they are run. Each is a *row* of the report with a name such as `produce-large`;
+//! `cargo xtask bench -- list` explains the names.
 
+mod aliases;
 mod compaction;
 mod consume;
 mod faults;
@@ -48,7 +49,7 @@ struct Run<'a> {
 
 /// A row, of one or more tables.
 struct Row {
-    id: &'static str,
+    name: &'static str,
     what: &'static str,
     nodes: u16,
     security: Option<Security>,
@@ -59,7 +60,7 @@ enum Work {
     Produce(&'static [produce::Case]),
     Consume,
     Latency,
-    /// Ten thousand partitions: M1, N1, M2.
+    /// Ten thousand partitions: their creation, their cost, and Metadata requests.
     Partitions,
     /// Ten thousand connections.
     Connections,
@@ -128,61 +129,82 @@ impl Work {
 
 /// Neighbours with the same number of nodes and the same security share their clusters.
 const ROWS: &[Row] = &[
-    single("P1", "batches of 1 MiB", Work::Produce(&produce::LARGE)),
-    single("P2", "batches of 16 KiB", Work::Produce(&produce::SMALL)),
-    single("P3", "compressed batches", Work::Produce(&produce::COMPRESSED)),
-    single("P7", "a record per batch", Work::Produce(&produce::SINGLE)),
-    single("S1", "on disk before it is acknowledged", Work::Produce(&produce::SYNCED)),
-    single("D1", "what durability costs", Work::Produce(&produce::DURABLE)),
-    single("C2", "reading all of a topic, from the page cache", Work::Consume),
-    single("L1", "from when a record is due until it is read", Work::Latency),
-    single("N1", "10,000 partitions (with M1 and M2)", Work::Partitions),
-    single("N3", "10,000 idle connections", Work::Connections),
-    single("G1", "groups of 100 members rebalance", Work::Rebalances),
-    single("G2", "10,000 commits of offsets a second", Work::Commits),
-    single("K1", "compaction of 4 GiB", Work::Compaction),
+    single("produce-large", "batches of 1 MiB", Work::Produce(&produce::LARGE)),
+    single("produce-small", "batches of 16 KiB", Work::Produce(&produce::SMALL)),
+    single("produce-compressed", "compressed batches", Work::Produce(&produce::COMPRESSED)),
+    single("produce-single", "a record per batch", Work::Produce(&produce::SINGLE)),
+    single("produce-synced", "on disk before it is acknowledged", Work::Produce(&produce::SYNCED)),
+    single("durability-cost", "what durability costs", Work::Produce(&produce::DURABLE)),
+    single("consume", "reading all of a topic, from the page cache", Work::Consume),
+    single("latency", "from when a record is due until it is read", Work::Latency),
+    single("many-partitions", "10,000 partitions: creation, memory, Metadata requests", Work::Partitions),
+    single("idle-connections", "10,000 idle connections", Work::Connections),
+    single("rebalances", "groups of 100 members rebalance", Work::Rebalances),
+    single("offset-commits", "10,000 commits of offsets a second", Work::Commits),
+    single("compaction", "compaction of 4 GiB", Work::Compaction),
     // For nodes that have not had any load yet.
-    replicated("Z1", "memory and start (with Z2)", Work::Footprint),
-    replicated("M1", "creating topics of three replicas", Work::Topics),
-    replicated("P4", "three replicas, batches of 1 MiB", Work::Replicated(&replicated::LARGE)),
-    replicated("P5", "three replicas, batches of 16 KiB", Work::Replicated(&replicated::SMALL)),
-    replicated("P6", "three replicas, 64 partitions", Work::Replicated(&replicated::MANY)),
-    replicated("P7R", "three replicas, a record per batch", Work::Replicated(&replicated::SINGLE)),
-    replicated("P8", "three replicas, transactions of 100 records", Work::Transactions),
-    replicated("P9", "three replicas, 100 producers of keyed records", Work::Keyed),
-    replicated("S1R", "three replicas, all on disk", Work::Replicated(&replicated::SYNCED)),
-    replicated("L1R", "three replicas, latency of single records", Work::Slow),
-    replicated("L2", "three replicas, latency of batches at 20 % and 50 % of P4", Work::Shares),
-    replicated("O1", "OpenMessaging: 1 to 100 partitions at 50,000 records a second", Work::StreamingAtRate),
-    replicated("O2", "OpenMessaging: 1 to 100 partitions at the highest rate", Work::StreamingAtMost),
-    replicated("F1", "the active controller dies", Work::Fault(faults::Fault::Controller)),
-    replicated("F2", "a leader dies under load", Work::Fault(faults::Fault::Leader)),
-    replicated("F3", "a follower stands still under load", Work::Fault(faults::Fault::Pause)),
+    replicated("footprint", "memory and start", Work::Footprint),
+    replicated("create-topics", "creating topics of three replicas", Work::Topics),
+    replicated("replicated-large", "three replicas, batches of 1 MiB", Work::Replicated(&replicated::LARGE)),
+    replicated("replicated-small", "three replicas, batches of 16 KiB", Work::Replicated(&replicated::SMALL)),
+    replicated("replicated-wide", "three replicas, 64 partitions", Work::Replicated(&replicated::MANY)),
     replicated(
-        "F5",
+        "replicated-single",
+        "three replicas, a record per batch",
+        Work::Replicated(&replicated::SINGLE),
+    ),
+    replicated("transactions", "three replicas, transactions of 100 records", Work::Transactions),
+    replicated("keyed-producers", "three replicas, 100 producers of keyed records", Work::Keyed),
+    replicated("replicated-synced", "three replicas, all on disk", Work::Replicated(&replicated::SYNCED)),
+    replicated("replicated-latency", "three replicas, latency of single records", Work::Slow),
+    replicated(
+        "batch-latency",
+        "three replicas, latency of batches at 20 % and 50 % of replicated-large",
+        Work::Shares,
+    ),
+    replicated(
+        "openmessaging-fixed",
+        "OpenMessaging: 1 to 100 partitions at 50,000 records a second",
+        Work::StreamingAtRate,
+    ),
+    replicated(
+        "openmessaging-max",
+        "OpenMessaging: 1 to 100 partitions at the highest rate",
+        Work::StreamingAtMost,
+    ),
+    replicated("controller-failover", "the active controller dies", Work::Fault(faults::Fault::Controller)),
+    replicated("leader-failover", "a leader dies under load", Work::Fault(faults::Fault::Leader)),
+    replicated("follower-pause", "a follower stands still under load", Work::Fault(faults::Fault::Pause)),
+    replicated(
+        "replica-catch-up",
         "an emptied replica, and one that is behind, catch up",
         Work::Fault(faults::Fault::Join),
     ),
     // The last one of its clusters, because it leaves a broker of each dead.
     replicated(
-        "N1R",
+        "replicated-partitions",
         "1,000 and 10,000 partitions of three replicas",
         Work::Fault(faults::Fault::Partitions),
     ),
-    single("P1T", "P1 over TLS", Work::Produce(&produce::LARGE)).with(Security::Tls),
-    single("C2T", "C2 over TLS", Work::Consume).with(Security::Tls),
-    single("H1", "TLS handshakes", Work::Handshakes).with(Security::Tls),
-    replicated("P5T", "P5 over TLS, between the nodes too", Work::Replicated(&replicated::SMALL))
-        .with(Security::Tls),
-    single("A1", "authorisation of a request among 100,000 ACLs", Work::Authorisation).with(Security::Acls),
+    single("produce-large-tls", "produce-large over TLS", Work::Produce(&produce::LARGE)).with(Security::Tls),
+    single("consume-tls", "consume over TLS", Work::Consume).with(Security::Tls),
+    single("tls-handshakes", "TLS handshakes", Work::Handshakes).with(Security::Tls),
+    replicated(
+        "replicated-small-tls",
+        "replicated-small over TLS, between the nodes too",
+        Work::Replicated(&replicated::SMALL),
+    )
+    .with(Security::Tls),
+    single("acl-checks", "authorisation of a request among 100,000 ACLs", Work::Authorisation)
+        .with(Security::Acls),
 ];
 
-const fn replicated(id: &'static str, what: &'static str, work: Work) -> Row {
-    Row { id, what, nodes: NODES_MAX, security: None, work }
+const fn replicated(name: &'static str, what: &'static str, work: Work) -> Row {
+    Row { name, what, nodes: NODES_MAX, security: None, work }
 }
 
-const fn single(id: &'static str, what: &'static str, work: Work) -> Row {
-    Row { id, what, nodes: 1, security: None, work }
+const fn single(name: &'static str, what: &'static str, work: Work) -> Row {
+    Row { name, what, nodes: 1, security: None, work }
 }
 
 impl Row {
@@ -193,7 +215,7 @@ impl Row {
 
 pub(crate) fn list() {
     for row in ROWS {
-        println!("{:<4} {}", row.id, row.what);
+        println!("{:<22} {:<4} {}", row.name, aliases::alias_of(row.name).unwrap_or_default(), row.what);
     }
 }
 
@@ -243,11 +265,13 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 fn chosen(options: &Options) -> anyhow::Result<Vec<&'static Row>> {
     let can_run = |row: &Row| row.work.takes_any_contenders() || !options.without.contains(&Contender::Kafka);
     for name in &options.rows {
-        let row = ROWS.iter().find(|row| row.id == name);
+        let row = ROWS.iter().find(|row| row.name == aliases::resolve(name));
         let row = row.with_context(|| format!("no row {name}; see `klamm-bench list`"))?;
         ensure!(can_run(row), "row {name} compares with Kafka only, and cannot run without it");
     }
-    let is_named = |row: &Row| options.rows.is_empty() || options.rows.iter().any(|id| id == row.id);
+    let is_named = |row: &Row| {
+        options.rows.is_empty() || options.rows.iter().any(|name| aliases::resolve(name) == row.name)
+    };
     Ok(ROWS.iter().filter(|row| is_named(row) && can_run(row)).collect())
 }
 
@@ -274,34 +298,34 @@ impl Run<'_> {
                 is_warm = true;
             }
             let start = Instant::now();
-            self.row(row).await.with_context(|| format!("row {}", row.id))?;
-            print_time(row.id, start);
+            self.row(row).await.with_context(|| format!("row {}", row.name))?;
+            print_time(row.name, start);
         }
         Ok(())
     }
 
     async fn row(&mut self, row: &Row) -> anyhow::Result<()> {
         match row.work {
-            Work::Produce(cases) => produce::run(self, row.id, cases).await,
-            Work::Consume => consume::run(self, row.id).await,
-            Work::Latency => latency::run(self, row.id).await,
+            Work::Produce(cases) => produce::run(self, row.name, cases).await,
+            Work::Consume => consume::run(self, row.name).await,
+            Work::Latency => latency::run(self, row.name).await,
             Work::Partitions => scale::partitions(self).await,
             Work::Connections => scale::connections(self).await,
-            Work::Topics => scale::topics(self, row.id).await,
+            Work::Topics => scale::topics(self, row.name).await,
             Work::Footprint => footprint::run(self).await,
-            Work::Replicated(cases) => replicated::run(self, row.id, cases).await,
-            Work::Keyed => replicated::keyed::run(self, row.id).await,
-            Work::Slow => replicated::latency::slow(self, row.id).await,
-            Work::Shares => replicated::latency::shares(self, row.id).await,
-            Work::Rebalances => groups::rebalances(self, row.id).await,
-            Work::Commits => groups::commits(self, row.id).await,
-            Work::Compaction => compaction::run(self, row.id).await,
-            Work::Transactions => transactions::run(self, row.id).await,
-            Work::StreamingAtRate => replicated::streaming::at_fixed_rate(self, row.id).await,
-            Work::StreamingAtMost => replicated::streaming::at_highest_rate(self, row.id).await,
-            Work::Handshakes => security::handshakes(self, row.id).await,
-            Work::Authorisation => security::authorisation(self, row.id).await,
-            Work::Fault(fault) => faults::run(self, row.id, fault).await,
+            Work::Replicated(cases) => replicated::run(self, row.name, cases).await,
+            Work::Keyed => replicated::keyed::run(self, row.name).await,
+            Work::Slow => replicated::latency::slow(self, row.name).await,
+            Work::Shares => replicated::latency::shares(self, row.name).await,
+            Work::Rebalances => groups::rebalances(self, row.name).await,
+            Work::Commits => groups::commits(self, row.name).await,
+            Work::Compaction => compaction::run(self, row.name).await,
+            Work::Transactions => transactions::run(self, row.name).await,
+            Work::StreamingAtRate => replicated::streaming::at_fixed_rate(self, row.name).await,
+            Work::StreamingAtMost => replicated::streaming::at_highest_rate(self, row.name).await,
+            Work::Handshakes => security::handshakes(self, row.name).await,
+            Work::Authorisation => security::authorisation(self, row.name).await,
+            Work::Fault(fault) => faults::run(self, row.name, fault).await,
         }
     }
 

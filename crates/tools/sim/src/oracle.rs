@@ -1,9 +1,9 @@
 //! Records the responses that clients received, and checks that the cluster keeps what they acknowledged.
 //!
-//! - An acknowledged record stays at the acknowledged offset forever.
-//! - All readers see the same record at an offset.
+//! - An acknowledged record stays at the acknowledged offset forever (`acknowledged-is-committed`).
+//! - All readers see the same record at an offset (`visible-never-changes`, `committed-never-truncated`).
 //! - A value is in the log at most once, and a producer's values are in the order in which they were sent.
-//! - A leader is confirmed only for a time at which no other replica had taken over.
+//! - A leader is confirmed only for a time at which no other replica had taken over (`confirmed-leader-is-current`).
 
 use std::collections::BTreeMap;
 
@@ -60,7 +60,10 @@ impl Oracle {
     ) {
         let mut later = self.leaders.range((partition, epoch)..=(partition, LeaderEpoch(i32::MAX)));
         let successor = later.find(|(_, (leader, since))| *leader != id && *since < at);
-        assert!(successor.is_none(), "R-11: {id} is confirmed in {epoch} at {at:?}, after {successor:?}");
+        assert!(
+            successor.is_none(),
+            "confirmed-leader-is-current: {id} is confirmed in {epoch} at {at:?}, after {successor:?}"
+        );
     }
 
     /// A reader sees a value.

@@ -40,7 +40,7 @@ impl ClassicGroup {
         assert!(self.pending.keys().all(|id| self.members.get(id).is_none()));
     }
 
-    /// Checks that every wait has a deadline (G-9).
+    /// Checks that every wait has a deadline (`every-wait-ends`).
     fn check_deadlines(&self, has: impl Fn(ClassicTimer) -> bool) {
         match self.state {
             State::Empty => {}

@@ -27,7 +27,7 @@ pub struct ConsumerGroup {
     pub(super) assignments: PersistentMap<MemberId, Arc<CurrentAssignmentValue>>,
     pub(super) regexes: PersistentMap<Arc<str>, Arc<ResolvedRegexValue>>,
     pub(super) instances: PersistentMap<Arc<str>, MemberId>,
-    /// The owner of each partition, including partitions that the owner has to revoke (G-1).
+    /// The owner of each partition, including partitions that the owner has to revoke (`one-owner-per-partition`).
     pub(super) owners: PersistentMap<(TopicId, PartitionId), MemberId>,
     pub(super) subscriptions: Subscriptions,
     /// The offset of the metadata for which the hash of the subscribed topics was last checked. Not stored.
@@ -179,7 +179,7 @@ impl ConsumerGroup {
             && self.regexes.is_empty()
     }
 
-    /// Asserts G-1 and G-2, and that the derived fields match the records.
+    /// Asserts `one-owner-per-partition` and `group-epochs-in-order`, and that the derived fields match the records.
     #[cfg(test)]
     pub(super) fn check_invariants(&self) {
         let mut again = Self::default();
@@ -187,12 +187,16 @@ impl ConsumerGroup {
             again.replay_member(id, Some(member));
         }
         assert_eq!((&again.instances, &again.subscriptions), (&self.instances, &self.subscriptions));
-        assert!(self.assignment_epoch() <= self.epoch(), "G-2");
+        assert!(self.assignment_epoch() <= self.epoch(), "group-epochs-in-order");
         for (id, assignment) in self.assignments.iter() {
             assert!(self.members.contains_key(id), "{id} has partitions but is no member");
-            assert!(assignment.epoch <= self.assignment_epoch(), "G-2: member {id}");
+            assert!(assignment.epoch <= self.assignment_epoch(), "group-epochs-in-order: member {id}");
             for partition in assignment.partitions() {
-                assert_eq!(self.owners.get(partition), Some(id), "G-1: {partition:?} has two owners");
+                assert_eq!(
+                    self.owners.get(partition),
+                    Some(id),
+                    "one-owner-per-partition: {partition:?} has two owners"
+                );
             }
             again.replay_assignment(id, Some(assignment));
         }

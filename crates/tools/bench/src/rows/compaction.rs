@@ -1,4 +1,4 @@
-//! K1: the compaction of a topic in which each key has ten values.
+//! The compaction of a topic in which each key has ten values.
 
 use std::cell::Cell;
 use std::fs::{self, File};

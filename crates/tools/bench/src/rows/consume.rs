@@ -1,4 +1,4 @@
-//! C2: reading all of a topic.
+//! Reading all of a topic.
 
 use std::fs::{self, File};
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! The effects of faults with three nodes and three replicas: F1, F2, F3, F5, and thousands of partitions.
+//! The effects of faults with three nodes and three replicas.
 
 mod controller;
 mod join;
@@ -20,13 +20,13 @@ const MIN_ISR: (&str, &str) = ("min.insync.replicas", "2");
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fault {
-    /// F1: the active controller is killed.
+    /// The active controller is killed.
     Controller,
-    /// F2: a partition leader is killed.
+    /// A partition leader is killed.
     Leader,
-    /// F3: a follower is paused.
+    /// A follower is paused.
     Pause,
-    /// F5: an empty or outdated replica catches up.
+    /// An empty or outdated replica catches up.
     Join,
     /// Thousands of partitions: the cost while idle, and when one of three brokers is killed.
     Partitions,

@@ -1,4 +1,4 @@
-//! Memory and start: Z1, Z2.
+//! Memory and start.
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
@@ -34,12 +34,12 @@ pub(super) async fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
         fresh[index].push(machine::memory_kib(&pids, "VmRSS")? / 1024.0);
         cores[index].push((machine::cpu_of(&pids)? - before[index]) / run.scaled_time(IDLE).as_secs_f64());
     }
-    add_figure(run, "Z1", &format!("MiB resident, {nodes} nodes that have just started"), fresh)?;
-    add_figure(run, "Z1", &format!("share of a core, {nodes} idle nodes"), cores)?;
+    add_figure(run, "footprint", &format!("MiB resident, {nodes} nodes that have just started"), fresh)?;
+    add_figure(run, "footprint", &format!("share of a core, {nodes} idle nodes"), cores)?;
     loaded(run).await?;
     started(run).await?;
     let size = [vec![stripped_mib(&run.tools.klamm)?], vec![directory_mib(run.tools.jars.directory())?]];
-    add_figure(run, "Z2", "MB of program: the stripped binary; Kafka's jars without Java", size)
+    add_figure(run, "footprint", "MB of program: the stripped binary; Kafka's jars without Java", size)
 }
 
 fn add_figure(run: &mut Run<'_>, row: &str, what: &str, values: [Vec<f64>; 2]) -> anyhow::Result<()> {
@@ -74,8 +74,8 @@ async fn loaded(run: &mut Run<'_>) -> anyhow::Result<()> {
             load.records >> 10
         )
     };
-    add_figure(run, "Z1", &what("right after"), after)?;
-    add_figure(run, "Z1", &what("at most while or before taking"), peak)
+    add_figure(run, "footprint", &what("right after"), after)?;
+    add_figure(run, "footprint", &what("at most while or before taking"), peak)
 }
 
 /// Measures the time from the start of all processes, with formatted directories, to their open ports, and to the
@@ -96,8 +96,8 @@ async fn started(run: &mut Run<'_>) -> anyhow::Result<()> {
     }
     let what = |text: &str| format!("ms from the start of {} formatted nodes to {text}", run.bed.nodes);
     let (to_ports, to_ack) = (what("open ports"), what("a record acknowledged by all replicas"));
-    add_figure(run, "Z2", &to_ports, open)?;
-    add_figure(run, "Z2", &to_ack, acked)
+    add_figure(run, "footprint", &to_ports, open)?;
+    add_figure(run, "footprint", &to_ack, acked)
 }
 
 async fn start_once(run: &mut Run<'_>, system: System, topic: &str) -> anyhow::Result<(f64, f64)> {

@@ -1,4 +1,4 @@
-//! Consumer groups: G1, how long they take to share partitions; G2, commits of offsets, and what a million of them cost.
+//! Consumer groups: how long they take to share partitions, commits of offsets, and what a million of them cost.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -21,12 +21,12 @@ use crate::bed::{Side, System};
 use crate::machine;
 
 const ENTRIES: [Entry; 2] = [KLAMM, KAFKA];
-/// The members of G1, and what they share.
+/// The members of `rebalances`, and what they share.
 const MEMBERS: usize = 100;
 const PARTITIONS: usize = 200;
 /// Short, so that the coordinator's part of the time counts, and not the members'.
 const HEARTBEAT: Duration = Duration::from_millis(20);
-/// The groups of G2, each with a connection that commits so often.
+/// The groups of `offset-commits`, each with a connection that commits so often.
 const COMMITTERS: usize = 100;
 const COMMIT_INTERVAL: Duration = Duration::from_millis(10);
 /// The groups that have a million offsets together, each one for all partitions of a topic.
@@ -38,7 +38,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The last version that names topics.
 const BY_NAME: i16 = 9;
 
-/// G1. Neither system has an initial delay here.
+/// Neither system has an initial delay here.
 pub(super) async fn rebalances(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
     const STEPS: [&str; 3] = ["100 members join at once", "one more joins", "one leaves"];
     for protocol in [Protocol::Classic, Protocol::Consumer] {
@@ -92,7 +92,7 @@ async fn share(group: &Arc<LightGroup>) -> anyhow::Result<[Duration; 3]> {
     Ok([formed, joined, left])
 }
 
-/// Benchmark G2.
+/// Commits offsets at a fixed rate.
 pub(super) async fn commits(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
     let seconds = run.scaled(20).max(2);
     let measure = async |run: &mut Run<'_>, entry: &Entry| {
@@ -197,7 +197,7 @@ struct Costs {
     start_with_all: Duration,
 }
 
-/// The second part of G2. It restarts both brokers.
+/// The second part of `offset-commits`. It restarts both brokers.
 async fn many_offsets(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
     let groups = usize::try_from(run.scaled(LOADED_GROUPS))?.max(2 * SAMPLED_GROUPS);
     let members = usize::try_from(run.scaled(LOADED_MEMBERS))?;

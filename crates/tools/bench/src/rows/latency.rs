@@ -1,4 +1,4 @@
-//! L1: latency from end to end, at a fixed rate.
+//! Latency from end to end, at a fixed rate.
 
 use super::{Entry, KAFKA, KLAMM, KLAMM_CACHED, Run};
 use crate::load::Tool;

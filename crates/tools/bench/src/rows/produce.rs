@@ -1,4 +1,4 @@
-//! Producing: P1, P2, P3, P7, S1, and what durability costs.
+//! Producing to one node, and what durability costs.
 
 use anyhow::Context;
 use klamm_tests::ports;
@@ -51,28 +51,28 @@ pub(super) const SMALL: [Case; 1] = [Case {
 
 pub(super) const COMPRESSED: [Case; 4] = [
     Case {
-        what: "as P1 with lz4; rates and bytes are of the records as they are before compression",
+        what: "as produce-large with lz4; rates and bytes are of the records as they are before compression",
         load: Produce { codec: "lz4", ..MIB_BATCH },
         partitions: 1,
         entries: &[KLAMM, KAFKA],
         tools: BOTH,
     },
     Case {
-        what: "as P1 with zstd",
+        what: "as produce-large with zstd",
         load: Produce { codec: "zstd", ..MIB_BATCH },
         partitions: 1,
         entries: &[KLAMM, KAFKA],
         tools: &[Tool::Java],
     },
     Case {
-        what: "as P2 with lz4",
+        what: "as produce-small with lz4",
         load: Produce { codec: "lz4", ..KIB_BATCH },
         partitions: 1,
         entries: &[KLAMM, KAFKA],
         tools: BOTH,
     },
     Case {
-        what: "as P2 with zstd",
+        what: "as produce-small with zstd",
         load: Produce { codec: "zstd", ..KIB_BATCH },
         partitions: 1,
         entries: &[KLAMM, KAFKA],

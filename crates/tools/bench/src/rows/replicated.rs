@@ -1,4 +1,4 @@
-//! Producing to three replicas on three nodes: P4 to P7, P9, S1.
+//! Producing to three replicas on three nodes.
 
 pub(super) mod keyed;
 pub(super) mod latency;

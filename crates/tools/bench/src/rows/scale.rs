@@ -1,4 +1,4 @@
-//! Many topics, many partitions, many connections: M1, M2, N1, N3.
+//! Many topics, many partitions, many connections.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -99,7 +99,7 @@ fn names(first: u64, count: u64) -> Vec<String> {
     (first..first + count).map(|index| format!("scale-{index:06}")).collect()
 }
 
-/// M1 with one replica, N1, M2.
+/// Creates partitions of one replica, then measures their cost and that of a Metadata request.
 pub(super) async fn partitions(run: &mut Run<'_>) -> anyhow::Result<()> {
     let chunks = 10;
     let chunk = run.scaled(1_000);
@@ -126,21 +126,31 @@ pub(super) async fn partitions(run: &mut Run<'_>) -> anyhow::Result<()> {
     restart(run, &all, &mut shown).await?;
     let what = |text: &str| format!("{text}, {} partitions of one replica, one node", chunks * chunk);
     let created = what("ms to create a topic, 100 per request");
-    figure(run, "M1", &created, &shown, |shown| shown.per_second.iter().map(|rate| 1000.0 / rate).collect())?;
-    figure(run, "M1", &what("ms until 1/10 of them are created and led"), &shown, |shown| {
+    figure(run, "create-topics", &created, &shown, |shown| {
+        shown.per_second.iter().map(|rate| 1000.0 / rate).collect()
+    })?;
+    figure(run, "create-topics", &what("ms until 1/10 of them are created and led"), &shown, |shown| {
         shown.led_ms.clone()
     })?;
     let metadata = what("ms for Metadata of all topics, decoding included");
-    figure(run, "M2", &metadata, &shown, |shown| shown.metadata_ms.get(1..).unwrap_or_default().to_vec())?;
-    let each = (chunks * chunk) as f64;
-    figure(run, "N1", &what("KiB resident, all"), &shown, |shown| vec![shown.full_kib])?;
-    let per_partition = what("KiB resident for each partition");
-    figure(run, "N1", &per_partition, &shown, |shown| vec![(shown.full_kib - shown.fresh_kib) / each])?;
-    figure(run, "N1", &what("files open"), &shown, |shown| vec![shown.open_files])?;
-    figure(run, "N1", &what("share of a core, idle"), &shown, |shown| vec![shown.idle_cores])?;
-    figure(run, "N1", &what("ms from start to leaders, after an orderly end"), &shown, |shown| {
-        vec![shown.start_ms]
+    figure(run, "metadata-request", &metadata, &shown, |shown| {
+        shown.metadata_ms.get(1..).unwrap_or_default().to_vec()
     })?;
+    let each = (chunks * chunk) as f64;
+    figure(run, "many-partitions", &what("KiB resident, all"), &shown, |shown| vec![shown.full_kib])?;
+    let per_partition = what("KiB resident for each partition");
+    figure(run, "many-partitions", &per_partition, &shown, |shown| {
+        vec![(shown.full_kib - shown.fresh_kib) / each]
+    })?;
+    figure(run, "many-partitions", &what("files open"), &shown, |shown| vec![shown.open_files])?;
+    figure(run, "many-partitions", &what("share of a core, idle"), &shown, |shown| vec![shown.idle_cores])?;
+    figure(
+        run,
+        "many-partitions",
+        &what("ms from start to leaders, after an orderly end"),
+        &shown,
+        |shown| vec![shown.start_ms],
+    )?;
     for system in SYSTEMS {
         let side = run.bed.side(system);
         for chunk in all.chunks(PER_REQUEST) {
@@ -206,7 +216,7 @@ async fn restart(run: &mut Run<'_>, names: &[String], shown: &mut [Shown; 2]) ->
     Ok(())
 }
 
-/// Benchmark N3.
+/// The cost of idle connections.
 pub(super) async fn connections(run: &mut Run<'_>) -> anyhow::Result<()> {
     let count = run.scaled(10_000);
     let mut shown = [Shown::default(), Shown::default()];
@@ -227,11 +237,13 @@ pub(super) async fn connections(run: &mut Run<'_>) -> anyhow::Result<()> {
         shown.full_kib = machine::memory_kib(&side.pids, "VmRSS")?;
     }
     let what = |text: &str| format!("{text}, {count} idle connections");
-    figure(run, "N3", &what("KiB resident for each"), &shown, |shown| {
+    figure(run, "idle-connections", &what("KiB resident for each"), &shown, |shown| {
         vec![(shown.full_kib - shown.fresh_kib) / count as f64]
     })?;
-    figure(run, "N3", &what("share of a core, idle"), &shown, |shown| vec![shown.idle_cores])?;
-    figure(run, "N3", &what("ms to open one, ApiVersions answered"), &shown, |shown| vec![shown.start_ms])
+    figure(run, "idle-connections", &what("share of a core, idle"), &shown, |shown| vec![shown.idle_cores])?;
+    figure(run, "idle-connections", &what("ms to open one, ApiVersions answered"), &shown, |shown| {
+        vec![shown.start_ms]
+    })
 }
 
 /// A connection after the request for supported versions, which every client sends.
@@ -247,7 +259,7 @@ fn introduced(endpoint: &Endpoint) -> anyhow::Result<TcpStream> {
     Ok(socket)
 }
 
-/// M1 with three replicas.
+/// Creates topics of three replicas.
 pub(super) async fn topics(run: &mut Run<'_>, row: &str) -> anyhow::Result<()> {
     let count = run.scaled(1_000);
     let mut shown = [Shown::default(), Shown::default()];

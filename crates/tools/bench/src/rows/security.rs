@@ -1,4 +1,4 @@
-//! The cost of security beyond encrypted records: H1, TLS handshakes; A1, authorisation.
+//! The cost of security beyond encrypted records: TLS handshakes and authorisation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::load::{Produce, Sample, Tool};
 use crate::machine;
 use crate::report::Figures;
 
-/// The connections of a pass of H1, and how many are opened at a time.
+/// The connections of a pass of `tls-handshakes`, and how many are opened at a time.
 const HANDSHAKES: u64 = 4_000;
 const AT_A_TIME: u64 = 8;
 const ACLS: u64 = 100_000;
@@ -47,7 +47,6 @@ const REQUESTS: Produce = Produce {
     connections: 1,
 };
 
-/// Benchmark H1.
 pub(super) async fn handshakes(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
     let (entries, passes) = (run.entries(&[KLAMM, KAFKA]), run.options.passes);
     let each = run.scaled(HANDSHAKES / AT_A_TIME);
@@ -111,7 +110,6 @@ fn secured_client(side: &Side) -> anyhow::Result<(Endpoint, ClientOptions)> {
     ))
 }
 
-/// Benchmark A1.
 pub(super) async fn authorisation(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
     let acls = run.scaled(ACLS);
     for system in run.bed.systems() {

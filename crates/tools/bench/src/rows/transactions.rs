@@ -1,4 +1,4 @@
-//! P8: transactions of 100 records, one after the other.
+//! Transactions of 100 records, one after the other.
 
 use anyhow::{Context, ensure};
 use klamm_tests::tools::{self, JavaProgram};

@@ -5,7 +5,8 @@ use klamm_types::PartitionId;
 
 use crate::broker::Broker;
 
-/// Asserts R-2 across brokers: if `leader` leads the partition, each in-sync follower has flushed what it counts with.
+/// Asserts `high-watermark-is-replicated` across brokers: if `leader` leads the partition, each in-sync follower has
+/// flushed what it counts with.
 pub(super) fn check(brokers: &[Broker], leader: &Broker, partition: PartitionId) {
     let Some(hosted) = leader.process.as_ref().and_then(|process| process.replicas.get(&partition)) else {
         return;
@@ -20,7 +21,10 @@ pub(super) fn check(brokers: &[Broker], leader: &Broker, partition: PartitionId)
         {
             let (counted, flushed) = (fetched.end_offset, follower.log.flushed_end_offset());
             let id = broker.id;
-            assert!(counted <= flushed, "R-2: broker {id} counts with {counted} but has flushed {flushed}");
+            assert!(
+                counted <= flushed,
+                "high-watermark-is-replicated: broker {id} counts with {counted} but has flushed {flushed}"
+            );
         }
     }
 }

@@ -250,7 +250,7 @@ impl World {
         self.post(at, GroupRequest::CommitOffsets(caller(9), request), 0);
     }
 
-    /// Checks G-3: one leader per generation, and every assignment is in the log.
+    /// Checks `assignment-committed-first`: one leader per generation, and every assignment is in the log.
     fn check_response(&mut self, response: &GroupResponse) {
         match response {
             GroupResponse::Join(join) if !join.members.is_empty() && !join.skip_assignment => {
@@ -275,11 +275,11 @@ impl World {
 
     fn check(&self) {
         let Some(group) = self.test.shard.classic_group(GROUP) else { return };
-        // G-10: the group does not exceed its maximum size.
+        // `group-bounded-and-stable`: the group does not exceed its maximum size.
         if matches!(group.state, State::CompletingRebalance | State::Stable) {
             assert!(group.members.len() <= SIZE_MAX);
         }
-        // G-4: acknowledged offsets do not change.
+        // `committed-offsets-stay`: acknowledged offsets do not change.
         let topic = OffsetFetchRequestTopics {
             name: "t".into(),
             partition_indexes: self.committed.keys().copied().collect(),

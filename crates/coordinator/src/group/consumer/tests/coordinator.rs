@@ -146,7 +146,7 @@ impl Coordinator {
         shard.consumer_group(GROUP).map(ConsumerGroup::stored)
     }
 
-    /// Checks G-5: replaying the log restores everything except deadlines.
+    /// Checks `group-replay-matches`: replaying the log restores everything except deadlines.
     pub(super) fn check_replay(&self) {
         let live = Self::stored_group(&self.shard);
         assert_eq!(Self::stored_group(&self.replayed(&self.log)), live, "the whole log");

@@ -216,7 +216,10 @@ fn a_group_that_is_too_large_for_one_record_stays_a_consumer_group() {
     });
     coordinator.heartbeat(request("new", -1));
     assert_eq!(coordinator.group().members.len(), old.len());
-    assert!(!types(&coordinator.log).contains(&2), "G-9: no batch has room for the classic group");
+    assert!(
+        !types(&coordinator.log).contains(&2),
+        "every-wait-ends: no batch has room for the classic group"
+    );
 
     // It is downgraded once it is small enough.
     let members = old[1..].iter().map(|id| MemberIdentity { member_id: id.clone(), ..Default::default() });

@@ -255,7 +255,7 @@ impl World {
     fn check(&mut self) {
         let group = self.coordinator.group();
         group.check_invariants();
-        assert!(group.members.len() <= MEMBERS_MAX, "G-10: the group is too large");
+        assert!(group.members.len() <= MEMBERS_MAX, "group-bounded-and-stable: the group is too large");
         if let Some(classic) = self.coordinator.shard.classic_group(GROUP) {
             classic.check_invariants(&GROUP.into(), &self.coordinator.shard.timers);
         }
@@ -263,7 +263,10 @@ impl World {
         for (number, client) in &self.clients {
             for partition in client.owned() {
                 let other = read.insert(*partition, number);
-                assert_eq!(other, None, "G-1: clients {other:?} and {number} both read {partition:?}");
+                assert_eq!(
+                    other, None,
+                    "one-owner-per-partition: clients {other:?} and {number} both read {partition:?}"
+                );
             }
         }
         for record in &self.coordinator.log[self.checked..] {
@@ -273,7 +276,10 @@ impl World {
                         let known = self.owners.get(partition).filter(|(owner, _)| **owner != **member);
                         // A static member takes over the partitions of its predecessor.
                         let rises = *since == 0 || known.is_none_or(|(_, old)| old < since);
-                        assert!(rises, "G-1: {partition:?} has another owner since epoch {since}, as before");
+                        assert!(
+                            rises,
+                            "one-owner-per-partition: {partition:?} has another owner since epoch {since}, as before"
+                        );
                         self.owners.insert(*partition, (member.to_string(), *since));
                     }
                 }
@@ -323,7 +329,7 @@ proptest! {
 
         let written = world.coordinator.log.len();
         world.run(60_000);
-        prop_assert_eq!(world.coordinator.log.len(), written, "G-10: nothing changed, and something was written");
+        prop_assert_eq!(world.coordinator.log.len(), written, "group-bounded-and-stable: nothing changed, and something was written");
         for group in world.coordinator.shard.list_groups(&[], &[]) {
             prop_assert!(["Stable", "Empty"].contains(&group.group_state.as_str()), "{:?}", group);
         }

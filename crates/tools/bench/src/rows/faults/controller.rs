@@ -1,4 +1,4 @@
-//! F1: the active controller is killed; how long is it until a topic can be created?
+//! The active controller is killed; how long is it until a topic can be created?
 
 use std::time::Duration;
 

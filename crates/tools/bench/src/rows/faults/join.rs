@@ -1,4 +1,4 @@
-//! F5: an empty or outdated replica catches up while a producer continues.
+//! An empty or outdated replica catches up while a producer continues.
 
 use std::fs;
 use std::path::Path;

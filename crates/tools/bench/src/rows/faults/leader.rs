@@ -1,4 +1,4 @@
-//! F2: a broker that leads a third of the partitions is killed under load; how long is each of them not served?
+//! A broker that leads a third of the partitions is killed under load; how long is each of them not served?
 
 use std::time::Duration;
 

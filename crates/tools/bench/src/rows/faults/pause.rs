@@ -1,4 +1,4 @@
-//! F3: a follower is paused under load and continues. Measures the time until it is in sync again.
+//! A follower is paused under load and continues. Measures the time until it is in sync again.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! P9: many producers, small uneven batches to many partitions, by the clock.
+//! Many producers, small uneven batches to many partitions, by the clock.
 
 use super::{KAFKA, KLAMM, KLAMM_CACHED};
 use crate::bed::Side;

@@ -1,4 +1,4 @@
-//! L1 and L2 with three replicas: latency at fixed rates.
+//! Latency at fixed rates with three replicas.
 
 use super::{KAFKA, KLAMM, KLAMM_CACHED, MIB_BATCH};
 use crate::bed::System;
@@ -17,10 +17,10 @@ pub(super) const VIEWS: [(&str, View); 2] = [
 pub(super) const BROKERS: [Entry; 3] = [KLAMM, KLAMM_CACHED, KAFKA];
 const BARE_SYNC: Entry = Entry { name: "bare fdatasync of 4 KiB", ..BARE };
 const ENTRIES: [Entry; 4] = [KLAMM, KLAMM_CACHED, KAFKA, BARE_SYNC];
-/// At how many of the records the first pass of P4 looks.
+/// At how many of the records the first pass of `replicated-large` looks.
 const TRIAL_SHARE: f64 = 0.5;
 
-/// L1: single records, and the disk alone at the same rate.
+/// Single records, and the disk alone at the same rate.
 pub(in crate::rows) async fn slow(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
     for rate in [200.0, 1_000.0] {
         let load = Paced { rate, record_size: 1024, batch_size: 1, seconds: run.scaled(6).max(2) };
@@ -30,7 +30,8 @@ pub(in crate::rows) async fn slow(run: &mut Run<'_>, row: &'static str) -> anyho
     Ok(())
 }
 
-/// L2: batches at 20 % and 50 % of what the slower of the contenders takes without a clock (P4), the same bytes for all.
+/// Batches at 20 % and 50 % of what the slower of the contenders takes without a clock (`replicated-large`), the same
+/// bytes for all.
 pub(in crate::rows) async fn shares(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
     let mut slowest = f64::INFINITY;
     for entry in &run.entries(&BROKERS) {
@@ -44,7 +45,7 @@ pub(in crate::rows) async fn shares(run: &mut Run<'_>, row: &'static str) -> any
         let seconds = run.scaled(5).max(2);
         let load = Paced { rate, record_size: 1024, batch_size: 64 << 10, seconds };
         let what = format!(
-            "{:.0} MiB/s ({:.0} % of the slowest's P4) in batches of 64 KiB",
+            "{:.0} MiB/s ({:.0} % of the slowest's highest rate) in batches of 64 KiB",
             rate / 1024.0,
             share * 100.0
         );

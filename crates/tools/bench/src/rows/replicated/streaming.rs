@@ -1,4 +1,4 @@
-//! O1 and O2: the streaming loads of the OpenMessaging benchmark.
+//! The streaming loads of the OpenMessaging benchmark.
 //!
 //! The loads are named after their files in `workloads/` of <https://github.com/openmessaging/benchmark> (commit 8559989).
 //! Each has one topic, one producer and one consumer; its Kafka driver sets three replicas, `min.insync.replicas=2` and
@@ -31,10 +31,9 @@ const AT_HIGHEST_RATE: [Workload; 6] = [
     ("max-rate-1-topic-100-partitions-1p-1c-100b", 100, 100),
     ("max-rate-1-topic-100-partitions-1p-1c-1kb", 100, 1024),
 ];
-/// As in P4, the three copies of a pass stay below 1.2 GiB.
+/// As in `replicated-large`, the three copies of a pass stay below 1.2 GiB.
 const BYTES: u64 = 400_000_000;
 
-/// Benchmark O1.
 pub(in crate::rows) async fn at_fixed_rate(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
     let (rate, records) = (Some(RATE), run.scaled(8 * RATE));
     for (name, partitions, record_size) in AT_FIXED_RATE {
@@ -43,7 +42,6 @@ pub(in crate::rows) async fn at_fixed_rate(run: &mut Run<'_>, row: &'static str)
     Ok(())
 }
 
-/// Benchmark O2.
 pub(in crate::rows) async fn at_highest_rate(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
     for (name, partitions, record_size) in AT_HIGHEST_RATE {
         let records = run.scaled(BYTES / record_size as u64);
