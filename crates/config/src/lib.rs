@@ -5,7 +5,7 @@
 //! **Not for:** reading files or the environment (`node` does), or the effect of a setting (the crate that uses it).
 //!
 //! - [`Table`] has the rows, [`Setting`] is one, [`Setting::parse`] checks a value.
-//! - [`ServerSettings`] has the settings with which a node was started.
+//! - [`ServerSettings`] has the settings with which a node was started; they are read by the typed [`keys`].
 //! - [`BrokerLayers::resolve`], [`resolve_topic`], [`resolve_own`] determine the effective value and its source;
 //!   [`TopicConfig`] has all settings of a topic; [`effective_group_value`] is the value for a group's coordinator.
 //! - [`decode_text`], [`read_properties`] and [`read_variable`] parse user input, given as bytes or text.
@@ -18,6 +18,8 @@ mod elsewhere;
 mod encoding;
 mod environment;
 mod group;
+mod key;
+pub mod keys;
 mod nearest;
 mod properties;
 mod reference;
@@ -33,6 +35,7 @@ pub use dynamic::{DynamicError, check_dynamic_server, check_group, check_topic, 
 pub use encoding::{EncodingError, decode_text};
 pub use environment::{Variable, read_variable};
 pub use group::{check_group_settings, effective_group_value, resolve_group};
+pub use key::{FromValue, Key};
 pub use properties::{PropertiesError, Property, read_properties, unescape_value};
 pub use reference::configuration_reference;
 pub use resolve::{

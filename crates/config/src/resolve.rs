@@ -131,7 +131,7 @@ impl BrokerLayers<'_> {
             Source::Resource => None,
             Source::DynamicBroker => self.own.value(name).filter(|_| is_dynamic),
             Source::DynamicDefaultBroker => self.all.value(name).filter(|_| is_dynamic),
-            Source::StaticBroker => self.started_with.given(name),
+            Source::StaticBroker => self.started_with.given_by_name(name),
             Source::Default => setting.default,
         };
         value.map(str::to_owned)

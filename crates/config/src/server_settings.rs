@@ -1,4 +1,4 @@
-//! The settings that a node was started with: checked, and read by name.
+//! The settings that a node was started with: checked, and read by typed keys.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::elsewhere::{Elsewhere, elsewhere};
 use crate::nearest::nearest;
 use crate::synonyms::{Synonym, server_synonyms};
-use crate::{Kind, Setting, Table, Treatment, Value, ValueError};
+use crate::{FromValue, Key, Kind, Setting, Table, Treatment, Value, ValueError};
 
 /// The settings that a node was started with, on top of the defaults of the table.
 ///
-/// Every value was checked against its setting. Reading a setting that is not in the table, or as the wrong type, is a
-/// bug of the caller and panics; tests cover the names of all callers.
+/// Every value was checked against its setting.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct ServerSettings {
     given: BTreeMap<&'static str, String>,
@@ -146,20 +145,33 @@ impl ServerSettings {
         Table::Server.settings().iter().filter(missing).map(|setting| setting.name).collect()
     }
 
-    /// The text that was given for a setting by just this name.
+    /// The text that was given for a setting by just its own name.
     #[must_use]
-    pub fn given(&self, name: &str) -> Option<&str> {
+    pub fn given<T>(&self, key: Key<T>) -> Option<&str> {
+        self.given_by_name(key.name())
+    }
+
+    /// Like [`given`](Self::given), for a name that comes from a table or a user.
+    #[must_use]
+    pub fn given_by_name(&self, name: &str) -> Option<&str> {
         self.given.get(name).map(String::as_str)
     }
 
     /// The value of a setting for one listener only, and for one SASL mechanism there if one is given. `None` if it was not
     /// set so; then the setting without `listener.name` may count.
-    ///
-    /// # Panics
-    /// If the table has no such setting.
     #[must_use]
-    pub fn of_listener(&self, listener: &str, mechanism: Option<&str>, name: &str) -> Option<Value> {
-        let setting = known(name);
+    pub fn of_listener<T: FromValue>(
+        &self,
+        listener: &str,
+        mechanism: Option<&str>,
+        key: Key<T>,
+    ) -> Option<T> {
+        let value = self.value_of_listener(listener, mechanism, key.name())?;
+        T::from_value(Some(value))
+    }
+
+    fn value_of_listener(&self, listener: &str, mechanism: Option<&str>, name: &str) -> Option<Value> {
+        let setting = Table::Server.find(name)?;
         let listener = listener.to_lowercase();
         let of_mechanism = mechanism
             .map(|mechanism| format!("listener.name.{listener}.{}.{name}", mechanism.to_lowercase()));
@@ -172,94 +184,29 @@ impl ServerSettings {
         self.given.iter().map(|(name, value)| (*name, value.as_str()))
     }
 
-    /// The value: what was given, by its own name or a synonym, else the default. `None` is Kafka's `null`.
-    ///
-    /// # Panics
-    /// If the table has no such setting.
+    /// The value: what was given, by its own name or a synonym, else the default.
     #[must_use]
-    pub fn value(&self, name: &str) -> Option<Value> {
-        let setting = known(name);
+    pub fn get<T: FromValue>(&self, key: Key<T>) -> T {
+        T::from_value(self.value(key.name())).expect("the type of a key is generated from its row")
+    }
+
+    /// A number that is never negative: what is below zero counts as zero.
+    #[must_use]
+    pub fn unsigned(&self, key: Key<i64>) -> u64 {
+        u64::try_from(self.get(key)).unwrap_or(0)
+    }
+
+    /// `None` is Kafka's `null`.
+    fn value(&self, name: &str) -> Option<Value> {
+        let setting = Table::Server.find(name)?;
         let in_own_unit = |factor: i64, text: &str| {
             scaled(setting, factor, text).and_then(|text| setting.parse(&text).ok())
         };
-        let given = |synonym: Synonym| in_own_unit(synonym.factor, self.given(synonym.name)?);
+        let given = |synonym: Synonym| in_own_unit(synonym.factor, self.given_by_name(synonym.name)?);
         let default =
             |synonym: Synonym| in_own_unit(synonym.factor, Table::Server.find(synonym.name)?.default?);
         synonyms_of(setting).find_map(given).or_else(|| synonyms_of(setting).find_map(default))
     }
-
-    /// A `boolean`.
-    ///
-    /// # Panics
-    /// If the setting has another type, or the value `null`.
-    #[must_use]
-    pub fn boolean(&self, name: &str) -> bool {
-        match self.value(name) {
-            Some(Value::Boolean(value)) => value,
-            other => panic!("{name} is read as a boolean, and is {other:?}"),
-        }
-    }
-
-    /// A `short`, `int` or `long`; `None` is `null`.
-    ///
-    /// # Panics
-    /// If the setting has another type.
-    #[must_use]
-    pub fn integer_or_null(&self, name: &str) -> Option<i64> {
-        match self.value(name) {
-            Some(Value::Integer(value)) => Some(value),
-            None => None,
-            other => panic!("{name} is read as a number, and is {other:?}"),
-        }
-    }
-
-    /// A `short`, `int` or `long` that is never `null`.
-    ///
-    /// # Panics
-    /// If the setting has another type, or the value `null`.
-    #[must_use]
-    pub fn integer(&self, name: &str) -> i64 {
-        self.integer_or_null(name).unwrap_or_else(|| panic!("{name} has no value"))
-    }
-
-    /// A number that is never negative: what is below zero counts as zero.
-    ///
-    /// # Panics
-    /// If the setting has another type, or the value `null`.
-    #[must_use]
-    pub fn unsigned(&self, name: &str) -> u64 {
-        u64::try_from(self.integer(name)).unwrap_or(0)
-    }
-
-    /// A `string`, `class` or `password`; `None` is `null`.
-    ///
-    /// # Panics
-    /// If the setting has another type.
-    #[must_use]
-    pub fn text(&self, name: &str) -> Option<String> {
-        match self.value(name) {
-            Some(Value::Text(text)) => Some(text),
-            None => None,
-            other => panic!("{name} is read as a text, and is {other:?}"),
-        }
-    }
-
-    /// The items of a `list`; empty if it is `null`.
-    ///
-    /// # Panics
-    /// If the setting has another type.
-    #[must_use]
-    pub fn list(&self, name: &str) -> Vec<String> {
-        match self.value(name) {
-            Some(Value::List(items)) => items,
-            None => Vec::new(),
-            other => panic!("{name} is read as a list, and is {other:?}"),
-        }
-    }
-}
-
-fn known(name: &str) -> &'static Setting {
-    Table::Server.find(name).unwrap_or_else(|| panic!("the table has no setting {name}"))
 }
 
 /// The names under which a setting may be given, its own first.
@@ -361,31 +308,32 @@ fn nearest_of_listener(name: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::keys;
 
     #[test]
     fn given_values_are_checked_and_override_defaults() {
         let mut settings = ServerSettings::default();
-        assert_eq!(settings.integer("num.partitions"), 1);
+        assert_eq!(settings.get(keys::NUM_PARTITIONS), 1);
         assert_eq!(settings.set("num.partitions", " 12 "), Ok(None));
-        assert_eq!(settings.integer("num.partitions"), 12);
+        assert_eq!(settings.get(keys::NUM_PARTITIONS), 12);
         assert!(matches!(settings.set("num.partitions", "none"), Err(SettingError::BadValue(_))));
-        assert_eq!(settings.integer("num.partitions"), 12);
+        assert_eq!(settings.get(keys::NUM_PARTITIONS), 12);
         assert_eq!(settings.missing(), ["controller.listener.names", "node.id", "process.roles"]);
     }
 
     #[test]
     fn other_units_count_where_the_finest_is_not_given() {
         let mut settings = ServerSettings::default();
-        assert_eq!(settings.integer("log.retention.ms"), 604_800_000);
+        assert_eq!(settings.get(keys::LOG_RETENTION_MS), Some(604_800_000));
         settings.set("log.retention.hours", "2").unwrap();
-        assert_eq!(settings.integer("log.retention.ms"), 7_200_000);
+        assert_eq!(settings.get(keys::LOG_RETENTION_MS), Some(7_200_000));
         settings.set("log.retention.minutes", "-1").unwrap();
-        assert_eq!(settings.integer("log.retention.ms"), -1);
+        assert_eq!(settings.get(keys::LOG_RETENTION_MS), Some(-1));
         settings.set("log.retention.ms", "5").unwrap();
-        assert_eq!(settings.integer("log.retention.ms"), 5);
-        assert_eq!(settings.list("log.dirs"), ["/tmp/klamm-logs"]);
+        assert_eq!(settings.get(keys::LOG_RETENTION_MS), Some(5));
+        assert_eq!(settings.get(keys::LOG_DIRS), ["/tmp/klamm-logs"]);
         settings.set("log.dirs", "/a, /b").unwrap();
-        assert_eq!(settings.list("log.dirs"), ["/a", "/b"]);
+        assert_eq!(settings.get(keys::LOG_DIRS), ["/a", "/b"]);
     }
 
     #[test]
@@ -400,7 +348,7 @@ mod tests {
         let name = "sasl.oauthbearer.client.credentials.client.secret";
         let secret = settings.set(name, "hunter2").unwrap_err().to_string();
         assert!(!secret.contains("hunter2") && secret.contains(name), "{secret}");
-        assert_eq!(settings.given(name), None);
+        assert_eq!(settings.given_by_name(name), None);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_config::{Key, keys};
 use klamm_metadata::{ConfigResource, MetadataImage};
 use klamm_protocol::{ApiKey, ErrorCode};
 use klamm_security::quota::{self, QuotaKind, QuotaWindow, SampledRate, TokenBucket};
@@ -24,7 +25,7 @@ use crate::handlers::cluster::controller_request::ApiError;
 
 pub use throttle_time::ThrottleTime;
 
-const CONNECTION_RATE: &str = "max.connection.creation.rate";
+const CONNECTION_RATE: Key<i64> = keys::MAX_CONNECTION_CREATION_RATE;
 /// Clients give up after about this time. A longer queue would spend the whole rate on connections that are gone.
 const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -60,7 +61,7 @@ impl ClientQuotas {
                 "controller.quota.window.size.seconds",
             )),
             connections: Sensors::new(of_clients),
-            connection_rate: cluster.settings.integer(CONNECTION_RATE),
+            connection_rate: cluster.settings.get(CONNECTION_RATE),
             cluster,
         }
     }
@@ -124,7 +125,7 @@ impl ClientQuotas {
         let resources = [ConfigResource::Broker(self.cluster.broker), ConfigResource::BrokerDefault];
         let dynamic = resources
             .iter()
-            .find_map(|resource| image.configs.value(resource, CONNECTION_RATE)?.trim().parse().ok());
+            .find_map(|resource| image.configs.value(resource, CONNECTION_RATE.name())?.trim().parse().ok());
         let rate = i32::try_from(dynamic.unwrap_or(self.connection_rate)).ok()?;
         // A rate of 0 counts as 1, so that an administrator can still connect and change it.
         (rate < i32::MAX).then(|| f64::from(rate.max(1)))

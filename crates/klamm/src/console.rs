@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::thread;
 
 use klamm_console::{Console, ConsoleError, ConsoleOptions, Endpoint, RegistryAddress};
-use klamm_node::{CheckedSettings, NodeConfig, Sources};
+use klamm_node::{CheckedSettings, NodeConfig, Sources, keys};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::args::ConsoleArgs;
@@ -111,16 +111,18 @@ pub(crate) fn start_of_node(sources: &Sources, check: bool) -> Result<(), String
 
 /// The console as a node's settings have it; `None` if they want none.
 fn options_of_node(config: &NodeConfig) -> Result<Option<ConsoleOptions>, String> {
-    let Some(text) = config.settings.text("klamm.console.listener").filter(|text| text != "none") else {
+    let Some(text) = config.settings.get(keys::KLAMM_CONSOLE_LISTENER).filter(|text| text != "none") else {
         return Ok(None);
     };
     let listen = text.replace("localhost:", "127.0.0.1:").parse().map_err(|_| {
         format!("klamm.console.listener={text} must be an address with a port, as in 127.0.0.1:8080, or none")
     })?;
-    let of_registry = |name: &str| config.settings.text(&format!("klamm.console.schema.registry.{name}"));
-    let password = of_registry("ssl.truststore.password");
-    let schema_registry = of_registry("url")
-        .map(|url| registry(&url, of_registry("ssl.truststore.location"), password.as_deref()))
+    let settings = &config.settings;
+    let trust_store = settings.get(keys::KLAMM_CONSOLE_SCHEMA_REGISTRY_SSL_TRUSTSTORE_LOCATION);
+    let password = settings.get(keys::KLAMM_CONSOLE_SCHEMA_REGISTRY_SSL_TRUSTSTORE_PASSWORD);
+    let schema_registry = settings
+        .get(keys::KLAMM_CONSOLE_SCHEMA_REGISTRY_URL)
+        .map(|url| registry(&url, trust_store, password.as_deref()))
         .transpose();
     let schema_registry =
         schema_registry.map_err(|error| format!("klamm.console.schema.registry.url: {error}"))?;

@@ -28,6 +28,7 @@ mod signals;
 mod storage;
 
 pub use error::{ConfigErrors, ForeignDirectories, NodeError};
+pub use klamm_config::keys;
 pub use monitoring::admin_http::{AdminListener, NodeView};
 pub use monitoring::telemetry::{LevelError, Levels, Telemetry};
 pub use server::{ServerOptions, run};

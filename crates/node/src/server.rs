@@ -8,6 +8,7 @@ use std::time::Duration;
 use klamm_broker::broker::{Broker, BrokerFailure};
 use klamm_broker::controller_client::ControllerError;
 use klamm_broker::supervision::{essential, panicked_part};
+use klamm_config::keys;
 use klamm_log::fs::{LogFs, RealFs};
 use klamm_rpc::{Deadline, KnownQuorum, RpcError};
 use klamm_security::audit::AuditLog;
@@ -166,7 +167,7 @@ fn warn_of_open_listeners(config: &NodeConfig, links: &NodeLinks) {
 /// Warns about log directories under the directory for temporary files, which the system may empty.
 fn warn_of_temporary_dirs(config: &NodeConfig, loaded: &LoadedSettings) {
     let temporary = [std::env::temp_dir(), "/tmp".into(), "/var/tmp".into()];
-    let is_given = ["log.dirs", "log.dir"].iter().any(|name| loaded.settings.given(name).is_some());
+    let is_given = loaded.settings.given(keys::LOG_DIRS).or(loaded.settings.given(keys::LOG_DIR)).is_some();
     for dir in config.log_dirs.iter().filter(|dir| temporary.iter().any(|tmp| dir.starts_with(tmp))) {
         let dir = dir.display();
         if is_given {
@@ -476,7 +477,7 @@ impl Node {
     async fn stop(&self, started: Started, in_order: bool, deadline: Deadline) {
         let Started { controller, broker } = started;
         if let Some(broker) = broker {
-            let controlled = in_order && self.config.settings.boolean("controlled.shutdown.enable");
+            let controlled = in_order && self.config.settings.get(keys::CONTROLLED_SHUTDOWN_ENABLE);
             let time =
                 if controlled { deadline.remaining().saturating_sub(AFTER_HANDOVER) } else { Duration::ZERO };
             let handover = Deadline::after(time);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_config::{ServerSettings, Value};
+use klamm_config::{ServerSettings, keys};
 
 /// The settings `log.cleaner.*` that do not belong to topics. All but the first may change while the broker runs.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -31,18 +31,14 @@ impl CleanerConfig {
             // The properties also include settings of topics, which fail here.
             let _ = settings.set(name, value);
         }
-        let number = |name: &str| usize::try_from(settings.unsigned(name)).unwrap_or(usize::MAX);
-        let double = |name: &str| match settings.value(name) {
-            Some(Value::Double(value)) => value,
-            _ => f64::MAX,
-        };
+        let number = |key| usize::try_from(settings.unsigned(key)).unwrap_or(usize::MAX);
         Self {
-            enable: settings.boolean("log.cleaner.enable"),
-            threads: number("log.cleaner.threads"),
-            dedupe_buffer_bytes: number("log.cleaner.dedupe.buffer.size"),
-            load_factor: double("log.cleaner.io.buffer.load.factor"),
-            io_bytes_per_second_max: double("log.cleaner.io.max.bytes.per.second"),
-            backoff_ms: settings.unsigned("log.cleaner.backoff.ms"),
+            enable: settings.get(keys::LOG_CLEANER_ENABLE),
+            threads: number(keys::LOG_CLEANER_THREADS),
+            dedupe_buffer_bytes: number(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE),
+            load_factor: settings.get(keys::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
+            io_bytes_per_second_max: settings.get(keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND),
+            backoff_ms: settings.unsigned(keys::LOG_CLEANER_BACKOFF_MS),
         }
     }
 

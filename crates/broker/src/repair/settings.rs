@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_config::ServerSettings;
+use klamm_config::{ServerSettings, keys};
 use klamm_log::DamagedRange;
 use klamm_types::{Offset, PartitionId, TopicId};
 
@@ -25,9 +25,9 @@ impl RepairSettings {
             let _ = settings.set(name, value);
         }
         Self {
-            scrub_interval_ms: settings.integer("klamm.log.scrub.interval.ms"),
-            scrub_bytes_per_second: settings.unsigned("klamm.log.scrub.max.bytes.per.second"),
-            accepted_losses: settings.list("klamm.log.accepted.losses"),
+            scrub_interval_ms: settings.get(keys::KLAMM_LOG_SCRUB_INTERVAL_MS),
+            scrub_bytes_per_second: settings.unsigned(keys::KLAMM_LOG_SCRUB_MAX_BYTES_PER_SECOND),
+            accepted_losses: settings.get(keys::KLAMM_LOG_ACCEPTED_LOSSES),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use klamm_config::keys;
 use klamm_protocol::messages::describe_topic_partitions_request::TopicRequest;
 use klamm_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponseTopic;
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -42,7 +43,7 @@ impl Authorize for MetadataRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<MetadataResponse> {
         // Before version 4, a request cannot disable the creation of topics.
         let creates = (access.version < 4 || self.allow_auto_topic_creation)
-            && access.cluster.settings.boolean("auto.create.topics.enable");
+            && access.cluster.settings.get(keys::AUTO_CREATE_TOPICS_ENABLE);
         let wants_all = |topics: &[_]| topics.is_empty() && access.version == 0;
         let named = self.topics.as_mut().filter(|topics| !wants_all(topics));
         let is_of_all = named.is_none();

@@ -7,7 +7,7 @@ pub(crate) mod renew_delegation_token;
 
 use std::sync::Arc;
 
-use klamm_config::ServerSettings;
+use klamm_config::{ServerSettings, keys};
 use klamm_metadata::MetadataImage;
 use klamm_pb::metadata::v1::ResourceType as StoredType;
 use klamm_protocol::ErrorCode;
@@ -32,9 +32,11 @@ const REMOVALS_MAX: usize = 100;
 #[must_use]
 pub fn token_issuer(settings: &ServerSettings) -> Option<TokenIssuer> {
     Some(TokenIssuer {
-        secret_key: Secret::new(settings.text("delegation.token.secret.key").filter(|key| !key.is_empty())?),
-        lifetime_ms_max: settings.integer("delegation.token.max.lifetime.ms"),
-        renewal_ms_max: settings.integer("delegation.token.expiry.time.ms"),
+        secret_key: Secret::new(
+            settings.get(keys::DELEGATION_TOKEN_SECRET_KEY).filter(|key| !key.is_empty())?,
+        ),
+        lifetime_ms_max: settings.get(keys::DELEGATION_TOKEN_MAX_LIFETIME_MS),
+        renewal_ms_max: settings.get(keys::DELEGATION_TOKEN_EXPIRY_TIME_MS),
     })
 }
 

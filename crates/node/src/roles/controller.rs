@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_broker::supervision::essential;
+use klamm_config::keys;
 use klamm_controller::{
     BootstrapServers, Controller, ControllerMetrics, ControllerOptions, ControllerStatus, Voter,
 };
@@ -98,7 +99,7 @@ impl ControllerRole {
         options.channels = links.channels(&config.listeners.to_controllers);
         options.quorum = known_quorum;
         options.inter_broker_listener = Some(config.listeners.inter_broker.clone());
-        options.leader_rebalance_enabled = settings.boolean("auto.leader.rebalance.enable");
+        options.leader_rebalance_enabled = settings.get(keys::AUTO_LEADER_REBALANCE_ENABLE);
         if let Some(audit) = audit {
             options.election_observer = Some(Arc::new(ElectionAudit(audit)));
         }

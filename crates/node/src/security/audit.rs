@@ -1,5 +1,6 @@
 //! The audit log of a node, which its roles share.
 
+use klamm_config::{Key, keys};
 use klamm_controller::ElectionObserver;
 use klamm_security::audit::{AuditLog, ElectionEntry};
 use klamm_types::{BrokerId, PartitionId, Timestamp, TopicName};
@@ -7,13 +8,13 @@ use klamm_types::{BrokerId, PartitionId, Timestamp, TopicName};
 use crate::error::NodeError;
 use crate::settings::node_config::NodeConfig;
 
-const FILE: &str = "klamm.audit.log.file";
+const FILE: Key<Option<String>> = keys::KLAMM_AUDIT_LOG_FILE;
 
 /// `None` if the settings name no file.
 pub(crate) fn open(config: &NodeConfig) -> Result<Option<AuditLog>, NodeError> {
-    let path = config.settings.text(FILE).filter(|path| !path.is_empty());
+    let path = config.settings.get(FILE).filter(|path| !path.is_empty());
     let log = path.map(|path| AuditLog::open(path.into())).transpose();
-    log.map_err(|error| NodeError::unfit(FILE, format!("cannot be written: {error}")))
+    log.map_err(|error| NodeError::unfit(FILE.name(), format!("cannot be written: {error}")))
 }
 
 #[derive(Debug)]

@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use klamm_broker::broker::Broker;
 use klamm_broker::controller_client::ControllerApi as _;
+use klamm_config::{Key, keys};
 use klamm_metadata::{ConfigResource, METADATA_VERSION, MetadataImage, SECURITY_LEVEL};
 use klamm_pb::controller::v1::config_operation::Kind;
 use klamm_pb::controller::v1::submit_request::Change;
@@ -18,7 +19,7 @@ use klamm_security::scram::{self, ScramCredential, ScramMechanism};
 
 use crate::settings::node_config::NodeConfig;
 
-const SETTING: &str = "klamm.bootstrap.scram";
+const SETTING: Key<Option<String>> = keys::KLAMM_BOOTSTRAP_SCRAM;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Kafka's number for credentials without one.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).unwrap();
@@ -37,7 +38,7 @@ impl FirstUser {
     /// # Errors
     /// What is wrong with the setting.
     pub(crate) fn read(config: &NodeConfig) -> Result<Option<Self>, String> {
-        let Some(text) = config.settings.text(SETTING).filter(|text| !text.is_empty()) else {
+        let Some(text) = config.settings.get(SETTING).filter(|text| !text.is_empty()) else {
             return Ok(config
                 .listeners
                 .clients

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_broker::metadata::ClusterMetadata;
-use klamm_config::ServerSettings;
+use klamm_config::{Key, ServerSettings, keys};
 use klamm_kafka_api::{ListenerSasl, ListenerSecurity, ListenerTls, token_issuer};
 use klamm_metadata::ConfigResource;
 use klamm_rpc::KnownQuorum;
@@ -69,7 +69,7 @@ impl ListenerSettings<'_> {
     }
 
     fn tls(&self) -> Result<ListenerTls, NodeError> {
-        if let Some(rules) = self.text("ssl.principal.mapping.rules").filter(|rules| rules != "DEFAULT") {
+        if let Some(rules) = self.text(keys::SSL_PRINCIPAL_MAPPING_RULES).filter(|rules| rules != "DEFAULT") {
             // A properties file drops single backslashes, which is hard to see otherwise.
             tracing::info!(listener = self.name, %rules, "read ssl.principal.mapping.rules");
         }
@@ -134,7 +134,7 @@ impl ListenerSettings<'_> {
     fn sasl(&self, users: Arc<dyn ScramUsers>) -> Result<ListenerSasl, NodeError> {
         let (mechanisms, plain) = self.logins()?;
         let session_max = mechanisms.iter().filter_map(|mechanism| {
-            let millis = self.of_mechanism(*mechanism).unsigned("connections.max.reauth.ms");
+            let millis = self.of_mechanism(*mechanism).unsigned(keys::CONNECTIONS_MAX_REAUTH_MS);
             (millis > 0).then(|| (*mechanism, Duration::from_millis(millis)))
         });
         let bearer = SaslMechanism::OAuthBearer;
@@ -149,13 +149,18 @@ impl ListenerSettings<'_> {
                 oauth,
                 tokens: token_issuer(self.settings),
             },
-            failure_delay: Duration::from_millis(self.unsigned("connection.failed.authentication.delay.ms")),
-            request_bytes_max: self.unsigned("sasl.server.max.receive.size").try_into().unwrap_or(usize::MAX),
+            failure_delay: Duration::from_millis(
+                self.unsigned(keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS),
+            ),
+            request_bytes_max: self
+                .unsigned(keys::SASL_SERVER_MAX_RECEIVE_SIZE)
+                .try_into()
+                .unwrap_or(usize::MAX),
         })
     }
 
     fn check_callback_handler(&self) -> Result<(), NodeError> {
-        const NAME: &str = "sasl.server.callback.handler.class";
+        const NAME: Key<Option<String>> = keys::SASL_SERVER_CALLBACK_HANDLER_CLASS;
         let is_built_in =
             |class: &str| class.starts_with("org.apache.kafka.") && class.ends_with(CALLBACK_HANDLER);
         match self.text(NAME).filter(|class| !is_built_in(class)) {
@@ -167,7 +172,7 @@ impl ListenerSettings<'_> {
     pub(crate) fn mechanisms(&self) -> Result<Vec<SaslMechanism>, NodeError> {
         let known = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER";
         let mut mechanisms = Vec::new();
-        for name in self.list("sasl.enabled.mechanisms") {
+        for name in self.get(keys::SASL_ENABLED_MECHANISMS) {
             match SaslMechanism::from_name(&name.to_uppercase()) {
                 Some(mechanism) => mechanisms.push(mechanism),
                 None if name == "GSSAPI" => {
@@ -194,7 +199,7 @@ impl ListenerSettings<'_> {
 /// # Errors
 /// A class that is not Kafka's own.
 pub(crate) fn authorizer(settings: &ServerSettings) -> Result<Option<Authorizer>, String> {
-    let class = settings.text("authorizer.class.name").unwrap_or_default();
+    let class = settings.get(keys::AUTHORIZER_CLASS_NAME);
     if class.is_empty() {
         return Ok(None);
     }
@@ -204,7 +209,7 @@ pub(crate) fn authorizer(settings: &ServerSettings) -> Result<Option<Authorizer>
             "is {class}, and only Kafka's own can be used: org.apache.kafka.metadata.authorizer.StandardAuthorizer"
         ));
     }
-    let users = settings.text("super.users").unwrap_or_default();
+    let users = settings.get(keys::SUPER_USERS).unwrap_or_default();
     let users = users.split(';').map(str::trim).filter(|user| !user.is_empty());
     let prefix = format!("{}:", Principal::TYPE);
     if let Some(bad) = users.clone().find(|user| !user.starts_with(&prefix)) {
@@ -213,6 +218,6 @@ pub(crate) fn authorizer(settings: &ServerSettings) -> Result<Option<Authorizer>
     let super_users = users.map(str::to_owned).collect();
     Ok(Some(Authorizer {
         super_users,
-        allow_without_acl: settings.boolean("allow.everyone.if.no.acl.found"),
+        allow_without_acl: settings.get(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND),
     }))
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use klamm_config::{Key, keys};
 use klamm_rpc::{ChannelConfig, ChannelPool, Link, LinkKind, LinkTls, LogLimiter, Protocol};
 use klamm_security::Secret;
 use tokio::net::TcpStream;
@@ -21,8 +22,8 @@ use crate::settings::node_config::NodeConfig;
 use crate::settings::sources::LoadedSettings;
 use credentials::{Stores, is_only_controller};
 
-const SECRET_FILE: &str = "klamm.node.secret.file";
-const MODE: &str = "klamm.node.tls";
+const SECRET_FILE: Key<Option<String>> = keys::KLAMM_NODE_SECRET_FILE;
+const MODE: Key<String> = keys::KLAMM_NODE_TLS;
 /// The minimum time between two log lines about rejected connections.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -140,9 +141,9 @@ impl NodeLinks {
             }
             (_, true) => {
                 let setting = if listener == config.listeners.inter_broker {
-                    "sasl.mechanism.inter.broker.protocol"
+                    keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL
                 } else {
-                    "sasl.mechanism.controller.protocol"
+                    keys::SASL_MECHANISM_CONTROLLER_PROTOCOL
                 };
                 ListenerLinks::Tls(credentials::of_password(config, listener, setting)?)
             }
@@ -202,12 +203,12 @@ impl NodeLinks {
 }
 
 fn secret_file(loaded: &LoadedSettings) -> Option<PathBuf> {
-    loaded.settings.text(SECRET_FILE).filter(|path| !path.is_empty()).map(PathBuf::from)
+    loaded.settings.get(SECRET_FILE).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
 fn missing_secret(why: &str) -> ConfigError {
     ConfigError::Missing {
-        name: SECRET_FILE,
+        name: SECRET_FILE.name(),
         fix: format!("{why}; give all nodes the same file, created by `openssl rand -base64 32`"),
     }
 }

@@ -1,6 +1,6 @@
 //! Closed by default: a listener that other machines can reach needs authentication, or `klamm.open.listeners=allow`.
 
-use klamm_config::Notice;
+use klamm_config::{Key, Notice, keys};
 use klamm_security::sasl::SaslMechanism;
 use klamm_security::tls::ClientAuth;
 
@@ -11,7 +11,7 @@ use crate::settings::listener_settings::ListenerSettings;
 use crate::settings::node_config::NodeConfig;
 use crate::settings::sources::LoadedSettings;
 
-pub(crate) const SETTING: &str = "klamm.open.listeners";
+pub(crate) const SETTING: Key<String> = keys::KLAMM_OPEN_LISTENERS;
 
 /// The listeners that other machines can reach and that are not protected, each with what it lacks.
 pub(crate) fn find(config: &NodeConfig, links: &NodeLinks) -> Vec<(Endpoint, &'static str)> {
@@ -68,7 +68,7 @@ pub(crate) fn close(
         "has {}; other machines could read and change all data. Secure it, bind it to 127.0.0.1, or set {SETTING}=allow",
         problems.join(", and ")
     );
-    Err(loaded.unfit("listeners", problem))
+    Err(loaded.unfit(keys::LISTENERS, problem))
 }
 
 /// The advertised address of a listener.

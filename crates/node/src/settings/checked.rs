@@ -1,5 +1,6 @@
 //! Checks all settings of a node before it starts.
 
+use klamm_config::keys;
 use klamm_log::fs::RealFs;
 
 use crate::error::NodeError;
@@ -37,7 +38,7 @@ impl CheckedSettings {
         InitialControllers::apply_stored(&mut config)?;
         let derived = DerivedSettings::new(&loaded)?;
         let levels = Levels::read(&config.log_level)
-            .map_err(|error| loaded.unfit("klamm.log.level", format!("cannot be used: {error}")))?;
+            .map_err(|error| loaded.unfit(keys::KLAMM_LOG_LEVEL, format!("cannot be used: {error}")))?;
         Ok(Self { loaded, config, derived, levels })
     }
 
@@ -51,8 +52,8 @@ impl CheckedSettings {
 
     pub(crate) fn secure(&mut self) -> Result<NodeLinks, NodeError> {
         let Self { loaded, config, derived, .. } = self;
-        authorizer(&config.settings).map_err(|problem| loaded.unfit("authorizer.class.name", problem))?;
-        FirstUser::read(config).map_err(|problem| loaded.unfit("klamm.bootstrap.scram", problem))?;
+        authorizer(&config.settings).map_err(|problem| loaded.unfit(keys::AUTHORIZER_CLASS_NAME, problem))?;
+        FirstUser::read(config).map_err(|problem| loaded.unfit(keys::KLAMM_BOOTSTRAP_SCRAM, problem))?;
         for listener in &config.listeners.clients {
             ListenerSettings::new(config, &listener.name).check()?;
         }

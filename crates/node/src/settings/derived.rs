@@ -5,7 +5,7 @@ use std::time::Duration;
 use klamm_broker::coordinator::InternalTopicConfig;
 use klamm_broker::fetcher::FetcherConfig;
 use klamm_broker::{BrokerConfig, GroupCoordinatorConfig, TransactionCoordinatorConfig};
-use klamm_config::{Notice, ServerSettings};
+use klamm_config::{Key, Notice, ServerSettings, keys};
 use klamm_control::ControlConfig;
 use klamm_controller::RaftTiming;
 use klamm_coordinator::group::GroupConfig;
@@ -54,10 +54,10 @@ impl DerivedSettings {
         })?;
         let control = control(settings);
         control.validate().map_err(|error| {
-            loaded.unfit("broker.session.timeout.ms", format!("conflicts with related settings: {error}"))
+            loaded.unfit(keys::BROKER_SESSION_TIMEOUT_MS, format!("conflicts with related settings: {error}"))
         })?;
         check_log_defaults(loaded)?;
-        let election_timeout = u32::try_from(settings.unsigned("controller.quorum.election.timeout.ms"));
+        let election_timeout = u32::try_from(settings.unsigned(keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS));
         Ok(Self {
             socket_server,
             data: data(settings),
@@ -65,8 +65,8 @@ impl DerivedSettings {
             timing: RaftTiming::of_election_timeout(election_timeout.unwrap_or(u32::MAX)),
             fetcher: FetcherConfig {
                 // No bytes and one byte both mean one batch at a time.
-                partition_bytes_max: number::<u32>(settings, "replica.fetch.max.bytes").max(1),
-                streams_per_leader: number(settings, "num.replica.fetchers"),
+                partition_bytes_max: number::<u32>(settings, keys::REPLICA_FETCH_MAX_BYTES).max(1),
+                streams_per_leader: number(settings, keys::NUM_REPLICA_FETCHERS),
             },
             groups: groups(settings),
             transactions: transactions(settings),
@@ -102,23 +102,27 @@ fn bounded(loaded: &LoadedSettings) -> Vec<(Origin, Notice)> {
     const ELECTION: &str = "less than 100 is taken as 100: heartbeats need time within it";
     const QUEUED: &str = "there is always a limit, here 536870912 or what a few of the longest requests take";
     let lowest = [
-        ("controller.quorum.election.timeout.ms", i64::from(RaftTiming::ELECTION_TIMEOUT_LEAST_MS), ELECTION),
-        ("log.retention.check.interval.ms", 1_000, MAINTENANCE),
-        ("log.flush.offset.checkpoint.interval.ms", 1_000, MAINTENANCE),
-        ("replica.high.watermark.checkpoint.interval.ms", 1_000, MAINTENANCE),
-        ("queued.max.request.bytes", 1, QUEUED),
+        (
+            keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS,
+            i64::from(RaftTiming::ELECTION_TIMEOUT_LEAST_MS),
+            ELECTION,
+        ),
+        (keys::LOG_RETENTION_CHECK_INTERVAL_MS, 1_000, MAINTENANCE),
+        (keys::LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS, 1_000, MAINTENANCE),
+        (keys::REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS, 1_000, MAINTENANCE),
+        (keys::QUEUED_MAX_REQUEST_BYTES, 1, QUEUED),
     ];
-    let is_given = |name: &str| loaded.settings.given(name).is_some();
+    let settings = &loaded.settings;
     let below = lowest
         .into_iter()
-        .filter(|(name, least, _)| is_given(name) && loaded.settings.integer(name) < *least)
-        .map(|(name, _, reason)| (loaded.origin(name), Notice::new(name, reason)));
+        .filter(|&(key, least, _)| settings.given(key).is_some() && settings.get(key) < least)
+        .map(|(key, _, reason)| (loaded.origin(key.name()), Notice::new(key.name(), reason)));
     below.collect()
 }
 
 /// Converts a setting to another integer type, saturating. The table of settings limits all values.
-fn number<T: TryFrom<u64> + Bounded>(settings: &ServerSettings, name: &str) -> T {
-    T::try_from(settings.unsigned(name)).unwrap_or(T::MOST)
+fn number<T: TryFrom<u64> + Bounded>(settings: &ServerSettings, key: Key<i64>) -> T {
+    T::try_from(settings.unsigned(key)).unwrap_or(T::MOST)
 }
 
 /// Types with a largest value.
@@ -144,23 +148,23 @@ impl Bounded for usize {
 
 fn socket_server(settings: &ServerSettings) -> SocketServerConfig {
     let mut socket_server = SocketServerConfig {
-        request_bytes_max: number(settings, "socket.request.max.bytes"),
+        request_bytes_max: number(settings, keys::SOCKET_REQUEST_MAX_BYTES),
         // -1 means never, which the socket server represents by the largest number.
-        connections_idle_max_ms: u64::try_from(settings.integer("connections.max.idle.ms"))
+        connections_idle_max_ms: u64::try_from(settings.get(keys::CONNECTIONS_MAX_IDLE_MS))
             .unwrap_or(i64::MAX.unsigned_abs()),
-        connections_max: number(settings, "max.connections"),
-        connections_per_ip_max: number(settings, "max.connections.per.ip"),
-        connections_per_principal_max: number(settings, "klamm.max.connections.per.principal"),
-        login_failure_rate_per_ip_max: number(settings, "klamm.max.login.failure.rate.per.ip"),
-        listen_backlog: number(settings, "socket.listen.backlog.size"),
-        requests_in_flight_max: number(settings, "klamm.connection.requests.max"),
-        responses_queued_bytes_max: number(settings, "klamm.connection.responses.max.bytes"),
-        request_read_timeout_ms: settings.unsigned("klamm.connection.read.timeout.ms"),
-        response_write_timeout_ms: settings.unsigned("klamm.connection.write.timeout.ms"),
-        drain_timeout_ms: settings.unsigned("klamm.connection.drain.timeout.ms"),
+        connections_max: number(settings, keys::MAX_CONNECTIONS),
+        connections_per_ip_max: number(settings, keys::MAX_CONNECTIONS_PER_IP),
+        connections_per_principal_max: number(settings, keys::KLAMM_MAX_CONNECTIONS_PER_PRINCIPAL),
+        login_failure_rate_per_ip_max: number(settings, keys::KLAMM_MAX_LOGIN_FAILURE_RATE_PER_IP),
+        listen_backlog: number(settings, keys::SOCKET_LISTEN_BACKLOG_SIZE),
+        requests_in_flight_max: number(settings, keys::KLAMM_CONNECTION_REQUESTS_MAX),
+        responses_queued_bytes_max: number(settings, keys::KLAMM_CONNECTION_RESPONSES_MAX_BYTES),
+        request_read_timeout_ms: settings.unsigned(keys::KLAMM_CONNECTION_READ_TIMEOUT_MS),
+        response_write_timeout_ms: settings.unsigned(keys::KLAMM_CONNECTION_WRITE_TIMEOUT_MS),
+        drain_timeout_ms: settings.unsigned(keys::KLAMM_CONNECTION_DRAIN_TIMEOUT_MS),
         ..SocketServerConfig::default()
     };
-    let given = settings.integer("queued.max.request.bytes");
+    let given = settings.get(keys::QUEUED_MAX_REQUEST_BYTES);
     socket_server.queued_request_bytes_max = match u64::try_from(given) {
         Ok(bytes) if bytes > 0 => bytes,
         // Kafka's "no limit".
@@ -183,81 +187,87 @@ fn socket_server_setting(name: &'static str) -> &'static str {
 
 fn data(settings: &ServerSettings) -> DataConfig {
     DataConfig {
-        fetch_bytes_max: number(settings, "fetch.max.bytes"),
-        fetch_sessions_max: number(settings, "max.incremental.fetch.session.cache.slots"),
+        fetch_bytes_max: number(settings, keys::FETCH_MAX_BYTES),
+        fetch_sessions_max: number(settings, keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
         ..DataConfig::default()
     }
 }
 
 fn groups(settings: &ServerSettings) -> GroupCoordinatorConfig {
-    let policy = settings.text("group.consumer.migration.policy").unwrap_or_default().to_uppercase();
-    let bounds = |name: &str| {
-        let bound = |end: &str| number(settings, &format!("group.consumer.{end}.{name}"));
-        (bound("min"), bound("max"))
-    };
+    let policy = settings.get(keys::GROUP_CONSUMER_MIGRATION_POLICY).to_uppercase();
+    let bounds = |min, max| (number(settings, min), number(settings, max));
     let groups = GroupConfig {
-        session_timeout_min_ms: number(settings, "group.min.session.timeout.ms"),
-        session_timeout_max_ms: number(settings, "group.max.session.timeout.ms"),
-        initial_rebalance_delay_ms: number(settings, "group.initial.rebalance.delay.ms"),
-        classic_size_max: number(settings, "group.max.size"),
-        consumer_size_max: number(settings, "group.consumer.max.size"),
-        consumer_session_timeout_ms: number(settings, "group.consumer.session.timeout.ms"),
-        consumer_heartbeat_interval_ms: number(settings, "group.consumer.heartbeat.interval.ms"),
-        consumer_assignment_interval_ms: number(settings, "group.consumer.assignment.interval.ms"),
-        consumer_session_timeout_bounds_ms: bounds("session.timeout.ms"),
-        consumer_heartbeat_interval_bounds_ms: bounds("heartbeat.interval.ms"),
-        consumer_assignment_interval_bounds_ms: bounds("assignment.interval.ms"),
-        consumer_assignors: settings.list("group.consumer.assignors"),
+        session_timeout_min_ms: number(settings, keys::GROUP_MIN_SESSION_TIMEOUT_MS),
+        session_timeout_max_ms: number(settings, keys::GROUP_MAX_SESSION_TIMEOUT_MS),
+        initial_rebalance_delay_ms: number(settings, keys::GROUP_INITIAL_REBALANCE_DELAY_MS),
+        classic_size_max: number(settings, keys::GROUP_MAX_SIZE),
+        consumer_size_max: number(settings, keys::GROUP_CONSUMER_MAX_SIZE),
+        consumer_session_timeout_ms: number(settings, keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS),
+        consumer_heartbeat_interval_ms: number(settings, keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS),
+        consumer_assignment_interval_ms: number(settings, keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
+        consumer_session_timeout_bounds_ms: bounds(
+            keys::GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS,
+            keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS,
+        ),
+        consumer_heartbeat_interval_bounds_ms: bounds(
+            keys::GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS,
+        ),
+        consumer_assignment_interval_bounds_ms: bounds(
+            keys::GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS,
+            keys::GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS,
+        ),
+        consumer_assignors: settings.get(keys::GROUP_CONSUMER_ASSIGNORS),
         upgrades: matches!(&*policy, "UPGRADE" | "BIDIRECTIONAL"),
         downgrades: matches!(&*policy, "DOWNGRADE" | "BIDIRECTIONAL"),
-        offset_metadata_len_max: number(settings, "offset.metadata.max.bytes"),
-        offsets_retention_ms: settings.integer("offsets.retention.minutes").saturating_mul(60_000),
-        offsets_retention_check_interval_ms: settings.integer("offsets.retention.check.interval.ms"),
+        offset_metadata_len_max: number(settings, keys::OFFSET_METADATA_MAX_BYTES),
+        offsets_retention_ms: settings.get(keys::OFFSETS_RETENTION_MINUTES).saturating_mul(60_000),
+        offsets_retention_check_interval_ms: settings.get(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS),
     };
     let topic = InternalTopicConfig {
-        partitions: number(settings, "offsets.topic.num.partitions"),
-        replication_factor: number(settings, "offsets.topic.replication.factor"),
-        segment_bytes: number(settings, "offsets.topic.segment.bytes"),
+        partitions: number(settings, keys::OFFSETS_TOPIC_NUM_PARTITIONS),
+        replication_factor: number(settings, keys::OFFSETS_TOPIC_REPLICATION_FACTOR),
+        segment_bytes: number(settings, keys::OFFSETS_TOPIC_SEGMENT_BYTES),
         ..GroupCoordinatorConfig::default().topic
     };
-    let commit_timeout = Duration::from_millis(settings.unsigned("offsets.commit.timeout.ms"));
+    let commit_timeout = Duration::from_millis(settings.unsigned(keys::OFFSETS_COMMIT_TIMEOUT_MS));
     GroupCoordinatorConfig { groups, topic, commit_timeout }
 }
 
 fn transactions(settings: &ServerSettings) -> TransactionCoordinatorConfig {
     let transactions = TransactionConfig {
-        timeout_max_ms: number(settings, "transaction.max.timeout.ms"),
-        id_expiration_ms: settings.integer("transactional.id.expiration.ms"),
+        timeout_max_ms: number(settings, keys::TRANSACTION_MAX_TIMEOUT_MS),
+        id_expiration_ms: settings.get(keys::TRANSACTIONAL_ID_EXPIRATION_MS),
         expiration_interval_ms: settings
-            .integer("transaction.remove.expired.transaction.cleanup.interval.ms"),
+            .get(keys::TRANSACTION_REMOVE_EXPIRED_TRANSACTION_CLEANUP_INTERVAL_MS),
     };
     let topic = InternalTopicConfig {
-        partitions: number(settings, "transaction.state.log.num.partitions"),
-        replication_factor: number(settings, "transaction.state.log.replication.factor"),
-        segment_bytes: number(settings, "transaction.state.log.segment.bytes"),
-        min_insync_replicas: Some(number(settings, "transaction.state.log.min.isr")),
+        partitions: number(settings, keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS),
+        replication_factor: number(settings, keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR),
+        segment_bytes: number(settings, keys::TRANSACTION_STATE_LOG_SEGMENT_BYTES),
+        min_insync_replicas: Some(number(settings, keys::TRANSACTION_STATE_LOG_MIN_ISR)),
         ..TransactionCoordinatorConfig::default().topic
     };
     TransactionCoordinatorConfig { transactions, topic }
 }
 
 fn control(settings: &ServerSettings) -> ControlConfig {
-    let session_timeout_ms: u32 = number(settings, "broker.session.timeout.ms");
-    let session_timeout_max_ms: u32 = number(settings, "klamm.broker.session.timeout.max.ms");
+    let session_timeout_ms: u32 = number(settings, keys::BROKER_SESSION_TIMEOUT_MS);
+    let session_timeout_max_ms: u32 = number(settings, keys::KLAMM_BROKER_SESSION_TIMEOUT_MAX_MS);
     ControlConfig {
-        num_partitions: number(settings, "num.partitions"),
-        default_replication_factor: number(settings, "default.replication.factor"),
-        min_insync_replicas: number(settings, "min.insync.replicas"),
-        unclean_leader_election_enable: settings.boolean("unclean.leader.election.enable"),
-        write_caching: settings.boolean("klamm.write.caching"),
-        delete_topic_enable: settings.boolean("delete.topic.enable"),
+        num_partitions: number(settings, keys::NUM_PARTITIONS),
+        default_replication_factor: number(settings, keys::DEFAULT_REPLICATION_FACTOR),
+        min_insync_replicas: number(settings, keys::MIN_INSYNC_REPLICAS),
+        unclean_leader_election_enable: settings.get(keys::UNCLEAN_LEADER_ELECTION_ENABLE),
+        write_caching: settings.get(keys::KLAMM_WRITE_CACHING),
+        delete_topic_enable: settings.get(keys::DELETE_TOPIC_ENABLE),
         session_timeout_ms,
         // Only the default can be below the minimum.
         session_timeout_max_ms: session_timeout_max_ms.max(session_timeout_ms),
-        heartbeat_interval_ms: number(settings, "broker.heartbeat.interval.ms"),
+        heartbeat_interval_ms: number(settings, keys::BROKER_HEARTBEAT_INTERVAL_MS),
         silence_timeout_ms: silence_timeout_ms(settings),
-        rebalance_settle_ms: number(settings, "klamm.leader.rebalance.settle.ms"),
-        rebalance_moves_per_second: number(settings, "klamm.leader.rebalance.moves.per.second"),
+        rebalance_settle_ms: number(settings, keys::KLAMM_LEADER_REBALANCE_SETTLE_MS),
+        rebalance_moves_per_second: number(settings, keys::KLAMM_LEADER_REBALANCE_MOVES_PER_SECOND),
         ..ControlConfig::default()
     }
 }
@@ -267,8 +277,8 @@ const SILENCE_TIMEOUT_LEAST_MS: u32 = 500;
 
 /// An operator who has set the session timeout has chosen how long a silent broker is tolerated.
 fn silence_timeout_ms(settings: &ServerSettings) -> Option<u32> {
-    const SILENCE: &str = "klamm.broker.silence.timeout.ms";
-    if settings.given(SILENCE).is_none() && settings.given("broker.session.timeout.ms").is_some() {
+    const SILENCE: Key<i64> = keys::KLAMM_BROKER_SILENCE_TIMEOUT_MS;
+    if settings.given(SILENCE).is_none() && settings.given(keys::BROKER_SESSION_TIMEOUT_MS).is_some() {
         return None;
     }
     let millis: u32 = number(settings, SILENCE);
@@ -284,16 +294,16 @@ pub(crate) fn broker(config: &NodeConfig, cluster_id: &str, open_files_max: usiz
     let settings = &config.settings;
     BrokerConfig {
         properties: settings.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
-        replica_lag_time_max_ms: settings.integer("replica.lag.time.max.ms"),
-        disk_hang_timeout_ms: Some(number::<u32>(settings, "klamm.disk.hang.timeout.ms"))
+        replica_lag_time_max_ms: settings.get(keys::REPLICA_LAG_TIME_MAX_MS),
+        disk_hang_timeout_ms: Some(number::<u32>(settings, keys::KLAMM_DISK_HANG_TIMEOUT_MS))
             .filter(|millis| *millis > 0)
             .map(|millis| millis.max(HANG_TIMEOUT_LEAST_MS)),
-        recovery_threads_per_dir: number(settings, "num.recovery.threads.per.data.dir"),
+        recovery_threads_per_dir: number(settings, keys::NUM_RECOVERY_THREADS_PER_DATA_DIR),
         open_files_max,
-        retention_interval_ms: settings.integer("log.retention.check.interval.ms"),
-        checkpoint_interval_ms: settings.integer("log.flush.offset.checkpoint.interval.ms"),
-        high_watermark_interval_ms: settings.integer("replica.high.watermark.checkpoint.interval.ms"),
-        producer_id_expiration_ms: settings.integer("producer.id.expiration.ms"),
+        retention_interval_ms: settings.get(keys::LOG_RETENTION_CHECK_INTERVAL_MS),
+        checkpoint_interval_ms: settings.get(keys::LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS),
+        high_watermark_interval_ms: settings.get(keys::REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS),
+        producer_id_expiration_ms: settings.get(keys::PRODUCER_ID_EXPIRATION_MS),
         ..BrokerConfig::new(config.node_id, cluster_id, config.log_dirs.clone())
     }
 }
@@ -301,7 +311,7 @@ pub(crate) fn broker(config: &NodeConfig, cluster_id: &str, open_files_max: usiz
 /// How long a broker tries to register before it gives up.
 #[must_use]
 pub(crate) fn registration_timeout(settings: &ServerSettings) -> Duration {
-    Duration::from_millis(settings.unsigned("initial.broker.registration.timeout.ms"))
+    Duration::from_millis(settings.unsigned(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use klamm_config::{ServerSettings, Value};
+use klamm_config::{FromValue, Key, ServerSettings, keys};
 use klamm_metadata::SecurityProtocol;
 use klamm_security::Secret;
 use klamm_security::jaas::JaasModule;
@@ -41,54 +41,41 @@ impl<'a> ListenerSettings<'a> {
     }
 
     /// The listener's own value, or the one for all listeners.
-    fn value(&self, name: &str) -> Option<Value> {
-        self.settings
-            .of_listener(self.name, self.mechanism.map(SaslMechanism::name), name)
-            .or_else(|| self.settings.value(name))
+    pub(crate) fn get<T: FromValue>(&self, key: Key<T>) -> T {
+        let own = self.settings.of_listener(self.name, self.mechanism.map(SaslMechanism::name), key);
+        own.unwrap_or_else(|| self.settings.get(key))
     }
 
-    pub(crate) fn text(&self, name: &str) -> Option<String> {
-        self.value(name).map(|value| value.text()).filter(|text| !text.is_empty())
+    /// An empty text counts as none.
+    pub(crate) fn text<T: FromValue + Into<Option<String>>>(&self, key: Key<T>) -> Option<String> {
+        let text: Option<String> = self.get(key).into();
+        text.filter(|text| !text.is_empty())
     }
 
     pub(crate) fn of_mechanism(&self, mechanism: SaslMechanism) -> Self {
         Self { mechanism: Some(mechanism), ..*self }
     }
 
-    pub(crate) fn is_on(&self, name: &str) -> bool {
-        self.value(name) == Some(Value::Boolean(true))
-    }
-
     /// A negative number counts as 0.
-    pub(crate) fn unsigned(&self, name: &str) -> u64 {
-        match self.value(name) {
-            Some(Value::Integer(number)) => number.try_into().unwrap_or(0),
-            _ => 0,
-        }
+    pub(crate) fn unsigned(&self, key: Key<i64>) -> u64 {
+        self.get(key).try_into().unwrap_or(0)
     }
 
-    fn secret(&self, name: &str) -> Option<Secret> {
-        self.text(name).map(Secret::new)
-    }
-
-    pub(crate) fn list(&self, name: &str) -> Vec<String> {
-        match self.value(name) {
-            Some(Value::List(items)) => items,
-            _ => Vec::new(),
-        }
+    fn secret(&self, key: Key<Option<String>>) -> Option<Secret> {
+        self.text(key).map(Secret::new)
     }
 
     /// Line ends in a variable or a properties file may be written as `\n`.
-    fn pem(&self, name: &str) -> Option<String> {
-        self.text(name).map(|text| text.replace("\\n", "\n"))
+    fn pem(&self, key: Key<Option<String>>) -> Option<String> {
+        self.text(key).map(|text| text.replace("\\n", "\n"))
     }
 
     pub(crate) fn client_auth(&self) -> ClientAuth {
         let (_, has_sasl) = self.layers();
         // As in Kafka, a client certificate on a SASL listener is only asked for by the listener's own setting.
-        let own = self.settings.of_listener(self.name, None, "ssl.client.auth");
-        let client_auth = if has_sasl { own } else { self.value("ssl.client.auth") };
-        match client_auth.map(|value| value.text()).as_deref() {
+        let own = self.settings.of_listener(self.name, None, keys::SSL_CLIENT_AUTH);
+        let client_auth = if has_sasl { own } else { Some(self.get(keys::SSL_CLIENT_AUTH)) };
+        match client_auth.as_deref() {
             Some("required") => ClientAuth::Required,
             Some("requested") => ClientAuth::Requested,
             _ => ClientAuth::None,
@@ -96,31 +83,31 @@ impl<'a> ListenerSettings<'a> {
     }
 
     pub(crate) fn tls_settings(&self) -> Result<TlsSettings, NodeError> {
-        let file = |location: &str, password: &str| {
+        let file = |location: Key<Option<String>>, password| {
             let path = PathBuf::from(self.text(location)?);
             Some(Store::File { path, password: self.secret(password) })
         };
-        let inline = self.pem("ssl.keystore.certificate.chain").map(|certificates| Store::Inline {
-            key: self.pem("ssl.keystore.key").map(Secret::new),
+        let inline = self.pem(keys::SSL_KEYSTORE_CERTIFICATE_CHAIN).map(|certificates| Store::Inline {
+            key: self.pem(keys::SSL_KEYSTORE_KEY).map(Secret::new),
             certificates,
         });
-        let key_store = file("ssl.keystore.location", "ssl.keystore.password").or(inline);
+        let key_store = file(keys::SSL_KEYSTORE_LOCATION, keys::SSL_KEYSTORE_PASSWORD).or(inline);
         let key_store = key_store.ok_or_else(|| self.problem("needs ssl.keystore.location"))?;
-        let trusted = self.pem("ssl.truststore.certificates");
+        let trusted = self.pem(keys::SSL_TRUSTSTORE_CERTIFICATES);
         let trusted = trusted.map(|certificates| Store::Inline { key: None, certificates });
         Ok(TlsSettings {
             key_store,
-            key_password: self.secret("ssl.key.password"),
-            trust_store: file("ssl.truststore.location", "ssl.truststore.password").or(trusted),
+            key_password: self.secret(keys::SSL_KEY_PASSWORD),
+            trust_store: file(keys::SSL_TRUSTSTORE_LOCATION, keys::SSL_TRUSTSTORE_PASSWORD).or(trusted),
             client_auth: self.client_auth(),
-            versions: self.list("ssl.enabled.protocols"),
-            allow_subject_changes: self.is_on("ssl.allow.dn.changes"),
-            allow_host_changes: self.is_on("ssl.allow.san.changes"),
+            versions: self.get(keys::SSL_ENABLED_PROTOCOLS),
+            allow_subject_changes: self.get(keys::SSL_ALLOW_DN_CHANGES),
+            allow_host_changes: self.get(keys::SSL_ALLOW_SAN_CHANGES),
         })
     }
 
     pub(crate) fn name_rules(&self) -> Result<NameRules, NodeError> {
-        let rules = self.text("ssl.principal.mapping.rules").unwrap_or_default();
+        let rules = self.text(keys::SSL_PRINCIPAL_MAPPING_RULES).unwrap_or_default();
         NameRules::parse(&rules)
             .map_err(|error| self.problem(format!("has bad ssl.principal.mapping.rules: {error}")))
     }

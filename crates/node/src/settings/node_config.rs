@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_config::ServerSettings;
+use klamm_config::{Key, ServerSettings, keys};
 use klamm_security::jaas::JaasModule;
 use klamm_security::sasl::SaslMechanism;
 use klamm_types::{BrokerId, NodeAddress};
@@ -126,8 +126,8 @@ impl NodeConfig {
         let log_dirs = dirs::log_dirs(loaded)?;
         let metadata_dir = dirs::metadata_dir(loaded)?;
         let metadata_dir = metadata_dir.or_else(|| log_dirs.first().cloned()).unwrap_or_default();
-        let json = settings.text("klamm.log.format").as_deref() == Some("json");
-        let threads = usize::try_from(settings.integer("klamm.worker.threads")).unwrap_or(0);
+        let json = settings.get(keys::KLAMM_LOG_FORMAT) == "json";
+        let threads = usize::try_from(settings.get(keys::KLAMM_WORKER_THREADS)).unwrap_or(0);
         Ok(Self {
             node_id,
             roles,
@@ -137,11 +137,11 @@ impl NodeConfig {
             quorum,
             log_dirs,
             metadata_dir,
-            rack: settings.text("broker.rack").filter(|rack| !rack.is_empty()),
+            rack: settings.get(keys::BROKER_RACK).filter(|rack| !rack.is_empty()),
             admin: admin(loaded)?,
             log_format: if json { LogFormat::Json } else { LogFormat::Text },
-            log_level: settings.text("klamm.log.level").unwrap_or_default(),
-            shutdown_timeout: Duration::from_millis(settings.unsigned("klamm.shutdown.timeout.ms")),
+            log_level: settings.get(keys::KLAMM_LOG_LEVEL),
+            shutdown_timeout: Duration::from_millis(settings.unsigned(keys::KLAMM_SHUTDOWN_TIMEOUT_MS)),
             worker_threads: (threads > 0).then_some(threads),
             settings: Arc::new(settings.clone()),
         })
@@ -149,7 +149,7 @@ impl NodeConfig {
 }
 
 fn missing(loaded: &LoadedSettings) -> Vec<ConfigError> {
-    let has_broker_id = loaded.settings.given("broker.id").is_some();
+    let has_broker_id = loaded.settings.given(keys::BROKER_ID).is_some();
     let is_missing = |name: &&'static str| *name != "node.id" || !has_broker_id;
     let missing = loaded.settings.missing().into_iter().filter(is_missing);
     let fix = |name| match name {
@@ -165,57 +165,57 @@ fn missing(loaded: &LoadedSettings) -> Vec<ConfigError> {
 
 fn node_id(loaded: &LoadedSettings) -> Result<BrokerId, ConfigError> {
     let settings = &loaded.settings;
-    let older = settings.given("broker.id").map(|_| settings.integer("broker.id"));
-    let id = settings.integer_or_null("node.id").or(older).unwrap_or(-1);
+    let older = settings.given(keys::BROKER_ID).map(|_| settings.get(keys::BROKER_ID));
+    let id = settings.get(keys::NODE_ID).or(older).unwrap_or(-1);
     if older.is_some_and(|older| older != id) {
-        return Err(loaded.unfit("broker.id", format!("must be the same as node.id, {id}; leave it out")));
+        return Err(loaded.unfit(keys::BROKER_ID, format!("must be the same as node.id, {id}; leave it out")));
     }
     match i32::try_from(id) {
         Ok(id) if id >= 0 => Ok(BrokerId(id)),
-        _ => Err(loaded.unfit("broker.id", "must be 0 or more")),
+        _ => Err(loaded.unfit(keys::BROKER_ID, "must be 0 or more")),
     }
 }
 
 /// Any text that `meta.properties` can hold on one line, as in Kafka.
 fn cluster_id(loaded: &LoadedSettings) -> Result<Option<String>, ConfigError> {
-    let name = "klamm.cluster.id";
-    let id = loaded.settings.text(name).filter(|id| !id.is_empty());
+    let id = loaded.settings.get(keys::KLAMM_CLUSTER_ID).filter(|id| !id.is_empty());
     match id {
         Some(id) if id.chars().any(char::is_control) || id.len() > CLUSTER_ID_BYTES_MAX => {
-            Err(loaded.unfit(name, "must be a text of one line, of at most 200 bytes"))
+            Err(loaded.unfit(keys::KLAMM_CLUSTER_ID, "must be a text of one line, of at most 200 bytes"))
         }
         id => Ok(id),
     }
 }
 
 fn admin(loaded: &LoadedSettings) -> Result<Option<AdminAddress>, ConfigError> {
-    let name = "klamm.admin.listener";
-    match loaded.settings.text(name).as_deref() {
-        None | Some("none") => Ok(None),
-        Some(text) => match host_and_port(text).filter(|address| !address.host.is_empty()) {
+    let key = keys::KLAMM_ADMIN_LISTENER;
+    match loaded.settings.get(key).as_str() {
+        "none" => Ok(None),
+        text => match host_and_port(text).filter(|address| !address.host.is_empty()) {
             Some(NodeAddress { host, port }) => {
-                let is_default = loaded.settings.given(name).is_none();
+                let is_default = loaded.settings.given(key).is_none();
                 Ok(Some(AdminAddress { host, port, is_default }))
             }
-            None => Err(loaded.unfit(name, "must be host:port, as in 127.0.0.1:9190, or none")),
+            None => Err(loaded.unfit(key, "must be host:port, as in 127.0.0.1:9190, or none")),
         },
     }
 }
 
 /// Checks settings whose valid range depends on others.
 fn check_timeouts(loaded: &LoadedSettings) -> Result<(), ConfigError> {
-    const SESSION: &str = "broker.session.timeout.ms";
-    const BEAT: &str = "broker.heartbeat.interval.ms";
-    const LONGEST: &str = "klamm.broker.session.timeout.max.ms";
+    const SESSION: Key<i64> = keys::BROKER_SESSION_TIMEOUT_MS;
+    const BEAT: Key<i64> = keys::BROKER_HEARTBEAT_INTERVAL_MS;
+    const LONGEST: Key<i64> = keys::KLAMM_BROKER_SESSION_TIMEOUT_MAX_MS;
     let settings = &loaded.settings;
-    let (session, beat) = (settings.integer(SESSION), settings.integer(BEAT));
+    let session = settings.get(SESSION);
+    let beat = settings.get(BEAT);
     if beat >= session && settings.given(BEAT).is_none() {
         return Err(loaded.unfit(SESSION, format!("must be above {BEAT}, {beat}; lower both")));
     }
     if beat >= session {
         return Err(loaded.unfit(BEAT, format!("must be from 1 to below {SESSION}, {session}")));
     }
-    if settings.given(LONGEST).is_some() && settings.integer(LONGEST) < session {
+    if settings.given(LONGEST).is_some() && settings.get(LONGEST) < session {
         return Err(loaded.unfit(LONGEST, format!("must be at least {SESSION}, {session}")));
     }
     Ok(())
@@ -227,9 +227,9 @@ fn quorum(
     node_id: BrokerId,
     listeners: &ListenerPlan,
 ) -> Result<Quorum, ConfigError> {
-    const VOTERS: &str = "controller.quorum.voters";
+    const VOTERS: Key<Vec<String>> = keys::CONTROLLER_QUORUM_VOTERS;
     let mut voters = BTreeMap::new();
-    for text in loaded.settings.list(VOTERS) {
+    for text in loaded.settings.get(VOTERS) {
         let Some(voter) = Voter::read(&text) else {
             return Err(loaded.unfit(VOTERS, format!("has the item {text:?}, which is not id@host:port")));
         };
@@ -267,16 +267,16 @@ fn of_voters(
         } else {
             format!("must include this node, {node_id}, since it is a controller")
         };
-        return Err(loaded.unfit("controller.quorum.voters", problem));
+        return Err(loaded.unfit(keys::CONTROLLER_QUORUM_VOTERS, problem));
     }
     let addresses = voters.iter().map(|voter| NodeAddress::new(&voter.host, voter.port)).collect();
     Ok(Quorum { voters, addresses, may_found: false })
 }
 
 fn bootstrap_addresses(loaded: &LoadedSettings) -> Result<Vec<NodeAddress>, ConfigError> {
-    const SERVERS: &str = "controller.quorum.bootstrap.servers";
+    const SERVERS: Key<Vec<String>> = keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS;
     let mut addresses = Vec::new();
-    for text in loaded.settings.list(SERVERS) {
+    for text in loaded.settings.get(SERVERS) {
         match host_and_port(&text).filter(|address| !address.host.is_empty() && address.port > 0) {
             Some(address) if addresses.contains(&address) => {}
             Some(address) => addresses.push(address),

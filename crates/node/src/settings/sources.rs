@@ -280,7 +280,8 @@ impl LoadedSettings {
     }
 
     /// The problem of one setting, with the place where it was written.
-    pub(crate) fn unfit(&self, name: &'static str, problem: impl Into<String>) -> ConfigError {
+    pub(crate) fn unfit(&self, setting: impl Into<&'static str>, problem: impl Into<String>) -> ConfigError {
+        let name = setting.into();
         // The problem may quote the value, unless that is a password.
         let is_password = Table::Server.find(name).is_some_and(Setting::is_sensitive);
         let problem = if self.settings.is_hidden(name) && !is_password {
@@ -294,6 +295,7 @@ impl LoadedSettings {
 
 #[cfg(test)]
 mod tests {
+    use klamm_config::keys;
     use klamm_security::settings::FileError;
 
     use super::*;
@@ -323,9 +325,9 @@ mod tests {
             ..Sources::default()
         };
         let loaded = sources.load().unwrap();
-        assert_eq!(loaded.settings.integer("num.partitions"), 4);
-        assert_eq!(loaded.settings.integer("node.id"), 2);
-        assert_eq!(loaded.settings.text("klamm.cluster.id").as_deref(), Some("x"));
+        assert_eq!(loaded.settings.get(keys::NUM_PARTITIONS), 4);
+        assert_eq!(loaded.settings.get(keys::NODE_ID), Some(2));
+        assert_eq!(loaded.settings.get(keys::KLAMM_CLUSTER_ID).as_deref(), Some("x"));
         assert_eq!(loaded.origin("num.partitions"), Origin::CommandLine);
         assert_eq!(
             loaded.origin("log.retention.hours"),
@@ -423,7 +425,7 @@ mod tests {
                 .load()
                 .unwrap()
                 .settings
-                .integer("num.partitions")
+                .get(keys::NUM_PARTITIONS)
         };
         for (variable, value) in [("KAFKA_BROKERS", "x"), ("CLUSTER_ID", "x"), ("KAFKA_NODE_ID", "")] {
             assert_eq!(partitions(variable, value), 7, "{variable}");
@@ -436,7 +438,11 @@ mod tests {
         let dirs = |overrides: &[&str]| {
             let variables = pairs([("KLAMM_DATA_DIR", "/var/lib/klamm"), ("KAFKA_NODE_ID", "1")]);
             let overrides = overrides.iter().map(|text| (*text).to_owned()).collect();
-            Sources { variables, overrides, ..Sources::default() }.load().unwrap().settings.list("log.dirs")
+            Sources { variables, overrides, ..Sources::default() }
+                .load()
+                .unwrap()
+                .settings
+                .get(keys::LOG_DIRS)
         };
         assert_eq!(dirs(&[]), ["/var/lib/klamm"]);
         assert_eq!(dirs(&["log.dir=/a"]), ["/a"]);
@@ -462,7 +468,7 @@ mod tests {
             ("ssl.endpoint.identification.algorithm", ""),
             ("klamm.open.listeners", "allow"),
         ] {
-            assert_eq!(loaded.settings.given(name), Some(value));
+            assert_eq!(loaded.settings.given_by_name(name), Some(value));
         }
         assert_eq!(loaded.jaas_file, Some("/etc/jaas.conf".into()));
     }
@@ -482,8 +488,8 @@ mod tests {
             let file = tempfile::NamedTempFile::new().unwrap();
             std::fs::write(file.path(), bytes).unwrap();
             let loaded = Sources { file: Some(file.path().to_owned()), ..Sources::default() }.load().unwrap();
-            assert_eq!(loaded.settings.integer("node.id"), 5);
-            assert_eq!(loaded.settings.text("broker.rack").as_deref(), Some("Zürich"));
+            assert_eq!(loaded.settings.get(keys::NODE_ID), Some(5));
+            assert_eq!(loaded.settings.get(keys::BROKER_RACK).as_deref(), Some("Zürich"));
         }
     }
 

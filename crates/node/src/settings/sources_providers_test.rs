@@ -1,6 +1,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
+use klamm_config::keys;
 use tempfile::TempDir;
 
 use super::*;
@@ -41,12 +42,12 @@ fn references_are_filled_in_once() {
         ("${ ${other:x} ${env:APP_COUNT} ${env", "${ ${other:x} 3 ${env"),
     ] {
         let settings = load(&[&format!("ssl.key.password={written}")]).unwrap().settings;
-        assert_eq!(settings.given("ssl.key.password"), Some(value));
+        assert_eq!(settings.given(keys::SSL_KEY_PASSWORD), Some(value));
     }
     let more = ["num.partitions=${env:APP_COUNT}", "listener.name.a.ssl.key.password=${env:APP_WORD}"];
     let LoadedSettings { settings, notices, unknown, .. } = load(&more).unwrap();
-    assert!(settings.integer("num.partitions") == 3 && settings.is_hidden("num.partitions"));
-    assert_eq!(settings.of_listener("A", None, "ssl.key.password").unwrap().text(), SECRET);
+    assert!(settings.get(keys::NUM_PARTITIONS) == 3 && settings.is_hidden("num.partitions"));
+    assert_eq!(settings.of_listener("A", None, keys::SSL_KEY_PASSWORD).flatten().unwrap(), SECRET);
     assert_eq!((notices, unknown), (Vec::new(), Vec::new()));
 }
 

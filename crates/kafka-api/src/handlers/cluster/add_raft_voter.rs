@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use klamm_broker::controller_client::ControllerError;
+use klamm_config::keys;
 use klamm_pb::controller::v1::AddVoterRequest;
 use klamm_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
@@ -46,7 +47,7 @@ impl Handler for AddRaftVoterHandler {
 
 async fn add(cluster: &Cluster, request: AddRaftVoterRequest) -> Result<(), ApiError> {
     cluster.check_id(request.cluster_id.as_deref())?;
-    let names = cluster.settings.list("controller.listener.names");
+    let names = cluster.settings.get(keys::CONTROLLER_LISTENER_NAMES);
     let is_ours = |name: &String| names.is_empty() || names.contains(name);
     let listener =
         request.listeners.into_iter().find(|listener| is_ours(&listener.name)).ok_or_else(|| {

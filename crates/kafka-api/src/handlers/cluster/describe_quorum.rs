@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_config::keys;
 use klamm_protocol::messages::describe_quorum_request as asked;
 use klamm_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
@@ -42,7 +43,7 @@ pub(crate) struct DescribeQuorumHandler {
 
 impl DescribeQuorumHandler {
     pub(crate) fn new(cluster: Arc<Cluster>, plane: Arc<DataPlane>) -> Self {
-        let mut listeners = cluster.settings.list("controller.listener.names").into_iter();
+        let mut listeners = cluster.settings.get(keys::CONTROLLER_LISTENER_NAMES).into_iter();
         let listener = listeners.next().unwrap_or_else(|| LISTENER_DEFAULT.to_owned()).into();
         Self { cluster, plane, listener }
     }
@@ -99,7 +100,7 @@ async fn survey(cluster: &Cluster) -> QuorumDescription {
     let mut quorum = cluster.controller.survey_quorum().await;
     if quorum.voters.is_empty() {
         quorum.voters =
-            cluster.settings.list("controller.quorum.voters").iter().filter_map(configured).collect();
+            cluster.settings.get(keys::CONTROLLER_QUORUM_VOTERS).iter().filter_map(configured).collect();
     }
     quorum
 }

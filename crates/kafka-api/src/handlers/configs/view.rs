@@ -118,7 +118,7 @@ impl ConfigView {
         let own = self.own(&ConfigResource::Broker(self.broker));
         let all = self.own(&ConfigResource::BrokerDefault);
         let layers = BrokerLayers { own: &own, all: &all, started_with: &self.settings };
-        let given = |setting: &Setting| self.settings.given(setting.name).is_some();
+        let given = |setting: &Setting| self.settings.given_by_name(setting.name).is_some();
         let shown = Table::Server.settings().iter().filter(|setting| !setting.internal || given(setting));
         let shown =
             shown.map(|setting| self.describe(setting, layers.resolve(setting), Owner::Broker, detail));

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_config::keys;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::submit_response::Outcome;
 use klamm_pb::controller::v1::{ConfigEntry, CreateTopics, CreatedTopic, NewTopic, ReplicaAssignment};
@@ -89,7 +90,7 @@ fn new_partitions(cluster: &Cluster, topic: &NewTopic) -> usize {
     let asked = match topic.partitions {
         _ if cluster.partition_count(&topic.name).is_some() => 0,
         _ if !topic.assignments.is_empty() => return topic.assignments.len(),
-        -1 => cluster.settings.integer("num.partitions"),
+        -1 => cluster.settings.get(keys::NUM_PARTITIONS),
         count => count.into(),
     };
     usize::try_from(asked).unwrap_or(0)

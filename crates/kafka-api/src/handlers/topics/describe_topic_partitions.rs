@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use klamm_config::keys;
 use klamm_metadata::{PartitionRegistration, TopicImage};
 use klamm_protocol::messages::describe_topic_partitions_request as asked;
 use klamm_protocol::messages::describe_topic_partitions_response::{
@@ -35,7 +36,7 @@ pub(crate) struct DescribeTopicPartitionsHandler {
 
 impl DescribeTopicPartitionsHandler {
     pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
-        let limit = cluster.settings.unsigned("max.request.partition.size.limit");
+        let limit = cluster.settings.unsigned(keys::MAX_REQUEST_PARTITION_SIZE_LIMIT);
         Self { cluster, partitions_max: usize::try_from(limit).unwrap_or(usize::MAX) }
     }
 }

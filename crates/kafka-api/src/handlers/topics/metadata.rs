@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_config::keys;
 use klamm_metadata::{PartitionRegistration, TopicImage};
 use klamm_pb::controller::v1::{CreateTopics, NewTopic, submit_request::Change};
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -45,7 +46,7 @@ pub(crate) struct MetadataHandler {
 
 impl MetadataHandler {
     pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
-        let auto_create = cluster.settings.boolean("auto.create.topics.enable");
+        let auto_create = cluster.settings.get(keys::AUTO_CREATE_TOPICS_ENABLE);
         Self { cluster, auto_create, creations: Arc::default() }
     }
 

@@ -7,6 +7,7 @@ use std::{fs, io};
 
 use klamm_broker::alarms::{Alarm, AlarmCode};
 use klamm_broker::broker::Broker;
+use klamm_config::{Key, keys};
 use klamm_kafka_api::ListenerSecurity;
 use klamm_security::Secret;
 use klamm_security::oauth::{ClaimRules, KeySet, KeySetError, TokenValidator};
@@ -19,7 +20,7 @@ use crate::error::NodeError;
 use crate::security::refresh::keep_fresh;
 use crate::settings::listener_settings::ListenerSettings;
 
-const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const URL: Key<Option<String>> = keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_URL;
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// The node's start waits for the first download.
 const FIRST_DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,7 +60,7 @@ pub(super) fn validator(listener: &ListenerSettings<'_>) -> Result<Arc<TokenVali
         }
     };
     let validator = Arc::new(TokenValidator::new(rules, keys));
-    let interval = Duration::from_millis(listener.unsigned("sasl.oauthbearer.jwks.endpoint.refresh.ms"));
+    let interval = Duration::from_millis(listener.unsigned(keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS));
     let (listener, mut loaded, mut tried) = (listener.name.to_owned(), Instant::now(), None::<Instant>);
     keep_fresh(&validator, move |validator| {
         let is_due =
@@ -102,21 +103,29 @@ pub(super) fn check(listener: &ListenerSettings<'_>) -> Result<(), NodeError> {
 }
 
 fn claim_rules(listener: &ListenerSettings<'_>) -> Result<ClaimRules, NodeError> {
-    let issuer = listener.text("sasl.oauthbearer.expected.issuer");
-    let audiences = listener.list("sasl.oauthbearer.expected.audience");
-    for (claim, is_missing) in [("issuer", issuer.is_none()), ("audience", audiences.is_empty())] {
-        let waiver = format!("sasl.oauthbearer.allow.unverified.{claim}");
-        if is_missing && !listener.is_on(&waiver) {
-            return Err(
-                listener.problem(format!("needs sasl.oauthbearer.expected.{claim}, or {waiver}=true"))
-            );
+    let issuer = listener.text(keys::SASL_OAUTHBEARER_EXPECTED_ISSUER);
+    let audiences = listener.get(keys::SASL_OAUTHBEARER_EXPECTED_AUDIENCE);
+    for (expected, is_missing, waiver) in [
+        (
+            keys::SASL_OAUTHBEARER_EXPECTED_ISSUER.name(),
+            issuer.is_none(),
+            keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER,
+        ),
+        (
+            keys::SASL_OAUTHBEARER_EXPECTED_AUDIENCE.name(),
+            audiences.is_empty(),
+            keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE,
+        ),
+    ] {
+        if is_missing && !listener.get(waiver) {
+            return Err(listener.problem(format!("needs {expected}, or {waiver}=true")));
         }
     }
     Ok(ClaimRules {
         issuer,
         audiences,
-        subject_claim: listener.text("sasl.oauthbearer.sub.claim.name").unwrap_or_default(),
-        clock_skew_ms: listener.unsigned("sasl.oauthbearer.clock.skew.seconds").cast_signed() * 1_000,
+        subject_claim: listener.text(keys::SASL_OAUTHBEARER_SUB_CLAIM_NAME).unwrap_or_default(),
+        clock_skew_ms: listener.unsigned(keys::SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS).cast_signed() * 1_000,
     })
 }
 
@@ -224,7 +233,7 @@ mod tests {
             };
             let module = format!("OAuthBearerLoginModule required {trust};");
             let source =
-                with_listener(&[(URL, &url), ("sasl.jaas.config", &module)], KeySource::new).unwrap();
+                with_listener(&[(URL.name(), &url), ("sasl.jaas.config", &module)], KeySource::new).unwrap();
             source.load(DOWNLOAD_TIMEOUT).map(drop).map_err(|error| error.to_string())
         };
         assert_eq!(download("200 OK", true), Ok(()));
@@ -238,9 +247,13 @@ mod tests {
             ("sasl.oauthbearer.allow.unverified.issuer", "true"),
             ("sasl.oauthbearer.allow.unverified.audience", "true"),
         ];
-        assert!(start(&[(URL, "file:/no/keys"), any[0], any[1]]).unwrap_err().contains("cannot load"));
+        assert!(start(&[(URL.name(), "file:/no/keys"), any[0], any[1]]).unwrap_err().contains("cannot load"));
         assert!(start(&[]).unwrap_err().contains("with https: or file:"));
-        assert!(start(&[(URL, "http://")]).unwrap_err().contains("with https: or file:"));
-        assert!(start(&[(URL, "file:keys")]).unwrap_err().contains("needs sasl.oauthbearer.expected.issuer"));
+        assert!(start(&[(URL.name(), "http://")]).unwrap_err().contains("with https: or file:"));
+        assert!(
+            start(&[(URL.name(), "file:keys")])
+                .unwrap_err()
+                .contains("needs sasl.oauthbearer.expected.issuer")
+        );
     }
 }

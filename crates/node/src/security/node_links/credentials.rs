@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use klamm_config::{Key, keys};
 use klamm_rpc::{LinkCredentials, LinkKind, LinkTls};
 use klamm_security::sasl::SaslMechanism;
 use klamm_security::tls::{
@@ -20,7 +21,7 @@ use crate::security::refresh::keep_fresh;
 use crate::settings::listener_settings::ListenerSettings;
 use crate::settings::node_config::NodeConfig;
 
-const CERTIFICATE_ID: &str = "klamm.node.certificate.id";
+const CERTIFICATE_ID: Key<String> = keys::KLAMM_NODE_CERTIFICATE_ID;
 
 /// Certificates that a node issues itself, with its id.
 #[derive(Debug)]
@@ -63,9 +64,12 @@ pub(super) fn of_secret(secrets: &Secret, node: BrokerId) -> io::Result<LinkTls>
 ///
 /// # Errors
 /// What is missing.
-pub(super) fn of_password(config: &NodeConfig, listener: &str, setting: &str) -> Result<LinkTls, String> {
-    let mechanism =
-        config.settings.text(setting).and_then(|name| SaslMechanism::from_name(&name.to_uppercase()));
+pub(super) fn of_password(
+    config: &NodeConfig,
+    listener: &str,
+    setting: Key<String>,
+) -> Result<LinkTls, String> {
+    let mechanism = SaslMechanism::from_name(&config.settings.get(setting).to_uppercase());
     let mechanism = mechanism.filter(|mechanism| SaslMechanism::ALL.contains(mechanism));
     let mechanism = mechanism.ok_or_else(|| format!("{setting} is neither PLAIN nor SCRAM"))?;
     let module = config.login_module(listener, mechanism).map_err(|problem| format!("it {problem}"))?;
@@ -179,7 +183,7 @@ impl Demands {
         Self {
             node: config.node_id,
             requires_id: config.settings.given(CERTIFICATE_ID) == Some("required"),
-            verifies_host: listener.text("ssl.endpoint.identification.algorithm").is_some(),
+            verifies_host: listener.text(keys::SSL_ENDPOINT_IDENTIFICATION_ALGORITHM).is_some(),
             sides,
             is_inter_broker,
         }

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use klamm_config::{Key, keys};
+
 use crate::settings::error::ConfigError;
 use crate::settings::sources::LoadedSettings;
 
 pub(super) fn log_dirs(loaded: &LoadedSettings) -> Result<Vec<PathBuf>, ConfigError> {
-    let dirs = loaded.settings.list("log.dirs");
-    let name = if loaded.settings.given("log.dirs").is_some() { "log.dirs" } else { "log.dir" };
+    let dirs = loaded.settings.get(keys::LOG_DIRS);
+    let name = if loaded.settings.given(keys::LOG_DIRS).is_some() { "log.dirs" } else { "log.dir" };
     if dirs.is_empty() {
         return Err(loaded.unfit(name, "names no directory"));
     }
@@ -21,8 +23,8 @@ pub(super) fn log_dirs(loaded: &LoadedSettings) -> Result<Vec<PathBuf>, ConfigEr
 
 /// `metadata.log.dir`, if it is set.
 pub(super) fn metadata_dir(loaded: &LoadedSettings) -> Result<Option<PathBuf>, ConfigError> {
-    const NAME: &str = "metadata.log.dir";
-    loaded.settings.text(NAME).map(|dir| plain_path(loaded, NAME, dir)).transpose()
+    const NAME: Key<Option<String>> = keys::METADATA_LOG_DIR;
+    loaded.settings.get(NAME).map(|dir| plain_path(loaded, NAME.name(), dir)).transpose()
 }
 
 /// A path that is not valid on this system would become a new directory below the current one.

@@ -5,6 +5,7 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use klamm_config::keys;
 use klamm_log::checkpoint::MetaProperties;
 use klamm_log::fs::{RealFs, replace_file};
 use klamm_log::make_log_dir;
@@ -70,7 +71,7 @@ impl InitialControllers {
 }
 
 fn applies_to(config: &NodeConfig) -> bool {
-    config.roles.controller && config.settings.list("controller.quorum.voters").is_empty()
+    config.roles.controller && config.settings.get(keys::CONTROLLER_QUORUM_VOTERS).is_empty()
 }
 
 fn path(config: &NodeConfig) -> PathBuf {
@@ -91,7 +92,7 @@ fn own_voter(config: &NodeConfig) -> Voter {
     if let Some(own) = config.quorum.voters.iter().find(|voter| voter.id == id) {
         return own.clone();
     }
-    let advertised = config.settings.list("advertised.listeners");
+    let advertised = config.settings.get(keys::ADVERTISED_LISTENERS);
     let advertised = advertised.iter().filter_map(|text| Endpoint::read(text));
     let mut candidates = advertised.chain(config.listeners.controller.iter().cloned());
     let own = candidates.find(|endpoint| endpoint.name == config.listeners.to_controllers);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_config::{Key, keys};
 use klamm_metadata::SecurityProtocol;
 
 use super::roles::Roles;
@@ -26,10 +27,10 @@ pub struct ListenerPlan {
     pub protocols: BTreeMap<String, SecurityProtocol>,
 }
 
-const LISTENERS: &str = "listeners";
-const ADVERTISED: &str = "advertised.listeners";
-const CONTROLLERS: &str = "controller.listener.names";
-const PROTOCOLS: &str = "listener.security.protocol.map";
+const LISTENERS: Key<Vec<String>> = keys::LISTENERS;
+const ADVERTISED: Key<Vec<String>> = keys::ADVERTISED_LISTENERS;
+const CONTROLLERS: Key<Vec<String>> = keys::CONTROLLER_LISTENER_NAMES;
+const PROTOCOLS: Key<String> = keys::LISTENER_SECURITY_PROTOCOL_MAP;
 
 impl ListenerPlan {
     /// Whether clients of the listener need neither TLS nor a login.
@@ -47,7 +48,7 @@ impl ListenerPlan {
     pub(super) fn read(loaded: &LoadedSettings, roles: Roles) -> Result<Self, ConfigError> {
         let all = endpoints(loaded, LISTENERS)?;
         let controller_names: Vec<String> =
-            loaded.settings.list(CONTROLLERS).iter().map(|name| name.to_ascii_uppercase()).collect();
+            loaded.settings.get(CONTROLLERS).iter().map(|name| name.to_ascii_uppercase()).collect();
         let Some(to_controllers) = controller_names.first().cloned() else {
             return Err(loaded.unfit(CONTROLLERS, "is empty; name the listener of the controllers"));
         };
@@ -63,23 +64,23 @@ impl ListenerPlan {
     }
 }
 
-fn endpoints(loaded: &LoadedSettings, name: &'static str) -> Result<Vec<Endpoint>, ConfigError> {
+fn endpoints(loaded: &LoadedSettings, key: Key<Vec<String>>) -> Result<Vec<Endpoint>, ConfigError> {
     let mut endpoints: Vec<Endpoint> = Vec::new();
-    for text in loaded.settings.list(name) {
+    for text in loaded.settings.get(key) {
         let Some(endpoint) = Endpoint::read(&text) else {
-            return Err(loaded.unfit(name, format!("has the item {text:?}, which is not NAME://host:port")));
+            return Err(loaded.unfit(key, format!("has the item {text:?}, which is not NAME://host:port")));
         };
         if endpoints.iter().any(|other| other.name == endpoint.name) {
-            return Err(loaded.unfit(name, format!("has two listeners with the name {}", endpoint.name)));
+            return Err(loaded.unfit(key, format!("has two listeners with the name {}", endpoint.name)));
         }
         let same_port = |other: &&Endpoint| {
             let overlap =
                 other.host == endpoint.host || other.is_every_address() || endpoint.is_every_address();
-            name == LISTENERS && endpoint.port > 0 && other.port == endpoint.port && overlap
+            key == LISTENERS && endpoint.port > 0 && other.port == endpoint.port && overlap
         };
         if let Some(other) = endpoints.iter().find(same_port) {
             return Err(
-                loaded.unfit(name, format!("gives {} and {} the same port", other.name, endpoint.name))
+                loaded.unfit(key, format!("gives {} and {} the same port", other.name, endpoint.name))
             );
         }
         endpoints.push(endpoint);
@@ -119,7 +120,7 @@ fn protocol_map(
     loaded: &LoadedSettings,
     controller_names: &[String],
 ) -> Result<BTreeMap<String, String>, ConfigError> {
-    let text = loaded.settings.text(PROTOCOLS).unwrap_or_default();
+    let text = loaded.settings.get(PROTOCOLS);
     let mut protocols = BTreeMap::new();
     for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
         let Some((listener, protocol)) = item.split_once(':') else {
@@ -142,12 +143,12 @@ fn check_early_start(
     all: &[Endpoint],
     controller_names: &[String],
 ) -> Result<(), ConfigError> {
-    const EARLY: &str = "early.start.listeners";
+    const EARLY: Key<Vec<String>> = keys::EARLY_START_LISTENERS;
     let is_known = |name: &String| {
         let mut known = all.iter().map(|endpoint| &endpoint.name).chain(controller_names);
         known.any(|known| known.eq_ignore_ascii_case(name))
     };
-    match loaded.settings.list(EARLY).into_iter().find(|name| !is_known(name)) {
+    match loaded.settings.get(EARLY).into_iter().find(|name| !is_known(name)) {
         Some(name) => {
             Err(loaded.unfit(EARLY, format!("has {name}, which is not in {LISTENERS} or {CONTROLLERS}")))
         }
@@ -161,7 +162,7 @@ fn check_roles(
     controller: &[Endpoint],
     clients: &[Endpoint],
 ) -> Result<(), ConfigError> {
-    let names = loaded.settings.list(CONTROLLERS).join(", ");
+    let names = loaded.settings.get(CONTROLLERS).join(", ");
     let problem = match (roles.controller, roles.broker) {
         (true, _) if controller.is_empty() => {
             format!(
@@ -224,10 +225,10 @@ fn inter_broker(
     clients: &[Endpoint],
     protocols: &BTreeMap<String, SecurityProtocol>,
 ) -> Result<String, ConfigError> {
-    const NAME: &str = "inter.broker.listener.name";
-    const PROTOCOL: &str = "security.inter.broker.protocol";
+    const NAME: Key<Option<String>> = keys::INTER_BROKER_LISTENER_NAME;
+    const PROTOCOL: Key<String> = keys::SECURITY_INTER_BROKER_PROTOCOL;
     let names: Vec<&str> = clients.iter().map(|endpoint| endpoint.name.as_str()).collect();
-    let named = loaded.settings.text(NAME).filter(|name| !name.is_empty());
+    let named = loaded.settings.get(NAME).filter(|name| !name.is_empty());
     let protocol = loaded.settings.given(PROTOCOL).map(str::trim).filter(|protocol| !protocol.is_empty());
     match (named, protocol) {
         (Some(_), Some(_)) => Err(loaded.unfit(PROTOCOL, format!("and {NAME} are both set; remove one"))),

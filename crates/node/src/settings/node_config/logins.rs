@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_config::ServerSettings;
+use klamm_config::{ServerSettings, keys};
 use klamm_metadata::SecurityProtocol;
 use klamm_security::jaas::{self, JaasModule};
 use klamm_security::sasl::SaslMechanism;
@@ -44,7 +44,8 @@ impl JaasSections {
         mechanism: SaslMechanism,
     ) -> Result<Option<JaasModule>, String> {
         let name = mechanism.name();
-        let Some(setting) = settings.of_listener(listener, Some(name), "sasl.jaas.config") else {
+        let Some(setting) = settings.of_listener(listener, Some(name), keys::SASL_JAAS_CONFIG).flatten()
+        else {
             let own = format!("{listener}.KafkaServer");
             let own = self.0.iter().find(|(section, _)| section.eq_ignore_ascii_case(&own));
             let modules = own.map(|(_, modules)| modules).or_else(|| self.0.get("KafkaServer"));
@@ -54,7 +55,7 @@ impl JaasSections {
                 .find(|module| module.class == class_of(mechanism))
                 .cloned());
         };
-        let modules = jaas::parse(&setting.text());
+        let modules = jaas::parse(&setting);
         let modules = modules.map_err(|error| format!("has a sasl.jaas.config for {name} that {error}"))?;
         match modules.into_iter().next() {
             Some(JaasModule { class, .. }) if !CLASSES.contains(&class.as_str()) => Err(format!(

@@ -1,5 +1,7 @@
 //! `process.roles`.
 
+use klamm_config::keys;
+
 use crate::settings::error::ConfigError;
 use crate::settings::sources::LoadedSettings;
 
@@ -13,12 +15,12 @@ pub struct Roles {
 }
 
 pub(super) fn roles(loaded: &LoadedSettings) -> Result<Roles, ConfigError> {
-    let names = loaded.settings.list("process.roles");
+    let names = loaded.settings.get(keys::PROCESS_ROLES);
     let has = |role: &str| names.iter().any(|name| name == role);
     let roles = Roles { broker: has("broker"), controller: has("controller") };
     if roles.broker || roles.controller {
         Ok(roles)
     } else {
-        Err(loaded.unfit("process.roles", "is empty; it must be broker, controller or broker,controller"))
+        Err(loaded.unfit(keys::PROCESS_ROLES, "is empty; it must be broker, controller or broker,controller"))
     }
 }

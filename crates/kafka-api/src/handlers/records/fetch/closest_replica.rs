@@ -5,7 +5,7 @@
 //! offsets it returns OFFSET_OUT_OF_RANGE, and clients then return to the leader.
 
 use klamm_broker::PartitionHandle;
-use klamm_config::ServerSettings;
+use klamm_config::{ServerSettings, keys};
 use klamm_metadata::MetadataImage;
 use klamm_types::{BrokerId, Offset};
 
@@ -23,7 +23,7 @@ pub(crate) enum ReplicaSelector {
 
 impl ReplicaSelector {
     pub(crate) fn of(settings: &ServerSettings) -> Self {
-        match settings.text("replica.selector.class").as_deref() {
+        match settings.get(keys::REPLICA_SELECTOR_CLASS).as_deref() {
             Some(RACK_AWARE) => Self::SameRack,
             _ => Self::Leader,
         }
