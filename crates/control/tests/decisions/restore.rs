@@ -172,3 +172,17 @@ fn a_recovered_quorum_has_a_new_id_and_names_the_lost_one() {
     );
     assert!(image.history.includes(cluster.image.history.position()));
 }
+
+#[test]
+fn after_a_recovery_from_a_copy_one_old_replica_never_leads_alone() {
+    let mut cluster = cluster();
+    let copy = cluster.image.clone();
+    cluster.set_isr("t", &[1, 2]);
+    let lost = cluster.image.clone();
+    let recovered = RestoreControl::new(&copy, Offset(1_000)).recover(&mut cluster.chance).unwrap();
+    restore(&mut cluster, &recovered);
+    assert_eq!(leader(&mut cluster, &[(3, 0, 10)], false), None);
+    assert_eq!(cluster.partition("t", 0).leader, None);
+    assert_eq!(offer(&mut cluster, &lost), Ok(Adoption::Adopted { leaderless: 1 }));
+    assert_eq!(leader(&mut cluster, &[(1, 0, 20), (2, 0, 20), (3, 0, 10)], true), Some(1));
+}

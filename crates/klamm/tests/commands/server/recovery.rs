@@ -36,7 +36,32 @@ fn highest(nodes: &Nodes, command: &str, field: &str) -> i64 {
 }
 
 #[test]
-fn a_restored_controller_loses_no_record() {
+fn after_a_restore_a_broker_that_was_down_since_the_copy_waits_for_the_others() {
+    let mut nodes = Nodes::start(&[1], &[2, 3, 4]);
+    nodes.create("orders");
+    nodes.write("orders");
+    // The copy shows broker 4 as in sync, and that broker knows nothing newer.
+    nodes.kill(&[1, 4]);
+    nodes.on(1, r#"cp -a "$METADATA" "$COPY""#);
+    nodes.up(&[1]);
+    nodes.verify();
+
+    nodes.kill(&[1, 2, 3]);
+    nodes.on(1, blocks(RESTORING)[0]);
+    nodes.up(&[1, 4]);
+    nodes.wait_until_ready(4);
+    let health = String::from_utf8(nodes.try_on(1, "klamm cluster health").stdout).unwrap();
+    for problem in ["2 partitions have no leader", "broker 2 is fenced", "broker 3 is fenced"] {
+        assert!(health.contains(problem), "{health}");
+    }
+    nodes.up(&[2, 3]);
+    nodes.on(1, blocks(RESTORING)[1]);
+    nodes.verify();
+}
+
+#[test]
+fn a_controller_that_is_rolled_back_loses_no_record() {
+    const ROLL_BACK: &str = r#"rm -rf "$METADATA"; cp -a "$COPY" "$METADATA""#;
     let mut nodes = Nodes::start(&[1], &[2, 3, 4]);
     for topic in ["orders", "renewed"] {
         nodes.create(topic);
@@ -58,7 +83,7 @@ fn a_restored_controller_loses_no_record() {
     let offset_before = offset(&nodes);
 
     nodes.kill(&[1, 2, 3]);
-    nodes.on(1, blocks(RESTORING)[0]);
+    nodes.on(1, ROLL_BACK);
     nodes.up(&[1, 4]);
     nodes.wait_until_ready(4);
     nodes.up(&[2, 3]);
@@ -71,7 +96,7 @@ fn a_restored_controller_loses_no_record() {
     // The same copy again, under running brokers.
     let epoch_before = epoch(&nodes);
     nodes.kill(&[1]);
-    nodes.on(1, blocks(RESTORING)[0]);
+    nodes.on(1, ROLL_BACK);
     nodes.up(&[1]);
     crate::fixture::wait_for("new leader epochs", || epoch(&nodes) > epoch_before);
     nodes.wait_until_healthy();
