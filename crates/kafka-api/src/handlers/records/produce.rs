@@ -342,6 +342,11 @@ impl Job {
         let origin = if is_transactional { self.admissions.origin(topic.id, index)? } else { options.origin };
         let batch = header.and_then(Sequenced::of);
         let first_sequence = batch.and_then(|batch| self.rejected_before(topic, index, batch));
+        if first_sequence.is_some() && matches!(origin, AppendOrigin::Transaction(Some(_))) {
+            // The log would take this batch if the rejected one has the sequences of an aborted transaction. librdkafka
+            // would then count both as stored. With this code, clients resend them in order.
+            return Err(ErrorCode::NotEnoughReplicas.into());
+        }
         let first_sequence =
             if is_transactional { self.first_in_transaction(first_sequence) } else { first_sequence };
         Ok(partition.append(records, &AppendOptions { first_sequence, origin, ..*options }))

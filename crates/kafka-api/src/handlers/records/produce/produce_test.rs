@@ -1,8 +1,9 @@
 use klamm_log::LogSlice;
 use klamm_metadata::{MetadataRecord, PartitionChanged, PartitionRegistration};
-use klamm_record::{BatchBuilder, Batches, Compression, TimestampType};
+use klamm_record::{BatchBuilder, Batches, Compression, EndTxnMarker, TimestampType, TransactionResult};
 use klamm_types::{
-    BrokerId, LeaderEpoch, Offset, PartitionEpoch, PartitionId, ProducerEpoch, ProducerId, Timestamp,
+    BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, PartitionEpoch, PartitionId, ProducerEpoch, ProducerId,
+    Timestamp,
 };
 
 use super::*;
@@ -317,6 +318,36 @@ async fn a_transaction_cannot_be_open() {
     let answer = produce(&test, sequenced(0, 0, true)).await;
     assert_eq!(code(&answer), ErrorCode::InvalidTxnState);
     assert_eq!(test.partition(0).bounds().log_end_offset, Offset(0));
+}
+
+/// librdkafka takes the success of a batch as that of all earlier ones.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_does_not_hide_that_the_one_before_it_reuses_a_sequence() {
+    let test = TestBroker::new().await;
+    let send = async |sequence| {
+        let records = vec![data(0, sequenced(0, sequence, true))];
+        let request = ProduceRequest { transactional_id: Some("id".to_owned()), ..request(-1, records) };
+        code(&ask(&test, 10, request).await.responses[0].partition_responses[0])
+    };
+    assert_eq!(send(0).await, ErrorCode::None);
+    let abort = EndTxnMarker { result: TransactionResult::Abort, coordinator_epoch: CoordinatorEpoch(0) };
+    let abort = abort.batch(ProducerId(4000), ProducerEpoch(0), wall(), LeaderEpoch(0)).unwrap();
+    let options = AppendOptions {
+        acks: Acks::All,
+        timeout: Duration::from_secs(5),
+        leader_epoch: None,
+        origin: AppendOrigin::Internal,
+        first_sequence: None,
+    };
+    test.partition(0).append(abort.into(), &options).done().await.unwrap();
+
+    let until = test.lease.until();
+    test.lease.end();
+    assert_eq!(send(0).await, ErrorCode::NotLeaderOrFollower);
+    test.lease.extend(until);
+    assert_eq!(send(2).await, ErrorCode::NotEnoughReplicas);
+    assert_eq!(send(0).await, ErrorCode::UnknownProducerId);
+    assert_eq!(test.partition(0).bounds().log_end_offset, Offset(3));
 }
 
 #[tokio::test(flavor = "multi_thread")]
