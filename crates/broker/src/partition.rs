@@ -74,7 +74,7 @@ pub(crate) use timers::PartitionTimers;
 pub use waiters::{Interest, PartitionWakeUp, WakeTarget, Watch};
 
 use effects::StepIo;
-use lock::{Entered, PartitionLock, WaitingAppends};
+use lock::{Entered, News, PartitionLock, WaitingAppends};
 
 /// The environment shared by all partitions of a broker.
 #[derive(Clone, Debug)]
@@ -230,7 +230,7 @@ impl PartitionHandle {
 
     /// Applies a new image in which the partition or one of its brokers changed. `config` is from the same image.
     pub(crate) fn on_image(&self, config: ReplicaConfig, registration: Registration, brokers: BrokerStates) {
-        self.step(move |this, state| {
+        lock::on_news(self, News::Image, move |this, state| {
             if state.closed {
                 return;
             }
@@ -285,7 +285,7 @@ impl PartitionHandle {
     /// Called when the broker has registered again under `epoch`. The replica's old role is void, and waiting
     /// requests fail because the leadership is lost.
     pub(crate) fn reset_for_epoch(&self, epoch: BrokerEpoch) {
-        self.step(move |this, state| {
+        lock::on_news(self, News::BrokerEpoch, move |this, state| {
             if state.replica.is_failed() || state.replica.broker_epoch() == epoch {
                 return;
             }
@@ -334,14 +334,14 @@ impl PartitionHandle {
     /// Called when the log's directory has failed: waiting requests fail, and the replica is out of service until the
     /// broker restarts.
     pub(crate) fn on_log_failed(&self) {
-        self.step(move |this, state| {
+        lock::on_news(self, News::LogFailed, move |this, state| {
             this.run(state, Event::LogFailed, &mut StepIo::default());
         });
     }
 
     /// More of the log is on disk.
     fn on_flushed(&self) {
-        self.step(move |this, state| {
+        lock::on_news(self, News::Flushed, move |this, state| {
             // Get the token under the lock, since truncations need it too. The end that the flusher saw may have been
             // truncated.
             let mut token = state.replica.flush_token();

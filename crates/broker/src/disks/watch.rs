@@ -164,7 +164,8 @@ impl DiskWatch {
             let is_blocked = hung().any(|disk| disk.health().is_demoted() && blocks(disk));
             match (std::mem::replace(&mut was_blocked, is_blocked), is_blocked) {
                 (false, true) => {
-                    warn!("a hung disk blocks this broker; it is fenced until the disk responds");
+                    let dirs: Vec<_> = hung().map(|disk| disk.path()).collect();
+                    warn!(?dirs, "a hung disk blocks this broker; it is fenced until the disk responds");
                 }
                 (true, false) => info!("this broker is no longer blocked by a disk"),
                 _ => {}

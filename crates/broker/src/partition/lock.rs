@@ -1,7 +1,7 @@
 //! Takes the lock of a partition, whose holder may have panicked or be stuck on a hung disk.
 //!
 //! No caller waits for a hung disk. One that gives up *suspends* the partition: it serves nothing, waiting appends fail,
-//! and events are kept. The next caller that gets the lock handles them in order, and publishes the role again.
+//! and events are kept, of repeated [`News`] only the last. The next caller that gets the lock handles them in order, and publishes the role again.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::{Deref, DerefMut};
@@ -9,12 +9,41 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
 use klamm_replica::AppendId;
+use klamm_types::BrokerId;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{Interest, PartitionHandle, Role, State, append};
 use crate::disks::{Disk, wait_unless};
 
 type Step = Box<dyn FnOnce(&PartitionHandle, &mut State) + Send>;
+
+/// An event that can come any number of times while a disk hangs, and makes the previous one of its kind obsolete. Other
+/// events answer the replica's own requests, of which a suspended one makes none.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum News {
+    Image,
+    BrokerEpoch,
+    Unreachable,
+    Flushed,
+    FollowerFlushed(BrokerId),
+    LogFailed,
+}
+
+/// The steps that wait for the disk, in order.
+struct Deferred<S>(VecDeque<(Option<News>, S)>);
+
+impl<S> Deferred<S> {
+    fn push(&mut self, news: Option<News>, step: S) {
+        if news.is_some() {
+            self.0.retain(|(known, _)| *known != news);
+        }
+        self.0.push_back((news, step));
+    }
+
+    fn pop(&mut self) -> Option<S> {
+        self.0.pop_front().map(|(_, step)| step)
+    }
+}
 
 /// The appends that wait for their acknowledgement. They have a lock of their own, so that they can fail while the
 /// partition's is held.
@@ -25,7 +54,7 @@ pub(super) struct PartitionLock {
     is_poisoned: AtomicBool,
     /// Changes only under the lock of `deferred`.
     is_suspended: AtomicBool,
-    deferred: Mutex<VecDeque<Step>>,
+    deferred: Mutex<Deferred<Step>>,
     /// How many responses of the leader are about to be written.
     pending_writes: AtomicUsize,
 }
@@ -36,7 +65,7 @@ impl PartitionLock {
             state: Mutex::new(state),
             is_poisoned: AtomicBool::new(false),
             is_suspended: AtomicBool::new(false),
-            deferred: Mutex::default(),
+            deferred: Mutex::new(Deferred(VecDeque::new())),
             pending_writes: AtomicUsize::new(0),
         }
     }
@@ -110,14 +139,31 @@ impl PartitionHandle {
 
     /// Runs a step that must not be lost: now, or in its turn when the disk responds again.
     pub(super) fn step(&self, step: impl FnOnce(&Self, &mut State) + Send + 'static) {
-        match self.enter() {
-            Ok(mut state) => {
-                step(self, &mut state);
-                self.leave(state);
-            }
-            Err(Unavailable::Hung) => suspend(self, Some(Box::new(step))),
-            Err(_) => {}
+        step_or_defer(self, None, step);
+    }
+}
+
+/// Like [`PartitionHandle::step`], but while the disk hangs the step replaces an earlier one for the same `news`.
+pub(super) fn on_news(
+    handle: &PartitionHandle,
+    news: News,
+    step: impl FnOnce(&PartitionHandle, &mut State) + Send + 'static,
+) {
+    step_or_defer(handle, Some(news), step);
+}
+
+fn step_or_defer(
+    handle: &PartitionHandle,
+    news: Option<News>,
+    step: impl FnOnce(&PartitionHandle, &mut State) + Send + 'static,
+) {
+    match handle.enter() {
+        Ok(mut state) => {
+            step(handle, &mut state);
+            handle.leave(state);
         }
+        Err(Unavailable::Hung) => suspend(handle, Some((news, Box::new(step)))),
+        Err(_) => {}
     }
 }
 
@@ -189,10 +235,12 @@ pub(crate) fn is_on(handle: &PartitionHandle, disk: &Disk) -> bool {
     std::ptr::eq(handle.shared.disk.as_ref(), disk)
 }
 
-fn suspend(handle: &PartitionHandle, step: Option<Step>) {
+fn suspend(handle: &PartitionHandle, step: Option<(Option<News>, Step)>) {
     let lock = &handle.shared.lock;
     let mut deferred = lock.deferred.lock();
-    deferred.extend(step);
+    if let Some((news, step)) = step {
+        deferred.push(news, step);
+    }
     lock.is_suspended.store(true, Ordering::Release);
     // The leader may change meanwhile. A coordinator must also reload, since an append may still be written.
     let old = handle.role.rcu(|role| Role { leader: None, is_leader: false, ..Role::clone(role) });
@@ -207,7 +255,7 @@ fn resume(handle: &PartitionHandle, state: &mut State) {
     let lock = &handle.shared.lock;
     loop {
         let mut deferred = lock.deferred.lock();
-        let Some(step) = deferred.pop_front() else {
+        let Some(step) = deferred.pop() else {
             lock.is_suspended.store(false, Ordering::Release);
             return handle.publish_role(state);
         };
@@ -218,4 +266,22 @@ fn resume(handle: &PartitionHandle, state: &mut State) {
 
 fn is_timeout<T>(received: &Result<T, mpsc::RecvTimeoutError>) -> bool {
     matches!(received, Err(mpsc::RecvTimeoutError::Timeout))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_repeated_news_the_last_is_kept_in_its_place() {
+        let mut deferred = Deferred(VecDeque::new());
+        deferred.push(None, "a response".to_owned());
+        for round in 0..1_000 {
+            deferred.push(Some(News::FollowerFlushed(BrokerId(2 + round % 2))), format!("flushed {round}"));
+            deferred.push(Some(News::Image), format!("image {round}"));
+        }
+        deferred.push(None, "a timer".to_owned());
+        let steps: Vec<_> = std::iter::from_fn(|| deferred.pop()).collect();
+        assert_eq!(steps, ["a response", "flushed 998", "flushed 999", "image 999", "a timer"]);
+    }
 }

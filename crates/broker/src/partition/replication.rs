@@ -11,7 +11,7 @@ use klamm_replica::{
 use klamm_types::{BrokerId, EpochEntry, Offset};
 
 use super::effects::StepIo;
-use super::lock;
+use super::lock::{self, News};
 use super::{FetchOutcome, PartitionHandle};
 
 impl PartitionHandle {
@@ -32,7 +32,7 @@ impl PartitionHandle {
     /// Records that a follower has flushed more since it sent this fetch.
     pub fn on_follower_flushed(&self, fetch: &FollowerFetch) {
         let fetch = *fetch;
-        self.step(move |this, state| {
+        lock::on_news(self, News::FollowerFlushed(fetch.broker), move |this, state| {
             this.run(state, Event::FollowerFlushed(fetch), &mut StepIo::default());
         });
     }
@@ -122,7 +122,7 @@ impl PartitionHandle {
 /// Sets the active brokers that this one cannot reach.
 pub(crate) fn set_unreachable(partition: &PartitionHandle, unreachable: &BTreeSet<BrokerId>) {
     let unreachable = unreachable.clone();
-    partition.step(move |this, state| {
+    lock::on_news(partition, News::Unreachable, move |this, state| {
         if *state.replica.unreachable() != unreachable {
             this.run(state, Event::ReachabilityChanged { unreachable }, &mut StepIo::default());
         }

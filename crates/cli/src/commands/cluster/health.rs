@@ -89,9 +89,9 @@ impl Seen {
         for voter in self.quorum.voters.iter().filter(|voter| self.quorum.is_down(voter)) {
             problems.push(format!("voter {} of the metadata quorum does not respond", voter.id));
         }
-        problems.extend(
-            fenced.iter().map(|id| format!("broker {id} is fenced: it is down, or was just started")),
-        );
+        problems.extend(fenced.iter().map(|id| {
+            format!("broker {id} is fenced: it is down, cut off, blocked by a hung disk, or was just started")
+        }));
         if let Some(wanted) = brokers_min.filter(|wanted| brokers < *wanted) {
             problems.push(format!("{brokers} brokers are active, expected at least {wanted}"));
         }
