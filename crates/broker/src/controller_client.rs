@@ -182,6 +182,7 @@ impl ControllerClient {
         let deadline = Deadline::after(timeout);
         let mut backoff = self.backoff();
         let mut follows = 0;
+        let mut foreign = Vec::new();
         loop {
             let address = self.lock().target().clone();
             let attempt = match R::REPEAT {
@@ -202,7 +203,16 @@ impl ControllerClient {
                 Err(error) => error,
             };
             let is_named = self.on_failure(&address, &error);
-            if !error.is_retryable() {
+            let is_final = match error {
+                // A single controller may have the wrong cluster id or secret itself.
+                RpcError::ForeignCluster { .. } => {
+                    foreign.retain(|known| *known != address);
+                    foreign.push(address);
+                    foreign.len() * 2 > self.lock().nodes().len()
+                }
+                _ => !error.is_retryable(),
+            };
+            if is_final {
                 return Err(ControllerError::Impossible(error));
             }
             if R::REPEAT != Repeat::Always && !error.is_without_effect() {

@@ -124,6 +124,17 @@ async fn a_foreign_cluster_is_reported_at_once() {
 }
 
 #[tokio::test]
+async fn one_foreign_controller_of_three_is_passed_over_and_two_are_not() {
+    let own = FakeController::start(Script::default()).await;
+    let first = FakeController::start_in("another", Script::default()).await;
+    let second = FakeController::start_in("another", Script::default()).await;
+    let follower = FakeController::start(passive()).await;
+    client_of(&[&first, &follower, &own]).submit(change(), PATIENCE).await.unwrap();
+    let error = client_of(&[&first, &second, &follower]).submit(change(), PATIENCE).await.unwrap_err();
+    assert!(matches!(error, ControllerError::Impossible(RpcError::ForeignCluster { .. })), "{error}");
+}
+
+#[tokio::test]
 async fn a_block_of_producer_ids_is_requested_with_the_broker_epoch() {
     let active = FakeController::start(Script::default()).await;
     let request = pb::AllocateProducerIdsRequest { caller: None, broker_epoch: 3 };

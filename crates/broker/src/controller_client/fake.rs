@@ -130,10 +130,14 @@ pub(crate) struct FakeController {
 
 impl FakeController {
     pub(crate) async fn start(script: Script) -> Self {
+        Self::start_in(CLUSTER, script).await
+    }
+
+    pub(crate) async fn start_in(cluster: &str, script: Script) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = NodeAddress::new("127.0.0.1", listener.local_addr().unwrap().port());
         let script = Arc::new(watch::Sender::new(script));
-        let identity = NodeIdentity::new(CLUSTER, BrokerId(90));
+        let identity = NodeIdentity::new(cluster, BrokerId(90));
         let service = Arc::new(Service { script: Arc::clone(&script), identity });
         let mut routes = RoutesBuilder::default();
         routes
