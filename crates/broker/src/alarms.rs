@@ -30,6 +30,8 @@ pub enum AlarmCode {
     PeerUnreachable,
     /// No replication stream from a leader can be opened.
     FetchFailing,
+    /// The compaction of a log ends in a panic.
+    CleanerPanicked,
 }
 
 impl AlarmCode {
@@ -44,6 +46,7 @@ impl AlarmCode {
         Self::OnlyCopyMissing,
         Self::PeerUnreachable,
         Self::FetchFailing,
+        Self::CleanerPanicked,
     ];
 
     pub fn name(self) -> &'static str {
@@ -58,6 +61,7 @@ impl AlarmCode {
             Self::OnlyCopyMissing => "only-copy-missing",
             Self::PeerUnreachable => "peer-unreachable",
             Self::FetchFailing => "fetch-failing",
+            Self::CleanerPanicked => "cleaner-panicked",
         }
     }
 }
@@ -87,6 +91,7 @@ impl Broker {
         alarms.extend(self.replicas().partitions().iter().filter_map(halted_follower));
         alarms.extend(missing_only_copies(self.replicas()));
         alarms.extend(self.repairs.alarms());
+        alarms.extend(self.replicas().log_cleaner().alarms());
         alarms.extend(self.link_alarms());
         alarms
     }

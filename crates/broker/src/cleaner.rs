@@ -2,13 +2,15 @@
 //!
 //! Each repeatedly picks the dirtiest log and cleans it; when there is nothing to do it waits for
 //! `log.cleaner.backoff.ms`. They run at the lowest priority, so that requests are served first. A log that cannot be
-//! cleaned is logged with the reason, counted in the metrics, and retried every few minutes.
+//! cleaned is logged with the reason, counted in the metrics, and retried every few minutes. That includes a panic: the
+//! content of a log may cause it, so a restart would not help.
 
 mod config;
 mod replicas;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -23,8 +25,15 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 pub use config::CleanerConfig;
 pub(crate) use replicas::{cleaned_offsets, follow_other_replicas};
 
+use crate::alarms::{Alarm, AlarmCode};
 use crate::clock::Clock;
 use crate::metrics::BrokerMetrics;
+use crate::supervision::ReportOnPanic;
+
+/// The start of the names of the cleaner's threads.
+pub const THREAD_PREFIX: &str = "klamm-cleaner-";
+/// Why a log is uncleanable after a panic.
+const PANICKED: &str = "the cleaner has panicked";
 
 /// Metrics of this broker's compacted logs, as of the last check.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -104,7 +113,7 @@ impl LogCleaner {
                 continue;
             }
             let shared = Arc::clone(&self.shared);
-            let builder = std::thread::Builder::new().name(format!("klamm-cleaner-{number}"));
+            let builder = std::thread::Builder::new().name(format!("{THREAD_PREFIX}{number}"));
             match builder.spawn(move || shared.run(number)) {
                 Ok(thread) if number < threads.len() => threads[number] = thread,
                 Ok(thread) => threads.push(thread),
@@ -137,6 +146,16 @@ impl LogCleaner {
             uncleanable_bytes: state.uncleanable.values().map(|log| log.dirty_bytes).sum(),
         }
     }
+
+    /// An alarm for each log on which the cleaner panics.
+    pub(crate) fn alarms(&self) -> Vec<Alarm> {
+        let state = self.shared.lock();
+        let alarm = |log: &Uncleanable| Alarm {
+            code: AlarmCode::CleanerPanicked,
+            message: format!("{} is not compacted, since {PANICKED}; the log has the place", log.partition),
+        };
+        state.uncleanable.values().filter(|log| log.reason == PANICKED).map(alarm).collect()
+    }
 }
 
 impl Drop for LogCleaner {
@@ -152,6 +171,7 @@ impl Shared {
 
     /// The main loop of a cleaner thread.
     fn run(&self, number: usize) {
+        let _guard = ReportOnPanic("the log cleaner");
         // On Linux this affects only the calling thread. A failure is harmless.
         let _ = rustix::process::setpriority_process(None, LOWEST_PRIORITY);
         let mut cleaner: Option<(CleanerConfig, Cleaner)> = None;
@@ -225,8 +245,14 @@ impl Shared {
 
     fn clean(&self, cleaner: &mut Cleaner, log: &Log) {
         let partition = log.partition();
-        let cleaned = cleaner.clean(log, self.clock.wall(), &mut Progress { shared: self, log });
+        let mut progress = Progress { shared: self, log };
+        // A pass replaces segments only by complete ones, and the next pass starts with an empty map.
+        let cleaned = catch_unwind(AssertUnwindSafe(|| cleaner.clean(log, self.clock.wall(), &mut progress)));
         let mut state = self.lock();
+        let Ok(cleaned) = cleaned else {
+            state.schedule.on_failed(partition, PANICKED.to_owned(), self.clock.wall());
+            return;
+        };
         match cleaned {
             Ok(stats) => {
                 let stats = stats.unwrap_or_default();

@@ -159,4 +159,4 @@ fn to_pb(replica: UnreportedReplica) -> pb::OfflineReplica {
 
 #[cfg(test)]
 #[path = "offline_reporter_test.rs"]
-mod tests;
+pub(crate) mod tests;

@@ -47,7 +47,7 @@ fn registered(epoch: i64) -> MetadataRecord {
 }
 
 /// A controller whose metadata assigns partitions of one topic to the broker, registered under epoch 0.
-async fn controller(at_level: u16, partitions: i32) -> FakeController {
+pub(crate) async fn controller(at_level: u16, partitions: i32) -> FakeController {
     let mut script = Script { broker_epoch: 0, ..Script::default() };
     script.commit(&[level(at_level), registered(0)]);
     let name = TopicName::new("orders").unwrap();
@@ -61,7 +61,7 @@ async fn controller(at_level: u16, partitions: i32) -> FakeController {
     FakeController::start(script).await
 }
 
-async fn start(controller: &FakeController, disk: &MemoryFs) -> Broker {
+pub(crate) async fn start(controller: &FakeController, disk: &MemoryFs) -> Broker {
     let dirs = ["/one", "/two"].into_iter().map(PathBuf::from).collect();
     let mut config = BrokerConfig::new(ME, CLUSTER, dirs);
     config.flush_threads_per_dir = 2;

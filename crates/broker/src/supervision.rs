@@ -31,7 +31,8 @@ pub async fn panicked_part() -> String {
     first.wait_for(Option::is_some).await.ok().and_then(|part| part.clone()).unwrap_or_default()
 }
 
-struct ReportOnPanic(&'static str);
+/// Stops the node if it is dropped by a panic. For threads, as [`essential`] is for tasks.
+pub(crate) struct ReportOnPanic(pub(crate) &'static str);
 
 impl Drop for ReportOnPanic {
     fn drop(&mut self) {
@@ -44,19 +45,30 @@ impl Drop for ReportOnPanic {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
+    use klamm_log::fs::{FaultKind, FaultRule, MemoryFs, Operation};
+    use klamm_metadata::{HISTORY_LEVEL, MetadataRecord};
+    use klamm_types::QuorumId;
 
     use super::*;
+    use crate::controller_client::fake::PATIENCE;
+    use crate::metadata::ImageFile;
+    use crate::offline_reporter::tests::{controller, start};
 
-    #[tokio::test]
-    async fn a_panic_is_reported_and_an_end_or_an_abort_is_not() {
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_panic_in_a_task_of_a_broker_is_reported_and_an_end_or_an_abort_is_not() {
         assert_eq!(tokio::spawn(essential("one that ends", async { 7 })).await.unwrap(), 7);
         let aborted = tokio::spawn(essential("one that is aborted", std::future::pending::<()>()));
         tokio::task::yield_now().await;
         aborted.abort();
         assert!(aborted.await.unwrap_err().is_cancelled());
         assert_eq!(panicked_part().now_or_never(), None);
-        let panicking = tokio::spawn(essential("one that panics", async { panic!("as a bug would") }));
-        assert!(panicking.await.unwrap_err().is_panic());
-        assert_eq!(panicked_part().await, "one that panics");
+
+        let controller = controller(HISTORY_LEVEL, 1).await;
+        let disk = MemoryFs::new();
+        let _broker = start(&controller, &disk).await;
+        disk.add_fault(FaultRule::always(Operation::Write, FaultKind::Panic).on_paths_with(ImageFile::NAME));
+        controller.update(|script| script.commit(&[MetadataRecord::QuorumFounded { id: QuorumId([1; 16]) }]));
+        let part = tokio::time::timeout(PATIENCE, panicked_part()).await;
+        assert_eq!(part.unwrap(), "the store of the metadata");
     }
 }

@@ -1,17 +1,19 @@
 //! Logs panics, and stops the node if one has ended a thread.
 
+use klamm_broker::cleaner;
 use klamm_broker::supervision::report_panic;
 
 pub(crate) const CONTROL_THREAD: &str = "klamm-control";
 pub(crate) const DATA_THREAD: &str = "klamm-data";
 
-/// The threads that outlive a panic. On those of the runtimes it ends one task, see
+/// The starts of the names of the threads that outlive a panic. On those of the runtimes it ends one task, see
 /// [`essential`](klamm_broker::supervision::essential). A flush takes its log directory out of service, and
-/// a write its partition.
-const SURVIVORS: [&str; 4] = [CONTROL_THREAD, DATA_THREAD, "klamm-flush", "klamm-disk"];
+/// a write its partition. The cleaner marks its log as uncleanable.
+const SURVIVORS: [&str; 5] =
+    [CONTROL_THREAD, DATA_THREAD, "klamm-flush", "klamm-disk", cleaner::THREAD_PREFIX];
 
 /// Logs panics like everything else. A panic on any thread but the [`SURVIVORS`] stops the node: such a thread has one
-/// job, like compaction or the audit log, which would be left undone.
+/// job, like the audit log, which would be left undone.
 pub(crate) fn install_hook() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
@@ -23,7 +25,7 @@ pub(crate) fn install_hook() {
 }
 
 fn on_panic(thread: &str) {
-    if !SURVIVORS.contains(&thread) {
+    if !SURVIVORS.iter().any(|start| thread.starts_with(start)) {
         report_panic(&format!("the thread {thread}"));
     }
 }
@@ -35,9 +37,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_panic_of_the_cleaner_stops_the_node_and_one_of_a_request_does_not() {
+    async fn a_panic_of_the_audit_log_stops_the_node_and_one_of_a_request_or_a_compaction_does_not() {
         on_panic(DATA_THREAD);
         on_panic("klamm-cleaner-0");
-        assert_eq!(panicked_part().await, "the thread klamm-cleaner-0");
+        on_panic("klamm-audit");
+        assert_eq!(panicked_part().await, "the thread klamm-audit");
     }
 }

@@ -1,7 +1,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use klamm_log::fs::{LogFs, MemoryFs};
+use klamm_log::fs::{FaultKind, FaultRule, LogFs, MemoryFs, Operation};
 use klamm_log::{AppendOrigin, CleanupPolicy, ManagerOptions};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_types::{BrokerId, LeaderEpoch, PartitionId, TopicId, TopicName};
@@ -129,6 +129,19 @@ fn a_log_that_cannot_be_cleaned_is_named_and_holds_up_no_other() {
     eventually(|| bed.cleaner.gauges().uncleanable_partitions == 1);
     assert_eq!((bed.size(1), bed.metrics.alarms.get()), (before, 1));
     assert!(bed.cleaner.gauges().uncleanable_bytes > before / 2);
+}
+
+#[test]
+fn a_log_on_which_the_cleaner_panics_has_an_alarm_and_holds_up_no_other() {
+    let bed = Bed::new(3);
+    let before = bed.size(0);
+    bed.fs.add_fault(FaultRule::always(Operation::Read, FaultKind::Panic).on_paths_with("settings-0"));
+    bed.cleaner.set_config(eager(defaults()));
+    eventually(|| bed.size(1) < before / 3 && bed.size(2) < before / 3);
+    eventually(|| !bed.cleaner.alarms().is_empty());
+    let [alarm] = &bed.cleaner.alarms()[..] else { panic!("one alarm") };
+    assert!(alarm.code == AlarmCode::CleanerPanicked && alarm.message.contains("settings-0"), "{alarm:?}");
+    assert_eq!((bed.size(0), bed.cleaner.gauges().uncleanable_partitions), (before, 1));
 }
 
 #[test]

@@ -70,6 +70,8 @@ pub enum FaultKind {
     Interrupted,
     /// A read or write of at most this many bytes; other calls are not affected.
     Short(usize),
+    /// The calling thread panics, as after a bug.
+    Panic,
 }
 
 /// Selects calls that fail.
@@ -153,6 +155,7 @@ impl Faults {
             FaultKind::NoSpace => Err(Errno::NOSPC.into()),
             FaultKind::Interrupted => Err(Errno::INTR.into()),
             FaultKind::Short(len) => Ok(len),
+            FaultKind::Panic => std::panic::resume_unwind(Box::new("an injected panic")),
         }
     }
 }
