@@ -20,6 +20,11 @@ RUN if [ -n "$CRATES_MIRROR" ]; then \
         mkdir -p /.cargo && printf '[source.crates-io]\nreplace-with = "mirror"\n[source.mirror]\nregistry = "%s"\n' \
             "$CRATES_MIRROR" > /.cargo/config.toml; \
     fi
+# The tools trust the system's authorities, and the image to run in may have none. They look at /etc/ssl/cert.pem only
+# after the usual bundle. This copy is taken before deploy/ca.crt is added.
+RUN mkdir -p /image/ssl && if [ -f /etc/ssl/certs/ca-certificates.crt ]; then \
+        cp /etc/ssl/certs/ca-certificates.crt /image/ssl/cert.pem; \
+    fi
 # The toolchain of the image has the version that rust-toolchain.toml pins. deploy/ca.crt is for you to put there.
 RUN if [ -f deploy/ca.crt ]; then \
         cat deploy/ca.crt >> /etc/ssl/certs/ca-certificates.crt; \
@@ -35,6 +40,7 @@ RUN for tool in $(cat deploy/kafka-tools); do \
 FROM ${RUN_IMAGE}
 COPY --from=build /image/klamm /usr/local/bin/klamm
 COPY --from=build /image/bin /opt/kafka/bin
+COPY --from=build /image/ssl /etc/ssl
 COPY deploy/entrypoint.sh /usr/local/bin/klamm-entrypoint
 COPY deploy/server.properties /etc/klamm/server.properties
 # The number of the user in the Apache image: its volumes can be taken over.
