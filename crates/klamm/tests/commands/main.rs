@@ -135,6 +135,11 @@ fn records_go_through_a_pipe_as_they_are() {
     assert_eq!(read, ["k1:NULL", "k1:one", "k2:two"]);
     assert_eq!(cluster.rows(&["topic", "consume", "to", "--count", "1"]).len(), 1);
     assert!(cluster.done(&["topic", "consume", "to", "--from", "end"]).is_empty());
+    let unconfirmed = cluster.with_input(&words("topic produce from --acks 0"), "a\n");
+    assert!(
+        String::from_utf8_lossy(&unconfirmed.stderr).contains("1 records sent to from"),
+        "{unconfirmed:?}"
+    );
 }
 
 #[test]

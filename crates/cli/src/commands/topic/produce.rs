@@ -208,7 +208,9 @@ pub(super) async fn run(args: &ProduceArgs, stdout: &mut impl Write) -> Result<E
         }
     }
     if args.format.format() == Format::Table {
-        say(&format!("{} records delivered to {topic}", sending.delivered));
+        // Without acknowledgements it is unknown whether the broker has stored them.
+        let fate = if args.acks == Acks::None { "sent" } else { "delivered" };
+        say(&format!("{} records {fate} to {topic}", sending.delivered));
     }
     stopped.map_or(Ok(sending.exit), Err)
 }

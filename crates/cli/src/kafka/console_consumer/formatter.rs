@@ -62,7 +62,10 @@ impl Formatter {
     /// Kafka's formatters put nothing between two JSON objects. Here each has its line.
     pub(super) fn print(&self, out: &mut impl Write, record: &ConsumedRecord) -> Result<(), PrintError> {
         match (self, &record.key) {
-            (Self::Fields(fields), _) => fields.print(out, record)?,
+            (Self::Fields(fields), _) => {
+                fields.check(record)?;
+                fields.print(out, record)?;
+            }
             (Self::Coordinator(kind), Some(key)) => {
                 let unreadable = |source| PrintError::Unreadable { offset: record.offset, source };
                 if let Some(json) = kind.json(key, record.value.as_ref()).map_err(unreadable)? {
@@ -91,6 +94,8 @@ fn warn_of_unknown_deserializers(properties: &[(String, String)]) {
 pub(super) enum PrintError {
     #[error("Could not read record at offset {offset} due to: {source}")]
     Unreadable { offset: Offset, source: DecodeError },
+    #[error("Could not read record at offset {offset} due to: its {part} has {found} bytes, not {expected}")]
+    WrongLength { offset: Offset, part: &'static str, found: usize, expected: usize },
     #[error(transparent)]
     Output(#[from] io::Error),
 }
@@ -136,7 +141,16 @@ impl Kind {
         }
     }
 
-    /// Bytes of the wrong length for the number are printed unchanged.
+    /// The length of the number in bytes.
+    fn length(self) -> Option<usize> {
+        match self {
+            Self::Text => None,
+            Self::Short => Some(2),
+            Self::Integer | Self::Float => Some(4),
+            Self::Long | Self::Double => Some(8),
+        }
+    }
+
     fn print(self, out: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
         let number = match self {
             Self::Text => None,
@@ -175,6 +189,20 @@ impl Fields {
             key_kind: class("key.deserializer"),
             value_kind: class("value.deserializer"),
         }
+    }
+
+    /// As in Kafka, a number of the wrong length is an error. It is found before a part of the line is printed.
+    fn check(&self, record: &ConsumedRecord) -> Result<(), PrintError> {
+        let key = ("key", record.key.as_ref().filter(|_| self.key), self.key_kind);
+        let value = ("value", record.value.as_ref().filter(|_| self.value), self.value_kind);
+        for (part, bytes, kind) in [key, value] {
+            if let Some((found, expected)) = bytes.map(bytes::Bytes::len).zip(kind.length())
+                && found != expected
+            {
+                return Err(PrintError::WrongLength { offset: record.offset, part, found, expected });
+            }
+        }
+        Ok(())
     }
 
     fn print(&self, out: &mut impl Write, record: &ConsumedRecord) -> io::Result<()> {
@@ -258,8 +286,8 @@ mod tests {
             headers: vec![("h".into(), Some("1".into()))],
         };
         let mut out = Vec::new();
-        Fields::new(&properties).print(&mut out, &record).unwrap();
-        String::from_utf8(out).unwrap()
+        let outcome = Formatter::Fields(Fields::new(&properties)).print(&mut out, &record);
+        String::from_utf8(out).unwrap() + &outcome.err().map(|error| error.to_string()).unwrap_or_default()
     }
 
     #[test]
@@ -273,6 +301,8 @@ mod tests {
         assert_eq!(printed(&all, Some(b"v")), expected);
         let long = [("value.deserializer", "org.apache.kafka.common.serialization.LongDeserializer")];
         assert_eq!(printed(&long, Some(&5_i64.to_be_bytes())), "5\n");
-        assert_eq!(printed(&long, Some(b"odd")), "odd\n");
+        assert_eq!(printed(&long, None), "null\n");
+        let refusal = "Could not read record at offset 2 due to: its value has 3 bytes, not 8";
+        assert_eq!(printed(&long, Some(b"odd")), refusal);
     }
 }
