@@ -13,6 +13,12 @@ pub enum DynamicError {
         /// The known name that looks most like it.
         nearest: Option<&'static str>,
     },
+    /// The setting of a listener's store has capital letters in the listener's name.
+    #[error("{name} is a setting only in small letters")]
+    CapitalLetters {
+        /// The name, cut.
+        name: String,
+    },
     /// The value is invalid.
     #[error(transparent)]
     BadValue(#[from] ValueError),
@@ -43,6 +49,9 @@ pub fn store_setting(name: &str) -> Option<(&str, &'static Setting)> {
 pub fn check_dynamic_server(name: &str, value: &str, for_all: bool) -> Result<(), DynamicError> {
     let (setting, scope) = match store_setting(name) {
         Some((_, setting)) => (setting, Scope::PerBroker),
+        None if name.starts_with("listener.name.") && store_setting(&name.to_lowercase()).is_some() => {
+            return Err(DynamicError::CapitalLetters { name: ValueError::cut(name) });
+        }
         None => find(Table::Server, name).map(|setting| (setting, setting.scope))?,
     };
     match scope {
@@ -118,7 +127,8 @@ mod tests {
         let location = "listener.name.replication-9091.ssl.keystore.location";
         assert_eq!(check_dynamic_server(location, "/new", false), Ok(()));
         assert!(check_dynamic_server(location, "/new", true).is_err());
-        assert!(check_dynamic_server("listener.name.SSL.ssl.keystore.location", "/new", false).is_err());
+        let capitals = check_dynamic_server("listener.name.SSL.ssl.keystore.location", "/new", false);
+        assert!(matches!(capitals, Err(DynamicError::CapitalLetters { .. })), "{capitals:?}");
         assert!(check_dynamic_server("ssl.keystore.location", "/new", false).is_err());
         assert!(check_dynamic_server("listener.name.a.ssl.client.auth", "none", false).is_err());
     }

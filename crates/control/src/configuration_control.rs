@@ -42,6 +42,9 @@ pub enum ConfigValueError {
     /// The setting does not exist.
     #[error("unknown setting {key}")]
     Unknown { key: String },
+    /// The setting exists only with the listener's name in small letters.
+    #[error("unknown setting {key}; write it in small letters, also the name of the listener")]
+    CapitalLetters { key: String },
     /// The value is invalid.
     #[error("{key} cannot be {value:?}: {allowed}")]
     BadValue { key: String, value: String, allowed: String },

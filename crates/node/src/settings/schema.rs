@@ -52,6 +52,7 @@ impl ConfigSchema for TableSchema {
         checked.map_err(|error| match error {
             DynamicError::Unknown { .. } => ConfigValueError::Unknown { key: key.to_owned() },
             DynamicError::NotDynamic { name, .. } => ConfigValueError::NotDynamic { key: name.to_owned() },
+            DynamicError::CapitalLetters { name } => ConfigValueError::CapitalLetters { key: name },
             DynamicError::BadValue(bad) => bad_value(bad),
         })?;
         let read = match resource {
