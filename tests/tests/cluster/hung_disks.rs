@@ -31,8 +31,12 @@ const DEFAULT: &str = "3000";
 enum Fault {
     HungWrites,
     HungSyncs,
-    SlowSyncs,
+    /// Writes reach the disk once in this period.
+    SlowSyncs(Duration),
 }
+
+/// Slow for the default timeout, with which a median sync must take more than 250 ms.
+const SLOW_BY_DEFAULT: Fault = Fault::SlowSyncs(Duration::from_millis(400));
 
 /// The fields are dropped in this order.
 struct Disks {
@@ -69,7 +73,7 @@ impl Disks {
         let frozen = match fault {
             Fault::HungWrites => self.upper[index].freeze(None),
             Fault::HungSyncs => self.lower[index].freeze(None),
-            Fault::SlowSyncs => self.lower[index].freeze(Some(SECOND / 5)),
+            Fault::SlowSyncs(period) => self.lower[index].freeze(Some(period)),
         };
         frozen.unwrap()
     }
@@ -216,24 +220,38 @@ async fn a_disk_with_slow_syncs_is_demoted() {
     let Some(disks) = Disks::new("a_disk_with_slow_syncs_is_demoted") else { return };
     let mut cluster = disks.start("", SHORT).await;
     let hurt = follower(&cluster).await;
-    survive(&mut cluster, &disks, Fault::SlowSyncs, hurt).await;
+    survive(&mut cluster, &disks, Fault::SlowSyncs(SECOND / 5), hurt).await;
 }
 
-/// The figures of `docs/operate/hung-disks.md`.
-#[ignore = "takes three minutes, and its times need an idle machine"]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stalls_with_the_default_timeout() {
-    for fault in [Fault::HungWrites, Fault::HungSyncs, Fault::SlowSyncs] {
-        for (before, is_active) in [("", false), ("", true), ("data,", false)] {
-            let Some(disks) = Disks::new("stalls_with_the_default_timeout") else { return };
-            let mut cluster = disks.start(before, DEFAULT).await;
-            let hurt =
-                if is_active { cluster.active_controller().await.unwrap() } else { follower(&cluster).await };
-            let stalled = survive(&mut cluster, &disks, fault, hurt).await;
-            let dirs = if before.is_empty() { "the only directory" } else { "one of two directories" };
-            println!("{fault:?} in {dirs}, active controller: {is_active}: stalled for {stalled:.1?}");
-        }
+/// Prints the figures of `docs/operate/hung-disks.md`.
+async fn measure_stalls(test: &str, fault: Fault) {
+    for (before, is_active) in [("", false), ("", true), ("data,", false)] {
+        let Some(disks) = Disks::new(test) else { return };
+        let mut cluster = disks.start(before, DEFAULT).await;
+        let hurt =
+            if is_active { cluster.active_controller().await.unwrap() } else { follower(&cluster).await };
+        let stalled = survive(&mut cluster, &disks, fault, hurt).await;
+        let dirs = if before.is_empty() { "the only directory" } else { "one of two directories" };
+        println!("{fault:?} in {dirs}, active controller: {is_active}: stalled for {stalled:.1?}");
     }
+}
+
+#[ignore = "takes a minute, and its times need an idle machine"]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stalls_with_the_default_timeout_and_hung_writes() {
+    measure_stalls("stalls_with_the_default_timeout_and_hung_writes", Fault::HungWrites).await;
+}
+
+#[ignore = "takes a minute, and its times need an idle machine"]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stalls_with_the_default_timeout_and_hung_syncs() {
+    measure_stalls("stalls_with_the_default_timeout_and_hung_syncs", Fault::HungSyncs).await;
+}
+
+#[ignore = "takes a minute, and its times need an idle machine"]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stalls_with_the_default_timeout_and_slow_syncs() {
+    measure_stalls("stalls_with_the_default_timeout_and_slow_syncs", SLOW_BY_DEFAULT).await;
 }
 
 #[ignore = "takes half a minute"]
@@ -243,7 +261,7 @@ async fn no_disk_is_demoted_when_all_are_slow() {
     let cluster = disks.start("", DEFAULT).await;
     let partitions = create(&cluster.admin(), "orders", 6).await;
     let writers = start_writers(&cluster, &partitions);
-    let frozen = [1, 2, 3].map(|id| disks.inject(Fault::SlowSyncs, id));
+    let frozen = [1, 2, 3].map(|id| disks.inject(SLOW_BY_DEFAULT, id));
     // Twice the time in which a single slow disk is demoted.
     tokio::time::sleep(22 * SECOND).await;
     drop(frozen);

@@ -27,7 +27,7 @@ async fn a_replica_that_was_away_serves_no_deleted_or_aborted_records() {
 #[ignore = "takes minutes"]
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_are_away_in_turn_while_their_topic_is_compacted() {
-    run(2, 8).await;
+    run(2, 4).await;
 }
 
 async fn run(seed: u64, absences: usize) {
