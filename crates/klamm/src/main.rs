@@ -102,8 +102,8 @@ fn server(args: ServerArgs) -> ExitCode {
 /// Checks whether a node can start with its settings, and prints those without effect.
 fn check(sources: &Sources) -> Result<(), NodeError> {
     let mut checked = CheckedSettings::read(sources)?;
-    checked.check_security()?;
-    checked.notices().iter().for_each(|notice| complain(notice));
+    let warnings = checked.check_security()?;
+    checked.notices().iter().chain(&warnings).for_each(|notice| complain(notice));
     let (node, dirs) = (checked.config.node_id, &checked.config.log_dirs);
     let dirs: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
     // If stdout is closed, the exit code still shows the result.

@@ -12,6 +12,7 @@ mod reload;
 mod settings;
 mod store;
 mod trust;
+mod wording;
 
 pub use config::{client_config, own_certificate, server_config, subject_of, trusted_certificates};
 pub use content::StoreError;
@@ -24,6 +25,7 @@ pub use reload::{ServerTls, StoreWatch};
 pub use settings::{ClientAuth, Store, TlsError, TlsSettings};
 pub use store::KeyMaterial;
 pub use trust::Usage;
+pub use wording::{describe, expiry_warning};
 
 #[cfg(test)]
 #[path = "tls_test.rs"]

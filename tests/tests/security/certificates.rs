@@ -155,9 +155,61 @@ async fn a_node_does_not_fall_back_to_the_trust_store_of_its_settings() {
     change(&node.admin(), 1, &[("truststore.location", &newer)]).await.unwrap();
     node.cluster.node(1).terminate(PATIENCE).await.unwrap();
     fs::remove_file(&newer).unwrap();
+    let (code, error) = check(&node).await;
+    assert!(
+        code == Some(2) && error.contains("kafka-configs.sh has set") && error.contains("newer"),
+        "{error}"
+    );
     node.cluster.node(1).restart().unwrap();
     node.wait_for_line(&["cannot use the stores that kafka-configs.sh has set", "newer"]).await;
     assert!(node.connect("SSL", node.tls(Some("alice"))).await.is_err());
+}
+
+/// The exit code and the complaints of `klamm server --check` with the settings of the node.
+async fn check(node: &Node) -> (Option<i32>, String) {
+    let mut command = Command::new(binary().unwrap());
+    command.args(["server", "--check", "--ignore-environment", "server.properties"]);
+    let output = command.current_dir(node.cluster.home(1)).output().await.unwrap();
+    (output.status.code(), String::from_utf8(output.stderr).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_expired_certificate_is_reported_until_it_is_renewed() {
+    let pki = Pki::new();
+    let own = pki.write("own", fs::read_to_string(pki.path("expired")).unwrap());
+    let node = Node::start(pki, &[("listener.name.optional.ssl.keystore.location", &own)]).await;
+    let (code, error) = check(&node).await;
+    assert!(code == Some(0) && error.contains("listener OPTIONAL: the certificate"), "{error}");
+    let health = async || {
+        let mut command = Command::new(binary().unwrap());
+        command.args(["cluster", "health", "--bootstrap-server", &node.cluster.endpoint(1).to_string()]);
+        String::from_utf8(command.output().await.unwrap().stdout).unwrap()
+    };
+    let report = health().await;
+    assert!(report.contains("certificate-expiring") && report.contains("expired on Jan"), "{report}");
+    node.pki.issue_client("own", "alice");
+    let ended = wait_for("the end of the alarm", PATIENCE, async || {
+        let report = health().await;
+        if report.starts_with("healthy") { Ok(()) } else { Err(report) }
+    });
+    ended.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_starts_with_its_newer_trust_store_although_its_newer_certificate_has_expired() {
+    let mut node =
+        Node::start(Pki::new(), &[("ssl.allow.dn.changes", "true"), ("ssl.allow.san.changes", "true")]).await;
+    node.pki.issue_node("newer", &["127.0.0.1"]);
+    let stores = [node.pki.path("newer"), node.pki.path("other-ca")];
+    let stores = [("keystore.location", &*stores[0]), ("truststore.location", &*stores[1])];
+    change(&node.admin(), 1, &stores).await.unwrap();
+    node.cluster.node(1).terminate(PATIENCE).await.unwrap();
+    fs::copy(node.pki.path("expired"), node.pki.path("newer")).unwrap();
+    node.cluster.node(1).restart().unwrap();
+    node.cluster.wait_ready().await.unwrap();
+    node.wait_for_line(&["keeping the old ones", "has expired"]).await;
+    node.topics("SSL", node.tls(Some("foreign"))).await.unwrap();
+    assert!(node.topics("SSL", node.tls(Some("alice"))).await.is_err());
 }
 
 /// A self-signed certificate `service` as `openssl req` makes it, with `CA:TRUE`, and a free port.

@@ -55,14 +55,19 @@ async fn only_valid_certificates_are_accepted(node: &Node) {
         for (certificate, reason) in [
             ("expired", "expired"),
             ("future", "not valid yet"),
-            ("foreign", "UnknownIssuer"),
+            ("foreign", "no trusted authority"),
             ("server-only", "extended key usage"),
-            ("revoked", "Revoked"),
+            ("revoked", "is revoked"),
         ] {
             assert!(node.topics(listener, node.tls(Some(certificate))).await.is_err(), "{certificate}");
             node.wait_for_line(&["login_failed", reason, &format!("\"{listener}\"")]).await;
         }
     }
+    // All of these came from one address.
+    for reason in ["expired on Jan", "not valid yet", "no trusted authority", "is revoked"] {
+        node.wait_for_line(&["TLS could not begin", reason]).await;
+    }
+    node.wait_for_line(&["TLS could not begin", "failed: the certificate", "CN=alice", "is revoked"]).await;
     assert!(node.topics("SSL", node.tls(None)).await.is_err());
     assert_eq!(node.topics("OPTIONAL", node.tls(None)).await.unwrap(), ["hidden", "own"], "anonymous");
 }

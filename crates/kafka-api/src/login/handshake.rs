@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use klamm_security::Principal;
 use klamm_security::audit::AuditEvent;
-use klamm_security::tls::subject_of;
+use klamm_security::tls::{describe, subject_of};
 use rustls::InvalidMessage;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -27,7 +27,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub enum HandshakeError {
     #[error("plain request on a listener with TLS; the client needs security.protocol SSL or SASL_SSL")]
     PlainText,
-    #[error("TLS handshake failed: {0}; each side must trust the certificate of the other")]
+    #[error("TLS handshake failed: {}; each side must trust the certificate of the other", describe(.0))]
     Tls(#[source] io::Error),
     #[error("too many TLS handshakes are in progress, and this one was the oldest")]
     Displaced,
@@ -50,7 +50,7 @@ impl HandshakeError {
         matches!(self, Self::Tls(error) if error.kind() != io::ErrorKind::InvalidData)
     }
 
-    /// Each kind is logged once per address, so that a health check does not hide a mistake.
+    /// Each kind has its own limit in the log, so that a health check does not hide a mistake.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Tls(_) if self.is_disconnect() => "disconnect",

@@ -472,7 +472,9 @@ fn report(server: &SocketServer, peer: &Peer, cause: &CloseCause) {
         CloseCause::Rejected(error) if is_first("request") => {
             tracing::warn!(connection, peer = %peer.address, %error, "closed connection: invalid request");
         }
-        CloseCause::Handshake(error) if is_first(error.kind()) => {
+        CloseCause::Handshake(error)
+            if server.logged.is_first(peer.address.ip(), error.kind(), &error.to_string()) =>
+        {
             tracing::warn!(
                 connection, peer = %peer.address, listener = %peer.listener, %error,
                 "closed connection: TLS could not begin"

@@ -1,14 +1,13 @@
 //! The state that all client listeners of one broker share.
 
-use std::collections::HashSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use klamm_broker::Isolation;
 use klamm_protocol::ApiKey;
+use klamm_security::LoggedRejections;
 use klamm_types::DurationCounts;
-use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::dispatch::context::ConnectionId;
@@ -25,9 +24,6 @@ use crate::server::metrics::SocketServerMetrics;
 use crate::server::open_connections::ConnectionSlot;
 use crate::server::open_connections::OpenConnections;
 use crate::server::pending_connections::PendingConnections;
-
-/// Addresses whose rejected requests have been logged. A full set is cleared, and its addresses are logged again.
-const LOGGED_ADDRESSES_MAX: usize = 1 << 10;
 
 /// Connections whose protocol is not known yet.
 const UNSORTED_CONNECTIONS_MAX: usize = 1 << 10;
@@ -56,7 +52,7 @@ pub struct SocketServer {
     pub(crate) rejects_all: watch::Sender<bool>,
     is_isolated: AtomicBool,
     next_connection: AtomicU64,
-    logged: Mutex<HashSet<(IpAddr, &'static str)>>,
+    pub(crate) logged: LoggedRejections,
 }
 
 /// How much of the memory for requests is in use.
@@ -88,7 +84,7 @@ impl SocketServer {
             rejects_all: watch::Sender::new(false),
             is_isolated: AtomicBool::new(false),
             next_connection: AtomicU64::new(0),
-            logged: Mutex::default(),
+            logged: LoggedRejections::default(),
             config,
             table,
         }))
@@ -178,10 +174,6 @@ impl SocketServer {
 
     /// Whether this is the first rejection of its `kind` for `address`. Only the first one is logged as a warning.
     pub(crate) fn is_first_rejection(&self, address: IpAddr, kind: &'static str) -> bool {
-        let mut logged = self.logged.lock();
-        if logged.len() >= LOGGED_ADDRESSES_MAX {
-            logged.clear();
-        }
-        logged.insert((address, kind))
+        self.logged.is_first(address, kind, "")
     }
 }

@@ -122,6 +122,8 @@ impl BrokerRole {
             tokio::task::block_in_place(|| security(config, &broker, &known_quorum, audit.as_ref()))?;
         let renewal = Arc::new(Renewal::new(config, broker.metadata().clone(), &security, links));
         let key_stores = renewal.clone();
+        let watched = renewal.clone();
+        broker.add_alarm_source(move || watched.expiry_alarm());
         let socket_server = socket_server(HandlerDependencies {
             config,
             derived,

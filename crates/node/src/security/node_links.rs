@@ -13,7 +13,8 @@ use std::{fs, io};
 
 use klamm_config::{Key, keys};
 use klamm_rpc::{ChannelConfig, ChannelPool, Link, LinkKind, LinkTls, LogLimiter, Protocol};
-use klamm_security::Secret;
+use klamm_security::tls::describe;
+use klamm_security::{LoggedRejections, Secret};
 use tokio::net::TcpStream;
 
 use crate::settings::error::ConfigError;
@@ -66,6 +67,8 @@ pub(crate) struct NodeLinks {
     /// A listener that is missing here serves only links with the secret.
     listeners: BTreeMap<String, ListenerLinks>,
     stores: BTreeMap<String, Arc<Stores>>,
+    /// A new cause is logged at once, and known ones now and then.
+    causes: LoggedRejections,
     rejections: LogLimiter,
 }
 
@@ -77,10 +80,11 @@ enum LinkError {
     NoSecret,
     #[error("it uses the credentials of the listener, and this node does not; give every node {SECRET_FILE}")]
     NoCredentials,
-    #[error("TLS handshake failed: {0}; all nodes need the same secret in {SECRET_FILE}")]
+    #[error("TLS handshake failed: {}; all nodes need the same secret in {SECRET_FILE}", describe(.0))]
     Secret(io::Error),
     #[error(
-        "{0}; nodes need certificates that they trust on an SSL listener, and the same password on a SASL listener"
+        "{}; nodes need certificates that they trust on an SSL listener, and the same password on a SASL listener",
+        describe(.0)
     )]
     Credentials(io::Error),
 }
@@ -101,6 +105,7 @@ impl NodeLinks {
             secret: secret.transpose()?,
             listeners: BTreeMap::new(),
             stores: BTreeMap::new(),
+            causes: LoggedRejections::default(),
             rejections: LogLimiter::new(LOG_INTERVAL),
         };
         if mode == Mode::Enforced {
@@ -193,10 +198,11 @@ impl NodeLinks {
             (Protocol::Http2, _, Some(ListenerLinks::Plain)) => Ok(socket.into()),
             (Protocol::Http2 | Protocol::Kafka, ..) => Err(LinkError::PlainText),
         };
-        if let Err(error) = &accepted
-            && let Some(held_back) = self.rejections.take()
-        {
-            tracing::warn!(%peer, listener, %error, held_back, "rejected the connection of a node");
+        if let Err(error) = &accepted {
+            let is_first = self.causes.is_first(peer.ip(), "link", &error.to_string());
+            if let Some(held_back) = self.rejections.take().or(is_first.then_some(0)) {
+                tracing::warn!(%peer, listener, %error, held_back, "rejected the connection of a node");
+            }
         }
         accepted.ok()
     }

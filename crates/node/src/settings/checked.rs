@@ -6,7 +6,7 @@ use klamm_log::fs::RealFs;
 use crate::error::NodeError;
 use crate::monitoring::telemetry::Levels;
 use crate::security::first_user::FirstUser;
-use crate::security::listener_security::authorizer;
+use crate::security::listener_security::{Renewal, authorizer};
 use crate::security::node_links::NodeLinks;
 use crate::security::open_listeners;
 use crate::settings::derived::DerivedSettings;
@@ -42,12 +42,16 @@ impl CheckedSettings {
         Ok(Self { loaded, config, derived, levels })
     }
 
-    /// Also checks key stores, logins and open listeners, which reads files. May bind listeners to loopback.
+    /// Also checks key stores, logins and open listeners, which reads files. May bind listeners to loopback. Returns
+    /// warnings about certificates that expire.
     ///
     /// # Errors
     /// The first error that was found.
-    pub fn check_security(&mut self) -> Result<(), NodeError> {
-        self.secure().map(drop)
+    pub fn check_security(&mut self) -> Result<Vec<String>, NodeError> {
+        let links = self.secure()?;
+        let renewal = Renewal::from_disk(&self.config, links)?;
+        renewal.start()?;
+        Ok(renewal.expiry_warnings())
     }
 
     pub(crate) fn secure(&mut self) -> Result<NodeLinks, NodeError> {

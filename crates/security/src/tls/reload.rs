@@ -69,6 +69,11 @@ impl ServerTls {
         self.current.read().config.clone()
     }
 
+    /// The certificate that new connections get.
+    pub fn certificate(&self) -> Option<CertificateDer<'static>> {
+        self.current.read().chain.first().cloned()
+    }
+
     /// The subject alternative names of the certificate, or its common name if it has none.
     pub fn hosts(&self) -> Vec<String> {
         self.current.read().hosts.clone()

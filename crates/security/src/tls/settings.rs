@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::content::StoreError;
+use super::wording::describe;
 use crate::secret::Secret;
 
 /// `ssl.client.auth`.
@@ -61,9 +62,9 @@ pub enum TlsError {
     Unusable { flaw: String },
     #[error("{0} is not a supported version of TLS: use TLSv1.2 and TLSv1.3")]
     Version(String),
-    #[error("a trusted certificate cannot be used: {0}")]
+    #[error("a trusted certificate cannot be used: {}", describe(.0))]
     Root(#[source] rustls::Error),
-    #[error("other nodes would refuse its certificate: {0}")]
+    #[error("other nodes would refuse its certificate: {}", describe(.0))]
     Refused(#[source] rustls::Error),
     #[error("the settings cannot be used: {0}")]
     Config(#[source] rustls::Error),

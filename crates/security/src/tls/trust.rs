@@ -74,7 +74,8 @@ impl ClientCertVerifier for ClientCertificates {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.verify(end_entity, intermediates, self.usages, now)?;
+        let verified = self.trust.verify(end_entity, intermediates, self.usages, now);
+        verified.map_err(|error| flaw::of_client(error, end_entity))?;
         Ok(ClientCertVerified::assertion())
     }
 

@@ -3,20 +3,26 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_broker::metadata::ClusterMetadata;
+use klamm_broker::alarms::{Alarm, AlarmCode};
+use klamm_broker::metadata::{ClusterMetadata, ImageFile};
 use klamm_config::store_setting;
 use klamm_kafka_api::{KeyStores, ListenerSecurity};
-use klamm_metadata::ConfigResource;
-use klamm_security::tls::{ServerTls, TlsSettings};
+use klamm_log::fs::RealFs;
+use klamm_metadata::{ConfigResource, MetadataImage};
+use klamm_security::tls::{ServerTls, TlsSettings, expiry_warning};
+use rustls::pki_types::UnixTime;
 
 use crate::error::NodeError;
 use crate::security::node_links::NodeLinks;
 use crate::settings::listener_settings::ListenerSettings;
 use crate::settings::node_config::NodeConfig;
 
+/// The settings that `kafka-configs.sh` has given this broker.
+type Dynamic = BTreeMap<String, String>;
+
 pub(crate) struct Renewal {
     config: NodeConfig,
-    metadata: Arc<dyn ClusterMetadata>,
+    metadata: Box<dyn Fn() -> Arc<MetadataImage> + Send + Sync>,
     servers: BTreeMap<String, Arc<ServerTls>>,
     links: Arc<NodeLinks>,
 }
@@ -30,50 +36,106 @@ impl Renewal {
     ) -> Self {
         let servers =
             security.iter().filter_map(|(name, own)| Some((name.clone(), own.tls.as_ref()?.server.clone())));
-        Self { config: config.clone(), metadata: Arc::new(metadata), servers: servers.collect(), links }
+        let metadata = Box::new(move || metadata.image());
+        Self { config: config.clone(), metadata, servers: servers.collect(), links }
+    }
+
+    /// For a node that does not run, with the metadata that its broker has stored. Blocks.
+    pub(crate) fn from_disk(config: &NodeConfig, links: NodeLinks) -> Result<Self, NodeError> {
+        let files = config.log_dirs.iter().map(|dir| ImageFile::read(&RealFs, &dir.join(ImageFile::NAME)));
+        let stored = files.flatten().map(|file| file.image).max_by_key(|image| image.provenance.last_offset);
+        let image = Arc::new(stored.unwrap_or_else(MetadataImage::empty));
+        let mut servers = BTreeMap::new();
+        for endpoint in &config.listeners.clients {
+            let listener = ListenerSettings::new(config, &endpoint.name);
+            if let (true, _) = listener.layers() {
+                servers.insert(endpoint.name.clone(), Arc::new(listener.server_tls()?));
+            }
+        }
+        let metadata = Box::new(move || Arc::clone(&image));
+        Ok(Self { config: config.clone(), metadata, servers, links: Arc::new(links) })
     }
 
     /// Loads the stores that the metadata names, before clients are served. Blocks.
     ///
-    /// Fails if a listener would keep the trust store of the settings: the newer one may have revoked a client.
+    /// Fails if a listener would keep the trust store of the settings: the newer one may have revoked a client. It may
+    /// keep their key store, as when the newer certificate has expired.
     pub(crate) fn start(&self) -> Result<(), NodeError> {
         let dynamic = self.dynamic();
-        for listener in self.config.listeners.protocols.keys() {
-            if values_of(listener, &dynamic).any(|(name, _)| name.starts_with("ssl.truststore.")) {
-                KeyStores::check(self, listener, &dynamic).map_err(|error| NodeError::ListenerSecurity {
+        let mut trust_stores = Dynamic::clone(&dynamic);
+        trust_stores
+            .retain(|name, _| store_setting(name).is_some_and(|(_, setting)| is_of_trust(setting.name)));
+        for listener in self.listeners() {
+            if values_of(listener, &trust_stores).next().is_some()
+                && let Err(error) = self.check_stores(listener, &dynamic)
+            {
+                self.check_stores(listener, &trust_stores).map_err(|_| NodeError::ListenerSecurity {
                     name: listener.clone(),
                     problem: format!(
-                        "cannot use the stores that kafka-configs.sh has set; restore their files ({error})"
+                        "cannot use the stores that kafka-configs.sh has set: {error}; put usable ones at their paths"
                     ),
                 })?;
+                self.load(listener, &trust_stores);
             }
+            self.load(listener, &dynamic);
         }
-        self.refresh();
         Ok(())
     }
 
-    fn dynamic(&self) -> Arc<BTreeMap<String, String>> {
-        let image = self.metadata.image();
+    fn dynamic(&self) -> Arc<Dynamic> {
+        let image = (self.metadata)();
         image.configs.resource(&ConfigResource::Broker(self.config.node_id)).cloned().unwrap_or_default()
     }
 
     /// Loads the stores that have changed, which blocks.
     pub(crate) fn refresh(&self) {
         let dynamic = self.dynamic();
-        for listener in self.config.listeners.protocols.keys().filter(|listener| self.has_stores(listener)) {
-            // `check` has seen these settings, and a node does not start with its own if they name no key store.
-            let Ok(settings) = self.settings(listener, &dynamic) else { continue };
-            match self.servers.get(listener).map(|server| server.reload(&settings)) {
-                None | Some(Ok(false)) => {}
-                Some(Ok(true)) => tracing::info!(listener, "reloaded TLS certificates"),
-                Some(Err(error)) => {
-                    tracing::warn!(listener, %error, "cannot reload TLS certificates; keeping the old ones");
-                }
-            }
-            if let Some(stores) = self.links.stores(listener) {
-                stores.replace(settings);
+        self.listeners().for_each(|listener| self.load(listener, &dynamic));
+    }
+
+    fn load(&self, listener: &str, dynamic: &Dynamic) {
+        // `check` has seen these settings, and a node does not start with its own if they name no key store.
+        let Ok(settings) = self.settings(listener, dynamic) else { return };
+        match self.servers.get(listener).map(|server| server.reload(&settings)) {
+            None | Some(Ok(false)) => {}
+            Some(Ok(true)) => tracing::info!(listener, "reloaded TLS certificates"),
+            Some(Err(error)) => {
+                tracing::warn!(listener, %error, "cannot reload TLS certificates; keeping the old ones");
             }
         }
+        if let Some(stores) = self.links.stores(listener) {
+            stores.replace(settings);
+        }
+    }
+
+    /// A line for each listener whose certificate has expired or expires soon. This reads memory only.
+    pub(crate) fn expiry_warnings(&self) -> Vec<String> {
+        let warning = |listener: &String| {
+            let for_clients = self.servers.get(listener).and_then(|server| server.certificate());
+            let for_nodes = self.links.stores(listener).map(|stores| stores.certificate());
+            let mut certificates = for_clients.into_iter().chain(for_nodes);
+            let warning = certificates.find_map(|own| expiry_warning(&own, UnixTime::now()))?;
+            Some(format!("listener {listener}: {warning}"))
+        };
+        self.listeners().filter_map(warning).collect()
+    }
+
+    pub(crate) fn expiry_alarm(&self) -> Option<Alarm> {
+        let message = self.expiry_warnings().join("; ");
+        (!message.is_empty()).then_some(Alarm { code: AlarmCode::CertificateExpiring, message })
+    }
+
+    /// The listeners that have stores.
+    fn listeners(&self) -> impl Iterator<Item = &String> {
+        self.config.listeners.protocols.keys().filter(|listener| self.has_stores(listener))
+    }
+
+    fn check_stores(&self, listener: &str, dynamic: &Dynamic) -> Result<(), String> {
+        let settings = self.settings(listener, dynamic)?;
+        if let Some(server) = self.servers.get(listener) {
+            server.check(&settings).map_err(|error| error.to_string())?;
+        }
+        self.links.stores(listener).map_or(Ok(()), |stores| stores.check(&settings))
     }
 
     fn has_stores(&self, listener: &str) -> bool {
@@ -101,6 +163,10 @@ impl Renewal {
     }
 }
 
+fn is_of_trust(setting: &str) -> bool {
+    setting.starts_with("ssl.truststore.")
+}
+
 /// The dynamic settings of one listener, without their prefix.
 fn values_of<'a>(
     listener: &'a str,
@@ -122,11 +188,7 @@ impl KeyStores for Renewal {
         if !self.has_stores(listener) {
             return Ok(());
         }
-        let settings = self.settings(listener, dynamic)?;
-        let refused = |error: String| format!("listener {listener} keeps its certificates: {error}");
-        if let Some(server) = self.servers.get(listener) {
-            server.check(&settings).map_err(|error| refused(error.to_string()))?;
-        }
-        self.links.stores(listener).map_or(Ok(()), |stores| stores.check(&settings).map_err(refused))
+        let checked = self.check_stores(listener, dynamic);
+        checked.map_err(|error| format!("listener {listener} keeps its certificates: {error}"))
     }
 }

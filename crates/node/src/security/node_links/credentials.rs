@@ -95,6 +95,7 @@ pub(crate) struct Stores {
     settings: Mutex<TlsSettings>,
     watch: StoreWatch,
     current: RwLock<NodeTls>,
+    certificate: RwLock<CertificateDer<'static>>,
     own_subject: String,
     names: NameRules,
     /// `None` without an authorizer: then a client with a certificate may do everything anyway.
@@ -118,6 +119,7 @@ impl Stores {
             own_subject: subject_of(&own).ok_or("its certificate is malformed")?,
             names: listener.name_rules().map_err(|error| error.to_string())?,
             super_users: authorizer(&config.settings)?.map(|authorizer| authorizer.super_users),
+            certificate: RwLock::new(own),
             settings: Mutex::new(settings),
             demands,
             watch,
@@ -127,6 +129,11 @@ impl Stores {
     /// Reloads the stores when their files change. Must be called within a runtime.
     pub(super) fn keep_fresh(self: &Arc<Self>) {
         keep_fresh(self, Self::refresh);
+    }
+
+    /// The certificate that new links get.
+    pub(crate) fn certificate(&self) -> CertificateDer<'static> {
+        self.certificate.read().clone()
     }
 
     /// Whether links could use these stores. Blocks.
@@ -151,7 +158,9 @@ impl Stores {
         let settings = self.settings.lock();
         if self.watch.has_changed(&settings) {
             let tls = self.demands.load(&settings)?;
+            let own = own_certificate(&settings).map_err(|error| error.to_string())?;
             *self.current.write() = tls;
+            *self.certificate.write() = own;
         }
         Ok(())
     }

@@ -121,7 +121,7 @@ expect client 'by-issued issued' root refuses 'is not an authority'
 expect client 'by-issued-v1 issued-v1' root refuses 'is not an authority'
 below no-cert-sign refuses 'is not an authority' "$CA" keyUsage=digitalSignature
 below cert-sign accepts accepts "$CA" keyUsage=critical,keyCertSign
-expect client pinned root refuses UnknownIssuer
+expect client pinned root refuses 'no trusted authority'
 subject=/CN=root; certificate impostor impostor "$CA"
 certificate of-impostor impostor "$LEAF"
 expect client of-impostor root refuses BadSignature
@@ -134,7 +134,7 @@ certificate v1-root v1-root
 certificate of-v1-root v1-root
 expect client issued-v1 root accepts accepts
 expect client 'v1-of-middle middle' root accepts accepts
-expect client v1-of-middle root refuses UnknownIssuer
+expect client v1-of-middle root refuses 'no trusted authority'
 expect client of-v1-root v1-root accepts accepts
 
 # Usages.
@@ -186,7 +186,7 @@ certificate deep lower "$LEAF"
 expect client 'deep lower middle root' root accepts accepts
 expect client 'deep root middle pinned lower' root accepts accepts
 expect client 'deep lower' middle accepts accepts
-expect client 'deep lower' root refuses UnknownIssuer
+expect client 'deep lower' root refuses 'no trusted authority'
 expect client 'deep lower middle root root root root root root root root' root refuses 'more than 9 others'
 
 # Name constraints. Java applies those on host names to a common name as well.
@@ -230,15 +230,15 @@ expect client expired expired accepts expired
 # Kafka ignores revocation lists in a trust store.
 revoke issued root
 revoke middle root
-expect client issued 'root issued-list' accepts Revoked
-expect client issued 'issued issued-list' accepts Revoked
+expect client issued 'root issued-list' accepts 'is revoked'
+expect client issued 'issued issued-list' accepts 'is revoked'
 expect client issued 'root middle-list' accepts accepts
 expect client 'deep lower middle' 'root issued-list' accepts accepts
-expect client 'deep lower middle' 'root middle-list' accepts Revoked
-expect client 'v1-of-middle middle' 'root middle-list' accepts Revoked
-expect client v1-of-middle 'root middle middle-list' accepts Revoked
-expect client deep 'lower middle root middle-list' accepts Revoked
-expect client deep 'deep lower middle root middle-list' accepts Revoked
+expect client 'deep lower middle' 'root middle-list' accepts 'is revoked'
+expect client 'v1-of-middle middle' 'root middle-list' accepts 'is revoked'
+expect client v1-of-middle 'root middle middle-list' accepts 'is revoked'
+expect client deep 'lower middle root middle-list' accepts 'is revoked'
+expect client deep 'deep lower middle root middle-list' accepts 'is revoked'
 certificate server-of-middle middle subjectAltName=DNS:localhost
 expect server 'server-of-middle middle' 'root middle-list' accepts Revoked
 subject=/CN=middle key=middle.key; certificate new-middle root "$CA"

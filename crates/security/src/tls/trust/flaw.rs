@@ -3,15 +3,17 @@
 use std::fmt;
 use std::sync::Arc;
 
+use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, OtherError};
-use x509_parser::prelude::X509Certificate;
+use x509_parser::prelude::{X509Certificate, X509Name};
 
+use super::rules::parse;
 use crate::tls::name_rules::distinguished_name;
 
 /// A peer chooses its subject, so the log gets only the start of it.
 const SUBJECT_CHARS_MAX: usize = 100;
 
-/// The reasons for which TLS has no error of its own. The texts follow "the certificate".
+/// The reasons for which TLS has no error of its own, or none that names the certificate. The texts follow "the certificate".
 #[derive(Debug, thiserror::Error)]
 pub(in crate::tls) enum Flaw {
     #[error(
@@ -51,14 +53,33 @@ pub(in crate::tls) enum Flaw {
          Ed25519, with SHA-256, SHA-384 or SHA-512"
     )]
     Algorithm,
+    #[error("is revoked, or below a revoked authority")]
+    Revoked,
+    #[error("has the issuer {0:?}, which leads to no trusted authority")]
+    UnknownIssuer(String),
     #[error("cannot be verified: {0}")]
     Library(webpki::Error),
 }
 
 impl Flaw {
     pub(super) fn in_certificate(self, certificate: &X509Certificate<'_>) -> CertificateError {
-        let subject = distinguished_name(certificate.subject()).chars().take(SUBJECT_CHARS_MAX).collect();
+        let subject = shortened(certificate.subject());
         CertificateError::Other(OtherError(Arc::new(Refusal { subject, flaw: self })))
+    }
+}
+
+fn shortened(name: &X509Name<'_>) -> String {
+    distinguished_name(name).chars().take(SUBJECT_CHARS_MAX).collect()
+}
+
+/// Adds the certificate of a client to the errors of TLS that name none, so that the log shows which client it was.
+pub(super) fn of_client(error: CertificateError, leaf: &CertificateDer<'_>) -> CertificateError {
+    match (error, parse(leaf)) {
+        (CertificateError::Revoked, Ok(leaf)) => Flaw::Revoked.in_certificate(&leaf),
+        (CertificateError::UnknownIssuer, Ok(leaf)) => {
+            Flaw::UnknownIssuer(shortened(leaf.issuer())).in_certificate(&leaf)
+        }
+        (error, _) => error,
     }
 }
 
