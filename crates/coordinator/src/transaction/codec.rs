@@ -129,7 +129,7 @@ fn read_value(reader: &mut Reader<'_>, version: i16) -> Result<Option<Transactio
         match tag {
             TAG_LAST_EPOCH => last_epoch = Some(reader.int16()?),
             TAG_CLIENT => {
-                client = Some(ProducerClient { id: reader.string(true)?, address: reader.string(true)? })
+                client = Some(ProducerClient { id: reader.string(true)?, address: reader.string(true)? });
             }
             _ => return Ok(false),
         }
