@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::PATIENCE;
-use crate::hostile::{FAILED, sasl};
+use crate::abuse::hostile::{FAILED, sasl};
 use crate::node::{Node, PASSWORD, login};
 use crate::socket::Socket;
 

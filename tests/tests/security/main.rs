@@ -3,29 +3,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-mod authorizer;
-mod certificates;
-mod chains;
+mod abuse;
+mod authorization;
 mod clients;
-mod compose;
-mod defaults;
-mod elections;
-mod expressions;
-mod floods;
-mod hostile;
-mod isolation;
-mod limits;
-mod links;
-mod listings;
 mod live_sessions;
-mod mistakes;
 mod node;
 mod pki;
-mod providers;
-mod quotas;
+mod settings;
 mod socket;
-mod stored;
-mod timing;
+mod tls;
 mod tools;
 
 use std::time::Duration;

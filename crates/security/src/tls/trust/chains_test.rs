@@ -1,4 +1,4 @@
-//! `tests/tests/security/chains.rs` shows that Kafka does what the cases say of it.
+//! `tests/tests/security/tls/chains.rs` shows that Kafka does what the cases say of it.
 
 use std::process::Command;
 

@@ -10,7 +10,7 @@ use klamm_protocol::messages::{CreateDelegationTokenRequest, MetadataRequest};
 use klamm_tests::chance::Chance;
 use tokio::time::Instant;
 
-use crate::hostile::{FAILED, sasl};
+use crate::abuse::hostile::{FAILED, sasl};
 use crate::node::{Node, PASSWORD};
 use crate::pki::Pki;
 

@@ -4,7 +4,7 @@ use klamm_client::ClientSecurity;
 use klamm_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use klamm_tests::cluster::wait_for;
 
-use crate::hostile::{FAILED, sasl};
+use crate::abuse::hostile::{FAILED, sasl};
 use crate::node::{Node, PASSWORD, login};
 use crate::pki::Pki;
 use crate::socket::Socket;

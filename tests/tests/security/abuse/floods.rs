@@ -8,8 +8,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::abuse::hostile::FAILED;
 use crate::counter;
-use crate::hostile::FAILED;
 use crate::node::{Node, PASSWORD, login};
 use crate::pki::Pki;
 use crate::socket::Socket;
