@@ -61,3 +61,45 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: one}
             exp_annotations: {summary: "1 transactions of one do not end, and consumers of committed records wait"}
+  - name: an alarm that lasts, and one that ends within a minute
+    interval: 15s
+    input_series:
+      - {series: 'klamm_broker_active_alarms{instance="one", code="no-sound-copy"}', values: "0 2x12"}
+      - {series: 'klamm_broker_active_alarms{instance="two", code="log-damaged"}', values: "0 0 0 1 1 1 0x7"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: KlammAlarmActive}
+      - eval_time: 75s
+        alertname: KlammAlarmActive
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: one, code: no-sound-copy}
+            exp_annotations: {summary: "one has 2 alarms of the kind no-sound-copy"}
+  - name: a disk that is demoted and returns
+    interval: 1m
+    input_series:
+      - {series: 'klamm_broker_disk_demoted{instance="one", directory="/data"}', values: "0 1 1 0"}
+      - {series: 'klamm_broker_disk_demoted{instance="one", directory="/more"}', values: "0x3"}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KlammDiskDemoted
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: one, directory: /data}
+            exp_annotations: {summary: "/data of one was hung or slow, and its replicas are out of sync"}
+      - {eval_time: 3m, alertname: KlammDiskDemoted}
+  - name: damage that is found at the start, later, or never
+    interval: 1m
+    input_series:
+      - {series: 'klamm_broker_damaged_ranges_total{instance="one"}', values: "1x160"}
+      - {series: 'klamm_broker_damaged_ranges_total{instance="two"}', values: "0x80 1x79"}
+      - {series: 'klamm_broker_damaged_ranges_total{instance="three"}', values: "0x160"}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KlammLogDamageFound
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: one}
+            exp_annotations: {summary: "one has found damage in its logs"}
+      - eval_time: 90m
+        alertname: KlammLogDamageFound
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: two}
+            exp_annotations: {summary: "two has found damage in its logs"}
+      - {eval_time: 150m, alertname: KlammLogDamageFound}
