@@ -1,13 +1,16 @@
 //! `klamm partition accept-loss`.
 
+use std::collections::BTreeSet;
+use std::fmt;
 use std::io::Write;
 use std::str::FromStr;
 
-use klamm_client::{ClientError, ConfigOperation, ConfigResource};
-use klamm_types::TopicId;
+use klamm_client::{BrokerAlarm, ClientError, ConfigOperation, ConfigResource};
+use klamm_types::{TopicId, TopicPartition};
 use serde::Serialize;
 
 use crate::ask::ConfirmArgs;
+use crate::commands::config::change;
 use crate::exit::{Exit, Failure};
 use crate::output::rows;
 use crate::places::{PartitionArg, known_topic};
@@ -25,6 +28,9 @@ pub struct AcceptLossArgs {
     /// any running replica can read are kept.
     #[arg(long, value_name = "START..END")]
     offsets: Offsets,
+    /// Only check the request, and show the offsets of which no replica has a sound copy.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     confirm: ConfirmArgs,
     #[command(flatten)]
@@ -33,7 +39,7 @@ pub struct AcceptLossArgs {
     format: FormatArgs,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Offsets {
     start: i64,
     end: i64,
@@ -51,6 +57,12 @@ impl FromStr for Offsets {
     }
 }
 
+impl fmt::Display for Offsets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}..{}", self.start, self.end)
+    }
+}
+
 /// An accepted loss, in JSON.
 #[derive(Serialize)]
 struct AcceptedRow {
@@ -58,40 +70,87 @@ struct AcceptedRow {
     partition: i32,
     start_offset: i64,
     end_offset: i64,
+    /// The offsets among these of which brokers report no sound copy, each as `START..END`.
+    lost: Vec<String>,
+    done: bool,
 }
 
 pub(super) fn run(args: &AcceptLossArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let PartitionArg(at) = &args.partition;
     let Offsets { start, end } = args.offsets;
-    let topic = block_on(topic_id(args))?;
-    let question = format!("give up the records {start}..{end} of {at} that no running replica can read?");
-    args.confirm.confirm(&question, "lost records cannot be recovered; confirm with --yes")?;
-    let change =
+    let (topic, alarms) = block_on(look(args))?;
+    let lost = lost_within(args.offsets, at, &alarms)?;
+    if !args.dry_run {
+        let question =
+            format!("give up the records {start}..{end} of {at} that no running replica can read?");
+        args.confirm.confirm(&question, "lost records cannot be recovered; confirm with --yes")?;
+    }
+    let changes =
         [(SETTING.to_owned(), ConfigOperation::Append(format!("{topic}:{}:{start}..{end}", at.partition)))];
     block_on(async {
-        Ok::<_, Failure>(
-            args.connect.admin().await?.alter_configs(&ConfigResource::AllBrokers, &change).await?,
-        )
+        change::apply(&args.connect.admin().await?, &ConfigResource::AllBrokers, &changes, args.dry_run).await
     })?;
     let row = AcceptedRow {
         topic: at.topic.to_string(),
         partition: at.partition.0,
         start_offset: start,
         end_offset: end,
+        lost,
+        done: !args.dry_run,
     };
-    let cells = |row: &AcceptedRow| [row.topic.clone(), row.partition.to_string(), format!("{start}..{end}")];
-    rows::print(stdout, args.format.format(), vec![row], (["TOPIC", "PARTITION", "ACCEPTED LOSS"], cells))?;
+    let cells = |row: &AcceptedRow| {
+        let lost = if row.lost.is_empty() { "none reported".to_owned() } else { row.lost.join(",") };
+        [row.topic.clone(), row.partition.to_string(), args.offsets.to_string(), lost]
+    };
+    let accepted = if args.dry_run { "WOULD ACCEPT" } else { "ACCEPTED LOSS" };
+    rows::print(
+        stdout,
+        args.format.format(),
+        vec![row],
+        (["TOPIC", "PARTITION", accepted, "NO SOUND COPY"], cells),
+    )?;
     Ok(Exit::Done)
 }
 
-/// The loss is stored with the topic's id, so that it does not apply to a later topic of the same name.
-async fn topic_id(args: &AcceptLossArgs) -> Result<TopicId, Failure> {
+/// The topic's id, and the alarms of the partition's replicas. The loss is stored with the id, so that it does not
+/// apply to a later topic of the same name.
+async fn look(args: &AcceptLossArgs) -> Result<(TopicId, Vec<BrokerAlarm>), Failure> {
     let PartitionArg(at) = &args.partition;
     let admin = args.connect.admin().await?;
     let view = known_topic(admin.cluster(), &at.topic).await?;
-    match view.partition(at.partition) {
-        Some(_) => Ok(TopicId(view.topic_id.0)),
-        None => Err(ClientError::UnknownPartition { partition: at.clone() }.into()),
+    let partition =
+        view.partition(at.partition).ok_or(ClientError::UnknownPartition { partition: at.clone() })?;
+    let brokers = admin.describe_cluster().await?.brokers;
+    let running = brokers.iter().filter(|broker| !broker.is_fenced).map(|broker| broker.id);
+    let replicas: Vec<_> = running.filter(|broker| partition.replicas.contains(broker)).collect();
+    let alarms = BrokerAlarm::of_brokers(&admin, &replicas).await;
+    Ok((
+        TopicId(view.topic_id.0),
+        alarms.into_iter().filter_map(|(_, alarms)| alarms.ok()).flatten().collect(),
+    ))
+}
+
+/// The ranges within `accepted` for which `alarms` suggest this command. Fails if they suggest only others, since a
+/// replica gives up a range whole or not at all.
+fn lost_within(
+    accepted: Offsets,
+    at: &TopicPartition,
+    alarms: &[BrokerAlarm],
+) -> Result<Vec<String>, Failure> {
+    let command = format!("accept-loss {at} --offsets ");
+    let suggested =
+        |alarm: &BrokerAlarm| alarm.message.split_once(&command)?.1.split('`').next()?.parse().ok();
+    let reported: BTreeSet<Offsets> = alarms.iter().filter_map(suggested).collect();
+    let within = reported.iter().filter(|lost| accepted.start <= lost.start && lost.end <= accepted.end);
+    let within: Vec<_> = within.map(ToString::to_string).collect();
+    match reported.first() {
+        Some(lost) if within.is_empty() => Err(Failure::Usage {
+            message: format!(
+                "{at} has no sound copy of the offsets {lost}, and {accepted} does not include them all"
+            ),
+            hint: "give --offsets as `klamm cluster health` shows them",
+        }),
+        _ => Ok(within),
     }
 }
 
@@ -105,5 +164,24 @@ mod tests {
         for wrong in ["", "3", "3..3", "5..3", "-1..3", "1..", "1..=3", "1-3"] {
             assert!(wrong.parse::<Offsets>().is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn offsets_that_would_have_no_effect_are_refused() {
+        let alarms =
+            ["t-1 --offsets 3..6", "t-1 --offsets 3..6", "t-11 --offsets 0..1"].map(|args| BrokerAlarm {
+                code: "no-sound-copy".to_owned(),
+                message: format!("restore the segment, or run `klamm partition accept-loss {args}`"),
+            });
+        let lost = |partition: &str, offsets: &str| {
+            let at = TopicPartition::parse_dir_name(partition).unwrap();
+            lost_within(offsets.parse().unwrap(), &at, &alarms).map_err(|error| error.to_string())
+        };
+        assert_eq!(lost("t-1", "0..6").unwrap(), ["3..6"]);
+        for narrow in ["0..1", "3..5", "4..9"] {
+            assert!(lost("t-1", narrow).unwrap_err().contains("offsets 3..6"), "{narrow}");
+        }
+        // The command can be repeated after the repair.
+        assert!(lost("t-2", "3..6").unwrap().is_empty());
     }
 }
