@@ -59,16 +59,16 @@ impl Controller {
     ///
     /// Returns before a leader is elected; see [`status`](Self::status). The caller must serve
     /// [`routes`](Self::routes) soon, since the other voters need them. Must be called within a tokio runtime.
-    pub async fn start(options: ControllerOptions) -> Result<Self, StartError> {
+    pub async fn start(mut options: ControllerOptions) -> Result<Self, StartError> {
         options.validate()?;
-        let (store, snapshots) = open(&options).await?;
+        let identity = identity(&options);
+        let (dead_leader, responses) = (Arc::new(DeadLeader::default()), Arc::new(LastContact::default()));
+        let transport = transport(&options, &identity, &dead_leader);
+        let (store, snapshots) = open_or_set_aside(&mut options, &transport).await?;
         let reader = store.reader();
         let (recovery_sender, recovery_state) = voter_recovery::of(&store);
         let lost = store.lost_record()?;
         let (machine, committed, metrics) = state_machine(&options, &snapshots);
-        let identity = identity(&options);
-        let (dead_leader, responses) = (Arc::new(DeadLeader::default()), Arc::new(LastContact::default()));
-        let transport = transport(&options, &identity, &dead_leader);
         let this = raft_id(options.node_id.0);
         let raft = start_raft(&options, recovery_state.get(), transport.clone(), (store, machine)).await?;
         let (status_sender, status) = watch::channel(ControllerStatus::NEW);
@@ -194,19 +194,6 @@ impl Drop for Controller {
     }
 }
 
-/// Opens the files on a blocking thread.
-async fn open(options: &ControllerOptions) -> Result<(LogStore, Arc<SnapshotStore>), StartError> {
-    let (log_dir, segment_bytes) = (Arc::clone(&options.log_dir), options.segment_bytes);
-    let has_others = options.voters.iter().any(|voter| voter.id != options.node_id);
-    let opened =
-        tokio::task::spawn_blocking(move || open_or_set_aside(&log_dir, segment_bytes, has_others)).await;
-    let (store, snapshots) = opened.map_err(|error| StartError::Task { reason: error.to_string() })??;
-    if !store.is_new() {
-        options.quorum.set_has_log();
-    }
-    Ok((store, snapshots))
-}
-
 pub(crate) fn open_store(
     log_dir: Arc<LogDir>,
     segment_bytes: u32,
@@ -250,7 +237,7 @@ fn identity(options: &ControllerOptions) -> NodeIdentity {
 }
 
 /// A node id as Raft represents it. Options with negative ids are rejected earlier.
-fn raft_id(node_id: i32) -> u64 {
+pub(crate) fn raft_id(node_id: i32) -> u64 {
     u64::from(node_id.unsigned_abs())
 }
 

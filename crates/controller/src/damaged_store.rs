@@ -8,27 +8,72 @@ use klamm_log::{CleaningError, DamagedRange, LogDir, LogError, StorageError};
 use klamm_types::{Offset, Timestamp};
 
 use crate::controller::open_store;
+use crate::discovery::ask_for_voters;
 use crate::error::StartError;
+use crate::options::ControllerOptions;
+use crate::raft::transport::RaftTransport;
 use crate::raft::{EnvelopeError, LogStore, LogStoreError, SnapshotStore, SnapshotStoreError, partition};
 
-/// Opens the files and checks every entry. If they are damaged and `has_other_voters`, starts with empty ones.
-pub(crate) fn open_or_set_aside(
-    log_dir: &Arc<LogDir>,
-    segment_bytes: u32,
-    has_other_voters: bool,
-) -> Result<(LogStore, Arc<SnapshotStore>), StartError> {
-    let open = || open_store(Arc::clone(log_dir), segment_bytes);
-    match open().and_then(|opened| Ok(check_entries(&opened.0, &opened.1).map(|()| opened)?)) {
-        Err(error) if has_other_voters && is_damage(&error) => {
-            let kept = set_aside(log_dir).map_err(LogStoreError::from)?;
-            tracing::error!(
-                %error, kept,
-                "the metadata log is damaged and was set aside; this controller gets the metadata from the other voters"
-            );
-            open()
-        }
-        opened => opened,
+type Opened = (LogStore, Arc<SnapshotStore>);
+
+/// Opens the files and checks every entry. If they are damaged and there are other voters, starts with empty ones.
+///
+/// Without other voters in `options`, only the lost log knew whether there are any. Then the bootstrap servers are
+/// asked, and the voters that they know are put into `options`.
+pub(crate) async fn open_or_set_aside(
+    options: &mut ControllerOptions,
+    transport: &RaftTransport,
+) -> Result<Opened, StartError> {
+    let opened = on_blocking_thread(options, open_and_check).await;
+    let is_lost = match &opened {
+        Err(error) => is_damage(error),
+        // It has founded the quorum alone, and others may have been added since.
+        Ok((store, _)) => store.is_new() && options.quorum.get().is_some() && !options.voters.is_empty(),
+    };
+    let has_others =
+        |options: &ControllerOptions| options.voters.iter().any(|voter| voter.id != options.node_id);
+    if is_lost
+        && !has_others(options)
+        && let Some(voters) = ask_for_voters(options, transport).await
+    {
+        options.voters = voters;
     }
+    match opened {
+        Err(error) if is_lost && has_others(options) => {
+            let reopen = move |log_dir: Arc<LogDir>, segment_bytes| {
+                let kept = set_aside(&log_dir).map_err(LogStoreError::from)?;
+                tracing::error!(
+                    %error, kept,
+                    "the metadata log is damaged and was set aside; this controller gets the metadata from the other voters"
+                );
+                open_store(log_dir, segment_bytes)
+            };
+            on_blocking_thread(options, reopen).await
+        }
+        Ok((store, snapshots)) => {
+            if !store.is_new() {
+                options.quorum.set_has_log();
+            }
+            Ok((store, snapshots))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+async fn on_blocking_thread(
+    options: &ControllerOptions,
+    open: impl FnOnce(Arc<LogDir>, u32) -> Result<Opened, StartError> + Send + 'static,
+) -> Result<Opened, StartError> {
+    let log_dir = Arc::clone(&options.log_dir);
+    let segment_bytes = options.segment_bytes;
+    let opened = tokio::task::spawn_blocking(move || open(log_dir, segment_bytes)).await;
+    opened.map_err(|error| StartError::Task { reason: error.to_string() })?
+}
+
+fn open_and_check(log_dir: Arc<LogDir>, segment_bytes: u32) -> Result<Opened, StartError> {
+    let (store, snapshots) = open_store(log_dir, segment_bytes)?;
+    check_entries(&store, &snapshots)?;
+    Ok((store, snapshots))
 }
 
 /// Opening a log reads only its end. Damage before that would stop the quorum of this node later, at every start.

@@ -12,10 +12,13 @@ use futures_util::future::join_all;
 use klamm_pb::raft::v1 as pb;
 use klamm_rpc::stubs::raft::v1::discovery_client::DiscoveryClient;
 use klamm_rpc::{Backoff, Deadline, NodeAddress, TrafficClass};
+use klamm_types::BrokerId;
 use tokio::time::Instant;
 
 use self::decision::{Identified, decide};
+use crate::controller::raft_id;
 use crate::error::VoterRecoveryError;
+use crate::options::{ControllerOptions, Voter};
 use crate::raft::transport::RaftTransport;
 use crate::raft::{ControllerNode, Membership, Raft, wire};
 use crate::voter_recovery::VoterRecovery;
@@ -24,6 +27,8 @@ use crate::voter_recovery::VoterRecovery;
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait before logging what is missing, and between repetitions.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a controller that has lost its log waits for the others, which may be starting too.
+const START_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Addresses of controllers whose ids are unknown.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -83,6 +88,39 @@ pub(crate) async fn discover_voters(recovery: &VoterRecovery) -> BTreeMap<u64, C
         }
         tokio::time::sleep(pauses.next_pause()).await;
     }
+}
+
+/// The voters that the other bootstrap servers know, for a controller that does not serve yet. `None` if there are no
+/// others, or none of them reports a quorum in time.
+pub(crate) async fn ask_for_voters(
+    options: &ControllerOptions,
+    transport: &RaftTransport,
+) -> Option<Vec<Voter>> {
+    let mut servers = options.bootstrap_servers.clone();
+    servers.addresses.retain(|address| options.voters.iter().all(|voter| voter.address != *address));
+    if servers.addresses.is_empty() {
+        return None;
+    }
+    tracing::warn!(
+        "the metadata log is damaged or lost; asking controller.quorum.bootstrap.servers for the voters"
+    );
+    let started = Instant::now();
+    let mut pauses = Backoff::between_nodes();
+    while started.elapsed() < START_PATIENCE {
+        let responses = join_all(servers.addresses.iter().map(|address| identify(transport, address))).await;
+        let has_quorum = responses.iter().flatten().any(|response| !response.voters.is_empty());
+        if has_quorum && let Ok(voters) = decide(raft_id(options.node_id.0), &servers, &responses) {
+            let voter = |(id, node): (u64, ControllerNode)| {
+                Some(Voter {
+                    id: BrokerId(id.try_into().ok()?),
+                    address: NodeAddress::new(node.host, node.port),
+                })
+            };
+            return voters.into_iter().map(voter).collect();
+        }
+        tokio::time::sleep(pauses.next_pause()).await;
+    }
+    None
 }
 
 /// The response of the controller at `address`, or why there is none.
