@@ -19,7 +19,7 @@ use klamm_log::{
     Aborted, Candidate, CleanableRange, Cleaner, CleanerSchedule, CleaningError, Log, LogConfig, LogError,
     LogManager, Throttle, Uncleanable,
 };
-use klamm_types::{Timestamp, TopicPartition};
+use klamm_types::{BrokerId, Offset, Timestamp, TopicPartition};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub use config::CleanerConfig;
@@ -67,6 +67,8 @@ struct State {
     /// The partitions already reported as uncleanable.
     uncleanable: BTreeMap<TopicPartition, Uncleanable>,
     dirty_ratio_max: f64,
+    /// See [`LogCleaner::held_back`].
+    held_back: BTreeMap<BrokerId, usize>,
     /// The time at which the I/O so far no longer exceeds the rate limit.
     io_free_at: Timestamp,
     /// The fraction of a millisecond that `io_free_at` does not include yet.
@@ -89,6 +91,7 @@ impl LogCleaner {
             schedule: CleanerSchedule::default(),
             uncleanable: BTreeMap::new(),
             dirty_ratio_max: 0.0,
+            held_back: BTreeMap::new(),
             io_free_at: Timestamp(0),
             io_remainder_ms: 0.0,
             is_stopping: false,
@@ -134,6 +137,21 @@ impl LogCleaner {
             // A panic has been logged already.
             let _ = thread.join();
         }
+    }
+
+    /// For each other broker with replicas of compacted logs here, the number of logs in which expired tombstones or
+    /// markers wait for it.
+    #[must_use]
+    pub fn held_back(&self) -> BTreeMap<BrokerId, usize> {
+        self.shared.lock().held_back.clone()
+    }
+
+    fn set_held_back(&self, held_back: BTreeMap<BrokerId, usize>) {
+        self.shared.lock().held_back = held_back;
+    }
+
+    fn first_retained(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.shared.lock().schedule.first_retained(partition)
     }
 
     /// The metrics of the compacted logs.

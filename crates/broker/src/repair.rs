@@ -4,6 +4,7 @@
 //! reads of the damaged offsets get a retriable error until they are repaired (ADR 19).
 
 mod peers;
+mod removed;
 mod scrub;
 mod settings;
 
@@ -25,8 +26,8 @@ use crate::replica_manager::ReplicaManager;
 use crate::supervision::essential;
 use crate::transactions::BrokerPeers;
 
-pub(crate) use peers::read_range;
 use peers::{PeerReplicas, ReplicaCalls};
+pub(crate) use peers::{check_logs, read_range};
 use scrub::Scrubber;
 pub(crate) use settings::RepairSettings;
 
@@ -72,6 +73,10 @@ impl Repairs {
             tasks.spawn(essential("the repair of logs", Arc::clone(&shared).run_repairs(Arc::clone(dir))));
             tasks.spawn(essential("the scrub", Scrubber::new(Arc::clone(&shared), Arc::clone(dir)).run()));
         }
+        tasks.spawn(essential(
+            "the deletion of removed logs",
+            removed::delete_removed_logs(Arc::clone(&shared)),
+        ));
         Self { shared, tasks: Mutex::new(tasks) }
     }
 

@@ -5,6 +5,7 @@ mod demotion;
 mod lags;
 mod maintenance;
 mod offline;
+mod removed;
 mod settings;
 
 use std::collections::HashMap;
@@ -24,9 +25,11 @@ use crate::log_dirs::LogDirs;
 use crate::metrics::{BrokerMetrics, PartitionGauges};
 use crate::partition::{PartitionContext, PartitionHandle, PartitionTimers};
 
+pub(crate) use apply::delete_removed_log;
 pub(crate) use demotion::{is_applying, leave_in_sync_sets};
 pub use lags::{LaggingReplica, ReplicaLags};
 pub(crate) use offline::UnreportedReplica;
+use removed::RemovedLogs;
 
 /// One partition, by identity.
 type Key = (TopicId, PartitionId);
@@ -40,6 +43,7 @@ pub struct ReplicaManager {
     cleaner: Arc<LogCleaner>,
     timers: PartitionTimers,
     hosted: RwLock<HashMap<Key, Hosted, foldhash::fast::FixedState>>,
+    removed: RemovedLogs,
     image: ArcSwap<MetadataImage>,
     /// The current broker epoch, which new replicas get.
     broker_epoch: AtomicI64,
@@ -97,6 +101,7 @@ impl ReplicaManager {
             context,
             dirs,
             hosted: RwLock::default(),
+            removed: RemovedLogs::default(),
             image: ArcSwap::default(),
             broker_epoch: AtomicI64::new(BrokerEpoch::NONE.0),
             applying: Mutex::new(()),
@@ -194,6 +199,10 @@ impl ReplicaManager {
     /// The image that was last applied.
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
         self.image.load_full()
+    }
+
+    pub(crate) fn removed_logs(&self) -> &RemovedLogs {
+        &self.removed
     }
 
     pub(crate) fn node_id(&self) -> BrokerId {

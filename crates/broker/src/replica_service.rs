@@ -18,6 +18,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use klamm_log::Log;
 use klamm_metadata::MetadataImage;
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_server::{Replication, ReplicationServer};
@@ -47,6 +48,9 @@ const RESPONSES_WAITING_MAX: usize = 2;
 pub trait HostedPartitions: Send + Sync + fmt::Debug {
     /// The replica of this broker; `None` if it has none, or none yet.
     fn hosted(&self, topic: TopicId, partition: PartitionId) -> Option<PartitionHandle>;
+
+    /// The log of a replica that a reassignment has taken from this broker, as long as it is kept for repairs.
+    fn removed(&self, topic: TopicId, partition: PartitionId) -> Option<Arc<Log>>;
 
     /// This broker's incarnation.
     fn broker_epoch(&self) -> BrokerEpoch;
@@ -93,6 +97,10 @@ impl HostedPartitions for ReplicaManager {
     fn hosted(&self, topic: TopicId, partition: PartitionId) -> Option<PartitionHandle> {
         // Whatever the reason, the follower retries a little later.
         self.partition(topic, partition).ok()
+    }
+
+    fn removed(&self, topic: TopicId, partition: PartitionId) -> Option<Arc<Log>> {
+        self.removed_logs().get((topic, partition))
     }
 
     fn broker_epoch(&self) -> BrokerEpoch {
@@ -253,13 +261,17 @@ impl Replication for ReplicaService {
     ) -> Result<Response<pb::ReadRangeResponse>, Status> {
         let (peer, request) = LinkPeer::split(request);
         self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
-        let Ok(topic) = <[u8; 16]>::try_from(&request.topic_id[..]) else {
-            return Err(Status::invalid_argument("a topic id has 16 bytes"));
-        };
-        let replica = self.shared.context.hosted.hosted(TopicId(topic), PartitionId(request.partition));
-        let replica =
-            replica.ok_or_else(|| Status::unavailable("this broker does not serve the partition"))?;
-        Ok(Response::new(crate::repair::read_range(replica, Offset(request.offset)).await?))
+        crate::repair::read_range(self.shared.context.hosted.as_ref(), &request).await.map(Response::new)
+    }
+
+    async fn check_logs(
+        &self,
+        request: Request<pb::CheckLogsRequest>,
+    ) -> Result<Response<pb::CheckLogsResponse>, Status> {
+        let (peer, request) = LinkPeer::split(request);
+        self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
+        let Context { me, hosted, .. } = &*self.shared.context;
+        crate::repair::check_logs(*me, hosted.as_ref(), &request).map(Response::new)
     }
 
     async fn measure_disks(

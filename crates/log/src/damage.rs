@@ -15,6 +15,7 @@
 mod checked_read;
 mod copy;
 mod examine;
+mod markers;
 mod opening;
 mod repair;
 mod scrub;
@@ -23,6 +24,7 @@ mod transactions;
 
 pub(crate) use checked_read::Checked;
 pub use copy::{RangeRead, RepairSource};
+pub use markers::StableOffsets;
 pub(crate) use opening::restore_first_segment;
 pub use repair::{RepairError, Repaired};
 pub use scrub::{SCRUB_POSITION_FILE, ScrubPosition};

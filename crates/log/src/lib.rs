@@ -38,7 +38,9 @@ pub use cleanup::compaction::{
     Uncleanable,
 };
 pub use config::*;
-pub use damage::{RangeRead, RepairError, RepairSource, Repaired, SCRUB_POSITION_FILE, ScrubPosition};
+pub use damage::{
+    RangeRead, RepairError, RepairSource, Repaired, SCRUB_POSITION_FILE, ScrubPosition, StableOffsets,
+};
 pub use disk::file_cache::FileCache;
 pub use disk::log_dir::{CLEANED_FILE, FailureListener, LOG_START_FILE, LogDir, RECOVERY_POINT_FILE};
 pub use disk::names::{FileKind, segment_file_name};

@@ -1,30 +1,54 @@
-//! Both ends of the call `ReadRange`.
+//! Both ends of the calls `ReadRange` and `CheckLogs`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use klamm_log::{DamagedRange, RangeRead, RepairSource};
 use klamm_pb::replication::v1 as pb;
+use klamm_pb::replication::v1::LogCondition;
 use klamm_pb::replication::v1::read_range_response::Outcome;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
-use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{BrokerId, Offset};
+use klamm_rpc::{Deadline, RpcError, TrafficClass};
+use klamm_types::{BrokerId, Offset, PartitionId, TopicId};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::RepairSettings;
 use crate::partition::PartitionHandle;
+use crate::replica_service::HostedPartitions;
 use crate::transactions::BrokerPeers;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A broker responds to `CheckLogs` from memory.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+fn topic_id(bytes: &[u8]) -> Result<TopicId, Status> {
+    bytes.try_into().map(TopicId).map_err(|_| Status::invalid_argument("a topic id has 16 bytes"))
+}
 
 /// Responds to another replica that repairs its log.
 pub(crate) async fn read_range(
-    replica: PartitionHandle,
-    offset: Offset,
+    hosted: &dyn HostedPartitions,
+    request: &pb::ReadRangeRequest,
 ) -> Result<pb::ReadRangeResponse, Status> {
-    let read = tokio::task::spawn_blocking(move || replica.log().read_range(offset)).await;
+    let topic = topic_id(&request.topic_id)?;
+    let partition = PartitionId(request.partition);
+    let offset = Offset(request.offset);
+    let log = hosted.hosted(topic, partition).map(|replica| Arc::clone(replica.log()));
+    let is_removed = log.is_none();
+    let log = log.or_else(|| hosted.removed(topic, partition));
+    let log = log.ok_or_else(|| Status::unavailable("this broker does not serve the partition"))?;
+    let read = move || {
+        // No repair task looks at the log of a removed replica, which would otherwise stay unavailable.
+        if is_removed && log.has_suspects() {
+            let _ = log.examine_suspects();
+        }
+        log.read_range(offset)
+    };
+    let read = tokio::task::spawn_blocking(read).await;
     let outcome = match read.unwrap_or(RangeRead::Unavailable) {
         RangeRead::Batches(batches) => Outcome::Batches(batches),
         RangeRead::Lacks { until } => Outcome::LacksUntil(until.0),
@@ -33,7 +57,32 @@ pub(crate) async fn read_range(
     Ok(pb::ReadRangeResponse { outcome: Some(outcome) })
 }
 
-/// Calls other brokers from a blocking thread.
+/// The response of the broker `me` to [`ReplicaCalls::check`].
+pub(crate) fn check_logs(
+    me: BrokerId,
+    hosted: &dyn HostedPartitions,
+    request: &pb::CheckLogsRequest,
+) -> Result<pb::CheckLogsResponse, Status> {
+    if request.to_broker != me.0 {
+        return Err(klamm_rpc::status::wrong_node(request.to_broker.unsigned_abs().into(), me));
+    }
+    let condition = |asked: &pb::CheckedPartition| {
+        let topic = topic_id(&asked.topic_id)?;
+        let partition = PartitionId(asked.partition);
+        let replica = hosted.hosted(topic, partition).filter(|replica| !replica.role().is_failed);
+        let condition = match replica.as_ref().map(PartitionHandle::log) {
+            Some(log) if log.has_suspects() || !log.damage().is_empty() => LogCondition::Damaged,
+            Some(_) => LogCondition::Sound,
+            None if hosted.removed(topic, partition).is_some() => LogCondition::Removed,
+            None => LogCondition::Absent,
+        };
+        Ok(i32::from(condition))
+    };
+    let conditions = request.partitions.iter().map(condition).collect::<Result<_, Status>>()?;
+    Ok(pb::CheckLogsResponse { conditions })
+}
+
+/// Calls other brokers.
 #[derive(Debug)]
 pub(super) struct ReplicaCalls {
     peers: BrokerPeers,
@@ -44,6 +93,47 @@ pub(super) struct ReplicaCalls {
 impl ReplicaCalls {
     pub(super) fn new(peers: BrokerPeers, stop: CancellationToken) -> Self {
         Self { peers, runtime: Handle::current(), stop }
+    }
+
+    /// The condition of the logs of `partitions` on `broker`: empty if it does not respond, and unspecified if its
+    /// version lacks the call.
+    pub(super) async fn check(
+        &self,
+        broker: BrokerId,
+        partitions: &[(TopicId, PartitionId)],
+    ) -> Vec<LogCondition> {
+        let channel = |address| self.peers.channels.channel(&address, TrafficClass::Control).ok();
+        let Some(channel) = self.peers.address(broker).and_then(channel) else { return Vec::new() };
+        let asked = |(topic, partition): &(TopicId, PartitionId)| pb::CheckedPartition {
+            topic_id: Bytes::copy_from_slice(&topic.0),
+            partition: partition.0,
+        };
+        let request = pb::CheckLogsRequest {
+            cluster_id: self.peers.identity.cluster_id().to_owned(),
+            from_broker: self.peers.identity.node_id().0,
+            to_broker: broker.0,
+            partitions: partitions.iter().map(asked).collect(),
+        };
+        let deadline = Deadline::after(CHECK_TIMEOUT);
+        match deadline.run(ReplicationClient::new(channel).check_logs(deadline.request(request))).await {
+            Ok(response) => response.conditions().collect(),
+            Err(RpcError::Unsupported { .. }) => vec![LogCondition::Unspecified; partitions.len()],
+            Err(error) => {
+                tracing::debug!(%broker, %error, "cannot check the logs of another broker");
+                Vec::new()
+            }
+        }
+    }
+
+    /// The active brokers other than `replicas` that still have a log of the partition. Blocks.
+    fn former_replicas(&self, partition: (TopicId, PartitionId), replicas: &[BrokerId]) -> Vec<BrokerId> {
+        let others = self.peers.other_active().into_iter().map(|(broker, _)| broker);
+        let checks = others.filter(|broker| !replicas.contains(broker)).map(|broker| async move {
+            let condition = self.check(broker, &[partition]).await.pop()?;
+            (!matches!(condition, LogCondition::Absent | LogCondition::Unspecified)).then_some(broker)
+        });
+        let found = self.runtime.block_on(self.stop.run_until_cancelled(join_all(checks)));
+        found.into_iter().flatten().flatten().collect()
     }
 
     async fn read(&self, broker: BrokerId, partition: &PartitionHandle, offset: Offset) -> Option<RangeRead> {
@@ -72,7 +162,7 @@ impl ReplicaCalls {
 pub(super) struct PeerReplicas<'a> {
     calls: &'a ReplicaCalls,
     partition: &'a PartitionHandle,
-    /// Those in sync first.
+    /// Those in sync first, and removed ones last.
     brokers: Vec<BrokerId>,
     in_sync: usize,
     accepted_losses: Vec<DamagedRange>,
@@ -95,6 +185,7 @@ impl<'a> PeerReplicas<'a> {
         brokers.retain(|broker| *broker != calls.peers.identity.node_id() && is_asked(*broker));
         brokers.sort_by_key(|broker| !is_in_sync(broker));
         let in_sync = brokers.partition_point(is_in_sync);
+        brokers.extend(calls.former_replicas((topic, number), &brokers));
         Self { calls, partition, brokers, in_sync, accepted_losses }
     }
 }

@@ -111,7 +111,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Closes a replica. Deletes its log if a record says so, and sets it aside if the metadata merely lacks it.
+    /// Closes a replica. Deletes its log if a record says so, and sets it aside if the metadata merely lacks it. After
+    /// a reassignment the deletion waits for the remaining replicas.
     fn delete(&self, deleted: &DeletedReplica, image: &MetadataImage, has_record: bool) {
         let key = (deleted.topic, deleted.partition);
         let hosted = self.hosted.write().remove(&key);
@@ -120,8 +121,15 @@ impl ReplicaManager {
         }
         let partition = TopicPartition::new(deleted.name.clone(), deleted.partition);
         let is_its = |log: &Arc<Log>| log.topic_id().is_none_or(|id| id == deleted.topic);
-        if self.logs().get(&partition).filter(is_its).is_some() {
-            if has_record { self.delete_log(&partition) } else { self.set_aside(&partition) }
+        let Some(log) = self.logs().get(&partition).filter(is_its) else { return };
+        let is_moved = log.topic_id().is_some() && image.topics.partition(key.0, key.1).is_some();
+        if !has_record {
+            self.set_aside(&partition);
+        } else if is_moved && log.size_bytes() > 0 {
+            tracing::info!(%partition, "replica removed; its log stays until an in-sync replica reports no damage");
+            self.removed.insert(key, log);
+        } else {
+            self.delete_log(&partition);
         }
     }
 
@@ -142,7 +150,7 @@ impl ReplicaManager {
             let hosted = self.hosted.read();
             let is_stray = key.is_none_or(|key| !hosted.contains_key(&key));
             drop(hosted);
-            if is_stray {
+            if is_stray && !self.removed.contains(&log) {
                 self.set_aside(name);
             }
         }
@@ -219,6 +227,16 @@ impl ReplicaManager {
     /// is one without a topic id unless it is empty. No record has said that they were deleted.
     fn existing_log(&self, change: &ReplicaChange, partition: &TopicPartition) -> Option<Arc<Log>> {
         let log = self.logs().get(partition)?;
+        if self.removed.remove(&log) {
+            // Compaction did not wait for it while it was not assigned, so it may have missed tombstones.
+            let is_same_topic = log.topic_id() == Some(change.topic);
+            if is_same_topic {
+                self.set_aside(partition)
+            } else {
+                self.delete_log(partition)
+            }
+            return None;
+        }
         if log.topic_id() == Some(change.topic) {
             return Some(log);
         }
@@ -293,6 +311,17 @@ impl ReplicaManager {
         let config = self.replica_config(&partition.log().config());
         partition.on_image(config, registration(new), broker_states(key, new, image));
     }
+}
+
+/// Deletes the log of a removed replica, unless it has made way for a new replica meanwhile.
+pub(crate) async fn delete_removed_log(manager: Arc<ReplicaManager>, log: Arc<Log>) {
+    let delete = move || {
+        let _applying = manager.applying.lock();
+        if manager.removed.remove(&log) {
+            manager.delete_log(log.partition());
+        }
+    };
+    in_background(delete).await;
 }
 
 /// Runs `work` on a blocking thread. A panic is propagated to the caller.

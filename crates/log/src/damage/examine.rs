@@ -40,6 +40,7 @@ struct Extent {
     /// Whether it is damage if the batches end before `end`.
     must_reach_end: bool,
     is_sealed: bool,
+    is_compacted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -111,9 +112,15 @@ impl Repairer<'_> {
             .filter(|_| !self.dir.is_deleted())?;
         let next_base = segments.get(at + 1).map(|next| next.base_offset());
         let end = next_base.unwrap_or(self.log_end_offset());
-        let must_reach_end =
-            !self.config().cleanup_policy.compact || self.is_damaged_in(segment.base_offset(), end);
-        Some(Extent { size: segment.size(), end, must_reach_end, is_sealed: next_base.is_some() })
+        let is_compacted = self.config().cleanup_policy.compact;
+        let must_reach_end = !is_compacted || self.is_damaged_in(segment.base_offset(), end);
+        Some(Extent {
+            size: segment.size(),
+            end,
+            must_reach_end,
+            is_sealed: next_base.is_some(),
+            is_compacted,
+        })
     }
 
     /// Takes the leader epochs from the batches. Only those that begin in damage or after the batches are kept.
@@ -169,7 +176,7 @@ fn scan(
             match next {
                 Sound::Batch(batch) => {
                     throttle.on_bytes(batch.header.size() as u64)?;
-                    walk.on_batch(&batch);
+                    walk.on_batch(&batch, extent);
                 }
                 Sound::Damage { .. } | Sound::Torn { .. } => walk.is_in_damage = true,
             }
@@ -181,11 +188,24 @@ fn scan(
     Ok(walk.finish(extent))
 }
 
+/// What precedes a batch. No checksum covers a base offset, so only its neighbours confirm it. Outside of compacted
+/// logs, a batch with damage on one side and a gap in the offsets on the other counts as damaged.
+#[derive(Clone, Copy)]
+enum Before {
+    Batch,
+    /// A gap from this offset on.
+    Gap(Offset),
+    /// Invalid bytes; the batch claims to begin at this offset.
+    Damage(Offset),
+}
+
 /// The state of a scan.
 struct Walk<'a> {
     base_offset: Offset,
     epochs: &'a LeaderEpochCache,
     findings: Findings,
+    /// What came before the last batch.
+    before_last: Before,
     /// The end of the last batch.
     expected: Offset,
     /// There were invalid bytes since the last batch.
@@ -208,6 +228,7 @@ impl<'a> Walk<'a> {
             base_offset: segment.base_offset(),
             epochs,
             findings: Findings { needs_rewrite, ..Findings::default() },
+            before_last: Before::Batch,
             expected: segment.base_offset(),
             is_in_damage: false,
             foreign: None,
@@ -217,11 +238,22 @@ impl<'a> Walk<'a> {
         })
     }
 
-    fn on_batch(&mut self, batch: &Scanned) {
+    fn on_batch(&mut self, batch: &Scanned, extent: Extent) {
         let header = &batch.header;
-        if std::mem::take(&mut self.is_in_damage) {
+        self.before_last = if std::mem::take(&mut self.is_in_damage) {
             self.on_damage_until(header.base_offset());
-        }
+            Before::Damage(header.base_offset())
+        } else if header.base_offset() > self.expected && !extent.is_compacted {
+            match self.before_last {
+                Before::Damage(start) => {
+                    self.findings.damage.push(DamagedRange { start, end: header.base_offset() });
+                    Before::Batch
+                }
+                Before::Batch | Before::Gap(_) => Before::Gap(self.expected),
+            }
+        } else {
+            Before::Batch
+        };
         if has_epoch_of(header, self.epochs) {
             self.settle_foreign();
         } else {
@@ -234,8 +266,9 @@ impl<'a> Walk<'a> {
 
     fn on_damage_until(&mut self, end: Offset) {
         self.findings.needs_rewrite = true;
-        if end > self.expected {
-            self.findings.damage.push(DamagedRange { start: self.expected, end });
+        let start = if let Before::Gap(start) = self.before_last { start } else { self.expected };
+        if end > start {
+            self.findings.damage.push(DamagedRange { start, end });
         }
     }
 

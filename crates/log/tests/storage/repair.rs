@@ -8,9 +8,12 @@ use std::path::Path;
 use klamm_log::checkpoint::read_topic_id;
 use klamm_log::fs::{CrashPlan, FaultKind, FaultRule, LogFs, MemoryFs, Operation, read_file, write_file};
 use klamm_log::inspect::{Problem, Severity, verify};
-use klamm_log::{Cleaner, CleanupPolicy, DamagedRange, FetchIsolation, LogConfig, ReadError, RepairError};
-use klamm_record::{BatchBuilder, Compression, NewRecord};
-use klamm_types::{LeaderEpoch, Offset, SplitMix64, Timestamp};
+use klamm_log::{
+    AppendOrigin, Cleaner, CleanupPolicy, DamagedRange, FetchIsolation, LogConfig, ProducerLimits, ReadError,
+    RepairError,
+};
+use klamm_record::{BatchBuilder, Compression, EndTxnMarker, NewRecord, TransactionResult};
+use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId, SplitMix64, Timestamp};
 
 use replicas::{
     DIR, NOW, Peers, Records, Replica, all_records, base_of, config, consume, damage, files, history,
@@ -302,6 +305,99 @@ fn repairing_a_compacted_log_revives_no_deleted_key() {
             replica.repair(&mut Peers::new([peer])).unwrap();
             assert_eq!(state(&replica), state(&dirty), "segment {lost}");
         }
+    }
+}
+
+/// Appends to `follower` the batches of `leader` that begin below `end`.
+fn follow(follower: &Replica, leader: &Replica, end: Offset) {
+    while follower.log.log_end_offset() < end {
+        let read = leader.log.read(follower.log.log_end_offset(), 1, FetchIsolation::LogEnd).unwrap();
+        follower.log.append_as_follower(&read.slice.unwrap().to_vec().unwrap(), NOW).unwrap();
+    }
+    follower.log.flush().unwrap();
+    follower.log.advance_high_watermark(end);
+}
+
+/// Two compacted replicas. The first has a committed transaction at the offsets 1..3 with its marker. The second has
+/// compacted further, and removed both.
+fn with_and_without_a_transaction(config: &LogConfig) -> [Replica; 2] {
+    let producer = (ProducerId(7), ProducerEpoch(0));
+    let with = Replica::open(MemoryFs::new(), config);
+    let append =
+        |batch: &[u8], origin| _ = with.log.append_as_leader(batch, LeaderEpoch(0), origin, NOW).unwrap();
+    let put = |key: &str| append(&keyed(0, 0, key, Some("later")), AppendOrigin::Client);
+    let clean = |replica: &Replica, pass| {
+        replica
+            .log
+            .expire_producers(NOW.plus_millis(1), &ProducerLimits { expiration_ms: 0, ..Default::default() });
+        Cleaner::new(1 << 16, 0.9).clean(&replica.log, NOW.plus_millis(pass), &mut ()).unwrap().unwrap().end
+    };
+    let commit = || {
+        with.log.flush().unwrap();
+        with.log.advance_high_watermark(with.log.log_end_offset());
+    };
+    put("first");
+    let mut batch = BatchBuilder::new(Compression::NONE).producer(producer.0, producer.1, 0).transactional();
+    for key in ["a", "b"] {
+        batch.append(&NewRecord::new(NOW, Some(key.as_bytes()), Some(b"in a transaction"))).unwrap();
+    }
+    append(&batch.build().unwrap(), AppendOrigin::Client);
+    let marker = EndTxnMarker { result: TransactionResult::Commit, coordinator_epoch: CoordinatorEpoch(0) };
+    append(&marker.batch(producer.0, producer.1, NOW, LeaderEpoch(-1)).unwrap(), AppendOrigin::Internal);
+    (0..8).for_each(|n| put(&format!("before {n}")));
+    commit();
+    let cleaned = clean(&with, 0);
+    assert!(cleaned > Offset(3), "the marker waits for no replica");
+    ["a", "b"].into_iter().for_each(put);
+    (0..8).for_each(|n| put(&format!("after {n}")));
+    commit();
+    let without = Replica::open(MemoryFs::new(), config);
+    follow(&without, &with, with.log.log_end_offset());
+    without.log.set_cleaned_by_others(cleaned);
+    (0..2).for_each(|pass| _ = clean(&without, pass));
+    [with, without]
+}
+
+#[test]
+fn a_marker_that_was_missed_in_a_change_of_leader_is_found_and_repaired() {
+    let cleanup_policy = CleanupPolicy { compact: true, delete: false };
+    let config = LogConfig { cleanup_policy, delete_retention_ms: 0, ..config(400) };
+    let leaders = with_and_without_a_transaction(&config);
+    let end = leaders[0].log.log_end_offset();
+    for peer in &leaders {
+        let stable = peer.log.stable_offsets().unwrap();
+        assert!(leaders.iter().all(|leader| leader.log.check_markers(stable).is_none()));
+        let new = Replica::open(MemoryFs::new(), &config);
+        follow(&new, &leaders[0], Offset(3));
+        assert_eq!(new.log.check_markers(stable), None, "the marker may still come");
+        follow(&new, &leaders[1], end);
+        assert_eq!(new.log.last_stable_offset(), Offset(1), "the marker was missed");
+
+        assert_eq!(new.log.check_markers(stable), Some(Offset(1)));
+        new.repair(&mut Peers::new([peer])).unwrap();
+        assert_eq!((new.log.last_stable_offset(), new.log.needs_repair()), (end, false));
+        new.close();
+        let again = new.restarted(|_| ());
+        assert_eq!(all_records(&again.log).unwrap(), all_records(&peer.log).unwrap());
+    }
+}
+
+#[test]
+fn a_wrong_base_offset_next_to_other_damage_is_repaired_too() {
+    let batches: Vec<_> =
+        (0..20).map(|offset| keyed(offset, 0, "key", Some(&format!("{offset:02}")))).collect();
+    let size = batches[0].len() as u64;
+    let sound = Replica::with_batches(&batches, &config(1000));
+    sound.close();
+    // The lowest bit moves a batch onto its damaged neighbour.
+    for (moved, neighbour) in [(4, 5), (5, 4)] {
+        let replica = sound.restarted(|_| ());
+        let path = &segments(&replica.fs)[0];
+        replica.fs.flip(path, moved * size + 7, 1).unwrap();
+        replica.fs.flip(path, neighbour * size + 65, 1).unwrap();
+        replica.scrub();
+        replica.repair(&mut Peers::new([&sound])).unwrap();
+        assert_eq!(all_records(&replica.log).unwrap(), all_records(&sound.log).unwrap(), "batch {moved}");
     }
 }
 

@@ -430,6 +430,13 @@ fn of_log_cleaner(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result
     ] {
         samples.gauge(name, help, value)?;
     }
+    let help = "Compacted partitions in which expired tombstones or markers wait for this other replica";
+    let name = "broker_tombstones_held_partitions";
+    let mut family = samples.encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+    for (replica, partitions) in broker.replicas().log_cleaner().held_back() {
+        let labels = [("replica", replica.to_string())];
+        ConstGauge::new(as_gauge(partitions)).encode(family.encode_family(&labels)?)?;
+    }
     Ok(())
 }
 

@@ -104,6 +104,12 @@ impl CleanerSchedule {
         }
     }
 
+    /// [`CleanerStats::first_retained`] of the last pass over a log.
+    #[must_use]
+    pub fn first_retained(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.logs.get(partition)?.first_retained
+    }
+
     /// A pass was aborted, but not because of an error in the log.
     pub fn on_aborted(&mut self, partition: &TopicPartition) {
         if let Some(state) = self.logs.get_mut(partition) {

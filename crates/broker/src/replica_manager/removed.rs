@@ -1,0 +1,54 @@
+//! The logs of replicas that a reassignment has taken from this broker.
+//!
+//! If the remaining replicas are damaged, such a log may have the last sound copy of a range. So it stays, and serves
+//! their repairs, until one that is in sync reports no damage.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_log::Log;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::Key;
+
+#[derive(Debug, Default)]
+pub(crate) struct RemovedLogs {
+    logs: Mutex<BTreeMap<Key, Arc<Log>>>,
+    added: Notify,
+}
+
+impl RemovedLogs {
+    pub(super) fn insert(&self, key: Key, log: Arc<Log>) {
+        self.logs.lock().insert(key, log);
+        self.added.notify_one();
+    }
+
+    /// Forgets `log`. Returns whether it was here.
+    pub(super) fn remove(&self, log: &Arc<Log>) -> bool {
+        let mut logs = self.logs.lock();
+        let key = key_of(log).filter(|key| logs.get(key).is_some_and(|kept| Arc::ptr_eq(kept, log)));
+        key.and_then(|key| logs.remove(&key)).is_some()
+    }
+
+    pub(super) fn contains(&self, log: &Log) -> bool {
+        key_of(log).is_some_and(|key| self.logs.lock().contains_key(&key))
+    }
+
+    pub(crate) fn get(&self, key: Key) -> Option<Arc<Log>> {
+        self.logs.lock().get(&key).cloned()
+    }
+
+    pub(crate) fn all(&self) -> BTreeMap<Key, Arc<Log>> {
+        self.logs.lock().clone()
+    }
+
+    /// Completes when a log has been added since the last call.
+    pub(crate) async fn added(&self) {
+        self.added.notified().await;
+    }
+}
+
+fn key_of(log: &Log) -> Option<Key> {
+    Some((log.topic_id()?, log.partition().partition))
+}
