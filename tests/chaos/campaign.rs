@@ -64,12 +64,11 @@ pub(crate) async fn run(server: Server, tools: &Tools, plan: Plan) -> (Server, F
     for (number, kind) in faults.into_iter().enumerate() {
         campaign.fault(number, kind).await;
     }
-    let Campaign { rig, producers, report, .. } = campaign;
-    let mut server = rig.server;
-    let final_check = run_final_check(&mut server, producers).await;
+    let Campaign { mut rig, producers, report, .. } = campaign;
+    let final_check = run_final_check(&mut rig, producers).await;
     println!("{report}");
     println!("{final_check}; the faults are in {}", report.path.display());
-    (server, final_check)
+    (rig.server, final_check)
 }
 
 impl Campaign {
@@ -100,7 +99,7 @@ impl Campaign {
 
         let mut until = now();
         let returned = until;
-        self.rig.restore(kind, victim);
+        self.rig.restore(kind, victim, &mut self.chance);
         if kind == Kind::Pause {
             self.producers.acknowledge(STEP).await;
             until = now();

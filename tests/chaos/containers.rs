@@ -98,7 +98,11 @@ async fn deploy(test: &str, builder: &Builder) {
         deployment.compose(come_back).unwrap();
         deployment.wait_ready().await.unwrap();
         deployment.admin().wait_for_leaders(super::TOPIC).await.unwrap();
-        assert_eq!(Logs::read(&server).await, final_check.logs, "after {leave}");
+        assert_eq!(
+            Logs::read(&server, klamm_client::Isolation::ReadUncommitted).await,
+            final_check.logs,
+            "after {leave}"
+        );
         assert_eq!(count_between_containers(&server, &clients), written, "after {leave}");
         println!("{leave} and {}: all data are there", come_back.join(" "));
     }

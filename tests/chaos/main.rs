@@ -61,6 +61,7 @@ async fn clients_lose_no_acknowledged_record_when_nodes_fail() {
         (Kind::Pause, 1),
         (Kind::Wipe, 1),
         (Kind::Damage, 1),
+        (Kind::Flip, 1),
     ]));
     run_on_klamm(&tools, plan).await;
 }
@@ -83,6 +84,16 @@ async fn clients_lose_nothing_to_silent_nodes() {
         plan(Counts::of(&[(Kind::Pause, 200), (Kind::Mute, 100), (Kind::Deaf, 100), (Kind::Pair, 50)])),
     )
     .await;
+}
+
+#[ignore = "takes five minutes"]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_lose_nothing_to_damaged_files_among_other_faults() {
+    let test = "clients_lose_nothing_to_damaged_files_among_other_faults";
+    let Some(tools) = skip::unless(test, Tools::install().await) else { return };
+    let damage = [(Kind::Flip, 12), (Kind::Damage, 6), (Kind::Wipe, 2)];
+    let others = [(Kind::Leader, 8), (Kind::LeaderAndController, 4), (Kind::Pause, 4), (Kind::Term, 4)];
+    run_on_klamm(&tools, plan(Counts::of(&[&damage[..], &others].concat()))).await;
 }
 
 #[ignore = "takes two minutes, most of them for the probations of the disks"]

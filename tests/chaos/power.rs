@@ -225,9 +225,8 @@ async fn run(test: &str, counts_otherwise: &[(Outage, usize)]) {
     for (number, outage) in outages.into_iter().enumerate() {
         blackouts.outage(number, outage).await;
     }
-    let Blackouts { rig, producers, gaps, .. } = blackouts;
-    let mut server = rig.server;
-    let final_check = run_final_check(&mut server, producers).await;
+    let Blackouts { mut rig, producers, gaps, .. } = blackouts;
+    let final_check = run_final_check(&mut rig, producers).await;
     println!("the longest time between two acknowledgements around an outage:");
     for ((outage, client), gaps) in gaps {
         println!("{:<16}{:<13}{gaps}", outage.name(), CLIENTS[client]);

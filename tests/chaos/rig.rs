@@ -142,6 +142,7 @@ impl Rig {
                 | Kind::Mute
                 | Kind::Deaf
                 | Kind::Damage
+                | Kind::Flip
                 | Kind::Freeze
                 | Kind::Wipe => !idle.contains(id),
             };
@@ -189,7 +190,12 @@ impl Rig {
     pub(crate) async fn strike(&mut self, kind: Kind, victim: u16) {
         match kind {
             Kind::Calm => {}
-            Kind::Leader | Kind::Follower | Kind::LeaderAndController | Kind::Wipe | Kind::Damage => {
+            Kind::Leader
+            | Kind::Follower
+            | Kind::LeaderAndController
+            | Kind::Wipe
+            | Kind::Damage
+            | Kind::Flip => {
                 self.server.kill(victim);
             }
             Kind::Term => self.server.klamm().node(victim).terminate(PATIENCE).await.unwrap(),
@@ -212,7 +218,7 @@ impl Rig {
     }
 
     /// Brings the victim back.
-    pub(crate) fn restore(&mut self, kind: Kind, victim: u16) {
+    pub(crate) fn restore(&mut self, kind: Kind, victim: u16, chance: &mut Chance) {
         match kind {
             Kind::Calm => {}
             Kind::Pause | Kind::LongPause => self.server.klamm().node(victim).resume().unwrap(),
@@ -223,6 +229,10 @@ impl Rig {
             Kind::Freeze => self.frozen = None,
             Kind::Damage => {
                 super::replicas::damage(&self.server.data(victim));
+                self.server.restart(victim);
+            }
+            Kind::Flip => {
+                super::replicas::flip_bits(&self.server.data(victim), chance);
                 self.server.restart(victim);
             }
             Kind::Wipe => {

@@ -35,10 +35,12 @@ pub(crate) enum Kind {
     Freeze,
     /// `kill -9` of a node that leads, which comes back with the oldest segment of each partition lost or shortened.
     Damage,
+    /// `kill -9` of a node that leads, which comes back with a flipped bit in the oldest segment of each partition.
+    Flip,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::Calm,
         Self::Leader,
         Self::Follower,
@@ -52,6 +54,7 @@ impl Kind {
         Self::Wipe,
         Self::Freeze,
         Self::Damage,
+        Self::Flip,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -69,6 +72,7 @@ impl Kind {
             Self::Wipe => "wipe",
             Self::Freeze => "freeze",
             Self::Damage => "damage",
+            Self::Flip => "flip",
         }
     }
 }

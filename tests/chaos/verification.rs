@@ -1,6 +1,7 @@
 //! Compares the logs with the producers' acknowledgements.
 
 use std::collections::{BTreeSet, HashMap};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use klamm_client::{Consumer, ConsumerOptions, Isolation, OffsetSpec, Position};
@@ -23,6 +24,8 @@ type Found = (u64, i64);
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Logs {
     found: [[Vec<Found>; CLIENTS.len()]; PARTITIONS],
+    /// A hash of all values of each log, with their padding.
+    values: [u64; PARTITIONS],
     /// Records that no client wrote: the partition, and the record.
     strange: Vec<(usize, String)>,
     /// The first offset behind each log.
@@ -31,10 +34,11 @@ pub(crate) struct Logs {
 
 impl Logs {
     /// Reads all partitions from the beginning to the end that they have now.
-    pub(crate) async fn read(server: &Server) -> Self {
+    pub(crate) async fn read(server: &Server, isolation: Isolation) -> Self {
         let client = server.client();
         let mut logs = Self::default();
-        let mut consumer = Consumer::new(&client, ConsumerOptions::default());
+        let mut consumer =
+            Consumer::new(&client, ConsumerOptions { isolation, ..ConsumerOptions::default() });
         let queries: Vec<_> = partitions().map(|at| (at, OffsetSpec::Latest)).collect();
         for (at, end) in client.offsets(&queries, Isolation::ReadUncommitted).await {
             logs.ends[place(&at)] = end.unwrap().offset.unwrap_or(Offset::ZERO).0;
@@ -55,6 +59,9 @@ impl Logs {
     }
 
     fn note(&mut self, partition: usize, offset: i64, value: Option<&[u8]>) {
+        let mut hasher = DefaultHasher::new();
+        (self.values[partition], value).hash(&mut hasher);
+        self.values[partition] = hasher.finish();
         let text = String::from_utf8_lossy(value.unwrap_or_default());
         let known = || -> Option<(usize, u64)> {
             let (prefix, number) = text.split(' ').next()?.split_once('.')?;

@@ -9,6 +9,7 @@ use klamm_protocol::messages::{AddRaftVoterRequest, add_raft_voter_request};
 use klamm_tests::cluster::Cluster;
 use klamm_tests::node_process::{CLUSTER_ID, binary};
 
+use super::damage::flip;
 use super::{SECOND, create, three};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -19,6 +20,7 @@ async fn controllers_find_each_other_by_bootstrap_servers() {
     let mut cluster = Cluster::start(&spec).await.unwrap();
     survives_the_active_controller(&mut cluster, "unformatted").await;
     an_emptied_controller_comes_back(&mut cluster).await;
+    a_damaged_controller_comes_back(&mut cluster, "quorum-state").await;
 
     let listed =
         |id| format!("{id}@127.0.0.1:{}:3Db5QLSqSZieL3rJBUUe{id}A", cluster.controller_endpoint(id).port);
@@ -32,6 +34,18 @@ async fn controllers_find_each_other_by_bootstrap_servers() {
         add_voter(&cluster, id).await;
     }
     survives_the_active_controller(&mut cluster, "added").await;
+    a_damaged_controller_comes_back(&mut cluster, &format!("{:020}.log", 0)).await;
+}
+
+/// Flips a bit in a file of the first controller, whose settings name no other voter.
+async fn a_damaged_controller_comes_back(cluster: &mut Cluster, file: &str) {
+    cluster.node(1).terminate(60 * SECOND).await.unwrap();
+    let metadata = cluster.home(1).join("data/metadata");
+    flip(&metadata.join("__cluster_metadata-0").join(file), 30);
+    cluster.node(1).restart().unwrap();
+    cluster.wait_ready().await.unwrap();
+    assert!(metadata.join("__cluster_metadata-0.1-damaged").exists(), "{file}");
+    assert_eq!(voters(cluster).await, [1, 2, 3], "{file}");
 }
 
 async fn voters(cluster: &Cluster) -> Vec<i32> {

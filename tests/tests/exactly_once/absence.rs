@@ -6,6 +6,7 @@ use std::time::Duration;
 use klamm_client::{Admin, ConsumedRecord, Isolation, NewTopic};
 use klamm_tests::chance::Chance;
 use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::requests::admin_page;
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_tests::workload::read_logs;
 use klamm_types::{BrokerId, TopicPartition};
@@ -53,6 +54,7 @@ async fn run(seed: u64, absences: usize) {
         for _ in 0..3 {
             history.until_next_pass().await;
         }
+        history.until_held_back_by(absent).await;
         history.cluster.node(absent).restart().unwrap();
         history.cluster.wait_ready().await.unwrap();
         for leader in history.chance.shuffled(vec![1, 2, 3]) {
@@ -173,6 +175,17 @@ impl History {
             }
         });
         passed.await.unwrap();
+    }
+
+    async fn until_held_back_by(&self, absent: u16) {
+        let at = self.cluster.admin_endpoint(absent % 3 + 1);
+        let sample = format!("klamm_broker_tombstones_held_partitions{{replica=\"{absent}\"}} 1");
+        let shown = wait_for(&sample, PATIENCE, async || {
+            let page = admin_page(&at, "/metrics").await.map_err(|error| error.to_string())?;
+            let samples: Vec<_> = page.lines().filter(|line| line.contains("tombstones_held")).collect();
+            if samples.contains(&sample.as_str()) { Ok(()) } else { Err(samples.join("; ")) }
+        });
+        shown.await.unwrap();
     }
 
     async fn until_tombstones_are_gone(&mut self) {

@@ -76,6 +76,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["chaos"], &["four_hundred_faults"]),
     },
     Campaign {
+        name: "damage",
+        what: "flipped bits, lost and shortened segments among kills and pauses",
+        minutes: 5,
+        work: with_nodes(&["chaos"], &["damaged_files_among"]),
+    },
+    Campaign {
         name: "power-cuts",
         what: "50 power cuts under four clients",
         minutes: 10,
