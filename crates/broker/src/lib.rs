@@ -1,9 +1,9 @@
 //! The broker: hosts replicas of partitions, follows the metadata, replicates.
 //!
 //! **For:** running the `replica` state machines on the logs of this node. **Not for:** decisions about replication,
-//! or the Kafka protocol.
+//! the coordinators, or the Kafka protocol.
 //!
-//! **Called by:** `kafka-api`, `node`. **Calls:** `replica`, `log`, `metadata`, `rpc`.
+//! **Called by:** `broker-coordinators`, `kafka-api`, `node`. **Calls:** `replica`, `log`, `metadata`, `rpc`.
 //!
 //! # Picture
 //! ```text
@@ -21,7 +21,6 @@ pub mod cleaner;
 pub mod clock;
 pub mod config;
 pub mod controller_client;
-pub mod coordinator;
 mod disks;
 pub mod fetcher;
 pub mod isr_proposer;
@@ -33,22 +32,18 @@ pub mod metrics;
 mod offline_reporter;
 pub mod partition;
 mod peer_links;
+pub mod peers;
 pub mod producer_ids;
 mod repair;
 pub mod replica_manager;
 pub mod replica_service;
 mod silence;
 pub mod supervision;
-pub mod transactions;
 
-pub use broker::{Broker, BrokerFailure, BrokerOptions, BrokerStartError, ShutdownError};
+pub use broker::{Broker, BrokerFailure, BrokerOptions, BrokerStartError, ShutdownError, StartingBroker};
 pub use cleaner::{CleanerConfig, CleanerGauges, LogCleaner};
 pub use clock::Clock;
 pub use config::BrokerConfig;
-pub use coordinator::{
-    CoordinatorError, GroupCoordinator, GroupCoordinatorConfig, Groups, TransactionCoordinator,
-    TransactionCoordinatorConfig,
-};
 pub use disks::Disk;
 pub use fetcher::{FetcherConfig, MetadataPeers, Peers, ReplicaFetchers};
 pub use klamm_rpc::{Deadline, RpcError};
@@ -58,4 +53,3 @@ pub use partition::PartitionHandle;
 pub use replica_manager::{PartitionUnavailable, ReplicaManager};
 pub use replica_service::{HostedPartitions, ReplicaService};
 pub use silence::Isolation;
-pub use transactions::{TransactionService, Transactions};

@@ -13,7 +13,7 @@ use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, PartitionId, TopicId, TopicN
 
 use super::*;
 use crate::controller_client::fake::{CLUSTER, Call, FakeController, PATIENCE, Script};
-use crate::{Broker, BrokerConfig, BrokerOptions, FetcherConfig, GroupCoordinatorConfig};
+use crate::{Broker, BrokerConfig, BrokerOptions, FetcherConfig};
 
 const ME: BrokerId = BrokerId(1);
 const TOPIC: TopicId = TopicId([7; 16]);
@@ -77,13 +77,11 @@ pub(crate) async fn start(controller: &FakeController, disk: &MemoryFs) -> Broke
         incarnation: IncarnationId([1; 16]),
         silence_timeout_ms: None,
         fetchers: FetcherConfig::default(),
-        groups: GroupCoordinatorConfig::default(),
-        transactions: crate::TransactionCoordinatorConfig::default(),
         channels: ChannelPool::default(),
         controller_channels: ChannelPool::default(),
         control: tokio::runtime::Handle::current(),
     };
-    Broker::start_on(Arc::new(disk.clone()), options).await.unwrap()
+    crate::StartingBroker::open(Arc::new(disk.clone()), options).await.unwrap().start()
 }
 
 /// Waits until the broker has applied metadata in which `count` of its replicas are offline.

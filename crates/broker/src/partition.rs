@@ -215,7 +215,7 @@ impl PartitionHandle {
     }
 
     /// Whether both are handles of one replica, not of a later one of the same partition.
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
+    pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
 
@@ -224,7 +224,7 @@ impl PartitionHandle {
     }
 
     /// The log, for what changes nothing.
-    pub(crate) fn log(&self) -> &Arc<Log> {
+    pub fn log(&self) -> &Arc<Log> {
         &self.shared.log
     }
 

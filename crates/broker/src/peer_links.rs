@@ -18,7 +18,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::alarms::{Alarm, AlarmCode};
 use crate::partition::{SessionLease, set_unreachable};
-use crate::transactions::BrokerPeers;
+use crate::peers::BrokerPeers;
 use crate::{Clock, ReplicaManager};
 
 /// The time between two pings of a broker.
@@ -45,15 +45,15 @@ struct DeadLink {
 
 /// The dead links of this broker. Clones share them.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct PeerLinks(watch::Sender<BTreeMap<BrokerId, DeadLink>>);
+pub struct PeerLinks(watch::Sender<BTreeMap<BrokerId, DeadLink>>);
 
 impl PeerLinks {
-    pub(crate) fn is_dead(&self, broker: BrokerId) -> bool {
+    pub fn is_dead(&self, broker: BrokerId) -> bool {
         self.0.borrow().contains_key(&broker)
     }
 
     /// Waits until the link to `broker` is dead.
-    pub(crate) async fn died(&self, broker: BrokerId) {
+    pub async fn died(&self, broker: BrokerId) {
         // It cannot fail while `self` has the sender.
         drop(self.0.subscribe().wait_for(|dead| dead.contains_key(&broker)).await);
     }

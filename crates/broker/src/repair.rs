@@ -22,9 +22,9 @@ use tokio_util::sync::CancellationToken;
 use crate::alarms::{Alarm, AlarmCode};
 use crate::clock::Clock;
 use crate::partition::PartitionHandle;
+use crate::peers::BrokerPeers;
 use crate::replica_manager::ReplicaManager;
 use crate::supervision::essential;
-use crate::transactions::BrokerPeers;
 
 use peers::{PeerReplicas, ReplicaCalls};
 pub(crate) use peers::{check_logs, read_range};

@@ -197,7 +197,7 @@ impl ReplicaManager {
     }
 
     /// The image that was last applied.
-    pub(crate) fn image(&self) -> Arc<MetadataImage> {
+    pub fn image(&self) -> Arc<MetadataImage> {
         self.image.load_full()
     }
 
@@ -205,7 +205,7 @@ impl ReplicaManager {
         &self.removed
     }
 
-    pub(crate) fn node_id(&self) -> BrokerId {
+    pub fn node_id(&self) -> BrokerId {
         self.config.node_id
     }
 

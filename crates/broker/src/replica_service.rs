@@ -11,6 +11,7 @@
 //! timer. Responses are created when the transport can send them, in the order in which their partitions had new
 //! data. So no partition starves, and the memory for waiting responses is limited.
 
+mod lags;
 mod reader;
 mod session;
 
@@ -33,12 +34,12 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::cleaner::cleaned_offsets;
-use crate::coordinator::measure_lags;
 use crate::disks::Disk;
 use crate::fetcher::throttle::{self, Throttle};
 use crate::partition::PartitionHandle;
 use crate::replica_manager::ReplicaManager;
 
+pub use lags::measure_lags;
 use session::FollowerSession;
 
 /// How many messages wait for the transport. Each has at most about 1 MiB, unless a batch is larger.

@@ -24,7 +24,7 @@ use crate::controller_client::ControllerClient;
 use crate::lifecycle::BrokerLifecycle;
 use crate::partition::SessionLease;
 use crate::peer_links::{PING_TIMEOUT, ping};
-use crate::transactions::BrokerPeers;
+use crate::peers::BrokerPeers;
 
 pub use detector::Isolation;
 use detector::{Action, PeerId, SilenceDetector};

@@ -5,8 +5,7 @@ pub(crate) mod protocol_page;
 
 use std::sync::Arc;
 
-use klamm_broker::Groups;
-use klamm_broker::transactions::TransactionApi;
+use klamm_broker_coordinators::{Groups, TransactionApi};
 use klamm_metadata::FeatureRange;
 
 use crate::dispatch::table::ApiTable;

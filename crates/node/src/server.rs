@@ -401,8 +401,11 @@ impl Node {
         }
         if self.config.roles.broker {
             let broker = self.start_broker(audit).await?;
-            let (inner, socket_server) = (broker.broker().clone(), broker.socket_server().clone());
-            self.observed.set_broker(BrokerView { broker: inner, socket_server });
+            self.observed.set_broker(BrokerView {
+                broker: broker.broker().clone(),
+                coordinators: broker.coordinators().clone(),
+                socket_server: broker.socket_server().clone(),
+            });
             started.broker = Some(broker);
         }
         Ok(())

@@ -23,9 +23,9 @@ use tonic::Status;
 
 use crate::fetcher::wire::PartitionKey;
 use crate::partition::PartitionHandle;
+use crate::peers::BrokerPeers;
 use crate::replica_manager::ReplicaManager;
 use crate::replica_service::HostedPartitions;
-use crate::transactions::BrokerPeers;
 
 /// How long another broker may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -22,8 +22,8 @@ use tracing::{info, warn};
 use super::Disk;
 use crate::ReplicaManager;
 use crate::lifecycle::{BrokerLifecycle, BrokerPhase};
+use crate::peers::BrokerPeers;
 use crate::replica_manager::{is_applying, leave_in_sync_sets};
-use crate::transactions::BrokerPeers;
 
 /// How long another broker may take to probe its disks.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(1);

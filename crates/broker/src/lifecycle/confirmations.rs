@@ -15,7 +15,7 @@ use tokio::time::MissedTickBehavior;
 use super::{BrokerLifecycle, BrokerPhase};
 use crate::Clock;
 use crate::partition::{PeerEpochs, SessionLease};
-use crate::transactions::BrokerPeers;
+use crate::peers::BrokerPeers;
 
 /// How long before the end of the session the questions begin, so that clients notice no gap.
 const HEAD_START_MS: i64 = 1_200;

@@ -106,8 +106,12 @@ impl MetadataLoader {
     /// The same, with one more publisher after those that it has.
     #[must_use]
     pub fn with_publisher(mut self, publisher: impl MetadataPublisher) -> Self {
-        self.follower.publishers.push(Box::new(publisher));
+        self.add_publisher(publisher);
         self
+    }
+
+    pub(crate) fn add_publisher(&mut self, publisher: impl MetadataPublisher) {
+        self.follower.publishers.push(Box::new(publisher));
     }
 
     /// The same, which passes each image to `store`, and returns the newest one to a quorum that has lost it.

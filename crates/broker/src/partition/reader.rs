@@ -70,7 +70,7 @@ impl PartitionReader {
     }
 
     /// Whether this replica is still leader in `epoch`, and no other one can have taken over.
-    pub(crate) fn check_leads(&self, epoch: LeaderEpoch) -> Result<(), NotServing> {
+    pub fn check_leads(&self, epoch: LeaderEpoch) -> Result<(), NotServing> {
         self.role.load().check(Some(epoch), ReadFrom::Leader)?;
         self.check_lease(self.now())
     }

@@ -18,8 +18,8 @@ use tonic::Status;
 
 use super::RepairSettings;
 use crate::partition::PartitionHandle;
+use crate::peers::BrokerPeers;
 use crate::replica_service::HostedPartitions;
-use crate::transactions::BrokerPeers;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A broker responds to `CheckLogs` from memory.

@@ -350,7 +350,7 @@ async fn refusals_of_the_group_coordinator_fit_every_version() {
     let request = |_| DeleteGroupsRequest { groups_names: names() };
     let check = |_, response: DeleteGroupsResponse| assert_eq!(response.results[0].error_code, rejected);
     whole.sweep(request, check).await;
-    *whole.groups.listed.lock().unwrap() = Err(klamm_broker::CoordinatorError::Loading);
+    *whole.groups.listed.lock().unwrap() = Err(klamm_broker_coordinators::CoordinatorError::Loading);
     let request = |_| ListGroupsRequest::default();
     whole.sweep(request, |_, response: ListGroupsResponse| assert_eq!(response.error_code, 14)).await;
 }

@@ -14,8 +14,7 @@ pub(crate) mod sync_group;
 
 use std::sync::Arc;
 
-use klamm_broker::Groups;
-use klamm_broker::transactions::TransactionApi;
+use klamm_broker_coordinators::{Groups, TransactionApi};
 
 use crate::dispatch::table::ApiTableBuilder;
 use crate::handlers::cluster::Cluster;

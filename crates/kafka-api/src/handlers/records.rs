@@ -12,7 +12,7 @@ pub(crate) mod produce;
 use std::fmt;
 use std::sync::Arc;
 
-use klamm_broker::transactions::TransactionApi;
+use klamm_broker_coordinators::TransactionApi;
 
 use crate::dispatch::table::ApiTableBuilder;
 use crate::handlers::records::data_plane::DataPlane;

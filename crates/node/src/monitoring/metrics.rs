@@ -14,6 +14,7 @@ use klamm_broker::broker::Broker;
 use klamm_broker::lifecycle::BrokerPhase;
 use klamm_broker::partition::ReplicaLag;
 use klamm_broker::replica_manager::{LaggingReplica, ReplicaLags};
+use klamm_broker_coordinators::Coordinators;
 use klamm_controller::{ControllerMetrics, ControllerStatus, QuorumRole};
 use klamm_kafka_api::SocketServer;
 use klamm_metadata::{MetadataProvenance, SnapshotWriter};
@@ -36,6 +37,7 @@ use crate::monitoring::admin_http::NodeView;
 #[derive(Clone)]
 pub(crate) struct BrokerView {
     pub(crate) broker: Arc<Broker>,
+    pub(crate) coordinators: Coordinators,
     pub(crate) socket_server: Arc<SocketServer>,
 }
 
@@ -211,7 +213,7 @@ impl Collector for NodeCollector {
             of_controller(&status, &mut samples)?;
             of_cluster(&metrics, &mut samples)?;
         }
-        if let Some(BrokerView { broker, socket_server }) = broker {
+        if let Some(BrokerView { broker, coordinators, socket_server }) = broker {
             of_broker(&broker, &mut samples)?;
             samples.alarms(&broker)?;
             of_followers(&broker, &mut samples)?;
@@ -219,8 +221,9 @@ impl Collector for NodeCollector {
             host::write_demotions(&broker, &mut samples)?;
             host::write_flushes(&broker, &mut samples)?;
             partitions::write_partitions(&broker, &mut samples)?;
-            groups::write_groups(&broker, &mut samples)?;
-            transactions::write_transactions(&broker, &self.held, &mut samples)?;
+            groups::write_groups(&coordinators.groups, &mut samples)?;
+            let coordinator = &coordinators.transactions.coordinator;
+            transactions::write_transactions(&broker, coordinator, &self.held, &mut samples)?;
             write_socket_server(&socket_server, &mut samples)?;
         }
         Ok(())

@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_broker::broker::{Broker, BrokerOptions};
-use klamm_broker::coordinator::CoordinatorService;
+use klamm_broker::Isolation;
+use klamm_broker::broker::{Broker, BrokerOptions, StartingBroker};
 use klamm_broker::lifecycle::BrokerPhase;
-use klamm_broker::{Isolation, TransactionService};
+use klamm_broker_coordinators::Coordinators;
 use klamm_kafka_api::{ListenerSecurity, SocketServer};
 use klamm_log::fs::LogFs;
 use klamm_metadata::{Endpoint, IncarnationId, SecurityProtocol};
@@ -66,6 +66,7 @@ pub(crate) struct BrokerStart<'a> {
 /// A broker at work.
 pub(crate) struct BrokerRole {
     broker: Arc<Broker>,
+    coordinators: Coordinators,
     socket_server: Arc<SocketServer>,
     data: Handle,
     bound: Option<BoundSockets>,
@@ -111,13 +112,14 @@ impl BrokerRole {
             incarnation: IncarnationId(*uuid::Uuid::new_v4().as_bytes()),
             silence_timeout_ms: derived.control.silence_timeout_ms,
             fetchers: derived.fetcher.clone(),
-            groups: derived.groups.clone(),
-            transactions: derived.transactions.clone(),
             channels: links.channels(&config.listeners.inter_broker),
             controller_channels: links.channels(&config.listeners.to_controllers),
             control: runtimes.control,
         };
-        let broker = Arc::new(Broker::start_on(fs, options).await?);
+        let mut starting = StartingBroker::open(fs, options).await?;
+        let coordinators =
+            Coordinators::start(&mut starting, derived.groups.clone(), derived.transactions.clone());
+        let broker = Arc::new(starting.start());
         let security =
             tokio::task::block_in_place(|| security(config, &broker, &known_quorum, audit.as_ref()))?;
         let renewal = Arc::new(Renewal::new(config, broker.metadata().clone(), &security, links));
@@ -129,6 +131,7 @@ impl BrokerRole {
             derived,
             cluster_id,
             broker: &broker,
+            coordinators: &coordinators,
             telemetry,
             key_stores,
         })?;
@@ -138,6 +141,7 @@ impl BrokerRole {
             (!config.roles.controller).then(|| derived::registration_timeout(&config.settings));
         Ok(Self {
             broker,
+            coordinators,
             socket_server,
             data: runtimes.data,
             bound: Some(bound),
@@ -151,6 +155,10 @@ impl BrokerRole {
 
     pub(crate) fn broker(&self) -> &Arc<Broker> {
         &self.broker
+    }
+
+    pub(crate) fn coordinators(&self) -> &Coordinators {
+        &self.coordinators
     }
 
     /// The server for Kafka clients.
@@ -187,12 +195,7 @@ impl BrokerRole {
             // The metadata may name other stores than the settings do.
             tokio::task::block_in_place(|| self.renewal.start())?;
             keep_fresh(&self.renewal, Renewal::refresh);
-            let service = TransactionService::new(self.broker.transactions().clone());
-            let routes = self.broker.replica_routes();
-            let routes = routes.add_service(service.server());
-            let transactions = self.broker.transactions().coordinator.clone();
-            let routes =
-                routes.add_service(CoordinatorService::server(self.broker.groups().clone(), transactions));
+            let routes = self.coordinators.add_routes(self.broker.replica_routes());
             // On the control runtime, which still runs then.
             tokio::spawn(disconnect_when_blocked(self.broker.is_blocked(), Arc::clone(&self.socket_server)));
             let _on_data = self.data.enter();
@@ -217,8 +220,7 @@ impl BrokerRole {
         }
         drop(self.bound.take());
         // Group members that wait for a rebalance would keep their connections open.
-        self.broker.groups().stop().await;
-        self.broker.transactions().coordinator.stop().await;
+        self.coordinators.stop().await;
         // Replication still runs, so pending `acks=all` requests complete while clients are drained.
         let calls = match self.served.take() {
             Some(served) => Some(served.drain().await),

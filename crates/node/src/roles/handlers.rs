@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use klamm_broker::broker::Broker;
+use klamm_broker_coordinators::Coordinators;
 use klamm_kafka_api::{
     ApiDependencies, Cluster, DataDependencies, DataPlane, KeyStores, LogLevelError, LogLevels, SocketServer,
     api_table,
@@ -21,6 +22,7 @@ pub(crate) struct HandlerDependencies<'a> {
     pub(crate) derived: &'a DerivedSettings,
     pub(crate) cluster_id: &'a str,
     pub(crate) broker: &'a Arc<Broker>,
+    pub(crate) coordinators: &'a Coordinators,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) key_stores: Arc<dyn KeyStores>,
 }
@@ -30,7 +32,8 @@ pub(crate) struct HandlerDependencies<'a> {
 /// # Errors
 /// If the table of handlers is invalid.
 pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<SocketServer>, NodeError> {
-    let HandlerDependencies { config, derived, cluster_id, broker, telemetry, key_stores } = parts;
+    let HandlerDependencies { config, derived, cluster_id, broker, coordinators, telemetry, key_stores } =
+        parts;
     let cluster = Arc::new(Cluster {
         broker: config.node_id,
         cluster_id: cluster_id.into(),
@@ -49,8 +52,8 @@ pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<Socket
         key_stores,
         supported_features: derived.control.features.clone(),
         data: DataDependencies { plane, producer_ids },
-        groups: Arc::new(broker.groups().clone()),
-        transactions: Arc::new(broker.transactions().clone()),
+        groups: Arc::new(coordinators.groups.clone()),
+        transactions: Arc::new(coordinators.transactions.clone()),
     })?;
     let socket_server = SocketServer::new(derived.socket_server.clone(), table);
     socket_server.map_err(|error| NodeError::unfit(error.name, error.to_string()))

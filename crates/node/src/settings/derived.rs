@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use klamm_broker::coordinator::InternalTopicConfig;
+use klamm_broker::BrokerConfig;
 use klamm_broker::fetcher::FetcherConfig;
-use klamm_broker::{BrokerConfig, GroupCoordinatorConfig, TransactionCoordinatorConfig};
+use klamm_broker_coordinators::{GroupCoordinatorConfig, InternalTopicConfig, TransactionCoordinatorConfig};
 use klamm_config::{Key, Notice, ServerSettings, keys};
 use klamm_control::ControlConfig;
 use klamm_controller::RaftTiming;

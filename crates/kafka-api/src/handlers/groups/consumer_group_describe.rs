@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use klamm_broker::Groups;
+use klamm_broker_coordinators::Groups;
 use klamm_coordinator::group::{GroupQuery, GroupResponse};
 use klamm_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use klamm_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use klamm_broker::Groups;
+use klamm_broker_coordinators::Groups;
 use klamm_coordinator::group::GroupRequest;
 use klamm_protocol::VersionRange;
 use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use klamm_broker::Groups;
+use klamm_broker_coordinators::Groups;
 use klamm_coordinator::group::GroupRequest;
 use klamm_protocol::VersionRange;
 use klamm_protocol::messages::delete_groups_response::DeletableGroupResult;

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_broker::transactions::TransactionApi;
-use klamm_broker::{Deadline, Groups};
+use klamm_broker::Deadline;
+use klamm_broker_coordinators::{Groups, TransactionApi};
 use klamm_protocol::messages::find_coordinator_response::Coordinator;
 use klamm_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use klamm_protocol::{ErrorCode, VersionRange};

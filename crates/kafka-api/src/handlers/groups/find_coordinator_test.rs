@@ -1,4 +1,4 @@
-use klamm_broker::CoordinatorError;
+use klamm_broker_coordinators::CoordinatorError;
 use klamm_types::BrokerId;
 
 use super::*;

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use klamm_broker::coordinator::{PendingReply, RequestGuard};
-use klamm_broker::{CoordinatorError, Groups};
+use klamm_broker_coordinators::{CoordinatorError, Groups, PendingReply, RequestGuard};
 use klamm_coordinator::group::{Caller, GroupRequest, GroupResponse, VisibleTopics};
 use klamm_protocol::ErrorCode;
 

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use klamm_broker::Groups;
+use klamm_broker_coordinators::Groups;
 use klamm_coordinator::group::GroupRequest;
 use klamm_metadata::{MetadataImage, TopicImage};
 use klamm_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;

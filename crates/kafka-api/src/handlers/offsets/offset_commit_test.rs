@@ -1,4 +1,4 @@
-use klamm_broker::CoordinatorError;
+use klamm_broker_coordinators::CoordinatorError;
 use klamm_coordinator::group::GroupResponse;
 use klamm_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klamm_broker::Groups;
+use klamm_broker_coordinators::Groups;
 use klamm_coordinator::group::GroupRequest;
 use klamm_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use klamm_protocol::messages::offset_delete_response::{

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use klamm_broker::{CoordinatorError, Groups};
+use klamm_broker_coordinators::{CoordinatorError, Groups};
 use klamm_coordinator::group::{Caller, GroupQuery, GroupRequest, GroupResponse};
 use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};

@@ -24,7 +24,7 @@ use futures_util::FutureExt;
 use klamm_broker::partition::{
     Acks, AppendFailure, AppendOptions, AppendOrigin, Appended, FirstSequence, PartitionHandle, PendingAppend,
 };
-use klamm_broker::transactions::TransactionApi;
+use klamm_broker_coordinators::TransactionApi;
 use klamm_metadata::TopicImage;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_protocol::messages::produce_response::{

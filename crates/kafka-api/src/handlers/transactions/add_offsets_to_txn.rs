@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use klamm_broker::Deadline;
-use klamm_broker::coordinator::partition_for_key;
+use klamm_broker_coordinators::partition_for_key;
 use klamm_coordinator::transaction::{TransactionRequest, TransactionResponse};
 use klamm_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use klamm_protocol::{ErrorCode, VersionRange};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use klamm_broker::transactions::TransactionApi;
+use klamm_broker_coordinators::TransactionApi;
 use klamm_coordinator::transaction::{ClientConnection, Producer, TransactionRequest, TransactionResponse};
 use klamm_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use klamm_protocol::messages::add_partitions_to_txn_response::{

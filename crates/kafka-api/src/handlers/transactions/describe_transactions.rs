@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klamm_broker::transactions::TransactionApi;
+use klamm_broker_coordinators::TransactionApi;
 use klamm_coordinator::transaction::{TransactionQuery, TransactionResponse};
 use klamm_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use klamm_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};

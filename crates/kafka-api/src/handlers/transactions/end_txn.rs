@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use klamm_broker::transactions::TransactionApi;
+use klamm_broker_coordinators::TransactionApi;
 use klamm_coordinator::transaction::TransactionRequest;
 use klamm_protocol::messages::{EndTxnRequest, EndTxnResponse};
 use klamm_protocol::{ErrorCode, VersionRange};

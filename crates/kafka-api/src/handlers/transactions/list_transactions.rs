@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klamm_broker::transactions::TransactionApi;
+use klamm_broker_coordinators::TransactionApi;
 use klamm_coordinator::group::TopicRegex;
 use klamm_coordinator::transaction::{TransactionQuery, TransactionResponse, TransactionState};
 use klamm_protocol::messages::list_transactions_response::TransactionState as ListedState;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use klamm_broker::transactions::TransactionApi;
+use klamm_broker_coordinators::TransactionApi;
 use klamm_coordinator::transaction::{ClientConnection, Producer, TransactionRequest, TransactionResponse};
 use klamm_metadata::MetadataImage;
 use klamm_protocol::ErrorCode;
@@ -24,7 +24,7 @@ pub trait ProducerIdSource: Send + Sync + fmt::Debug + 'static {
 #[derive(Clone)]
 pub(crate) struct TransactionDependencies {
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) groups: Arc<dyn klamm_broker::Groups>,
+    pub(crate) groups: Arc<dyn klamm_broker_coordinators::Groups>,
     pub(crate) transactions: Arc<dyn TransactionApi>,
     pub(crate) producer_ids: Arc<dyn ProducerIdSource>,
 }

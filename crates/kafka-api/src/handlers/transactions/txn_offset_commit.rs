@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_broker::transactions::{Enrolment, EnrolmentKind};
+use klamm_broker_coordinators::{Enrolment, EnrolmentKind};
 use klamm_coordinator::group::GroupRequest;
 use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use klamm_broker::transactions::{Marker, MarkerOutcome, TransactionApi};
+use klamm_broker_coordinators::{Marker, MarkerOutcome, TransactionApi};
 use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use klamm_protocol::messages::write_txn_markers_response::{

@@ -3,8 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use klamm_broker::Broker;
-use klamm_broker::coordinator::{GroupLag, GroupOverview};
+use klamm_broker_coordinators::{GroupCoordinator, GroupLag, GroupOverview};
 use prometheus_client::encoding::EncodeMetric as _;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
@@ -19,8 +18,8 @@ const LAGS_MAX: usize = 1_000;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Blocks until the coordinator responds, so it must not be called from async code.
-pub(super) fn write_groups(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
-    let counts = broker.groups().metrics().counts();
+pub(super) fn write_groups(groups: &GroupCoordinator, samples: &mut Samples<'_, '_>) -> fmt::Result {
+    let counts = groups.metrics().counts();
     for (name, help, value) in [
         ("group_coordinator_appends", "Appends of the group coordinator", counts.appends),
         ("group_coordinator_records", "Records of offsets and groups that were appended", counts.records),
@@ -34,7 +33,7 @@ pub(super) fn write_groups(broker: &Broker, samples: &mut Samples<'_, '_>) -> fm
     let (help, longest) = ("The longest time from an election to service", as_gauge(counts.load_ms_max));
     samples.gauge("group_coordinator_load_milliseconds_max", help, longest)?;
     let Ok(runtime) = Handle::try_current() else { return Ok(()) };
-    let overview = async { tokio::time::timeout(PATIENCE, broker.groups().overview(LAGS_MAX)).await };
+    let overview = async { tokio::time::timeout(PATIENCE, groups.overview(LAGS_MAX)).await };
     let GroupOverview { by_state, lags } = runtime.block_on(overview).unwrap_or_default();
     let help = "Groups that this broker coordinates, by their state";
     let mut family = samples.encoder.encode_descriptor("groups", help, None, MetricType::Gauge)?;

@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use klamm_broker::Broker;
+use klamm_broker_coordinators::TransactionCoordinator;
 use klamm_types::{Offset, TopicPartition};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -26,7 +27,7 @@ pub(super) struct HeldPartitions(Mutex<BTreeMap<TopicPartition, (Offset, Instant
 impl HeldPartitions {
     /// Counts the partitions led here that one transaction has held back for longer than any may last. This includes
     /// hanging transactions, which no coordinator knows.
-    fn count_late(&self, broker: &Broker) -> usize {
+    fn count_late(&self, broker: &Broker, coordinator: &TransactionCoordinator) -> usize {
         let (now, mut seen) = (Instant::now(), self.0.lock());
         let held = broker.replicas().partitions().into_iter().filter_map(|partition| {
             let (at, bounds) = (partition.partition(), partition.bounds());
@@ -36,7 +37,7 @@ impl HeldPartitions {
             is_held.then(|| (at.clone(), before.unwrap_or((stable, now))))
         });
         *seen = held.collect();
-        let limit = broker.transactions().coordinator.timeout_max() + GRACE;
+        let limit = coordinator.timeout_max() + GRACE;
         seen.values().filter(|(_, since)| now.duration_since(*since) > limit).count()
     }
 }
@@ -44,15 +45,19 @@ impl HeldPartitions {
 /// Blocks until the coordinator responds, so it must not be called from async code.
 pub(super) fn write_transactions(
     broker: &Broker,
+    coordinator: &TransactionCoordinator,
     held: &HeldPartitions,
     samples: &mut Samples<'_, '_>,
 ) -> fmt::Result {
     let help =
         "Partitions led here in which a transaction is open for longer than transaction.max.timeout.ms";
-    samples.gauge("partitions_with_late_transactions", help, as_gauge(held.count_late(broker)))?;
+    samples.gauge(
+        "partitions_with_late_transactions",
+        help,
+        as_gauge(held.count_late(broker, coordinator)),
+    )?;
     let Ok(runtime) = Handle::try_current() else { return Ok(()) };
-    let counted =
-        async { tokio::time::timeout(PATIENCE, broker.transactions().coordinator.overdue(GRACE)).await };
+    let counted = async { tokio::time::timeout(PATIENCE, coordinator.overdue(GRACE)).await };
     let Ok(overdue) = runtime.block_on(counted) else { return Ok(()) };
     let help = "Transactions of this coordinator that should have ended, and have not";
     samples.gauge("transactions_overdue", help, as_gauge(overdue))

@@ -16,7 +16,7 @@ pub(crate) struct Mutant {
     pub(crate) tests: Tests,
 }
 
-const BROKER: &str = "klamm-broker";
+const BROKER_COORDINATORS: &str = "klamm-broker-coordinators";
 const CONTROL: &str = "klamm-control";
 const CONTROLLER: &str = "klamm-controller";
 const COORDINATOR: &str = "klamm-coordinator";
@@ -229,15 +229,15 @@ pub(crate) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "marker-ack-before-commit",
-        package: BROKER,
+        package: BROKER_COORDINATORS,
         bug: "KAFKA-17507: a marker is acknowledged before its offsets are visible",
-        tests: Tests { programs: &["coordinator"], names: &["a_marker_is_answered"] },
+        tests: Tests { programs: &["runtime"], names: &["a_marker_is_answered"] },
     },
     Mutant {
         name: "serve-before-load",
-        package: BROKER,
+        package: BROKER_COORDINATORS,
         bug: "AutoMQ #163: a coordinator serves before it has read its log",
-        tests: Tests { programs: &["coordinator"], names: &["a_shard_that_panics"] },
+        tests: Tests { programs: &["runtime"], names: &["a_shard_that_panics"] },
     },
     // Access
     Mutant {

@@ -33,6 +33,7 @@ const SECURITY: &str = "klamm-security";
 const RPC: &str = "klamm-rpc";
 const CLIENT: &str = "klamm-client";
 const BROKER: &str = "klamm-broker";
+const BROKER_COORDINATORS: &str = "klamm-broker-coordinators";
 const CONTROLLER: &str = "klamm-controller";
 const KAFKA_API: &str = "klamm-kafka-api";
 const NODE: &str = "klamm-node";
@@ -45,7 +46,7 @@ const CODEGEN: &str = "klamm-codegen";
 const XTASK: &str = "xtask";
 
 /// All crates of the workspace.
-const TABLE: [Row; 27] = [
+const TABLE: [Row; 28] = [
     row(TYPES, 0, &[]),
     row(RECORD, 0, &[TYPES]),
     row(PB, 0, &[]),
@@ -65,15 +66,32 @@ const TABLE: [Row; 27] = [
     row(RPC, 4, &[TYPES, PB]),
     row(CLIENT, 4, &[SECURITY, TYPES, RECORD, PROTOCOL]),
     row(CONTROLLER, 5, &[TYPES, RECORD, METADATA, CONTROL, LOG, RPC, PB]),
+    row(BROKER, 5, &[TYPES, RECORD, CONFIG, METADATA, REPLICA, LOG, SECURITY, RPC, PB]),
     row(
-        BROKER,
-        5,
-        &[TYPES, RECORD, CONFIG, PROTOCOL, METADATA, REPLICA, COORDINATOR, LOG, SECURITY, RPC, PB],
+        BROKER_COORDINATORS,
+        6,
+        &[TYPES, RECORD, PB, PROTOCOL, METADATA, REPLICA, COORDINATOR, LOG, RPC, BROKER],
     ),
-    row(KAFKA_API, 6, &[TYPES, RECORD, PB, CONFIG, PROTOCOL, METADATA, SECURITY, COORDINATOR, LOG, BROKER]),
+    row(
+        KAFKA_API,
+        7,
+        &[
+            TYPES,
+            RECORD,
+            PB,
+            CONFIG,
+            PROTOCOL,
+            METADATA,
+            SECURITY,
+            COORDINATOR,
+            LOG,
+            BROKER,
+            BROKER_COORDINATORS,
+        ],
+    ),
     row(
         NODE,
-        7,
+        8,
         &[
             TYPES,
             RECORD,
@@ -89,20 +107,21 @@ const TABLE: [Row; 27] = [
             RPC,
             CLIENT,
             BROKER,
+            BROKER_COORDINATORS,
             CONTROLLER,
             KAFKA_API,
         ],
     ),
     // `log dump` and `log verify` read the files of a stopped node, which no public API can show.
-    row(CLI, 7, &[CONFIG, TYPES, RECORD, PROTOCOL, SECURITY, CLIENT, LOG]),
-    row(CONSOLE, 7, &[TYPES, SCHEMA, PROTOCOL, CLIENT]),
-    row(TESTS, 7, &[TYPES, RECORD, PROTOCOL, CLIENT]),
+    row(CLI, 8, &[CONFIG, TYPES, RECORD, PROTOCOL, SECURITY, CLIENT, LOG]),
+    row(CONSOLE, 8, &[TYPES, SCHEMA, PROTOCOL, CLIENT]),
+    row(TESTS, 8, &[TYPES, RECORD, PROTOCOL, CLIENT]),
     // A tool that measures the program from outside; nothing uses it.
-    row(BENCH, 8, &[TYPES, RECORD, PROTOCOL, CLIENT, TESTS]),
-    row(KLAMM, 8, &[NODE, CLI, CONSOLE]),
+    row(BENCH, 9, &[TYPES, RECORD, PROTOCOL, CLIENT, TESTS]),
+    row(KLAMM, 9, &[NODE, CLI, CONSOLE]),
     // A tool: it sees no product crate but the basic types, and of those only tests see it.
     row(CODEGEN, 0, &[TYPES]),
-    row(XTASK, 8, &[CODEGEN]),
+    row(XTASK, 9, &[CODEGEN]),
 ];
 
 /// Crates that all tests may use: basic types, a real log, and the sampler of wire messages.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use klamm_broker::partition::{AppendOrigin, FirstSequence, TransactionGuard};
-use klamm_broker::transactions::{Enrolment, EnrolmentKind};
+use klamm_broker_coordinators::{Enrolment, EnrolmentKind};
 use klamm_coordinator::transaction::{Producer, TransactionalId};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::ProduceRequest;

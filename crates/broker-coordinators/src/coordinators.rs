@@ -1,0 +1,64 @@
+//! Starts and stops all coordinators of a broker.
+
+use std::sync::Arc;
+
+use klamm_broker::StartingBroker;
+use tonic::service::Routes;
+
+use crate::finding::CoordinatorService;
+use crate::groups::{GroupCoordinator, GroupCoordinatorConfig};
+use crate::transactions::{
+    MarkerSender, MarkerWriter, TransactionCoordinator, TransactionCoordinatorConfig, TransactionService,
+    Transactions,
+};
+
+/// The coordinators of a broker. Clones share them.
+#[derive(Clone, Debug)]
+pub struct Coordinators {
+    pub groups: GroupCoordinator,
+    pub transactions: Transactions,
+}
+
+impl Coordinators {
+    /// Makes `broker` pass its metadata to the coordinators and supervise their tasks. The shards run on the caller's
+    /// tokio runtime.
+    pub fn start(
+        broker: &mut StartingBroker,
+        groups: GroupCoordinatorConfig,
+        transactions: TransactionCoordinatorConfig,
+    ) -> Self {
+        let replicas = Arc::clone(broker.replicas());
+        let controller = broker.controller().clone();
+        let peers = broker.peers();
+        let clock = broker.clock();
+
+        let groups =
+            GroupCoordinator::new(groups, Arc::clone(&replicas), clock, controller.clone(), peers.clone());
+        broker.add_publisher(groups.runtime().clone());
+        broker.spawn_on_control("the maintenance of group offsets", groups.maintain_topic());
+
+        let metadata = (controller, Arc::clone(&peers.metadata));
+        let coordinator = TransactionCoordinator::new(transactions, Arc::clone(&replicas), clock, metadata);
+        broker.add_publisher(coordinator.runtime().clone());
+        broker.spawn_on_control("the maintenance of the transaction log", coordinator.maintain_topic());
+
+        let markers = MarkerWriter::new(replicas, groups.clone(), clock);
+        let transactions = Transactions { coordinator, markers, peers };
+        let sending = MarkerSender::new(transactions.clone()).run(broker.stopped());
+        broker.spawn("the marker sender", sending);
+        Self { groups, transactions }
+    }
+
+    /// Adds the gRPC services that other brokers call.
+    pub fn add_routes(&self, routes: Routes) -> Routes {
+        let transactions = TransactionService::new(self.transactions.clone()).server();
+        let finding = CoordinatorService::server(self.groups.clone(), self.transactions.coordinator.clone());
+        routes.add_service(transactions).add_service(finding)
+    }
+
+    /// Responds to waiting requests, and rejects later ones. Call it before the broker closes its logs.
+    pub async fn stop(&self) {
+        self.groups.stop().await;
+        self.transactions.coordinator.stop().await;
+    }
+}

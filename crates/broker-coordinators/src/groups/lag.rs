@@ -1,0 +1,138 @@
+//! Metrics of the groups that a broker coordinates.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
+use klamm_broker::replica_service::measure_lags;
+use klamm_coordinator::group::{Caller, GroupQuery, GroupResponse};
+use klamm_pb::replication::v1 as pb;
+use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
+use klamm_rpc::{Deadline, TrafficClass};
+use klamm_types::{BrokerId, Offset, PartitionId, TopicId, TopicName, TopicPartition};
+
+use super::{GroupCoordinator, Groups as _};
+
+/// How long another broker may take to respond. Its partitions are left out after that.
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The groups of a broker at one moment.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct GroupOverview {
+    /// How many groups there are, by their state as ListGroups names it.
+    pub by_state: BTreeMap<String, usize>,
+    /// The lags of groups; limited in number, groups with members first.
+    pub lags: Vec<GroupLag>,
+}
+
+/// How far a group is behind in one partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GroupLag {
+    pub group: String,
+    pub topic: String,
+    pub partition: i32,
+    /// Records between what the group has committed and what is committed in the partition.
+    pub records: u64,
+    /// The age of the next unread batch; 0 if there is none, `None` if it is not known.
+    pub millis: Option<u64>,
+}
+
+/// An offset that a group has committed.
+struct Position {
+    group: String,
+    at: TopicPartition,
+    offset: Offset,
+}
+
+impl Position {
+    fn with_lag(&self, (records, millis): (u64, Option<u64>)) -> GroupLag {
+        let (topic, partition) = (self.at.topic.to_string(), self.at.partition.0);
+        GroupLag { group: self.group.clone(), topic, partition, records, millis }
+    }
+}
+
+impl GroupCoordinator {
+    /// Counts the groups, and determines the lag in up to `lags_max` of their partitions. For a partition without
+    /// a replica on this broker, its leader is asked.
+    pub async fn overview(&self, lags_max: usize) -> GroupOverview {
+        // Groups of a partition that is loading are left out.
+        let groups = self.list(Vec::new(), Vec::new()).await.unwrap_or_default();
+        let mut overview = GroupOverview::default();
+        for group in &groups {
+            *overview.by_state.entry(group.group_state.clone()).or_default() += 1;
+        }
+        let (empty, active): (Vec<_>, Vec<_>) =
+            groups.into_iter().partition(|group| group.group_state == "Empty");
+        let mut positions = Vec::new();
+        for group in active.into_iter().chain(empty) {
+            if positions.len() >= lags_max {
+                break;
+            }
+            positions.extend(self.positions_of(group.group_id).await);
+        }
+        positions.truncate(lags_max);
+        overview.lags = self.lags_of(positions).await;
+        overview
+    }
+
+    async fn lags_of(&self, positions: Vec<Position>) -> Vec<GroupLag> {
+        let image = self.replicas().image();
+        let (mut local, mut replicas) = (Vec::new(), Vec::new());
+        let mut remote: BTreeMap<BrokerId, Vec<(TopicId, Position)>> = BTreeMap::new();
+        for position in positions {
+            let Some(topic) = image.topics.topic_by_name(&position.at.topic) else { continue };
+            if let Ok(replica) = self.replicas().partition(topic.id, position.at.partition) {
+                replicas.push((replica, position.offset));
+                local.push(position);
+            } else if let Some(leader) = topic.partition(position.at.partition).and_then(|found| found.leader)
+            {
+                remote.entry(leader).or_default().push((topic.id, position));
+            }
+        }
+        let asked = join_all(remote.into_iter().map(|(leader, positions)| self.lags_at(leader, positions)));
+        let (measured, answers) = join(measure_lags(replicas), asked).await;
+        let local = local.iter().zip(measured).map(|(position, lag)| position.with_lag(lag));
+        local.chain(answers.into_iter().flatten().flatten()).collect()
+    }
+
+    async fn lags_at(&self, leader: BrokerId, positions: Vec<(TopicId, Position)>) -> Option<Vec<GroupLag>> {
+        let address = self.peers.address(leader)?;
+        let channel = self.peers.channels.channel(&address, TrafficClass::Control).ok()?;
+        let offset = |(topic, position): &(TopicId, Position)| pb::ConsumedOffset {
+            topic_id: Bytes::copy_from_slice(&topic.0),
+            partition: position.at.partition.0,
+            offset: position.offset.0,
+        };
+        let request = pb::MeasureLagsRequest {
+            cluster_id: self.peers.identity.cluster_id().to_owned(),
+            from_broker: self.peers.identity.node_id().0,
+            offsets: positions.iter().map(offset).collect(),
+        };
+        let (mut client, deadline) = (ReplicationClient::new(channel), Deadline::after(REMOTE_TIMEOUT));
+        let answer = deadline.run(client.measure_lags(deadline.request(request))).await;
+        let answer = answer.inspect_err(|error| tracing::debug!(%leader, %error, "cannot get lags")).ok()?;
+        let lags = answer.lags.iter().filter_map(|lag| {
+            let (_, position) = positions.get(usize::try_from(lag.index).ok()?)?;
+            Some(position.with_lag((lag.records, lag.millis)))
+        });
+        Some(lags.collect())
+    }
+
+    async fn positions_of(&self, group: String) -> Vec<Position> {
+        let all = OffsetFetchRequestGroup { group_id: group.clone(), topics: None, ..Default::default() };
+        let fetched = self.query(&group, GroupQuery::FetchOffsets(Caller::default(), all)).await;
+        let Ok(GroupResponse::FetchOffsets(fetched)) = fetched else { return Vec::new() };
+        let mut positions = Vec::new();
+        for topic in fetched.topics {
+            let Ok(name) = TopicName::new(&topic.name) else { continue };
+            positions.extend(topic.partitions.iter().map(|partition| Position {
+                group: group.clone(),
+                at: TopicPartition::new(name.clone(), PartitionId(partition.partition_index)),
+                offset: Offset(partition.committed_offset),
+            }));
+        }
+        positions
+    }
+}

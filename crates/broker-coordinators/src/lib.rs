@@ -1,0 +1,36 @@
+//! Runs the coordinators of groups and transactions on a broker's replicas.
+//!
+//! **For:** feeding the state machines of `coordinator` from their internal topics, appending their records, finding
+//! the coordinator of a key, and the calls between brokers that transactions need. **Not for:** the coordinators'
+//! decisions, or parsing Kafka's requests.
+//!
+//! **Called by:** `kafka-api`, `node`. **Calls:** `broker`, `coordinator`, `rpc`.
+//!
+//! A [`CoordinatorRuntime`] runs the shards of any one coordinator. [`Coordinators`] starts and stops all of them.
+//!
+//! Levels of loggers apply by prefix, so the level of `klamm_broker` also applies to this crate.
+
+mod coordinators;
+mod error;
+mod finding;
+mod groups;
+mod internal_topic;
+mod metrics;
+mod partitioning;
+mod runtime;
+mod transactions;
+
+pub use coordinators::Coordinators;
+pub use error::CoordinatorError;
+pub use groups::{
+    GroupCoordinator, GroupCoordinatorConfig, GroupLag, GroupOverview, Groups, VerificationGuard,
+    Verifications,
+};
+pub use internal_topic::InternalTopicConfig;
+pub use metrics::{CoordinatorCounts, CoordinatorMetrics};
+pub use partitioning::partition_for_key;
+pub use runtime::{CoordinatorConfig, CoordinatorRuntime, PendingReply, RequestGuard, TransactionEnd};
+pub use transactions::{
+    Enrolment, EnrolmentKind, Marker, MarkerOutcome, MarkerWriter, TransactionApi, TransactionCoordinator,
+    TransactionCoordinatorConfig, Transactions,
+};

@@ -1,0 +1,81 @@
+//! Starts the tasks that watch other brokers and this broker's disks.
+
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::Links;
+use crate::broker::BrokerOptions;
+use crate::disks::DiskWatch;
+use crate::lifecycle::{BrokerLifecycle, ConfirmationTask};
+use crate::partition::SessionLease;
+use crate::peer_links::LinkMonitor;
+use crate::silence::{Isolation, SilenceWatch};
+use crate::supervision::essential;
+
+impl Links {
+    pub(super) fn start_peer_watches(
+        &self,
+        options: &BrokerOptions,
+        lifecycle: &BrokerLifecycle,
+        lease: &SessionLease,
+        tasks: &mut JoinSet<()>,
+    ) {
+        let brokers = self.peers(options);
+        let clock = self.clock;
+        let monitor = LinkMonitor {
+            brokers: brokers.clone(),
+            clock,
+            lease: lease.clone(),
+            replicas: Arc::clone(&self.replicas),
+            silence_timeout_ms: options.silence_timeout_ms,
+        };
+        tasks.spawn_on(essential("the link monitor", async move { monitor.run().await }), &options.control);
+        let confirmations =
+            ConfirmationTask { brokers, clock, lease: lease.clone(), lifecycle: lifecycle.clone() };
+        let confirming = async move { confirmations.run().await };
+        tasks.spawn_on(essential("the confirmation of leaders", confirming), &options.control);
+    }
+
+    pub(super) fn start_silence_watch(
+        &self,
+        options: &BrokerOptions,
+        lifecycle: &BrokerLifecycle,
+        lease: SessionLease,
+        tasks: &mut JoinSet<()>,
+    ) -> watch::Receiver<Isolation> {
+        let (isolation, receiver) = watch::channel(Isolation::None);
+        let watch = SilenceWatch {
+            controller: self.controller.clone(),
+            brokers: self.peers(options),
+            clock: self.clock,
+            lease,
+            lifecycle: lifecycle.clone(),
+            isolation,
+        };
+        if let Some(timeout_ms) = options.silence_timeout_ms {
+            tasks.spawn_on(essential("the silence watch", watch.run(timeout_ms)), &options.control);
+        }
+        receiver
+    }
+
+    pub(super) fn start_disk_watch(
+        &self,
+        options: &BrokerOptions,
+        lifecycle: &BrokerLifecycle,
+        tasks: &mut JoinSet<()>,
+    ) -> watch::Receiver<bool> {
+        let (is_blocked, receiver) = watch::channel(false);
+        let watch = DiskWatch {
+            replicas: Arc::clone(&self.replicas),
+            brokers: self.peers(options),
+            lifecycle: lifecycle.clone(),
+            data: Handle::current(),
+            is_blocked,
+        };
+        tasks.spawn_on(essential("the disk watch", watch.run()), &options.control);
+        receiver
+    }
+}
