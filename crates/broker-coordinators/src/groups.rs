@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use klamm_broker::clock::Clock;
-use klamm_broker::controller_client::ControllerClient;
+use klamm_broker::controller::client::ControllerClient;
 use klamm_broker::peers::BrokerPeers;
 use klamm_broker::replica_manager::ReplicaManager;
 use klamm_coordinator::group::{GroupConfig, GroupQuery, GroupRequest, GroupResponse, GroupShard};

@@ -4,7 +4,7 @@ mod replica_growth;
 
 use std::sync::Arc;
 
-use klamm_broker::controller_client::{ControllerApi, ControllerClient, ControllerError, Submitted};
+use klamm_broker::controller::client::{ControllerApi, ControllerClient, ControllerError, Submitted};
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::submit_response::Outcome;

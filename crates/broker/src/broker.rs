@@ -25,17 +25,17 @@ use tokio_util::sync::CancellationToken;
 use crate::alarms::Alarm;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
-use crate::controller_client::{ControllerClient, ControllerError};
-use crate::fetcher::{FetcherConfig, ReplicaFetchers};
-use crate::lifecycle::{BrokerLifecycle, NotReleased};
+use crate::controller::client::{ControllerClient, ControllerError};
+use crate::controller::lifecycle::{BrokerLifecycle, NotReleased};
+use crate::controller::producer_ids::ProducerIds;
 use crate::metadata::{ImageStore, LoaderFault, MetadataCache};
 use crate::partition::SessionLease;
-use crate::peer_links::PeerLinks;
-use crate::producer_ids::ProducerIds;
-use crate::repair::Repairs;
+use crate::peers::links::PeerLinks;
+use crate::peers::silence::Isolation;
 use crate::replica_manager::ReplicaManager;
-use crate::replica_service::ReplicaService;
-use crate::silence::Isolation;
+use crate::replication::fetcher::{FetcherConfig, ReplicaFetchers};
+use crate::replication::service::ReplicaService;
+use crate::storage::repair::Repairs;
 
 pub use start::StartingBroker;
 

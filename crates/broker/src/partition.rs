@@ -49,8 +49,8 @@ use klamm_replica::{
 use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp, TopicId};
 
 use crate::clock::Clock;
-use crate::disks::Disk;
 use crate::metrics::BrokerMetrics;
+use crate::storage::disks::Disk;
 
 pub use append::{AppendOptions, Appended, FirstSequence, PendingAppend};
 pub use deletion::PendingDeletion;

@@ -1,12 +1,16 @@
 //! The other brokers of the cluster, and how to reach them.
 
+pub(crate) mod links;
+pub(crate) mod silence;
+
 use std::sync::Arc;
 
 use klamm_rpc::{ChannelPool, NodeAddress, NodeIdentity};
 use klamm_types::{BrokerEpoch, BrokerId};
 
 use crate::metadata::MetadataCache;
-pub use crate::peer_links::PeerLinks;
+
+pub use links::PeerLinks;
 
 /// The channels to other brokers' gRPC services.
 #[derive(Clone, Debug)]

@@ -19,11 +19,11 @@ use klamm_types::{BrokerEpoch, BrokerId, PartitionId, TopicId, TopicName};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
-use crate::cleaner::LogCleaner;
 use crate::config::BrokerConfig;
-use crate::log_dirs::LogDirs;
 use crate::metrics::{BrokerMetrics, PartitionGauges};
 use crate::partition::{PartitionContext, PartitionHandle, PartitionTimers};
+use crate::storage::cleaner::LogCleaner;
+use crate::storage::log_dirs::LogDirs;
 
 pub(crate) use apply::delete_removed_log;
 pub(crate) use demotion::{is_applying, leave_in_sync_sets};

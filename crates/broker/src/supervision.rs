@@ -50,7 +50,7 @@ mod tests {
     use klamm_types::QuorumId;
 
     use super::*;
-    use crate::controller_client::fake::PATIENCE;
+    use crate::controller::client::fake::PATIENCE;
     use crate::metadata::ImageFile;
     use crate::offline_reporter::tests::{controller, start};
 

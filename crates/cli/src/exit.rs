@@ -10,7 +10,7 @@ use klamm_record::BuildError;
 use klamm_security::settings::FileError;
 use klamm_types::TopicPartition;
 
-use crate::record_line::LineError;
+use crate::records::line::LineError;
 
 mod hints;
 

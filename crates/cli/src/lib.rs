@@ -12,23 +12,15 @@
 //!
 //! If the reader of stdout closes it, as `head` does, that is not an error.
 
-mod ask;
 mod clock;
 mod commands;
-mod contexts;
 mod exit;
+mod input;
 mod kafka;
-mod moves;
-mod new_partitions;
 mod output;
-mod placement;
-mod places;
-mod progress;
-mod properties;
-mod record_line;
+mod reassignment;
+mod records;
 mod session;
-mod stalls;
-mod text_file;
 
 pub use commands::{AdminCommand, run};
 pub use exit::Exit;

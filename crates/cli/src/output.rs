@@ -4,6 +4,7 @@ pub(crate) mod bytes;
 pub(crate) mod columns;
 pub(crate) mod dump;
 pub(crate) mod json;
+pub(crate) mod progress;
 pub(crate) mod rows;
 pub(crate) mod table;
 

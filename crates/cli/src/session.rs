@@ -1,5 +1,8 @@
 //! The cluster that a command talks to.
 
+pub(crate) mod contexts;
+pub(crate) mod properties;
+
 use std::env;
 use std::future::Future;
 use std::path::PathBuf;
@@ -13,10 +16,10 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, sleep};
 
 use crate::commands::say;
-use crate::contexts::Contexts;
 use crate::exit::Failure;
 use crate::output::Format;
-use crate::properties::ClientProperties;
+use crate::session::contexts::Contexts;
+use crate::session::properties::ClientProperties;
 
 /// The time between two attempts to reach a broker.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(100);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_broker::broker::{Broker, BrokerFailure};
-use klamm_broker::controller_client::ControllerError;
+use klamm_broker::controller::client::ControllerError;
 use klamm_broker::supervision::{essential, panicked_part};
 use klamm_config::keys;
 use klamm_log::fs::{LogFs, RealFs};

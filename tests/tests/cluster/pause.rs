@@ -123,7 +123,7 @@ async fn start_with_endless_sessions() -> Cluster {
     let spec = three()
         .with("broker.session.timeout.ms", "3600000")
         .with("klamm.broker.silence.timeout.ms", "600")
-        .with("klamm.log.level", "info,klamm_broker::silence=debug");
+        .with("klamm.log.level", "info,klamm_broker::peers::silence=debug");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     for (id, peer) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
         let line = format!("it is reported if it stops broker={peer}");

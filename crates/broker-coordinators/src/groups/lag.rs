@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
-use klamm_broker::replica_service::measure_lags;
+use klamm_broker::replication::service::measure_lags;
 use klamm_coordinator::group::{Caller, GroupQuery, GroupResponse};
 use klamm_pb::replication::v1 as pb;
 use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_broker::controller_client::{ControllerApi, ControllerClient};
+use klamm_broker::controller::client::{ControllerApi, ControllerClient};
 use klamm_broker::metadata::MetadataCache;
 use klamm_metadata::{ConfigResource, MetadataImage, TopicImage};
 use klamm_pb::controller::v1::submit_request::Change;

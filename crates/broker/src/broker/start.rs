@@ -16,22 +16,22 @@ use tokio_util::sync::CancellationToken;
 use super::{Broker, BrokerOptions, BrokerStartError};
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
-use crate::controller_client::{ControllerClient, ControllerClientConfig};
-use crate::fetcher::{MetadataPeers, ReplicaFetchers};
-use crate::isr_proposer::IsrProposer;
-use crate::lifecycle::{BrokerLifecycle, LifecycleOptions, RegistrationFacts};
-use crate::log_dirs::LogDirs;
-use crate::log_reporter::LogReporter;
+use crate::controller::client::{ControllerClient, ControllerClientConfig};
+use crate::controller::isr_proposer::IsrProposer;
+use crate::controller::lifecycle::{BrokerLifecycle, LifecycleOptions, RegistrationFacts};
+use crate::controller::log_reporter::LogReporter;
+use crate::controller::offline_reporter::OfflineReporter;
+use crate::controller::producer_ids::{ControllerBlocks, ProducerIds};
 use crate::metadata::{ImageStore, LoaderFault, MetadataCache, MetadataLoader, MetadataPublisher};
 use crate::metrics::BrokerMetrics;
-use crate::offline_reporter::OfflineReporter;
 use crate::partition::{PartitionContext, SessionLease};
-use crate::peer_links::PeerLinks;
 use crate::peers::BrokerPeers;
-use crate::producer_ids::{ControllerBlocks, ProducerIds};
-use crate::repair::Repairs;
+use crate::peers::links::PeerLinks;
 use crate::replica_manager::ReplicaManager;
-use crate::replica_service::ReplicaService;
+use crate::replication::fetcher::{MetadataPeers, ReplicaFetchers};
+use crate::replication::service::ReplicaService;
+use crate::storage::log_dirs::LogDirs;
+use crate::storage::repair::Repairs;
 use crate::supervision::essential;
 
 /// A broker whose logs are open. It neither follows the metadata nor registers before [`start`](Self::start).
@@ -89,8 +89,10 @@ impl StartingBroker {
             .with_store(Arc::clone(&store));
         let links =
             Links { identity, clock, controller, metadata, replicas, peer_links: PeerLinks::default() };
-        let following =
-            crate::cleaner::follow_other_replicas(Arc::clone(&links.replicas), links.peers(&options));
+        let following = crate::storage::cleaner::follow_other_replicas(
+            Arc::clone(&links.replicas),
+            links.peers(&options),
+        );
         tasks.spawn(essential("the watch of other replicas' compaction", following));
         Ok(Self { options, directory, links, store, loader, fetchers, lease, shutdown, tasks })
     }

@@ -15,7 +15,7 @@ use tracing::{debug, error, info, warn};
 
 use super::feed::{Feed, FeedError, Step};
 use super::{ImageStore, MetadataCache, MetadataPublisher};
-use crate::controller_client::{ControllerClient, ControllerError};
+use crate::controller::client::{ControllerClient, ControllerError};
 
 /// How long opening the stream may take.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::controller_client::fake::{Call, FakeController, PATIENCE, Script, client_of};
+use crate::controller::client::fake::{Call, FakeController, PATIENCE, Script, client_of};
 
 fn topic(number: u8) -> MetadataRecord {
     let name = TopicName::new(&format!("topic-{number}")).unwrap();

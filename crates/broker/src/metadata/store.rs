@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::ImageFile;
-use crate::log_dirs::LogDirs;
+use crate::storage::log_dirs::LogDirs;
 
 /// The shortest pause between two writes.
 const PAUSE_MIN: Duration = Duration::from_millis(100);

@@ -13,7 +13,7 @@ use klamm_types::BrokerId;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{Interest, PartitionHandle, Role, State, append};
-use crate::disks::{Disk, wait_unless};
+use crate::storage::disks::{Disk, wait_unless};
 
 type Step = Box<dyn FnOnce(&PartitionHandle, &mut State) + Send>;
 

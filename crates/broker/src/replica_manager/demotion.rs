@@ -1,8 +1,8 @@
 //! Finds the replicas that must leave their in-sync sets because their disk is demoted.
 
 use super::ReplicaManager;
-use crate::disks::Disk;
 use crate::partition::{awaits_disk, is_on};
+use crate::storage::disks::Disk;
 
 /// Has the replicas on `disk` that producers would wait for reported like those on a full disk.
 ///

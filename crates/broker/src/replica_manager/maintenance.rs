@@ -9,7 +9,7 @@ use klamm_log::LogError;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::ReplicaManager;
-use crate::log_dirs::LogDirs;
+use crate::storage::log_dirs::LogDirs;
 
 /// The interval of log maintenance.
 const TICK: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@ use klamm_replica::{Durability, ReplicaConfig};
 use klamm_types::TopicName;
 
 use super::ReplicaManager;
-use crate::cleaner::CleanerConfig;
+use crate::storage::cleaner::CleanerConfig;
 
 impl ReplicaManager {
     /// The broker's properties, then those of all brokers in the metadata, then its own there.

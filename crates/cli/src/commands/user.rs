@@ -10,9 +10,9 @@ use serde::Serialize;
 
 use super::complain;
 use crate::exit::{Exit, Failure};
+use crate::input::text_file;
 use crate::output::{Format, json, rows};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
-use crate::text_file;
 
 /// What can be done with users.
 #[derive(Debug, Subcommand)]

@@ -17,8 +17,8 @@ use super::exceptions::exception;
 use super::properties::settings;
 use super::{Ended, parse};
 use crate::exit::Exit;
-use crate::properties::read_file;
 use crate::session::block_on;
+use crate::session::properties::read_file;
 
 mod quotas;
 mod selection;

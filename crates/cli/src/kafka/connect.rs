@@ -6,7 +6,7 @@ use std::time::Duration;
 use klamm_client::{Admin, ClientOptions, Cluster, Endpoint};
 
 use super::{Ended, warn};
-use crate::properties::ClientProperties;
+use crate::session::properties::ClientProperties;
 use crate::session::wait_for_broker;
 
 /// The defaults of `default.api.timeout.ms` and `request.timeout.ms` in Kafka's clients.

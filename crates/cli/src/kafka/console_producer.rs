@@ -16,7 +16,7 @@ use super::{Ended, auto_create, parse, warn};
 use crate::clock::now;
 use crate::commands::topic::produce::{Partitioner, lines_of_stdin};
 use crate::exit::{Exit, Failure};
-use crate::places::known_topic;
+use crate::input::places::known_topic;
 use crate::session::block_on;
 
 mod settings;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::exit::Failure;
-use crate::properties::read_file;
+use crate::session::properties::read_file;
 
 /// The properties of a file, followed by those of the arguments, which take precedence.
 pub(super) fn with_file(

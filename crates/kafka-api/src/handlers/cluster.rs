@@ -17,7 +17,7 @@ use std::collections::{BTreeSet, BinaryHeap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_broker::controller_client::ControllerApi;
+use klamm_broker::controller::client::ControllerApi;
 use klamm_broker::metadata::ClusterMetadata;
 use klamm_config::ServerSettings;
 use klamm_metadata::{BrokerRegistration, MetadataImage, PartitionRegistration, TopicImage};

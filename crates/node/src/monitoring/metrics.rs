@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use klamm_broker::alarms::AlarmCode;
 use klamm_broker::broker::Broker;
-use klamm_broker::lifecycle::BrokerPhase;
+use klamm_broker::controller::lifecycle::BrokerPhase;
 use klamm_broker::partition::ReplicaLag;
 use klamm_broker::replica_manager::{LaggingReplica, ReplicaLags};
 use klamm_broker_coordinators::Coordinators;

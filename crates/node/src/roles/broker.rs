@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use klamm_broker::Isolation;
 use klamm_broker::broker::{Broker, BrokerOptions, StartingBroker};
-use klamm_broker::lifecycle::BrokerPhase;
+use klamm_broker::controller::lifecycle::BrokerPhase;
 use klamm_broker_coordinators::Coordinators;
 use klamm_kafka_api::{ListenerSecurity, SocketServer};
 use klamm_log::fs::LogFs;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use klamm_broker::broker::Broker;
-use klamm_broker::controller_client::ControllerApi as _;
+use klamm_broker::controller::client::ControllerApi as _;
 use klamm_config::{Key, keys};
 use klamm_metadata::{ConfigResource, METADATA_VERSION, MetadataImage, SECURITY_LEVEL};
 use klamm_pb::controller::v1::config_operation::Kind;

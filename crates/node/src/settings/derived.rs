@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use klamm_broker::BrokerConfig;
-use klamm_broker::fetcher::FetcherConfig;
+use klamm_broker::replication::fetcher::FetcherConfig;
 use klamm_broker_coordinators::{GroupCoordinatorConfig, InternalTopicConfig, TransactionCoordinatorConfig};
 use klamm_config::{Key, Notice, ServerSettings, keys};
 use klamm_control::ControlConfig;

@@ -8,11 +8,11 @@ use tokio::task::JoinSet;
 
 use super::Links;
 use crate::broker::BrokerOptions;
-use crate::disks::DiskWatch;
-use crate::lifecycle::{BrokerLifecycle, ConfirmationTask};
+use crate::controller::lifecycle::{BrokerLifecycle, ConfirmationTask};
 use crate::partition::SessionLease;
-use crate::peer_links::LinkMonitor;
-use crate::silence::{Isolation, SilenceWatch};
+use crate::peers::links::LinkMonitor;
+use crate::peers::silence::{Isolation, SilenceWatch};
+use crate::storage::disks::DiskWatch;
 use crate::supervision::essential;
 
 impl Links {

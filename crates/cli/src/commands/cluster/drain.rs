@@ -6,10 +6,10 @@ use klamm_client::Admin;
 use klamm_types::{BrokerId, PartitionId, TopicName, TopicPartition};
 
 use super::{complain, say};
-use crate::ask::ConfirmArgs;
 use crate::exit::{Exit, Failure};
-use crate::moves::{Move, MoveRow, run_moves};
-use crate::placement::{Candidate, Placement};
+use crate::input::ask::ConfirmArgs;
+use crate::reassignment::moves::{Move, MoveRow, run_moves};
+use crate::reassignment::placement::{Candidate, Placement};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
 /// The broker to drain.

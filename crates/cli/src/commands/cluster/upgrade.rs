@@ -6,8 +6,8 @@ use klamm_client::{FeatureDescription, LifecycleAdmin};
 use serde::Serialize;
 
 use super::say;
-use crate::ask::ConfirmArgs;
 use crate::exit::{Exit, Failure};
+use crate::input::ask::ConfirmArgs;
 use crate::output::rows;
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 

@@ -3,10 +3,10 @@
 use std::io::Write;
 
 use super::list;
-use crate::contexts::Contexts;
 use crate::exit::{Exit, Failure};
 use crate::output::Format;
 use crate::session::FormatArgs;
+use crate::session::contexts::Contexts;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ChangeArgs {

@@ -4,10 +4,10 @@ use std::io::Write;
 
 use serde::Serialize;
 
-use crate::contexts::Contexts;
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, rows};
 use crate::session::FormatArgs;
+use crate::session::contexts::Contexts;
 
 /// How to list them.
 #[derive(Debug, clap::Args)]

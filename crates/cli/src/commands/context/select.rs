@@ -3,8 +3,8 @@
 use std::io::Write;
 
 use super::change::ChangeArgs;
-use crate::contexts::Contexts;
 use crate::exit::{Exit, Failure};
+use crate::session::contexts::Contexts;
 
 /// The context to select.
 #[derive(Debug, clap::Args)]

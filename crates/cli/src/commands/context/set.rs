@@ -5,8 +5,8 @@ use std::io::Write;
 use klamm_client::Endpoint;
 
 use super::change::ChangeArgs;
-use crate::contexts::{Contexts, name};
 use crate::exit::{Exit, Failure};
+use crate::session::contexts::{Contexts, name};
 
 /// The name and brokers of a cluster. The first context is selected automatically.
 #[derive(Debug, clap::Args)]

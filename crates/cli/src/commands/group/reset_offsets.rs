@@ -11,9 +11,9 @@ use serde::Serialize;
 use super::target::{self, TargetArgs};
 use super::{TopicSelection, complain, say};
 use crate::exit::{Exit, Failure};
+use crate::input::places::partitions_of;
 use crate::output::columns::Columns;
 use crate::output::{Format, json};
-use crate::places::partitions_of;
 use crate::session::{ConnectArgs, FormatArgs, wall_clock};
 
 /// The new offsets.

@@ -9,7 +9,7 @@ use klamm_types::{Offset, Timestamp, TopicPartition};
 
 use crate::clock;
 use crate::exit::Failure;
-use crate::places::partitions_of;
+use crate::input::places::partitions_of;
 
 /// The new offsets; at most one form.
 #[derive(Clone, Debug, clap::Args)]

@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use crate::clock::{shown, time};
 use crate::exit::{Exit, Failure};
+use crate::input::places::{TopicArg, offsets, partitions_of};
 use crate::output::columns::or_hyphen;
 use crate::output::rows;
-use crate::places::{TopicArg, offsets, partitions_of};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// The offsets to show.

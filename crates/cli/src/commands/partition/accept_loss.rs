@@ -9,11 +9,11 @@ use klamm_client::{BrokerAlarm, ClientError, ConfigOperation, ConfigResource};
 use klamm_types::{TopicId, TopicPartition};
 use serde::Serialize;
 
-use crate::ask::ConfirmArgs;
 use crate::commands::config::change;
 use crate::exit::{Exit, Failure};
+use crate::input::ask::ConfirmArgs;
+use crate::input::places::{PartitionArg, known_topic};
 use crate::output::rows;
-use crate::places::{PartitionArg, known_topic};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
 /// The setting of all brokers that lists the accepted losses.

@@ -4,8 +4,8 @@ use std::io::Write;
 
 use super::say;
 use crate::exit::{Exit, Failure};
-use crate::moves::{Move, MoveRow, run_moves};
-use crate::places::PartitionArg;
+use crate::input::places::PartitionArg;
+use crate::reassignment::moves::{Move, MoveRow, run_moves};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// The moves to cancel.

@@ -6,10 +6,10 @@ use klamm_types::{PartitionId, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::{complain, say};
-use crate::ask::ConfirmArgs;
 use crate::exit::{Exit, Failure};
+use crate::input::ask::ConfirmArgs;
+use crate::input::places::{PartitionArg, known_topic};
 use crate::output::rows;
-use crate::places::{PartitionArg, known_topic};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
 /// The partitions that should get another leader.

@@ -9,9 +9,9 @@ use tokio::time::sleep;
 
 use super::say;
 use crate::exit::{Exit, Failure};
-use crate::moves::{Copy, copies};
 use crate::output::columns::ids;
 use crate::output::rows;
+use crate::reassignment::moves::{Copy, copies};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// Between two looks.

@@ -9,10 +9,10 @@ use serde::Deserialize;
 
 use super::say;
 use crate::exit::{Exit, Failure};
-use crate::moves::{Move, MoveRow, run_moves};
-use crate::places::{PartitionArg, known_topic};
+use crate::input::places::{PartitionArg, known_topic};
+use crate::input::text_file;
+use crate::reassignment::moves::{Move, MoveRow, run_moves};
 use crate::session::{ConnectArgs, FormatArgs};
-use crate::text_file;
 
 /// The partitions and their new replicas.
 ///

@@ -6,8 +6,8 @@ use klamm_client::ClientError;
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure};
+use crate::input::places::{TopicArg, known_topic};
 use crate::output::{Format, json};
-use crate::places::{TopicArg, known_topic};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// The topic and the number of partitions to add.

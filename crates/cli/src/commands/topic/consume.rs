@@ -12,12 +12,12 @@ use tokio::time::Instant;
 
 use super::say;
 use crate::exit::{Exit, Failure};
-use crate::new_partitions::NewPartitions;
+use crate::input::places::{Place, TopicArg, partitions_of, place, resolve};
 use crate::output::Format;
-use crate::places::{Place, TopicArg, partitions_of, place, resolve};
-use crate::record_line::LineArgs;
+use crate::records::line::LineArgs;
+use crate::records::new_partitions::NewPartitions;
+use crate::records::stalls::StallWarnings;
 use crate::session::{ConnectArgs, FormatArgs};
-use crate::stalls::StallWarnings;
 
 /// How long one look for new records takes.
 const PATIENCE: Duration = Duration::from_millis(500);

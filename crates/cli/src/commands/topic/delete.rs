@@ -6,8 +6,8 @@ use klamm_protocol::ErrorCode;
 use serde::Serialize;
 
 use super::{complain, say};
-use crate::ask::ConfirmArgs;
 use crate::exit::{Exit, Failure};
+use crate::input::ask::ConfirmArgs;
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs};
 

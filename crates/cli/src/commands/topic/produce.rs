@@ -17,9 +17,9 @@ use tokio::sync::mpsc;
 use super::{complain, say};
 use crate::clock::now;
 use crate::exit::{Exit, Failure};
+use crate::input::places::{TopicArg, known_topic};
 use crate::output::{Format, json};
-use crate::places::{TopicArg, known_topic};
-use crate::record_line::{LineArgs, WrittenRecord};
+use crate::records::line::{LineArgs, WrittenRecord};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// Lines that were read and are not sent yet.

@@ -7,10 +7,10 @@ use klamm_types::{Offset, TopicPartition};
 use serde::Serialize;
 
 use super::complain;
-use crate::ask::ConfirmArgs;
 use crate::exit::{Exit, Failure};
+use crate::input::ask::ConfirmArgs;
+use crate::input::places::{Place, TopicArg, partitions_of, place, resolve};
 use crate::output::rows;
-use crate::places::{Place, TopicArg, partitions_of, place, resolve};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
 /// The records to delete: those before a position in each partition.

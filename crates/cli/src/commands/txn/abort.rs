@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::{complain, why};
 use crate::exit::{Exit, Failure};
+use crate::input::places::partitions_of;
 use crate::output::{Format, json};
-use crate::places::partitions_of;
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// Which transactions to abort.

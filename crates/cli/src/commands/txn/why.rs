@@ -13,8 +13,8 @@ use crate::clock::{now, shown};
 use crate::commands::config::resource::rejected;
 use crate::commands::group::duration;
 use crate::exit::{Exit, Failure};
+use crate::input::places::{PartitionArg, partitions_of};
 use crate::output::{Format, json};
-use crate::places::{PartitionArg, partitions_of};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// If this many transactions in a row end during their lookup, none holds the partition back.

@@ -9,11 +9,11 @@ use klamm_types::{PartitionId, TopicName, TopicPartition};
 use tokio::time::Instant;
 
 use super::settings::Settings;
+use crate::input::places::partitions_of;
 use crate::kafka::patterns::Pattern;
 use crate::kafka::{Ended, auto_create, warn};
-use crate::new_partitions::{INTERVAL, NewPartitions};
-use crate::places::partitions_of;
-use crate::stalls::StallWarnings;
+use crate::records::new_partitions::{INTERVAL, NewPartitions};
+use crate::records::stalls::StallWarnings;
 
 /// What the options select.
 pub(super) enum Selection {

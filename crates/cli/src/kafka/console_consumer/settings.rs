@@ -7,7 +7,7 @@ use super::Args;
 use crate::clock::now;
 use crate::commands::group::target::parse_duration;
 use crate::kafka::Ended;
-use crate::properties::ClientProperties;
+use crate::session::properties::ClientProperties;
 
 pub(super) struct Settings {
     pub(super) group: Option<String>,

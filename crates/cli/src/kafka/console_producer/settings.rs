@@ -7,7 +7,7 @@ use klamm_record::{Codec, Compression};
 
 use crate::commands::topic::produce::acks;
 use crate::kafka::Ended;
-use crate::properties::ClientProperties;
+use crate::session::properties::ClientProperties;
 
 /// Kafka's default. With acks=0 no broker can report that a larger batch exceeds the limit of its topic.
 const BATCH_BYTES: usize = 16 << 10;

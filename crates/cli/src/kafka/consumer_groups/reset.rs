@@ -11,10 +11,10 @@ use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 use super::{Args, Stop};
 use crate::commands::group::TopicSelection;
 use crate::commands::group::target;
+use crate::input::text_file;
 use crate::kafka::{Ended, warn};
 use crate::output::columns::Columns;
 use crate::session::wall_clock;
-use crate::text_file;
 
 pub(super) async fn run(args: &Args, admin: &Admin, stdout: &mut impl Write) -> Result<(), Stop> {
     if !args.reset.execute && !args.reset.dry_run {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klamm_broker::controller_client::ControllerError;
+use klamm_broker::controller::client::ControllerError;
 use klamm_config::keys;
 use klamm_pb::controller::v1::AddVoterRequest;
 use klamm_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};

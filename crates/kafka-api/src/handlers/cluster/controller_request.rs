@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_broker::Deadline;
-use klamm_broker::controller_client::{ControllerError, Submitted};
+use klamm_broker::controller::client::{ControllerError, Submitted};
 use klamm_pb::controller::v1::submit_response::Outcome;
 use klamm_pb::controller::v1::{RequestError, submit_request};
 use klamm_protocol::ErrorCode;

@@ -23,7 +23,7 @@ use crate::handlers::cluster::METADATA_TOPIC;
 use crate::handlers::cluster::controller_request::ApiError;
 use crate::handlers::cluster::replica_states::describe_partitions;
 use crate::handlers::records::data_plane::DataPlane;
-use klamm_broker::controller_client::{QuorumDescription, QuorumReplica};
+use klamm_broker::controller::client::{QuorumDescription, QuorumReplica};
 
 /// The time limit for the quorum's leader, enough for an election; the request does not have one.
 const TIMEOUT: Duration = Duration::from_secs(3);

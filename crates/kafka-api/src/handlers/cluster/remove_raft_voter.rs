@@ -58,7 +58,7 @@ async fn remove(cluster: &Cluster, request: RemoveRaftVoterRequest) -> Result<()
 
 #[cfg(test)]
 mod tests {
-    use klamm_broker::controller_client::ControllerError;
+    use klamm_broker::controller::client::ControllerError;
     use klamm_protocol::{ErrorCode, Uuid};
 
     use super::*;

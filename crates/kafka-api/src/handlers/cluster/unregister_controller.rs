@@ -68,7 +68,7 @@ mod tests {
     use crate::fixtures::cluster::TestCluster;
     use crate::fixtures::cluster::answer;
     use crate::fixtures::cluster::context_of;
-    use klamm_broker::controller_client::{QuorumDescription, QuorumReplica};
+    use klamm_broker::controller::client::{QuorumDescription, QuorumReplica};
 
     #[test]
     fn only_a_controller_that_left_the_quorum_can_go() {

@@ -126,7 +126,7 @@ fn no_answer_refuses_every_topic() {
     let test = TestCluster::with_brokers(&[(1, false)]);
     test.reply(Err(timed_out()));
     let code = ErrorCode::PolicyViolation;
-    test.reply(Err(klamm_broker::controller_client::ControllerError::Rejected {
+    test.reply(Err(klamm_broker::controller::client::ControllerError::Rejected {
         code,
         message: String::new(),
     }));

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_broker::producer_ids::ProducerIds;
+use klamm_broker::controller::producer_ids::ProducerIds;
 use klamm_broker_coordinators::TransactionApi;
 use klamm_coordinator::transaction::{ProducerClient, TransactionRequest};
 use klamm_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};

@@ -1,0 +1,309 @@
+//! Sends requests to the active controller: finds it in the quorum, follows it, and repeats only what may be repeated.
+
+mod api;
+mod quorum;
+mod requests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_pb::controller::v1 as pb;
+use klamm_rpc::{Backoff, ChannelPool, Deadline, NodeAddress, NodeIdentity, RpcError, TrafficClass};
+use klamm_types::{ErrorCode, Offset};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tonic::transport::Channel;
+
+pub use api::{ControllerApi, QuorumDescription, QuorumReplica};
+use quorum::Quorum;
+pub use requests::{ControllerRequest, Repeat};
+
+/// How many hints are followed at once before a pause.
+const FOLLOWS_MAX: u32 = 3;
+
+/// Settings of a [`ControllerClient`].
+#[derive(Clone, Debug)]
+pub struct ControllerClientConfig {
+    pub identity: NodeIdentity,
+    /// The addresses of the controllers (`controller.quorum.voters` or `controller.quorum.bootstrap.servers`), at
+    /// least one. They report further ones.
+    pub quorum: Vec<NodeAddress>,
+    /// The timeout for one node, if the request may be repeated at another one. Default 1 s.
+    pub attempt_timeout: Duration,
+    /// The first and the longest pause between two rounds of asking. Default 5 and 50 ms: a failover waits for them.
+    pub pauses: (Duration, Duration),
+}
+
+impl ControllerClientConfig {
+    /// Default options with these controllers.
+    #[must_use]
+    pub fn new(identity: NodeIdentity, quorum: Vec<NodeAddress>) -> Self {
+        let pauses = (Duration::from_millis(5), Duration::from_millis(50));
+        Self { identity, quorum, attempt_timeout: Duration::from_secs(1), pauses }
+    }
+}
+
+/// Why a request to the active controller failed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ControllerError {
+    /// The controller rejected it; nothing was changed.
+    #[error("the controller rejected the request: {code}: {message}")]
+    Rejected { code: ErrorCode, message: String },
+    /// No active controller was found in time; nothing was changed.
+    #[error("no active controller in time: {last}")]
+    NotFound {
+        /// The error of the last node.
+        last: RpcError,
+    },
+    /// The request was sent and not answered: it may have been carried out, or still be.
+    #[error("no response from the controller: {cause}")]
+    OutcomeUnknown { cause: RpcError },
+    /// The request is invalid, so no other controller would accept it.
+    #[error("the request to the controller is invalid")]
+    Impossible(#[source] RpcError),
+    /// The response lacks this field.
+    #[error("the controller's response has no {0}")]
+    MissingField(&'static str),
+}
+
+impl ControllerError {
+    /// Whether it is certain that nothing was changed.
+    #[must_use]
+    pub const fn is_without_effect(&self) -> bool {
+        match self {
+            Self::Rejected { .. } | Self::NotFound { .. } => true,
+            Self::OutcomeUnknown { .. } | Self::MissingField(_) => false,
+            Self::Impossible(error) => error.is_without_effect(),
+        }
+    }
+}
+
+/// The result of a change that was carried out.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Submitted {
+    /// The offset of the change in the metadata log.
+    /// [`MetadataCache::wait_for`](crate::metadata::MetadataCache::wait_for) waits until it is applied here.
+    pub applied: Offset,
+    /// The result of each item, in the order of the request; never an error for the whole request.
+    pub outcome: pb::submit_response::Outcome,
+}
+
+/// A client of the active controller. Clones share the knowledge of its address.
+#[derive(Clone, Debug)]
+pub struct ControllerClient {
+    config: Arc<ControllerClientConfig>,
+    pool: ChannelPool,
+    quorum: Arc<Mutex<Quorum>>,
+    /// The address of the last known active controller.
+    active: Arc<watch::Sender<Option<NodeAddress>>>,
+}
+
+impl ControllerClient {
+    /// A client that looks for the active controller at the addresses of `config`.
+    #[must_use]
+    pub fn new(config: ControllerClientConfig, pool: ChannelPool) -> Self {
+        let quorum = Arc::new(Mutex::new(Quorum::new(config.quorum.clone())));
+        Self { config: Arc::new(config), pool, quorum, active: Arc::default() }
+    }
+
+    /// The identity that this node sends with its calls.
+    #[must_use]
+    pub fn identity(&self) -> &NodeIdentity {
+        &self.config.identity
+    }
+}
+
+impl ControllerClient {
+    /// The controller to ask now, and a channel to it. Callers open long-lived streams themselves.
+    pub(crate) fn target(&self) -> Result<(NodeAddress, Channel), RpcError> {
+        self.target_other_than(None)
+    }
+
+    /// Like [`target`](Self::target), but not `avoided` if there is another controller.
+    pub(crate) fn target_other_than(
+        &self,
+        avoided: Option<&NodeAddress>,
+    ) -> Result<(NodeAddress, Channel), RpcError> {
+        let address = self.lock().target_other_than(avoided).clone();
+        let channel = self.channel(&address)?;
+        Ok((address, channel))
+    }
+
+    /// Records that `address` failed, so that another node is asked next. If it did not respond, also closes its
+    /// connection, which may be dead. Returns whether to retry at once, because a node named the active controller.
+    pub(crate) fn on_failure(&self, address: &NodeAddress, error: &RpcError) -> bool {
+        if matches!(error, RpcError::TimedOut) {
+            self.pool.forget(address, TrafficClass::Control);
+        }
+        let hint = match error {
+            RpcError::NotActiveController { hint } => hint.as_ref(),
+            _ => None,
+        };
+        self.lock().on_failure(address, hint)
+    }
+
+    /// Records that `address` has responded as the active controller. Streams are notified even if that was known: the
+    /// feed may have switched to another controller meanwhile, and would not notice for seconds if that one stood still.
+    pub(crate) fn on_served(&self, address: &NodeAddress) {
+        self.active.send_replace(Some(address.clone()));
+    }
+
+    /// Subscribes to changes of the active controller.
+    pub(crate) fn active_changes(&self) -> ActiveChanges {
+        let mut active = self.active.subscribe();
+        active.mark_unchanged();
+        ActiveChanges(active)
+    }
+
+    /// The pauses between attempts to find the active controller.
+    pub(crate) fn backoff(&self) -> Backoff {
+        Backoff::new(self.config.pauses.0, self.config.pauses.1)
+    }
+
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Quorum> {
+        self.quorum.lock()
+    }
+
+    fn channel(&self, address: &NodeAddress) -> Result<Channel, RpcError> {
+        let invalid = |error: klamm_rpc::AddressError| RpcError::Unreachable { reason: error.to_string() };
+        self.pool.channel(address, TrafficClass::Control).map_err(invalid)
+    }
+
+    /// Sends `request` to the active controller until it responds, `timeout` has passed, or the request must not be
+    /// repeated.
+    ///
+    /// # Errors
+    /// [`ControllerError`]. Errors of single items are part of the output.
+    pub async fn call<R: ControllerRequest>(
+        &self,
+        mut request: R,
+        timeout: Duration,
+    ) -> Result<R::Output, ControllerError> {
+        let deadline = Deadline::after(timeout);
+        let mut backoff = self.backoff();
+        let mut follows = 0;
+        let mut foreign = Vec::new();
+        loop {
+            let address = self.lock().target().clone();
+            let attempt = match R::REPEAT {
+                Repeat::Always => deadline.min(Deadline::after(self.config.attempt_timeout)),
+                Repeat::IfWithoutEffect => deadline,
+            };
+            let error = match self.channel(&address) {
+                Ok(channel) => {
+                    request.address(self.config.identity.caller(), millis(attempt.remaining()));
+                    match attempt.run(R::send(channel, attempt.request(request.clone()))).await {
+                        Ok(response) => {
+                            self.on_served(&address);
+                            return R::output(response);
+                        }
+                        Err(error) => error,
+                    }
+                }
+                Err(error) => error,
+            };
+            let is_named = self.on_failure(&address, &error);
+            let is_final = match error {
+                // A single controller may have the wrong cluster id or secret itself.
+                RpcError::ForeignCluster { .. } => {
+                    foreign.retain(|known| *known != address);
+                    foreign.push(address);
+                    foreign.len() * 2 > self.lock().nodes().len()
+                }
+                _ => !error.is_retryable(),
+            };
+            if is_final {
+                return Err(ControllerError::Impossible(error));
+            }
+            if R::REPEAT != Repeat::Always && !error.is_without_effect() {
+                return Err(ControllerError::OutcomeUnknown { cause: error });
+            }
+            // Pause if two nodes keep referring to each other.
+            follows = if is_named { (follows + 1) % FOLLOWS_MAX } else { 0 };
+            let pause = if follows > 0 { Duration::ZERO } else { backoff.next_pause() };
+            if deadline.remaining() <= pause {
+                return Err(ControllerError::NotFound { last: error });
+            }
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// The addresses of all known controllers.
+    pub(crate) fn controllers(&self) -> Vec<NodeAddress> {
+        self.lock().nodes().to_vec()
+    }
+
+    /// Sends `request` once to the controller at `address`. If that is the active one, all other calls and streams
+    /// move to it. This finds a successor without waiting for the timeout of a controller that does not respond.
+    pub(crate) async fn call_at<R: ControllerRequest>(
+        &self,
+        address: &NodeAddress,
+        request: R,
+    ) -> Result<R::Response, RpcError> {
+        let response = self.ask_once(address, request).await?;
+        self.lock().on_served(address);
+        self.on_served(address);
+        Ok(response)
+    }
+
+    async fn ask_once<R: ControllerRequest>(
+        &self,
+        address: &NodeAddress,
+        mut request: R,
+    ) -> Result<R::Response, RpcError> {
+        let deadline = Deadline::after(self.config.attempt_timeout);
+        request.address(self.config.identity.caller(), millis(deadline.remaining()));
+        deadline.run(R::send(self.channel(address)?, deadline.request(request))).await
+    }
+}
+
+/// See [`ControllerClient::active_changes`].
+#[derive(Debug)]
+pub(crate) struct ActiveChanges(watch::Receiver<Option<NodeAddress>>);
+
+impl ActiveChanges {
+    /// Waits until another node than `address` becomes the known active controller. May be cancelled and called
+    /// again.
+    pub(crate) async fn away_from(&mut self, address: &NodeAddress) {
+        loop {
+            if self.0.changed().await.is_err() {
+                // The sender is gone, so nothing can change any more.
+                return std::future::pending().await;
+            }
+            if self.0.borrow_and_update().as_ref().is_some_and(|active| active != address) {
+                return;
+            }
+        }
+    }
+
+    /// The result of a call to `address`, or `None` as soon as another node is known to be active. A controller that
+    /// stands still would otherwise hold up the caller until the call times out.
+    pub(crate) async fn unless_away_from<T>(
+        &mut self,
+        address: &NodeAddress,
+        call: impl Future<Output = T>,
+    ) -> Option<T> {
+        tokio::select! {
+            biased;
+            result = call => Some(result),
+            () = self.away_from(address) => None,
+        }
+    }
+}
+
+fn millis(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
+
+impl From<pb::RequestError> for ControllerError {
+    fn from(error: pb::RequestError) -> Self {
+        Self::Rejected { code: ErrorCode::from_peer(error.code), message: error.message }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod fake;
+
+#[cfg(test)]
+#[path = "client_test.rs"]
+mod tests;

@@ -1,0 +1,65 @@
+//! Information about other brokers from the metadata, and reports about them to the controller.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_pb::controller::v1::{DeathEvidence, ReportDeathRequest};
+use klamm_rpc::NodeAddress;
+use klamm_types::{BrokerEpoch, BrokerId};
+use tokio::runtime::Handle;
+
+use super::{Peers, throttle};
+use crate::controller::client::ControllerClient;
+use crate::metadata::MetadataCache;
+
+/// How long to try to report a dead broker. After that, its session with the controller has expired anyway.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Finds other brokers in the newest metadata, and reports to the active controller if one may be dead.
+#[derive(Debug)]
+pub struct MetadataPeers {
+    metadata: Arc<MetadataCache>,
+    /// `inter.broker.listener.name`.
+    listener: String,
+    controller: ControllerClient,
+    runtime: Handle,
+}
+
+impl MetadataPeers {
+    /// Connects to the other brokers at their listener with the name `listener`. Must be called within a tokio runtime.
+    #[must_use]
+    pub fn new(metadata: Arc<MetadataCache>, listener: &str, controller: ControllerClient) -> Self {
+        Self { metadata, listener: listener.to_owned(), controller, runtime: Handle::current() }
+    }
+}
+
+impl Peers for MetadataPeers {
+    fn replication_address(&self, broker: BrokerId) -> Option<NodeAddress> {
+        let image = self.metadata.image();
+        let endpoint = image.cluster.broker(broker)?.endpoint(&self.listener)?;
+        Some(NodeAddress::new(endpoint.host.clone(), endpoint.port))
+    }
+
+    fn on_stream_broken(&self, broker: BrokerId, broker_epoch: BrokerEpoch) {
+        self.metadata.suspect(broker, broker_epoch);
+        let controller = self.controller.clone();
+        // Not awaited: the call ends after its timeout, and the controller also detects dead brokers itself.
+        self.runtime.spawn(async move {
+            let report = ReportDeathRequest {
+                caller: None,
+                broker_id: broker.0,
+                broker_epoch: broker_epoch.0,
+                evidence: DeathEvidence::PeerStreamEnded.into(),
+            };
+            // The dead node may also have been the active controller. The call then waits for the next one.
+            if let Err(error) = controller.call(report, REPORT_TIMEOUT).await {
+                tracing::debug!(%broker, %error, "cannot report the lost broker to the controller");
+            }
+        });
+    }
+
+    fn follower_rate(&self) -> Option<u64> {
+        let me = self.controller.identity().node_id();
+        throttle::rate(&self.metadata.image(), me, throttle::FOLLOWER_RATE)
+    }
+}

@@ -1,0 +1,454 @@
+//! One follower's stream: its pending fetches and their responses.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use foldhash::{HashMap, HashMapExt as _};
+use klamm_pb::replication::v1 as pb;
+use klamm_record::Batches;
+use klamm_replica::{FetchBounds, FetchError, FollowerFetch};
+use klamm_rpc::TrafficClass;
+use klamm_types::BrokerId;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tonic::{Status, Streaming};
+
+use crate::partition::{Interest, PartitionHandle, WakeTarget, Watch};
+use crate::replication::fetcher::wire::{PartitionKey, fetch_error_to_pb, fetch_from_pb};
+
+use super::Context;
+use super::reader::BatchReader;
+
+/// A message is sent when its batches have this many bytes. A batch that is larger is sent in parts of this size.
+const MESSAGE_BYTES: usize = 1 << 20;
+/// The most bytes that `replica.fetch.max.bytes` can raise a response to: what fits in the window of the stream.
+const PARTITION_BYTES_MAX: usize = TrafficClass::Bulk.limits().stream_window_bytes as usize;
+/// A message that has no more room than this for batches is full.
+const MESSAGE_ROOM_MIN: usize = 64 << 10;
+/// The maximum number of responses per message.
+const ANSWERS_MAX: usize = 1024;
+/// No more requests are read while this many responses wait for the transport.
+const ANSWERS_WAITING_MAX: usize = 1 << 16;
+/// How long a response without records may wait to be sent together with others. Only consumers that read from the
+/// follower notice the delay.
+const BOUNDS_LINGER: Duration = Duration::from_millis(5);
+
+/// The partitions of a session that have changed.
+#[derive(Debug, Default)]
+struct ChangedPartitions {
+    keys: Mutex<Vec<PartitionKey>>,
+    notify: Notify,
+}
+
+/// Wakes the session for one partition. Only the first change after arming counts.
+#[derive(Debug)]
+struct PartitionWaker {
+    key: PartitionKey,
+    armed: AtomicBool,
+    changed: Arc<ChangedPartitions>,
+}
+
+impl WakeTarget for PartitionWaker {
+    fn wake(&self) {
+        if self.armed.swap(false, Ordering::AcqRel) {
+            self.changed.keys.lock().push(self.key);
+            self.changed.notify.notify_one();
+        }
+    }
+}
+
+/// A partition that the follower has fetched at least once.
+#[derive(Debug)]
+struct FollowedPartition {
+    partition: PartitionHandle,
+    fetch: Option<PendingFetch>,
+    /// Whether it is in the read queue.
+    queued: bool,
+    waker: Arc<PartitionWaker>,
+    _watch: Watch,
+}
+
+/// A fetch without a response.
+#[derive(Clone, Copy, Debug)]
+struct PendingFetch {
+    id: u64,
+    fetch: FollowerFetch,
+}
+
+/// What a response to a fetch could contain now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum FetchReadiness {
+    Records,
+    /// A higher high watermark or log start that the follower can take over without records.
+    Bounds,
+    Nothing,
+}
+
+/// The rest of a batch that is sent in parts.
+#[derive(Debug)]
+struct RemainingBatch {
+    fetch_id: u64,
+    batch: Bytes,
+    bounds: FetchBounds,
+}
+
+/// One stream of one follower.
+#[derive(Debug)]
+pub(super) struct FollowerSession {
+    context: Arc<Context>,
+    follower: BrokerId,
+    partition_bytes_max: usize,
+    responses: mpsc::Sender<Result<pb::FetchResponse, Status>>,
+    followed: HashMap<PartitionKey, FollowedPartition>,
+    by_fetch_id: HashMap<u64, PartitionKey>,
+    changed: Arc<ChangedPartitions>,
+    /// Responses that are ready to be sent.
+    answers: VecDeque<pb::PartitionResponse>,
+    /// Partitions with something to read, oldest first.
+    readable: VecDeque<PartitionKey>,
+    /// Partitions with new bounds to send, and how long that may wait.
+    lingering: Vec<PartitionKey>,
+    linger_until: Option<Instant>,
+    rest: Option<RemainingBatch>,
+    reader: BatchReader,
+}
+
+impl FollowerSession {
+    pub(super) fn new(
+        context: Arc<Context>,
+        follower: BrokerId,
+        partition_bytes_max: usize,
+        responses: mpsc::Sender<Result<pb::FetchResponse, Status>>,
+    ) -> Self {
+        Self {
+            context,
+            follower,
+            partition_bytes_max,
+            responses,
+            followed: HashMap::new(),
+            by_fetch_id: HashMap::new(),
+            changed: Arc::default(),
+            answers: VecDeque::new(),
+            readable: VecDeque::new(),
+            lingering: Vec::new(),
+            linger_until: None,
+            rest: None,
+            reader: BatchReader::default(),
+        }
+    }
+
+    /// Serves the stream until the follower or the broker ends it.
+    pub(super) async fn run(
+        mut self,
+        first: pb::FetchRequest,
+        mut requests: Streaming<pb::FetchRequest>,
+        shutdown: CancellationToken,
+    ) {
+        let accepted = pb::FetchSessionAccepted { broker_epoch: self.context.hosted.broker_epoch().0 };
+        let opening = pb::FetchResponse { accepted: Some(accepted), answers: Vec::new() };
+        let served = async {
+            if self.responses.send(Ok(opening)).await.is_ok() {
+                self.serve(first, &mut requests).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = shutdown.cancelled() => {}
+            () = served => {}
+        }
+    }
+
+    async fn serve(&mut self, first: pb::FetchRequest, requests: &mut Streaming<pb::FetchRequest>) {
+        let mut outcome = self.on_request(&first);
+        let responses = self.responses.clone();
+        let changed = Arc::clone(&self.changed);
+        loop {
+            if let Err(status) = outcome {
+                // An error means that the follower has disconnected.
+                let _ = responses.send(Err(status)).await;
+                return;
+            }
+            let linger_until = self.linger_until;
+            outcome = tokio::select! {
+                biased;
+                request = requests.message(), if self.answers.len() < ANSWERS_WAITING_MAX => match request {
+                    Ok(Some(request)) => self.on_request(&request),
+                    Ok(None) => return,
+                    Err(error) => {
+                        tracing::debug!(
+                            follower = %self.follower, %error,
+                            "replication stream from a follower ended"
+                        );
+                        return;
+                    }
+                },
+                () = changed.notify.notified() => {
+                    self.on_changed();
+                    Ok(())
+                }
+                () = sleep_until(linger_until) => {
+                    self.on_lingered();
+                    Ok(())
+                }
+                permit = responses.reserve(), if self.has_answers() => match permit {
+                    Ok(permit) => {
+                        let response = self.next_response();
+                        if !response.answers.is_empty() {
+                            permit.send(Ok(response));
+                        }
+                        Ok(())
+                    }
+                    Err(_) => return,
+                },
+            };
+        }
+    }
+
+    fn on_request(&mut self, request: &pb::FetchRequest) -> Result<(), Status> {
+        for fetch_id in &request.cancelled {
+            self.on_cancelled(*fetch_id);
+        }
+        let follower = self.follower;
+        let decode = |fetch| {
+            fetch_from_pb(follower, fetch).map_err(|error| Status::invalid_argument(error.to_string()))
+        };
+        for fetch in &request.flushed {
+            let (key, follower_fetch) = decode(fetch)?;
+            self.on_flushed(key, follower_fetch);
+        }
+        for fetch in &request.fetches {
+            let (key, follower_fetch) = decode(fetch)?;
+            self.on_fetch(fetch.fetch_id, key, follower_fetch);
+        }
+        Ok(())
+    }
+
+    fn on_flushed(&mut self, key: PartitionKey, fetch: FollowerFetch) {
+        let Some(followed) = self.followed.get_mut(&key) else { return };
+        followed.partition.on_follower_flushed(&fetch);
+        if let Some(pending) = followed.fetch.as_mut().filter(|pending| fetch.updates(&pending.fetch)) {
+            pending.fetch = fetch;
+            // The follower may be able to adopt a higher high watermark now.
+            self.recheck(key);
+        }
+    }
+
+    fn on_cancelled(&mut self, fetch_id: u64) {
+        if let Some(key) = self.by_fetch_id.remove(&fetch_id)
+            && let Some(followed) = self.followed.get_mut(&key)
+            && followed.fetch.is_some_and(|pending| pending.id == fetch_id)
+        {
+            followed.fetch = None;
+        }
+        if self.rest.as_ref().is_some_and(|rest| rest.fetch_id == fetch_id) {
+            self.rest = None;
+        }
+    }
+
+    fn on_fetch(&mut self, id: u64, key: PartitionKey, fetch: FollowerFetch) {
+        if !self.followed.contains_key(&key) {
+            let Some(partition) = self.context.hosted.hosted(key.topic, key.partition) else {
+                return self.answers.push_back(rejected(id, FetchError::NotLeader));
+            };
+            self.followed.insert(key, FollowedPartition::new(key, partition, &self.changed));
+        }
+        let Some(followed) = self.followed.get_mut(&key) else { return };
+        let pending = PendingFetch { id, fetch };
+        if let Some(replaced) = followed.fetch.replace(pending) {
+            self.by_fetch_id.remove(&replaced.id);
+        }
+        self.by_fetch_id.insert(id, key);
+        // Arm it before the check, or a change right after the check would be missed.
+        followed.waker.armed.store(true, Ordering::Release);
+        let checked = followed.partition.on_follower_fetch(&fetch);
+        self.on_checked(key, checked);
+    }
+
+    fn on_changed(&mut self) {
+        let keys = std::mem::take(&mut *self.changed.keys.lock());
+        for key in keys {
+            self.recheck(key);
+        }
+    }
+
+    fn on_lingered(&mut self) {
+        self.linger_until = None;
+        for key in std::mem::take(&mut self.lingering) {
+            let Some(followed) = self.followed.get_mut(&key) else { continue };
+            let Some(pending) = followed.fetch.filter(|_| !followed.queued) else { continue };
+            match followed.partition.check_follower_fetch(&pending.fetch) {
+                Ok(bounds) if readiness(&bounds, &pending.fetch) == FetchReadiness::Bounds => {
+                    self.finish(key, records(pending.id, Bytes::new(), &bounds, false));
+                }
+                checked => self.on_checked(key, checked),
+            }
+        }
+    }
+
+    /// A partition has changed, or may have.
+    fn recheck(&mut self, key: PartitionKey) {
+        let Some(followed) = self.followed.get_mut(&key) else { return };
+        let Some(pending) = followed.fetch.filter(|_| !followed.queued) else { return };
+        followed.waker.armed.store(true, Ordering::Release);
+        let checked = followed.partition.check_follower_fetch(&pending.fetch);
+        self.on_checked(key, checked);
+    }
+
+    /// Decides on the fetch of a partition: returns an error, queues it for reading, or holds the response.
+    fn on_checked(&mut self, key: PartitionKey, checked: Result<FetchBounds, FetchError>) {
+        let Some(followed) = self.followed.get_mut(&key) else { return };
+        let Some(pending) = followed.fetch else { return };
+        match checked.map(|bounds| readiness(&bounds, &pending.fetch)) {
+            Err(rejection) => {
+                let answer = rejected(pending.id, rejection);
+                self.finish(key, answer);
+                // The replica may be another by the next time.
+                self.followed.remove(&key);
+            }
+            Ok(FetchReadiness::Records) if followed.queued => {}
+            Ok(FetchReadiness::Records)
+                if self.context.is_throttled(&followed.partition, self.follower)
+                    && self.context.is_exhausted() =>
+            {
+                self.linger(key);
+            }
+            Ok(FetchReadiness::Records) => {
+                followed.queued = true;
+                self.readable.push_back(key);
+            }
+            Ok(FetchReadiness::Bounds) => self.linger(key),
+            Ok(FetchReadiness::Nothing) => {}
+        }
+    }
+
+    /// Looks at the partition again a little later.
+    fn linger(&mut self, key: PartitionKey) {
+        self.lingering.push(key);
+        self.linger_until.get_or_insert_with(|| Instant::now() + BOUNDS_LINGER);
+    }
+
+    /// Takes the fetch of a partition as answered.
+    fn finish(&mut self, key: PartitionKey, answer: pb::PartitionResponse) {
+        self.by_fetch_id.remove(&answer.fetch_id);
+        if let Some(followed) = self.followed.get_mut(&key) {
+            followed.fetch = None;
+            followed.waker.armed.store(false, Ordering::Release);
+        }
+        self.answers.push_back(answer);
+    }
+
+    fn has_answers(&self) -> bool {
+        !self.answers.is_empty() || !self.readable.is_empty() || self.rest.is_some()
+    }
+
+    /// The next message: what is ready, then as many batches as it has room for.
+    fn next_response(&mut self) -> pb::FetchResponse {
+        let mut bytes = 0;
+        if let Some(rest) = self.rest.take() {
+            bytes = rest.batch.len().min(MESSAGE_BYTES);
+            let part = self.next_part(rest);
+            self.answers.push_back(part);
+        }
+        while bytes + MESSAGE_ROOM_MIN <= MESSAGE_BYTES && self.answers.len() < ANSWERS_MAX {
+            let Some(key) = self.readable.pop_front() else { break };
+            bytes += self.read(key, MESSAGE_BYTES - bytes);
+        }
+        let count = self.answers.len().min(ANSWERS_MAX);
+        pb::FetchResponse { accepted: None, answers: self.answers.drain(..count).collect() }
+    }
+
+    /// Reads records for the fetch of a partition and responds. Returns the number of bytes read.
+    fn read(&mut self, key: PartitionKey, room: usize) -> usize {
+        let Some(followed) = self.followed.get_mut(&key) else { return 0 };
+        followed.queued = false;
+        let Some(PendingFetch { id, fetch }) = followed.fetch else { return 0 };
+        // A partition gets one response per round trip, so a long link needs responses beyond the usual message.
+        let room = if self.partition_bytes_max > MESSAGE_BYTES { PARTITION_BYTES_MAX } else { room };
+        let bytes_max = self.partition_bytes_max.min(room);
+        let read = self.reader.read(&followed.partition, &fetch, bytes_max);
+        match read {
+            Ok(Some((bounds, batches))) => {
+                let bytes = batches.len();
+                if self.context.is_throttled(&followed.partition, self.follower) {
+                    self.context.throttle.take(bytes);
+                }
+                let answer = match batches.len() > MESSAGE_BYTES && Batches::new(&batches).nth(1).is_none() {
+                    true => self.next_part(RemainingBatch { fetch_id: id, batch: batches, bounds }),
+                    false => records(id, batches, &bounds, false),
+                };
+                self.finish(key, answer);
+                bytes
+            }
+            // The log is about to change: look again, but not at once.
+            Ok(None) => {
+                self.linger(key);
+                0
+            }
+            Err(rejection) => {
+                self.on_checked(key, Err(rejection));
+                0
+            }
+        }
+    }
+
+    /// One part of a batch that is too large for a message; the rest is kept for the next.
+    fn next_part(&mut self, mut rest: RemainingBatch) -> pb::PartitionResponse {
+        let part = rest.batch.split_to(MESSAGE_BYTES.min(rest.batch.len()));
+        let continues = !rest.batch.is_empty();
+        let answer = records(rest.fetch_id, part, &rest.bounds, continues);
+        if continues {
+            self.rest = Some(rest);
+        }
+        answer
+    }
+}
+
+impl FollowedPartition {
+    fn new(key: PartitionKey, partition: PartitionHandle, changed: &Arc<ChangedPartitions>) -> Self {
+        let waker =
+            Arc::new(PartitionWaker { key, armed: AtomicBool::new(false), changed: Arc::clone(changed) });
+        let watch = partition.watch_with(Interest::Anything, Arc::clone(&waker) as Arc<dyn WakeTarget>);
+        Self { partition, fetch: None, queued: false, waker, _watch: watch }
+    }
+}
+
+/// Compares the bounds with what the follower already has according to its fetch.
+fn readiness(bounds: &FetchBounds, fetch: &FollowerFetch) -> FetchReadiness {
+    if bounds.log_end_offset > fetch.offset {
+        return FetchReadiness::Records;
+    }
+    let high_watermark = bounds.high_watermark.min(fetch.flushed_offset).max(fetch.high_watermark);
+    let log_start_offset = bounds.log_start_offset.min(high_watermark);
+    if high_watermark > fetch.high_watermark || log_start_offset > fetch.log_start_offset {
+        return FetchReadiness::Bounds;
+    }
+    FetchReadiness::Nothing
+}
+
+fn records(fetch_id: u64, batches: Bytes, bounds: &FetchBounds, continues: bool) -> pb::PartitionResponse {
+    let records = pb::FetchedRecords {
+        batches,
+        high_watermark: bounds.high_watermark.0,
+        log_start_offset: bounds.log_start_offset.0,
+        log_end_offset: Some(bounds.log_end_offset.0),
+        continues,
+    };
+    pb::PartitionResponse { fetch_id, outcome: Some(pb::partition_response::Outcome::Records(records)) }
+}
+
+fn rejected(fetch_id: u64, rejection: FetchError) -> pb::PartitionResponse {
+    let outcome = pb::partition_response::Outcome::Refusal(fetch_error_to_pb(rejection));
+    pb::PartitionResponse { fetch_id, outcome: Some(outcome) }
+}
+
+async fn sleep_until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
+        None => std::future::pending().await,
+    }
+}

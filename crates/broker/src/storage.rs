@@ -1,0 +1,6 @@
+//! The log directories and their disks, and the background work on logs: compaction and repair.
+
+pub mod cleaner;
+pub(crate) mod disks;
+pub mod log_dirs;
+pub(crate) mod repair;

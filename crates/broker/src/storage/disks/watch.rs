@@ -1,0 +1,206 @@
+//! The task that samples the disks, compares them with those of other brokers, and acts on their health.
+//!
+//! It waits for no disk and takes no lock of a partition, which could block the hand-over (cockroach#81100).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use klamm_pb::replication::v1 as pb;
+use klamm_replica::{DiskHealth, DiskMonitor};
+use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
+use klamm_rpc::{Deadline, RpcError, TrafficClass};
+use klamm_types::BrokerId;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::MissedTickBehavior;
+use tracing::{info, warn};
+
+use super::Disk;
+use crate::ReplicaManager;
+use crate::controller::lifecycle::{BrokerLifecycle, BrokerPhase};
+use crate::peers::BrokerPeers;
+use crate::replica_manager::{is_applying, leave_in_sync_sets};
+
+/// How long another broker may take to probe its disks.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(1);
+/// After this many samples a write counts as stuck, if its disk is hung.
+const WRITE_SAMPLES_MAX: u64 = 4;
+/// The same for the runtime of the clients, and for a change of the metadata.
+const STANDSTILL_SAMPLES_MAX: u64 = 8;
+
+pub(crate) struct DiskWatch {
+    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) brokers: BrokerPeers,
+    pub(crate) lifecycle: BrokerLifecycle,
+    /// The runtime that serves clients and followers. This task must run on another one.
+    pub(crate) data: Handle,
+    /// Whether the broker is fenced because a disk blocks it.
+    pub(crate) is_blocked: watch::Sender<bool>,
+}
+
+/// Notices that a hung disk has blocked the runtime of the clients, or the application of the metadata. Both can happen
+/// before the disk is known to be hung, and in reads.
+#[derive(Default)]
+struct Standstill {
+    /// A task that does nothing, to see whether the runtime gets to it.
+    canary: Option<JoinHandle<()>>,
+    runtime_samples: u64,
+    metadata_samples: u64,
+}
+
+impl DiskWatch {
+    /// Runs until it is dropped, unless demotion is turned off.
+    pub(crate) async fn run(self) {
+        let disks = self.replicas.log_dirs().disks();
+        let watched = disks.iter().filter_map(|disk| Some(self.watch_disk(disk, disk.monitor.as_ref()?)));
+        let Some(monitor) = disks.first().and_then(|disk| disk.monitor.as_ref()) else { return };
+        tokio::join!(join_all(watched), self.fence_while_blocked(samples(monitor)));
+    }
+
+    async fn watch_disk(&self, disk: &Arc<Disk>, monitor: &Mutex<DiskMonitor>) {
+        let mut samples = samples(monitor);
+        let mut known = DiskHealth::default();
+        // Neither delays the samples, and each runs once at a time.
+        let mut probe = None;
+        let mut comparison = None;
+        loop {
+            tokio::select! {
+                _ = samples.tick() => {
+                    let (sample, oldest_write) = disk.calls.sample();
+                    let mut monitor = monitor.lock();
+                    monitor.on_sample(sample);
+                    let hangs = monitor.health().is_hung() && oldest_write >= WRITE_SAMPLES_MAX;
+                    disk.hangs_in_writes.store(hangs, Ordering::Relaxed);
+                    if monitor.wants_probe() {
+                        probe.get_or_insert_with(|| Box::pin(Arc::clone(disk).probe()));
+                    }
+                    if monitor.wants_comparison() {
+                        comparison.get_or_insert_with(|| Box::pin(self.peer_latencies()));
+                    }
+                }
+                _ = finish(&mut probe) => continue,
+                peers = finish(&mut comparison) => monitor.lock().on_peer_latencies(&peers),
+            }
+            let (health, probation_ms) = {
+                let monitor = monitor.lock();
+                (monitor.health(), monitor.probation_ms())
+            };
+            disk.is_troubled.store(health != DiskHealth::default(), Ordering::Relaxed);
+            if health != known {
+                self.on_changed(disk, std::mem::replace(&mut known, health), health, probation_ms);
+            }
+            if health.is_demoted() {
+                leave_in_sync_sets(&self.replicas, disk);
+            }
+        }
+    }
+
+    fn on_changed(&self, disk: &Disk, was: DiskHealth, is: DiskHealth, probation_ms: u64) {
+        self.replicas.log_dirs().set_health(disk.path(), is);
+        let dir = disk.path().display();
+        match (was.is_hung(), is.is_hung()) {
+            (false, true) => warn!(%dir, "disk is hung: its writes or syncs do not end"),
+            (true, false) => info!(%dir, "disk responds again"),
+            _ => {}
+        }
+        match (was.demoted_for, is.demoted_for) {
+            (None, Some(symptom)) => {
+                disk.demotions.fetch_add(1, Ordering::Relaxed);
+                warn!(
+                    %dir, %symptom, probation_ms,
+                    "disk demoted: other replicas take over; it returns by itself once it has worked for the probation"
+                );
+            }
+            (Some(_), None) => info!(%dir, "disk has passed its probation; its replicas catch up"),
+            _ => {}
+        }
+    }
+
+    async fn peer_latencies(&self) -> Vec<Option<u64>> {
+        let image = self.brokers.metadata.image();
+        let me = self.brokers.identity.node_id();
+        let others = image.cluster.brokers().filter(|broker| broker.is_active() && broker.id != me);
+        let asked: Vec<_> = others.map(|broker| self.peer_latency(broker.id)).collect();
+        join_all(asked).await
+    }
+
+    async fn peer_latency(&self, broker: BrokerId) -> Option<u64> {
+        let BrokerPeers { identity, channels, .. } = &self.brokers;
+        let request = pb::MeasureDisksRequest {
+            cluster_id: identity.cluster_id().to_owned(),
+            from_broker: identity.node_id().0,
+        };
+        // Only the connections for pings are run by this runtime, which a disk cannot block.
+        let channel = channels.channel(&self.brokers.address(broker)?, TrafficClass::Ping).ok()?;
+        let mut client = ReplicationClient::new(channel);
+        match Deadline::after(COMPARISON_TIMEOUT).run(client.measure_disks(request)).await {
+            Ok(response) => Some(response.sync_micros),
+            // An older version demotes none of its disks, so it is there to take over.
+            Err(RpcError::Unsupported { .. }) => Some(0),
+            Err(_) => None,
+        }
+    }
+
+    /// Has the whole broker fenced while a demoted disk blocks threads that all partitions need.
+    async fn fence_while_blocked(&self, mut samples: tokio::time::Interval) {
+        let disks = self.replicas.log_dirs().disks();
+        let mut standstill = Standstill::default();
+        let mut was_blocked = false;
+        loop {
+            samples.tick().await;
+            let hung = || disks.iter().filter(|disk| disk.health().is_hung());
+            let stands_still = match hung().next() {
+                Some(_) => standstill.on_sample(&self.data, is_applying(&self.replicas)),
+                None => {
+                    standstill = Standstill::default();
+                    false
+                }
+            };
+            let blocks = |disk: &Disk| stands_still || (disk.threads.is_none() && disk.hangs_in_writes());
+            let is_blocked = hung().any(|disk| disk.health().is_demoted() && blocks(disk));
+            match (std::mem::replace(&mut was_blocked, is_blocked), is_blocked) {
+                (false, true) => {
+                    let dirs: Vec<_> = hung().map(|disk| disk.path()).collect();
+                    warn!(?dirs, "a hung disk blocks this broker; it is fenced until the disk responds");
+                }
+                (true, false) => info!("this broker is no longer blocked by a disk"),
+                _ => {}
+            }
+            self.lifecycle.set_blocked(is_blocked);
+            // Only now do clients find the new leaders.
+            let is_fenced = is_blocked && self.lifecycle.state().phase == BrokerPhase::Fenced;
+            self.is_blocked.send_if_modified(|was| std::mem::replace(was, is_fenced) != is_fenced);
+        }
+    }
+}
+
+impl Standstill {
+    /// Returns whether the broker stands still.
+    fn on_sample(&mut self, data: &Handle, is_applying: bool) -> bool {
+        if self.canary.as_ref().is_none_or(JoinHandle::is_finished) {
+            self.canary = Some(data.spawn(async {}));
+            self.runtime_samples = 0;
+        }
+        self.runtime_samples += 1;
+        self.metadata_samples = if is_applying { self.metadata_samples + 1 } else { 0 };
+        self.runtime_samples.max(self.metadata_samples) > STANDSTILL_SAMPLES_MAX
+    }
+}
+
+fn samples(monitor: &Mutex<DiskMonitor>) -> tokio::time::Interval {
+    let mut samples = tokio::time::interval(Duration::from_millis(monitor.lock().interval_ms()));
+    samples.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    samples
+}
+
+/// The result of the future in `slot`, which is then empty. Never returns if it is empty already.
+async fn finish<F: Future + Unpin>(slot: &mut Option<F>) -> F::Output {
+    let Some(running) = slot else { return std::future::pending().await };
+    let output = running.await;
+    *slot = None;
+    output
+}

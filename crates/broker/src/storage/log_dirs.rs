@@ -1,0 +1,318 @@
+//! The log directories of a broker: what is in service, and what has failed.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use klamm_log::fs::LogFs;
+use klamm_log::{
+    DirContent, FailureListener, Log, LogConfig, LogError, LogManager, ManagerError, ManagerOptions,
+    ProducerLimits, StartReport, StorageError,
+};
+use klamm_metadata::DirectoryId;
+use klamm_replica::DiskHealth;
+use klamm_types::{BrokerEpoch, DurationCounts, Timestamp, TopicPartition};
+use tokio::sync::watch;
+
+use crate::alarms::{Alarm, AlarmCode};
+use crate::config::BrokerConfig;
+use crate::storage::disks::{self, Disk};
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LogDirStatus {
+    pub path: PathBuf,
+    /// Its identity, unless it could not be read.
+    pub id: Option<DirectoryId>,
+    /// Why it is out of service, if it is.
+    pub failure: Option<String>,
+}
+
+/// The log directories of this broker, opened.
+#[derive(Debug)]
+pub struct LogDirs {
+    pub(crate) manager: Arc<LogManager>,
+    disks: Vec<Arc<Disk>>,
+    statuses: watch::Sender<Vec<LogDirStatus>>,
+    previous_broker_epoch: Option<BrokerEpoch>,
+    recovery: RecoveryVerdict,
+    is_complete: bool,
+    all_opened: bool,
+    /// The partitions whose directory was gone at the start.
+    pub(crate) missing: Vec<TopicPartition>,
+}
+
+/// The state of the log directories at the start, for the broker's registration.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RecoveryVerdict {
+    /// All logs were closed cleanly.
+    Clean,
+    /// A crash, but all flushed data is intact.
+    CrashedDurable,
+    /// Acknowledged records may be lost: a directory is missing or was replaced by an empty one, a log cannot be
+    /// opened, or flushed bytes are damaged.
+    Lossy,
+}
+
+impl LogDirs {
+    /// Opens the directories and recovers every log in them. This may take long, so call it on a blocking thread.
+    ///
+    /// The topics' settings are not known yet; the logs get them with the first metadata image.
+    pub fn open(mut fs: Arc<dyn LogFs>, config: &BrokerConfig, now: Timestamp) -> Result<Self, ManagerError> {
+        let mut options =
+            ManagerOptions::new(config.log_dirs.clone(), config.node_id, config.cluster_id.as_str());
+        options.open_files_max = config.open_files_max;
+        options.recovery_threads_per_dir = config.recovery_threads_per_dir;
+        options.flush_threads_per_dir = config.flush_threads_per_dir;
+        options.checkpoint_interval_ms = config.checkpoint_interval_ms;
+        options.high_watermark_interval_ms = config.high_watermark_interval_ms;
+        options.retention_interval_ms = config.retention_interval_ms;
+        options.producers =
+            ProducerLimits { expiration_ms: config.producer_id_expiration_ms, ..ProducerLimits::default() };
+        let defaults = Arc::new(LogConfig::from_broker_properties(&config.properties).unwrap_or_default());
+        let disks = disks::of_config(&mut fs, config).map_err(|source| {
+            LogError::Storage(StorageError { verb: "start threads for", path: "log.dirs".into(), source })
+        })?;
+        let (manager, report) = LogManager::open(fs, options, &|_| Arc::clone(&defaults), now)?;
+        log_report(&report);
+        let statuses = watch::Sender::new(statuses_of(&manager, &report));
+        let dirs = Self {
+            manager: Arc::new(manager),
+            disks,
+            statuses,
+            previous_broker_epoch: previous_broker_epoch(&report),
+            recovery: recovery_verdict(&report),
+            is_complete: report.dirs.iter().all(|dir| dir.result.is_ok()),
+            all_opened: report.dirs.iter().all(|dir| dir.result.as_ref().is_ok_and(is_opened)),
+            missing: report
+                .dirs
+                .iter()
+                .flat_map(|dir| &dir.result)
+                .flat_map(|dir| dir.missing.clone())
+                .collect(),
+        };
+        dirs.listen();
+        Ok(dirs)
+    }
+
+    /// Sets the listeners that publish failures of directories.
+    fn listen(&self) {
+        for (dir, _) in self.manager.directories() {
+            let statuses = self.statuses.clone();
+            let listener = move |offline: &klamm_log::DirOffline| {
+                tracing::error!(
+                    dir = %offline.dir.display(), reason = %offline.reason,
+                    "log directory failed and is now offline"
+                );
+                statuses.send_modify(|statuses| {
+                    for status in statuses.iter_mut().filter(|status| status.path == offline.dir) {
+                        status.failure = Some(offline.reason.clone());
+                    }
+                });
+            };
+            dir.set_failure_listener(FailureListener(Arc::new(listener)));
+        }
+    }
+
+    /// All directories, as they are now.
+    #[must_use]
+    pub fn statuses(&self) -> Vec<LogDirStatus> {
+        self.statuses.borrow().clone()
+    }
+
+    /// The logs in all directories.
+    #[must_use]
+    pub fn logs(&self) -> Vec<Arc<Log>> {
+        self.manager.logs()
+    }
+
+    /// The disks below all configured directories.
+    #[must_use]
+    pub fn disks(&self) -> &[Arc<Disk>] {
+        &self.disks
+    }
+
+    pub(crate) fn disk_of(&self, log: &Log) -> Option<&Arc<Disk>> {
+        self.disks.iter().find(|disk| disk.path() == log.log_dir().path())
+    }
+
+    /// Passes on a change of a disk's health to its directory.
+    pub(crate) fn set_health(&self, path: &Path, health: DiskHealth) {
+        for (dir, _) in self.manager.directories().into_iter().filter(|(dir, _)| dir.path() == path) {
+            dir.set_avoided(health.is_hung() || health.is_demoted());
+        }
+    }
+
+    pub(crate) fn disk_alarms(&self) -> impl Iterator<Item = Alarm> {
+        self.disks.iter().filter_map(|disk| {
+            let code = if disk.health().is_demoted() { AlarmCode::DiskDemoted } else { AlarmCode::DiskHung };
+            Some(Alarm { code, message: disk.problem()? })
+        })
+    }
+
+    /// The directories with full disks, and how many bytes each lacks.
+    #[must_use]
+    pub fn full(&self) -> BTreeMap<PathBuf, u64> {
+        let dirs = self.manager.directories().into_iter();
+        dirs.filter_map(|(dir, _)| Some((dir.path().to_owned(), dir.missing_room()?))).collect()
+    }
+
+    /// How long the flushes of each directory took.
+    pub fn flush_durations(&self) -> impl Iterator<Item = (&Path, DurationCounts)> {
+        self.manager.flush_durations()
+    }
+
+    /// Waits until the state of the directories differs from `known`, and returns it.
+    pub async fn changed_from(&self, known: &[LogDirStatus]) -> Vec<LogDirStatus> {
+        let mut statuses = self.statuses.subscribe();
+        let changed = statuses.wait_for(|now| now.as_slice() != known).await.map(|now| now.clone());
+        // The sender lives as long as `self`.
+        changed.unwrap_or_else(|_| self.statuses())
+    }
+
+    /// The identity that the broker registers with: that of its first directory in service.
+    #[must_use]
+    pub fn registration_id(&self) -> Option<DirectoryId> {
+        self.statuses.borrow().iter().find(|dir| dir.failure.is_none()).and_then(|dir| dir.id)
+    }
+
+    /// The broker epoch of the last clean shutdown, if *every* directory has it (KIP-966): `None` after a crash, and
+    /// at the first start.
+    #[must_use]
+    pub fn previous_broker_epoch(&self) -> Option<BrokerEpoch> {
+        self.previous_broker_epoch
+    }
+
+    /// The state at the start.
+    #[must_use]
+    pub fn recovery_verdict(&self) -> RecoveryVerdict {
+        self.recovery
+    }
+
+    /// Called when the controller has this state. A missing directory need not be reported again.
+    pub(crate) fn remember(&self) {
+        if let Err(error) = self.manager.remember_dirs() {
+            tracing::warn!(
+                %error,
+                "cannot write the list of log directories (directory-siblings) to every log directory; will \
+                 retry"
+            );
+        }
+    }
+
+    /// Retries the writes that failed in [`remember`](Self::remember).
+    pub(crate) fn try_remember(&self) {
+        // The error has been logged before.
+        let _ = self.manager.remember_dirs();
+    }
+
+    /// Whether a directory has failed or is missing.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.statuses.borrow().iter().any(|dir| dir.failure.is_some())
+    }
+
+    /// Whether every log could be opened at the start, and no directory has failed since.
+    pub(crate) fn can_serve_all(&self) -> bool {
+        self.all_opened && !self.has_failed()
+    }
+
+    /// Whether all configured directories came into service at the start.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+}
+
+/// Whether every log in the directory could be opened.
+fn is_opened(content: &DirContent) -> bool {
+    content.logs.iter().all(|log| log.result.is_ok())
+}
+
+fn log_report(report: &StartReport) {
+    if report.lacks_dir {
+        tracing::error!("logs of this broker are lost: a directory is missing or empty");
+    }
+    for dir in &report.dirs {
+        match &dir.result {
+            Err(error) => {
+                tracing::error!(dir = %dir.path.display(), %error, "log directory is offline");
+            }
+            Ok(content) => {
+                if content.journal.is_damaged {
+                    tracing::error!(
+                        dir = %dir.path.display(),
+                        "the journal was damaged: logs in this directory may lack their last records"
+                    );
+                }
+                for log in &content.logs {
+                    if let Err(error) = &log.result {
+                        tracing::error!(partition = %log.partition, %error, "cannot open log");
+                    }
+                    if log.result.as_ref().is_ok_and(|report| report.lacks_committed) {
+                        tracing::warn!(
+                            partition = %log.partition,
+                            "log ends below its stored high watermark; the rest is fetched from the leader"
+                        );
+                    }
+                }
+                for partition in &content.missing {
+                    tracing::error!(
+                        dir = %dir.path.display(), %partition,
+                        "the directory of a partition is missing; its records are copied from another replica, if it has one"
+                    );
+                }
+                for stray in &content.strays {
+                    tracing::warn!(
+                        dir = %dir.path.display(), %stray,
+                        "ignoring a directory that does not belong to a partition"
+                    );
+                }
+            }
+        }
+    }
+}
+
+fn statuses_of(manager: &LogManager, report: &StartReport) -> Vec<LogDirStatus> {
+    let in_service = manager.directories();
+    let status = |start: &klamm_log::DirStart| {
+        let dir = in_service.iter().find(|(dir, _)| dir.path() == start.path);
+        let properties = dir.and_then(|(dir, _)| manager.properties(dir));
+        LogDirStatus {
+            path: start.path.clone(),
+            id: properties.map(|found| DirectoryId(found.directory_id.into_bytes())),
+            failure: match (&start.result, dir) {
+                (Err(error), _) => Some(error.to_string()),
+                (Ok(_), Some((_, Err(offline)))) => Some(offline.reason.clone()),
+                (Ok(_), _) => None,
+            },
+        }
+    };
+    report.dirs.iter().map(status).collect()
+}
+
+fn previous_broker_epoch(report: &StartReport) -> Option<BrokerEpoch> {
+    let epoch_of = |dir: &klamm_log::DirStart| {
+        let content = dir.result.as_ref().ok()?;
+        content.clean_shutdown.as_ref().map(|mark| mark.broker_epoch)
+    };
+    let mut epochs = report.dirs.iter().map(epoch_of);
+    let first = epochs.next()??;
+    epochs.all(|epoch| epoch == Some(first)).then_some(first).filter(|epoch| *epoch != BrokerEpoch::NONE)
+}
+
+fn is_intact(report: &klamm_log::RecoveryReport) -> bool {
+    report.damage.is_empty() && !report.lacks_committed
+}
+
+fn recovery_verdict(report: &StartReport) -> RecoveryVerdict {
+    let can_serve_all = |dir: &klamm_log::DirStart| {
+        let content = dir.result.as_ref().ok();
+        content.is_some_and(|content| {
+            let mut logs = content.logs.iter().map(|log| log.result.as_ref());
+            !content.journal.is_damaged && logs.all(|log| log.is_ok_and(is_intact))
+        })
+    };
+    match !report.lacks_dir && report.dirs.iter().all(can_serve_all) {
+        false => RecoveryVerdict::Lossy,
+        true if previous_broker_epoch(report).is_some() => RecoveryVerdict::Clean,
+        true => RecoveryVerdict::CrashedDurable,
+    }
+}

@@ -1,0 +1,216 @@
+//! Both ends of the calls `ReadRange` and `CheckLogs`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use klamm_log::{DamagedRange, RangeRead, RepairSource};
+use klamm_pb::replication::v1 as pb;
+use klamm_pb::replication::v1::LogCondition;
+use klamm_pb::replication::v1::read_range_response::Outcome;
+use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
+use klamm_rpc::{Deadline, RpcError, TrafficClass};
+use klamm_types::{BrokerId, Offset, PartitionId, TopicId};
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+use super::RepairSettings;
+use crate::partition::PartitionHandle;
+use crate::peers::BrokerPeers;
+use crate::replication::service::HostedPartitions;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A broker responds to `CheckLogs` from memory.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+fn topic_id(bytes: &[u8]) -> Result<TopicId, Status> {
+    bytes.try_into().map(TopicId).map_err(|_| Status::invalid_argument("a topic id has 16 bytes"))
+}
+
+/// Responds to another replica that repairs its log.
+pub(crate) async fn read_range(
+    hosted: &dyn HostedPartitions,
+    request: &pb::ReadRangeRequest,
+) -> Result<pb::ReadRangeResponse, Status> {
+    let topic = topic_id(&request.topic_id)?;
+    let partition = PartitionId(request.partition);
+    let offset = Offset(request.offset);
+    let log = hosted.hosted(topic, partition).map(|replica| Arc::clone(replica.log()));
+    let is_removed = log.is_none();
+    let log = log.or_else(|| hosted.removed(topic, partition));
+    let log = log.ok_or_else(|| Status::unavailable("this broker does not serve the partition"))?;
+    let read = move || {
+        // No repair task looks at the log of a removed replica, which would otherwise stay unavailable.
+        if is_removed && log.has_suspects() {
+            let _ = log.examine_suspects();
+        }
+        log.read_range(offset)
+    };
+    let read = tokio::task::spawn_blocking(read).await;
+    let outcome = match read.unwrap_or(RangeRead::Unavailable) {
+        RangeRead::Batches(batches) => Outcome::Batches(batches),
+        RangeRead::Lacks { until } => Outcome::LacksUntil(until.0),
+        RangeRead::Unavailable => return Err(Status::unavailable("the log cannot be read now")),
+    };
+    Ok(pb::ReadRangeResponse { outcome: Some(outcome) })
+}
+
+/// The response of the broker `me` to [`ReplicaCalls::check`].
+pub(crate) fn check_logs(
+    me: BrokerId,
+    hosted: &dyn HostedPartitions,
+    request: &pb::CheckLogsRequest,
+) -> Result<pb::CheckLogsResponse, Status> {
+    if request.to_broker != me.0 {
+        return Err(klamm_rpc::status::wrong_node(request.to_broker.unsigned_abs().into(), me));
+    }
+    let condition = |asked: &pb::CheckedPartition| {
+        let topic = topic_id(&asked.topic_id)?;
+        let partition = PartitionId(asked.partition);
+        let replica = hosted.hosted(topic, partition).filter(|replica| !replica.role().is_failed);
+        let condition = match replica.as_ref().map(PartitionHandle::log) {
+            Some(log) if log.has_suspects() || !log.damage().is_empty() => LogCondition::Damaged,
+            Some(_) => LogCondition::Sound,
+            None if hosted.removed(topic, partition).is_some() => LogCondition::Removed,
+            None => LogCondition::Absent,
+        };
+        Ok(i32::from(condition))
+    };
+    let conditions = request.partitions.iter().map(condition).collect::<Result<_, Status>>()?;
+    Ok(pb::CheckLogsResponse { conditions })
+}
+
+/// Calls other brokers.
+#[derive(Debug)]
+pub(super) struct ReplicaCalls {
+    peers: BrokerPeers,
+    runtime: Handle,
+    stop: CancellationToken,
+}
+
+impl ReplicaCalls {
+    pub(super) fn new(peers: BrokerPeers, stop: CancellationToken) -> Self {
+        Self { peers, runtime: Handle::current(), stop }
+    }
+
+    /// The condition of the logs of `partitions` on `broker`: empty if it does not respond, and unspecified if its
+    /// version lacks the call.
+    pub(super) async fn check(
+        &self,
+        broker: BrokerId,
+        partitions: &[(TopicId, PartitionId)],
+    ) -> Vec<LogCondition> {
+        let channel = |address| self.peers.channels.channel(&address, TrafficClass::Control).ok();
+        let Some(channel) = self.peers.address(broker).and_then(channel) else { return Vec::new() };
+        let asked = |(topic, partition): &(TopicId, PartitionId)| pb::CheckedPartition {
+            topic_id: Bytes::copy_from_slice(&topic.0),
+            partition: partition.0,
+        };
+        let request = pb::CheckLogsRequest {
+            cluster_id: self.peers.identity.cluster_id().to_owned(),
+            from_broker: self.peers.identity.node_id().0,
+            to_broker: broker.0,
+            partitions: partitions.iter().map(asked).collect(),
+        };
+        let deadline = Deadline::after(CHECK_TIMEOUT);
+        match deadline.run(ReplicationClient::new(channel).check_logs(deadline.request(request))).await {
+            Ok(response) => response.conditions().collect(),
+            Err(RpcError::Unsupported { .. }) => vec![LogCondition::Unspecified; partitions.len()],
+            Err(error) => {
+                tracing::debug!(%broker, %error, "cannot check the logs of another broker");
+                Vec::new()
+            }
+        }
+    }
+
+    /// The active brokers other than `replicas` that still have a log of the partition. Blocks.
+    fn former_replicas(&self, partition: (TopicId, PartitionId), replicas: &[BrokerId]) -> Vec<BrokerId> {
+        let others = self.peers.other_active().into_iter().map(|(broker, _)| broker);
+        let checks = others.filter(|broker| !replicas.contains(broker)).map(|broker| async move {
+            let condition = self.check(broker, &[partition]).await.pop()?;
+            (!matches!(condition, LogCondition::Absent | LogCondition::Unspecified)).then_some(broker)
+        });
+        let found = self.runtime.block_on(self.stop.run_until_cancelled(join_all(checks)));
+        found.into_iter().flatten().flatten().collect()
+    }
+
+    async fn read(&self, broker: BrokerId, partition: &PartitionHandle, offset: Offset) -> Option<RangeRead> {
+        let channel = self.peers.channels.channel(&self.peers.address(broker)?, TrafficClass::Bulk).ok()?;
+        let limit = TrafficClass::Bulk.limits().message_bytes_max;
+        let mut client = ReplicationClient::new(channel).max_decoding_message_size(limit);
+        let request = pb::ReadRangeRequest {
+            cluster_id: self.peers.identity.cluster_id().to_owned(),
+            from_broker: self.peers.identity.node_id().0,
+            topic_id: Bytes::copy_from_slice(&partition.topic_id().0),
+            partition: partition.partition().partition.0,
+            offset: offset.0,
+        };
+        let deadline = Deadline::after(CALL_TIMEOUT);
+        let response = deadline.run(client.read_range(deadline.request(request))).await;
+        let response =
+            response.inspect_err(|error| tracing::debug!(%broker, %error, "cannot read for a repair"));
+        Some(match response.ok()?.outcome? {
+            Outcome::Batches(batches) => RangeRead::Batches(batches),
+            Outcome::LacksUntil(until) => RangeRead::Lacks { until: Offset(until) },
+        })
+    }
+}
+
+/// The other replicas of one partition.
+pub(super) struct PeerReplicas<'a> {
+    calls: &'a ReplicaCalls,
+    partition: &'a PartitionHandle,
+    /// Those in sync first, and removed ones last.
+    brokers: Vec<BrokerId>,
+    in_sync: usize,
+    accepted_losses: Vec<DamagedRange>,
+}
+
+impl<'a> PeerReplicas<'a> {
+    pub(super) fn new(
+        calls: &'a ReplicaCalls,
+        partition: &'a PartitionHandle,
+        settings: &RepairSettings,
+    ) -> Self {
+        let image = calls.peers.metadata.image();
+        let (topic, number) = super::key(partition);
+        let accepted_losses = settings.accepted_losses(topic, number);
+        let registration = image.topics.partition(topic, number);
+        let is_in_sync = |broker: &BrokerId| registration.is_some_and(|known| known.isr.contains(broker));
+        let mut brokers = registration.map(|known| known.replicas.clone()).unwrap_or_default();
+        // An operator who accepts a loss does not wait for brokers that are down.
+        let is_asked = |broker| accepted_losses.is_empty() || image.cluster.is_active(broker);
+        brokers.retain(|broker| *broker != calls.peers.identity.node_id() && is_asked(*broker));
+        brokers.sort_by_key(|broker| !is_in_sync(broker));
+        let in_sync = brokers.partition_point(is_in_sync);
+        brokers.extend(calls.former_replicas((topic, number), &brokers));
+        Self { calls, partition, brokers, in_sync, accepted_losses }
+    }
+}
+
+impl RepairSource for PeerReplicas<'_> {
+    fn peers(&self) -> usize {
+        self.brokers.len()
+    }
+
+    fn read(&mut self, peer: usize, offset: Offset) -> RangeRead {
+        let ReplicaCalls { runtime, stop, .. } = self.calls;
+        let read = stop.run_until_cancelled(self.calls.read(self.brokers[peer], self.partition, offset));
+        runtime.block_on(read).flatten().unwrap_or(RangeRead::Unavailable)
+    }
+
+    fn is_in_sync(&self, peer: usize) -> bool {
+        peer < self.in_sync
+    }
+
+    fn is_loss_accepted(&self, range: DamagedRange) -> bool {
+        // A segment may end within the accepted offsets, so `range` can be a part of them.
+        self.accepted_losses.iter().any(|accepted| accepted.start <= range.start && range.end <= accepted.end)
+    }
+
+    fn is_cancelled(&self) -> bool {
+        self.calls.stop.is_cancelled()
+    }
+}

@@ -1,0 +1,4 @@
+//! Chooses new brokers for replicas, and moves the replicas there.
+
+pub(crate) mod moves;
+pub(crate) mod placement;

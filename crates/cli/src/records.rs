@@ -1,0 +1,5 @@
+//! What the commands that produce and consume records share.
+
+pub(crate) mod line;
+pub(crate) mod new_partitions;
+pub(crate) mod stalls;

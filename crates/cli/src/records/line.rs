@@ -1,0 +1,216 @@
+//! Records as lines: the one format that `topic produce` reads and `topic consume` prints.
+
+use std::io::{self, Write};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use klamm_client::ConsumedRecord;
+use klamm_types::Timestamp;
+use serde::Serialize;
+
+use crate::output::bytes::Bytes as Shown;
+use crate::output::dump::HeaderRow;
+use crate::output::json;
+
+mod parse;
+
+pub(crate) use parse::LineError;
+
+/// How a record is written.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct LineArgs {
+    /// The format of a line: fields of a record, or a JSON object with the whole record.
+    #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
+    format: LineFormat,
+    /// The fields of a line, in this order.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "value", value_name = "FIELD,...")]
+    fields: Vec<Field>,
+    /// The separator of fields; \t, \n, \0 and \xNN are escapes.
+    #[arg(long, default_value = r"\t", value_name = "TEXT", value_parser = unescape)]
+    separator: Bytes,
+    /// The text after each record.
+    #[arg(long, default_value = r"\n", value_name = "TEXT", value_parser = unescape)]
+    record_separator: Bytes,
+    /// How keys are written.
+    #[arg(long, value_enum, default_value_t, value_name = "ENCODING")]
+    key_encoding: Encoding,
+    /// How values are written.
+    #[arg(long, value_enum, default_value_t, value_name = "ENCODING")]
+    value_encoding: Encoding,
+    /// The text for a missing key and for a missing value (a tombstone).
+    #[arg(long, value_name = "TEXT")]
+    null: Option<String>,
+}
+
+/// The format of a line.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
+enum LineFormat {
+    /// Fields with a separator between them.
+    #[default]
+    Text,
+    /// A JSON object with the same field names as `klamm log dump`.
+    Json,
+}
+
+/// A field of a line.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+enum Field {
+    /// The topic; ignored when records are read.
+    Topic,
+    /// The number of the partition.
+    Partition,
+    /// The offset; ignored when records are read.
+    Offset,
+    /// Milliseconds since 1970.
+    Timestamp,
+    /// NAME=VALUE,...
+    Headers,
+    /// The key.
+    Key,
+    /// The value.
+    Value,
+}
+
+/// How bytes are written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
+enum Encoding {
+    /// Unchanged.
+    #[default]
+    Text,
+    /// Two hexadecimal digits each.
+    Hex,
+    /// Base64 with padding.
+    Base64,
+}
+
+/// A record as it was read from a line; what the line does not say is missing.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct WrittenRecord {
+    pub(crate) partition: Option<i32>,
+    pub(crate) timestamp: Option<Timestamp>,
+    pub(crate) key: Option<Bytes>,
+    pub(crate) value: Option<Bytes>,
+    pub(crate) headers: Vec<(Bytes, Option<Bytes>)>,
+}
+
+/// A record, in JSON.
+#[derive(Serialize)]
+struct RecordRow<'a> {
+    topic: &'a str,
+    partition: i32,
+    offset: i64,
+    timestamp_ms: i64,
+    #[serde(flatten, serialize_with = "Shown::as_key")]
+    key: Shown<'a>,
+    #[serde(flatten, serialize_with = "Shown::as_value")]
+    value: Shown<'a>,
+    headers: Vec<HeaderRow<'a>>,
+}
+
+impl LineArgs {
+    /// The same, with JSON instead of fields if `is_json`.
+    pub(crate) fn or_json(mut self, is_json: bool) -> Self {
+        if is_json {
+            self.format = LineFormat::Json;
+        }
+        self
+    }
+
+    /// The text after a record.
+    pub(crate) fn end(&self) -> &[u8] {
+        if self.format == LineFormat::Json { b"\n" } else { &self.record_separator }
+    }
+
+    /// Writes a record, with its end.
+    pub(crate) fn write(&self, out: &mut impl Write, record: &ConsumedRecord) -> io::Result<()> {
+        if self.format == LineFormat::Json {
+            return json::line(out, &row(record));
+        }
+        for (at, field) in self.fields.iter().enumerate() {
+            if at > 0 {
+                out.write_all(&self.separator)?;
+            }
+            self.write_field(out, *field, record)?;
+        }
+        out.write_all(&self.record_separator)
+    }
+
+    fn write_field(&self, out: &mut impl Write, field: Field, record: &ConsumedRecord) -> io::Result<()> {
+        match field {
+            Field::Topic => write!(out, "{}", record.partition.topic),
+            Field::Partition => write!(out, "{}", record.partition.partition),
+            Field::Offset => write!(out, "{}", record.offset),
+            Field::Timestamp => write!(out, "{}", record.timestamp.0),
+            Field::Headers => {
+                for (at, (name, value)) in record.headers.iter().enumerate() {
+                    if at > 0 {
+                        out.write_all(b",")?;
+                    }
+                    out.write_all(name)?;
+                    out.write_all(b"=")?;
+                    out.write_all(value.as_deref().unwrap_or_default())?;
+                }
+                Ok(())
+            }
+            Field::Key => self.write_bytes(out, self.key_encoding, record.key.as_deref()),
+            Field::Value => self.write_bytes(out, self.value_encoding, record.value.as_deref()),
+        }
+    }
+
+    fn write_bytes(&self, out: &mut impl Write, encoding: Encoding, bytes: Option<&[u8]>) -> io::Result<()> {
+        match (bytes, encoding) {
+            (None, _) => out.write_all(self.null.as_deref().unwrap_or_default().as_bytes()),
+            (Some(bytes), Encoding::Text) => out.write_all(bytes),
+            (Some(bytes), Encoding::Hex) => bytes.iter().try_for_each(|byte| write!(out, "{byte:02x}")),
+            (Some(bytes), Encoding::Base64) => out.write_all(STANDARD.encode(bytes).as_bytes()),
+        }
+    }
+}
+
+fn row(record: &ConsumedRecord) -> RecordRow<'_> {
+    let headers = record
+        .headers
+        .iter()
+        .map(|(name, value)| HeaderRow { key: Shown(Some(name)), value: Shown(value.as_deref()) });
+    RecordRow {
+        topic: record.partition.topic.as_str(),
+        partition: record.partition.partition.0,
+        offset: record.offset.0,
+        timestamp_ms: record.timestamp.0,
+        key: Shown(record.key.as_deref()),
+        value: Shown(record.value.as_deref()),
+        headers: headers.collect(),
+    }
+}
+
+/// A separator with escapes such as `\t`.
+fn unescape(text: &str) -> Result<Bytes, &'static str> {
+    const BAD: &str =
+        "after a backslash must follow t, n, r, 0, a backslash, or x and two hexadecimal digits";
+    let mut bytes = Vec::new();
+    let mut rest = text.chars();
+    while let Some(c) = rest.next() {
+        if c != '\\' {
+            bytes.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
+            continue;
+        }
+        bytes.push(match rest.next() {
+            Some('t') => b'\t',
+            Some('n') => b'\n',
+            Some('r') => b'\r',
+            Some('0') => 0,
+            Some('\\') => b'\\',
+            Some('x') => {
+                let digits: String = rest.by_ref().take(2).collect();
+                u8::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 2).ok_or(BAD)?
+            }
+            _ => return Err(BAD),
+        });
+    }
+    if bytes.is_empty() { Err("must not be empty") } else { Ok(bytes.into()) }
+}
+
+#[cfg(test)]
+#[path = "line_test.rs"]
+mod tests;
