@@ -51,7 +51,9 @@ impl LogReader {
         let bytes = &buffer[..read.describe("read", &segment.log().path())?];
         let offsets = first.header.base_offset()..bound;
         let epochs = self.leader_epochs();
-        let (checked, invalid) = check(bytes, len, offsets, &epochs);
+        let damage_starts = self.damage().into_iter().map(|range| range.start);
+        let sound_end = damage_starts.filter(|start| *start > offsets.start).min().unwrap_or(bound);
+        let (checked, invalid) = check(bytes, len, offsets, sound_end, &epochs);
         if buffer.len() <= BUFFER_BYTES_MAX {
             BUFFER.set(buffer);
         }
@@ -94,17 +96,20 @@ impl Segment {
     }
 }
 
-/// Checks the batches in the first `len` of `bytes`. Also returns why the result is shorter, if it is.
+/// Checks the batches in the first `len` of `bytes`. Stops at the known damage from `sound_end` on, and at an invalid
+/// batch, for which it also returns the reason.
 fn check(
     bytes: &[u8],
     len: usize,
     offsets: Range<Offset>,
+    sound_end: Offset,
     epochs: &LeaderEpochCache,
 ) -> (Checked, Option<BatchError>) {
     let mut checked = Checked { len: 0, end: offsets.start, is_transactional: false };
     while checked.len < len {
         let rest = &bytes[checked.len..];
         match check_batch(rest, len - checked.len, checked.end..offsets.end, epochs) {
+            Ok(Some(header)) if header.base_offset() >= sound_end => break,
             Ok(Some(header)) => {
                 checked.len += header.size();
                 checked.end = header.next_offset();

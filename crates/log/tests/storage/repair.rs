@@ -389,15 +389,15 @@ fn a_wrong_base_offset_next_to_other_damage_is_repaired_too() {
     let size = batches[0].len() as u64;
     let sound = Replica::with_batches(&batches, &config(1000));
     sound.close();
-    // The lowest bit moves a batch onto its damaged neighbour.
-    for (moved, neighbour) in [(4, 5), (5, 4)] {
+    // The lowest bit moves a batch onto its neighbour, of which a record or the magic byte is damaged.
+    for (moved, neighbour, byte) in [(4, 5, 65), (5, 4, 65), (4, 5, 16), (5, 4, 16)] {
         let replica = sound.restarted(|_| ());
         let path = &segments(&replica.fs)[0];
         replica.fs.flip(path, moved * size + 7, 1).unwrap();
-        replica.fs.flip(path, neighbour * size + 65, 1).unwrap();
+        replica.fs.flip(path, neighbour * size + byte, 1).unwrap();
         replica.scrub();
         replica.repair(&mut Peers::new([&sound])).unwrap();
-        assert_eq!(all_records(&replica.log).unwrap(), all_records(&sound.log).unwrap(), "batch {moved}");
+        assert_eq!(all_records(&replica.log).unwrap(), all_records(&sound.log).unwrap(), "{moved}, {byte}");
     }
 }
 
