@@ -1,6 +1,6 @@
 //! A quorum that is created again under the same cluster id, while a broker still has the metadata of the old one.
 
-use std::fs::{self};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use klamm_tests::process::Process;
