@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 
 use crate::damage::Condition;
 use crate::disk::cached_file::CachedFile;
+use crate::disk::file_cache::Closable as _;
 use crate::disk::fs::LogFile;
 use crate::disk::fs::OpenMode;
 use crate::disk::fs::write_all_vectored_at;

@@ -66,7 +66,7 @@ impl FileCache {
 
 /// What happened to a file that the clock visited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Closing {
+pub(crate) enum Closing {
     Closed,
     /// It was used since the previous visit.
     Used,
@@ -75,7 +75,7 @@ pub(super) enum Closing {
 }
 
 /// An open file, as the cache sees it.
-pub(super) trait Closable: Debug + Send + Sync {
+pub(crate) trait Closable: Debug + Send + Sync {
     fn is_open(&self) -> bool;
 
     /// Whether its disk is hung or slow, so that work for other disks must not wait for it.

@@ -459,7 +459,7 @@ impl VerifyReport {
     }
 
     /// Reports a disk error, if `result` is one.
-    pub(super) fn fail_on_error<T>(&mut self, path: &Path, result: Result<T, StorageError>) -> Option<T> {
+    pub(super) fn watch<T>(&mut self, path: &Path, result: Result<T, StorageError>) -> Option<T> {
         result.map_err(|error| self.unreadable(path, error)).ok()
     }
 }
