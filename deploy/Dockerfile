@@ -25,6 +25,8 @@ RUN if [ -n "$CRATES_MIRROR" ]; then \
 RUN mkdir -p /image/ssl && if [ -f /etc/ssl/certs/ca-certificates.crt ]; then \
         cp /etc/ssl/certs/ca-certificates.crt /image/ssl/cert.pem; \
     fi
+# The commit that `klamm --version` names: the build has no .git.
+ARG KLAMM_COMMIT
 # The toolchain of the image has the version that rust-toolchain.toml pins. deploy/ca.crt is for you to put there.
 RUN if [ -f deploy/ca.crt ]; then \
         cat deploy/ca.crt >> /etc/ssl/certs/ca-certificates.crt; \

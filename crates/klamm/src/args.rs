@@ -8,7 +8,7 @@ use klamm_cli::AdminCommand;
 
 /// A streaming platform that speaks Kafka's protocol.
 #[derive(Debug, Parser)]
-#[command(name = "klamm", version, arg_required_else_help = true)]
+#[command(name = "klamm", version = env!("VERSION_WITH_COMMIT"), arg_required_else_help = true)]
 pub(crate) struct Args {
     #[command(subcommand)]
     pub(crate) command: Command,

@@ -262,7 +262,16 @@ fn wrong_arguments_end_with_two_and_help_with_zero() {
     }
     let help = stdout(&klamm(["log", "dump", "--help"]));
     assert!(help.contains("in bytes") && help.contains("milliseconds"), "{help}");
-    assert_eq!(stdout(&klamm(["--version"])), concat!("klamm ", env!("CARGO_PKG_VERSION"), "\n"));
+}
+
+#[test]
+fn the_version_names_the_commit_of_a_checkout() {
+    let printed = stdout(&klamm(["--version"]));
+    let rest = printed.strip_prefix(concat!("klamm ", env!("CARGO_PKG_VERSION"))).unwrap();
+    if std::path::Path::new("../../.git").exists() {
+        let commit = rest.strip_prefix(" (").and_then(|rest| rest.strip_suffix(")\n")).unwrap();
+        assert!(commit.len() == 10 && commit.chars().all(|digit| digit.is_ascii_hexdigit()), "{printed}");
+    }
 }
 
 #[test]

@@ -41,7 +41,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
 /// Makes the tarball and, where there is `dpkg-deb`, the package. Gives the files.
 pub(crate) fn make(workspace: &Workspace, program: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let version = stdout_of(Command::new(program).arg("--version"))?;
-    let version = version.split_whitespace().last().context("the program does not print its version")?;
+    let version = version.split_whitespace().nth(1).context("the program does not print its version")?;
     let dist = workspace.target.join("dist");
     let name = format!("klamm-{version}-{}-linux", std::env::consts::ARCH);
     let tree = dist.join(&name);
