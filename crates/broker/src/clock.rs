@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use klamm_types::Timestamp;
-use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
 
 /// A monotonic clock. Cheap to copy; all copies agree.
@@ -57,8 +56,7 @@ const FAR_MS: u64 = 365 * 24 * 3_600 * 1_000;
 
 /// Milliseconds since the machine was started, suspension included.
 fn since_boot() -> i64 {
-    let now = clock_gettime(ClockId::Boottime);
-    now.tv_sec.saturating_mul(1_000).saturating_add(now.tv_nsec / 1_000_000)
+    i64::try_from(klamm_os::uptime().as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

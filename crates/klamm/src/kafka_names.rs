@@ -80,7 +80,8 @@ fn start_apart(args: &StartArgs) -> io::Result<()> {
     create_dir_all(&dir)?;
     let log = File::create(dir.join("kafkaServer.out"))?;
     let mut command = Command::new(std::env::current_exe()?);
-    command.arg("server").arg(&args.file);
+    // On macOS, that path is the link with the name of the script.
+    command.arg0("klamm").arg("server").arg(&args.file);
     for one in &args.overrides {
         command.arg("--override").arg(one);
     }

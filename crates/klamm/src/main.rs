@@ -35,6 +35,8 @@ const EXIT_CONFIGURATION: u8 = 2;
 const EXIT_UNREACHABLE: u8 = 3;
 
 fn main() -> ExitCode {
+    // Also for loads and the console, which may open more connections than the 256 that macOS allows at first.
+    klamm_os::raise_open_files_limit();
     if let Some(exit) = by_name() {
         return exit;
     }

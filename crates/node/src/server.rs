@@ -195,13 +195,9 @@ fn runtime(name: &'static str, threads: usize) -> Result<Runtime, NodeError> {
     built.map_err(|source| NodeError::System { what: "start threads", source })
 }
 
-/// How many files the logs may keep open. Raises the soft limit to the hard limit first: a container often starts with
-/// 1,024 and allows a million.
+/// How many files the logs may keep open. Raises the limit of the process first.
 fn open_files_max() -> usize {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    let allowed = if setrlimit(Resource::Nofile, raised).is_ok() { limit.maximum } else { limit.current };
+    let allowed = klamm_os::raise_open_files_limit();
     // Without a limit, the maximum for logs applies.
     let allowed = allowed.and_then(|allowed| usize::try_from(allowed).ok()).unwrap_or(usize::MAX);
     if allowed < 2 * OPEN_FILES_MAX {

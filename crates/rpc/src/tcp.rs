@@ -1,6 +1,7 @@
 //! Opens TCP connections to other nodes.
 
 use std::io;
+use std::os::fd::AsFd as _;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -34,8 +35,7 @@ impl TcpConnector {
         let connected = tokio::time::timeout(self.connect_timeout, connector.call(target)).await?;
         let socket = connected.map_err(io::Error::other)?.into_inner();
         let timeout = UNACKNOWLEDGED_TIMEOUT + (begin.elapsed() * 3).min(LONG_LINK_EXTRA_MAX);
-        let millis = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
-        rustix::net::sockopt::set_tcp_user_timeout(&socket, millis)?;
+        klamm_os::set_unacknowledged_timeout(socket.as_fd(), timeout)?;
         Ok(socket)
     }
 }
@@ -56,6 +56,7 @@ impl Service<Uri> for TcpConnector {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 

@@ -190,8 +190,7 @@ impl Shared {
     /// The main loop of a cleaner thread.
     fn run(&self, number: usize) {
         let _guard = ReportOnPanic("the log cleaner");
-        // On Linux this affects only the calling thread. A failure is harmless.
-        let _ = rustix::process::setpriority_process(None, LOWEST_PRIORITY);
+        klamm_os::lower_thread_priority();
         let mut cleaner: Option<(CleanerConfig, Cleaner)> = None;
         while let Some(config) = self.config_for(number) {
             let Some(log) = self.next_log() else {
@@ -289,8 +288,6 @@ impl Shared {
     }
 }
 
-/// The priority of a thread that runs only when the CPU is idle.
-const LOWEST_PRIORITY: i32 = 19;
 /// The minimum time between two searches for a log to clean.
 const BACKOFF_MIN_MS: u64 = 100;
 

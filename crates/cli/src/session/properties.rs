@@ -100,7 +100,7 @@ impl ClientProperties {
         let is_given = |name: &str| self.left.get(name).is_some_and(|value| !value.is_empty());
         if !is_given(TRUST_STORE) && !is_given("ssl.truststore.certificates") {
             // Java's clients then trust the authorities that are installed.
-            let of_system = openssl_probe::probe().cert_file;
+            let of_system = openssl_probe::probe().cert_file.or_else(klamm_os::unusual_trust_store);
             all.extend(of_system.map(|path| (TRUST_STORE.to_owned(), path.to_string_lossy().into_owned())));
         }
         let security = if users_log_in {

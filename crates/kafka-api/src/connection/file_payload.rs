@@ -1,13 +1,12 @@
 //! Record batches that are sent from log files to a socket, and are not held in memory until the socket accepts them.
 
 use std::fs::File;
-use std::io::{self, IoSliceMut};
+use std::io;
 use std::sync::Arc;
 
 use klamm_log::LogSlice;
 use klamm_log::fs::{LogFile, read_up_to_at};
 use klamm_protocol::Records;
-use rustix::io::{Errno, ReadWriteFlags};
 
 /// The distance between two bytes whose presence in the page cache is checked. Asking for all pages at once takes
 /// `cachestat` or `mincore`, which need unsafe code.
@@ -83,15 +82,9 @@ impl FileRange {
     pub(crate) fn read_cached(&self, buffer: &mut [u8]) -> io::Result<usize> {
         let (buffer, _) = buffer.split_at_mut(self.len.min(buffer.len()));
         let Some(file) = self.file.as_std_file() else { return self.read(buffer) };
-        let mut slices = [IoSliceMut::new(buffer)];
-        match rustix::io::preadv2(file, &mut slices, self.position, ReadWriteFlags::NOWAIT) {
-            // Linux 5.9 and 5.10 return 0 also before the end of the file (preadv2(2), BUGS). Do a blocking read.
-            Ok(0) => Err(io::ErrorKind::WouldBlock.into()),
-            Ok(count) => Ok(count),
-            Err(Errno::AGAIN | Errno::INTR) => Err(io::ErrorKind::WouldBlock.into()),
-            // The file system does not support `RWF_NOWAIT`.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => self.read(buffer),
-            Err(error) => Err(error.into()),
+        match klamm_os::read_cached(file, buffer, self.position) {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => self.read(buffer),
+            read => read,
         }
     }
 
@@ -103,10 +96,9 @@ impl FileRange {
         let file = self.file.as_std_file()?;
         let is_cached = |index: usize| {
             let position = self.position.saturating_add(index as u64);
-            let read =
-                rustix::io::preadv2(file, &mut [IoSliceMut::new(&mut [0])], position, ReadWriteFlags::NOWAIT);
-            // Without `RWF_NOWAIT` in the file system, every other way to read blocks as well.
-            matches!(read, Ok(1) | Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL))
+            // If the system cannot tell, every other way to read blocks as well.
+            klamm_os::read_cached(file, &mut [0], position)
+                .map_or_else(|error| error.kind() == io::ErrorKind::Unsupported, |count| count == 1)
         };
         let last = self.len.min(len_max).checked_sub(1)?;
         let samples = (0..last).step_by(PROBE_DISTANCE).chain([last]);
@@ -152,7 +144,7 @@ mod tests {
         assert_eq!(cached(7, 1, usize::MAX), Some(1));
         assert_eq!(cached(7, 0, usize::MAX), None);
         // Only a file system with `RWF_NOWAIT` reports what is missing.
-        if rustix::io::preadv2(&file, &mut [IoSliceMut::new(&mut [0])], 0, ReadWriteFlags::NOWAIT).is_ok() {
+        if klamm_os::read_cached(file.as_file(), &mut [0], 0).is_ok() {
             assert_eq!(cached(0, 300_000, usize::MAX), Some(3 * PROBE_DISTANCE + 1));
             assert_eq!(cached(200_000, 10, usize::MAX), None);
         }
@@ -164,11 +156,9 @@ mod tests {
         std::fs::write(&file, "ab").unwrap();
         let range =
             FileRange { file: RealFs.open(file.path(), OpenMode::Read).unwrap(), position: 2, len: 2 };
-        // At the end of a file every kernel returns the 0 that Linux 5.9 and 5.10 also return before it.
         let mut buffer = [0; 2];
-        let raw = rustix::io::preadv2(&file, &mut [IoSliceMut::new(&mut buffer)], 2, ReadWriteFlags::NOWAIT);
-        let expected = match raw {
-            Ok(_) | Err(Errno::AGAIN) => io::ErrorKind::WouldBlock,
+        let expected = match klamm_os::read_cached(file.as_file(), &mut buffer, 0) {
+            Ok(_) => io::ErrorKind::WouldBlock,
             // Without `RWF_NOWAIT` in this file system, the first read is the blocking one.
             Err(_) => io::ErrorKind::UnexpectedEof,
         };

@@ -8,10 +8,10 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd as _;
 
 use bytes::{Buf, Bytes};
 use klamm_protocol::Payload;
-use rustix::net::{SendAncillaryBuffer, SendFlags};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -35,7 +35,7 @@ const ZERO_COPY_LEN_MAX: usize = 1 << 20;
 /// The most bytes per blocking read from the disk.
 const LOAD_LEN: usize = 512 << 10;
 
-/// The page size of memory and of the page cache.
+/// The smallest page size of memory and of the page cache. It only aligns copies, so larger pages do no harm.
 const PAGE_LEN: usize = 4096;
 
 thread_local! {
@@ -141,17 +141,16 @@ impl Gathered {
 /// The socket, if `range` should be sent to it without a copy, as far as it is in the page cache.
 fn zero_copy_socket<'a>(range: &FileRange, socket: &'a Transport) -> Option<&'a TcpStream> {
     match socket {
-        Transport::Plain(socket) if range.len() >= ZERO_COPY_LEN_MIN => Some(socket),
+        Transport::Plain(socket) if range.len() >= ZERO_COPY_LEN_MIN && klamm_os::can_send_file() => {
+            Some(socket)
+        }
         Transport::Plain(_) | Transport::Tls(_) => None,
     }
 }
 
 /// Writes bytes that share a packet with those of the next write, which must follow at once.
 fn try_write_more(socket: &TcpStream, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-    let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
-    socket.try_io(Interest::WRITABLE, || {
-        Ok(rustix::net::sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), flags)?)
-    })
+    socket.try_io(Interest::WRITABLE, || klamm_os::send_more(socket.as_fd(), slices))
 }
 
 impl ResponseWriter {
@@ -235,7 +234,7 @@ impl ResponseWriter {
         let socket = zero_copy_socket(range, socket)?;
         let (file, len) =
             range.cached_front(ZERO_COPY_LEN_MAX).filter(|(_, len)| *len >= ZERO_COPY_LEN_MIN)?;
-        let send = || Ok(rustix::fs::sendfile(socket, file, Some(&mut range.position()), len)?);
+        let send = || klamm_os::send_file(socket.as_fd(), file, range.position(), len);
         match socket.try_io(Interest::WRITABLE, send) {
             Ok(taken @ 1..) => Some(Step::Sent(taken)),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Some(Step::Full),
@@ -345,7 +344,6 @@ mod tests {
 
     use klamm_log::fs::{LogFs as _, OpenMode, RealFs};
     use klamm_protocol::{Encoded, Records, Writer};
-    use rustix::fs::Advice;
     use tempfile::NamedTempFile;
     use tokio::io::AsyncReadExt as _;
     use tokio::net::TcpListener;
@@ -428,7 +426,7 @@ mod tests {
         let expected = expected.collect::<Vec<_>>().concat();
         for evicted in [None, Some((4 << 20, NonZero::new(4 << 20))), Some((0, None))] {
             if let Some((position, len)) = evicted {
-                rustix::fs::fadvise(&file, position, len, Advice::DontNeed).unwrap();
+                klamm_os::evict(file.as_file(), position, len);
             }
             let (drained, received) = transfer(writer_of(&file, &ranges)).await;
             drained.unwrap();
@@ -443,7 +441,7 @@ mod tests {
         socket.writable().await.unwrap();
         let step = |len| writer_of(&file, slice::from_ref(&(0..len))).send_file(&socket);
         assert_eq!(step(ZERO_COPY_LEN_MIN - 1), None);
-        assert!(matches!(step(ZERO_COPY_LEN_MIN), Some(Step::Sent(_))));
+        assert_eq!(matches!(step(ZERO_COPY_LEN_MIN), Some(Step::Sent(_))), klamm_os::can_send_file());
         // Just before a gap in the page cache, every call would send a single byte.
         let before_gap = (1 << 20) - 1000..2 << 20;
         let step = writer_of(&file, &[before_gap]).send_file(&socket);

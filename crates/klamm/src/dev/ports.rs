@@ -12,7 +12,7 @@ pub(super) struct Ports {
 
 impl Ports {
     pub(super) fn take(&mut self, port: u16) -> bool {
-        let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, port));
+        let bound = klamm_os::bind_unused((Ipv4Addr::LOCALHOST, port).into());
         bound.map(|listener| self.held.push(listener)).is_ok()
     }
 

@@ -11,6 +11,8 @@ use klamm_tests::single_node::{PATIENCE, SingleNode, get, is_ready, poll};
 
 mod dev;
 mod open_files;
+#[cfg(debug_assertions)]
+mod portable;
 mod recovery;
 mod refounded;
 

@@ -8,7 +8,6 @@ use std::vec::IntoIter;
 
 use klamm_record::BatchHeader;
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset};
-use rustix::io::Errno;
 
 use super::Repairer;
 use super::checked_read::has_epoch_of;
@@ -305,18 +304,11 @@ impl<'a> Walk<'a> {
     }
 }
 
-fn is_bad_sector(error: &io::Error) -> bool {
-    // ext4 and XFS report a failed checksum of their own as EBADMSG, and other corruption as EUCLEAN.
-    [Errno::IO, Errno::BADMSG, Errno::UCLEAN]
-        .iter()
-        .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
-}
-
 pub(super) fn or_none_if_unreadable<E>(
     entries: Result<Vec<E>, StorageError>,
 ) -> Result<Vec<E>, StorageError> {
     match entries {
-        Err(error) if is_bad_sector(&error.source) => Ok(Vec::new()),
+        Err(error) if klamm_os::is_corruption(&error.source) => Ok(Vec::new()),
         entries => entries,
     }
 }
@@ -332,12 +324,12 @@ impl LogFile for ZerosForErrors {
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         match self.0.read_at(buf, position) {
-            Err(error) if is_bad_sector(&error) => {}
+            Err(error) if klamm_os::is_corruption(&error) => {}
             read => return read,
         }
         let in_page = buf.len().min((PAGE - position % PAGE) as usize);
         match self.0.read_at(&mut buf[..in_page], position) {
-            Err(error) if is_bad_sector(&error) => {
+            Err(error) if klamm_os::is_corruption(&error) => {
                 buf[..in_page].fill(0);
                 Ok(in_page)
             }

@@ -3,7 +3,6 @@
 use std::num::NonZeroU64;
 
 use klamm_types::{Offset, Timestamp, TopicPartition};
-use rustix::fs::Advice;
 
 use super::Repairer;
 use crate::cleanup::compaction::Aborted;
@@ -103,8 +102,8 @@ impl Evicting<'_> {
     /// Drops the first `len` bytes of the file from the page cache, or all.
     fn evict(&self, len: Option<NonZeroU64>) {
         if let Some(file) = self.file.and_then(LogFile::as_std_file) {
-            // If this fails, the cache is checked in place of the disk.
-            let _ = rustix::fs::fadvise(file, 0, len, Advice::DontNeed);
+            // If this has no effect, the cache is checked in place of the disk.
+            klamm_os::evict(file, 0, len);
         }
     }
 }

@@ -147,9 +147,7 @@ fn bind(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
 
 /// The host name of this machine, for listeners without a host.
 pub(crate) fn host_name() -> String {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let name = name.trim();
-    if name.is_empty() { "localhost".to_owned() } else { name.to_owned() }
+    klamm_os::host_name().unwrap_or_else(|| "localhost".to_owned())
 }
 
 #[cfg(test)]

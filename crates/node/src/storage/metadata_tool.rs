@@ -231,8 +231,10 @@ fn write_privately(file: &Path, bytes: &[u8]) -> io::Result<()> {
     let file = std::path::absolute(file)?;
     let temporary = file.with_added_extension(format!("{}.tmp", uuid::Uuid::new_v4().simple()));
     let mut out = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    let written =
-        out.write_all(bytes).and_then(|()| out.sync_all()).and_then(|()| fs::rename(&temporary, &file));
+    let written = out
+        .write_all(bytes)
+        .and_then(|()| klamm_os::sync_all(&out))
+        .and_then(|()| fs::rename(&temporary, &file));
     // The first error is the one to report.
     written.inspect_err(|_| _ = fs::remove_file(&temporary))?;
     file.parent().map_or(Ok(()), |dir| RealFs.sync_dir(dir))

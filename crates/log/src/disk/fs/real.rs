@@ -9,15 +9,13 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use klamm_types::Timestamp;
-use rustix::fs::{FallocateFlags, FlockOperation, FsWord};
+use rustix::fs::FlockOperation;
 
 use super::descriptors::wait_for_descriptor;
 use super::{DirEntry, FileStat, LogFile, LogFs, OpenMode, Space};
 
-/// The most parts that Linux writes in one call (`UIO_MAXIOV`).
+/// The most parts that Linux and macOS write in one call (`IOV_MAX`).
 const PARTS_MAX: usize = 1024;
-/// The type of ext4, from statfs(2).
-const EXT4_SUPER_MAGIC: FsWord = 0xEF53;
 
 /// Files of the operating system. Data files are created readable by their owner alone (mode 0600, directories 0700).
 #[derive(Clone, Copy, Debug, Default)]
@@ -93,7 +91,7 @@ impl LogFs for RealFs {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         // A failed sync is final, and a lack of descriptors is not.
-        match wait_for_descriptor(|| File::open(dir))?.sync_all() {
+        match klamm_os::sync_all(&wait_for_descriptor(|| File::open(dir))?) {
             // The file system does not support syncing directories (fsync(2)), so there is nothing more to do.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
             synced => synced,
@@ -143,12 +141,8 @@ impl LogFile for RealFile {
         Ok(rustix::io::pwritev(&self.0, parts, position)?)
     }
 
-    /// Only on ext4, where the gain is measured. Elsewhere it may do harm: Btrfs does not compress such a file.
     fn preallocate(&self, range: Range<u64>) {
-        if rustix::fs::fstatfs(&self.0).is_ok_and(|found| found.f_type == EXT4_SUPER_MAGIC) {
-            let len = range.end.saturating_sub(range.start);
-            let _ = rustix::fs::fallocate(&self.0, FallocateFlags::KEEP_SIZE, range.start, len);
-        }
+        klamm_os::preallocate(&self.0, range);
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -156,7 +150,7 @@ impl LogFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        klamm_os::sync_data(&self.0)
     }
 
     fn as_std_file(&self) -> Option<&File> {

@@ -45,23 +45,15 @@ pub(super) fn write_process(start: StartTime, samples: &mut Samples<'_, '_>) -> 
     let cpu = ConstCounter::new(seconds(ClockId::ProcessCPUTime));
     cpu.encode(samples.encoder.encode_descriptor(name, help, None, MetricType::Counter)?)?;
 
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    for (name, help, field) in [
-        ("process_resident_memory_kibibytes", "Memory that the process has in use", "VmRSS:"),
-        ("process_threads", "Threads of the process", "Threads:"),
+    let usage = klamm_os::process_usage();
+    for (name, help, value) in [
+        ("process_resident_memory_kibibytes", "Memory that the process has in use", usage.resident_kibibytes),
+        ("process_threads", "Threads of the process", usage.threads),
+        ("process_open_files", "Files and sockets that the process has open", usage.open_files),
     ] {
-        let line = status.lines().find_map(|line| line.strip_prefix(field));
-        let value = line.and_then(|line| line.split_whitespace().next()?.parse().ok());
         if let Some(value) = value {
-            samples.gauge(name, help, value)?;
+            samples.gauge(name, help, as_gauge(value))?;
         }
-    }
-    if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
-        samples.gauge(
-            "process_open_files",
-            "Files and sockets that the process has open",
-            as_gauge(files.count()),
-        )?;
     }
     Ok(())
 }

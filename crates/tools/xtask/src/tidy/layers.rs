@@ -28,6 +28,7 @@ const REPLICA: &str = "klamm-replica";
 const CONTROL: &str = "klamm-control";
 const COORDINATOR: &str = "klamm-coordinator";
 const SIM: &str = "klamm-sim";
+const OS: &str = "klamm-os";
 const LOG: &str = "klamm-log";
 const SECURITY: &str = "klamm-security";
 const RPC: &str = "klamm-rpc";
@@ -46,7 +47,7 @@ const CODEGEN: &str = "klamm-codegen";
 const XTASK: &str = "xtask";
 
 /// All crates of the workspace.
-const TABLE: [Row; 28] = [
+const TABLE: [Row; 29] = [
     row(TYPES, 0, &[]),
     row(RECORD, 0, &[TYPES]),
     row(PB, 0, &[]),
@@ -59,14 +60,16 @@ const TABLE: [Row; 28] = [
     row(REPLICA, 2, &[TYPES]),
     row(CONTROL, 2, &[TYPES, METADATA]),
     row(COORDINATOR, 2, &[TYPES, RECORD, PROTOCOL, METADATA]),
-    row(LOG, 3, &[TYPES, RECORD]),
+    // Not pure, but below all crates that use the operating system.
+    row(OS, 2, &[]),
+    row(LOG, 3, &[OS, TYPES, RECORD]),
     row(SECURITY, 3, &[TYPES, CONFIG, METADATA]),
     // A tool that drives the layers below it; nothing but tests may use it.
     row(SIM, 4, &[TYPES, RECORD, PB, METADATA, PROTOCOL, REPLICA, CONTROL, COORDINATOR, LOG]),
-    row(RPC, 4, &[TYPES, PB]),
+    row(RPC, 4, &[OS, TYPES, PB]),
     row(CLIENT, 4, &[SECURITY, TYPES, RECORD, PROTOCOL]),
     row(CONTROLLER, 5, &[TYPES, RECORD, METADATA, CONTROL, LOG, RPC, PB]),
-    row(BROKER, 5, &[TYPES, RECORD, CONFIG, METADATA, REPLICA, LOG, SECURITY, RPC, PB]),
+    row(BROKER, 5, &[OS, TYPES, RECORD, CONFIG, METADATA, REPLICA, LOG, SECURITY, RPC, PB]),
     row(
         BROKER_COORDINATORS,
         6,
@@ -76,6 +79,7 @@ const TABLE: [Row; 28] = [
         KAFKA_API,
         7,
         &[
+            OS,
             TYPES,
             RECORD,
             PB,
@@ -93,6 +97,7 @@ const TABLE: [Row; 28] = [
         NODE,
         8,
         &[
+            OS,
             TYPES,
             RECORD,
             PB,
@@ -113,12 +118,12 @@ const TABLE: [Row; 28] = [
         ],
     ),
     // `log dump` and `log verify` read the files of a stopped node, which no public API can show.
-    row(CLI, 8, &[CONFIG, TYPES, RECORD, PROTOCOL, SECURITY, CLIENT, LOG]),
+    row(CLI, 8, &[OS, CONFIG, TYPES, RECORD, PROTOCOL, SECURITY, CLIENT, LOG]),
     row(CONSOLE, 8, &[TYPES, SCHEMA, PROTOCOL, CLIENT]),
     row(TESTS, 8, &[TYPES, RECORD, PROTOCOL, CLIENT]),
     // A tool that measures the program from outside; nothing uses it.
     row(BENCH, 9, &[TYPES, RECORD, PROTOCOL, CLIENT, TESTS]),
-    row(KLAMM, 9, &[NODE, CLI, CONSOLE]),
+    row(KLAMM, 9, &[OS, NODE, CLI, CONSOLE]),
     // A tool: it sees no product crate but the basic types, and of those only tests see it.
     row(CODEGEN, 0, &[TYPES]),
     row(XTASK, 9, &[CODEGEN]),

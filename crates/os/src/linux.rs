@@ -1,0 +1,154 @@
+//! The implementation for Linux. The crate's root documents each function.
+
+use std::fs::{self, File};
+use std::io::{self, IoSlice, IoSliceMut};
+use std::net::{SocketAddr, TcpListener};
+use std::num::NonZeroU64;
+use std::ops::Range;
+use std::os::fd::BorrowedFd;
+use std::path::PathBuf;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use rustix::fs::{Advice, FallocateFlags, FsWord};
+use rustix::io::{Errno, ReadWriteFlags};
+use rustix::net::{SendAncillaryBuffer, SendFlags};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::time::{ClockId, clock_gettime};
+
+use crate::{ProcessUsage, portable};
+
+/// The type of ext4, from statfs(2).
+const EXT4_SUPER_MAGIC: FsWord = 0xEF53;
+/// The priority of a thread that runs only when the CPU is idle.
+const LOWEST_PRIORITY: i32 = 19;
+
+/// Whether a test has selected the portable implementation.
+#[inline]
+pub(crate) fn is_switched_off() -> bool {
+    static IS_SET: LazyLock<bool> =
+        LazyLock::new(|| std::env::var_os("KLAMM_PORTABLE").is_some_and(|value| value == "1"));
+    cfg!(debug_assertions) && *IS_SET
+}
+
+pub(crate) fn sync_data(file: &File) -> io::Result<()> {
+    file.sync_data()
+}
+
+pub(crate) fn sync_all(file: &File) -> io::Result<()> {
+    file.sync_all()
+}
+
+/// Only on ext4, where the gain is measured. Elsewhere it may do harm: Btrfs does not compress such a file.
+pub(crate) fn preallocate(file: &File, range: Range<u64>) {
+    if rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == EXT4_SUPER_MAGIC) {
+        let len = range.end.saturating_sub(range.start);
+        let _ = rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, range.start, len);
+    }
+}
+
+pub(crate) fn evict(file: &File, position: u64, len: Option<NonZeroU64>) {
+    let _ = rustix::fs::fadvise(file, position, len, Advice::DontNeed);
+}
+
+pub(crate) fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+    match rustix::io::preadv2(file, &mut [IoSliceMut::new(buffer)], position, ReadWriteFlags::NOWAIT) {
+        // Linux 5.9 and 5.10 return 0 also before the end of the file (preadv2(2), BUGS).
+        Ok(0) | Err(Errno::AGAIN | Errno::INTR) => Err(io::ErrorKind::WouldBlock.into()),
+        Ok(count) => Ok(count),
+        // The file system does not support `RWF_NOWAIT`.
+        Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => Err(io::ErrorKind::Unsupported.into()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// ext4 and XFS report a failed checksum of their own as `EBADMSG`, and other corruption as `EUCLEAN`.
+pub(crate) fn is_corruption(error: &io::Error) -> bool {
+    portable::is_corruption(error) || Errno::from_io_error(error) == Some(Errno::UCLEAN)
+}
+
+#[inline]
+pub(crate) fn can_send_file() -> bool {
+    true
+}
+
+pub(crate) fn send_file(
+    socket: BorrowedFd<'_>,
+    file: &File,
+    mut position: u64,
+    len: usize,
+) -> io::Result<usize> {
+    Ok(rustix::fs::sendfile(socket, file, Some(&mut position), len)?)
+}
+
+pub(crate) fn send_more(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
+    Ok(rustix::net::sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), flags)?)
+}
+
+pub(crate) fn set_unacknowledged_timeout(socket: BorrowedFd<'_>, timeout: Duration) -> io::Result<()> {
+    let millis = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
+    Ok(rustix::net::sockopt::set_tcp_user_timeout(socket, millis)?)
+}
+
+pub(crate) fn bind_unused(address: SocketAddr) -> io::Result<TcpListener> {
+    TcpListener::bind(address)
+}
+
+pub(crate) fn uptime() -> Duration {
+    clock_gettime(ClockId::Boottime).try_into().unwrap_or_default()
+}
+
+pub(crate) fn unusual_trust_store() -> Option<PathBuf> {
+    None
+}
+
+/// On Linux, each thread has its own priority. A failure is harmless.
+pub(crate) fn lower_thread_priority() {
+    let _ = rustix::process::setpriority_process(None, LOWEST_PRIORITY);
+}
+
+pub(crate) fn raise_open_files_limit() -> Option<u64> {
+    let limit = getrlimit(Resource::Nofile);
+    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
+    if setrlimit(Resource::Nofile, raised).is_ok() { limit.maximum } else { limit.current }
+}
+
+pub(crate) fn process_usage() -> ProcessUsage {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let field = |name: &str| {
+        let line = status.lines().find_map(|line| line.strip_prefix(name))?;
+        line.split_whitespace().next()?.parse().ok()
+    };
+    ProcessUsage {
+        resident_kibibytes: field("VmRSS:"),
+        threads: field("Threads:"),
+        open_files: fs::read_dir("/proc/self/fd").ok().map(Iterator::count),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::fd::AsFd as _;
+
+    use super::*;
+    use crate::contract_test::connected;
+
+    #[test]
+    fn the_timeout_is_set_on_the_socket() {
+        let (socket, _peer) = connected();
+        set_unacknowledged_timeout(socket.as_fd(), Duration::from_millis(800)).unwrap();
+        assert_eq!(rustix::net::sockopt::tcp_user_timeout(&socket), Ok(800));
+    }
+
+    #[test]
+    fn memory_and_threads_are_reported() {
+        let usage = process_usage();
+        assert!(usage.resident_kibibytes > Some(0) && usage.threads > Some(0), "{usage:?}");
+    }
+
+    #[test]
+    fn a_damaged_structure_of_the_file_system_is_corruption() {
+        assert!(is_corruption(&Errno::UCLEAN.into()));
+    }
+}
