@@ -231,9 +231,9 @@ impl ReplicaManager {
             // Compaction did not wait for it while it was not assigned, so it may have missed tombstones.
             let is_same_topic = log.topic_id() == Some(change.topic);
             if is_same_topic {
-                self.set_aside(partition)
+                self.set_aside(partition);
             } else {
-                self.delete_log(partition)
+                self.delete_log(partition);
             }
             return None;
         }
