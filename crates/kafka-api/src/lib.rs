@@ -50,7 +50,7 @@ pub use connection::file_payload::FilePayloads;
 pub use dispatch::context::{ConnectionId, RequestContext, RequestMemory};
 pub use dispatch::table::{ApiTable, ApiTableBuilder, BoxFuture, Handler, PendingResponse, Response, Row};
 pub use errors::{CloseCause, ListenerError, RequestError, ResponseError, TableError};
-pub use handlers::api_versions::{FeatureSource, Features, FinalizedFeature, SupportedFeature};
+pub use handlers::cluster::api_versions::{FeatureSource, Features, FinalizedFeature, SupportedFeature};
 pub use handlers::cluster::Cluster;
 pub use handlers::configs::alarms::Alarms;
 pub use handlers::configs::change::KeyStores;

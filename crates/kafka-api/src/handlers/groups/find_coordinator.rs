@@ -23,7 +23,7 @@ use crate::handlers::cluster::Cluster;
 use crate::handlers::groups::requests::coordinator_code;
 
 /// How long a response waits for the internal topic to be created, or for a coordinator to serve.
-pub(super) const WAIT_MAX: Duration = Duration::from_secs(5);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(5);
 /// First version with many keys per request (KIP-699).
 pub(crate) const BATCHED_SINCE: i16 = 4;
 /// First version that can request coordinators of share partitions (KIP-932).
