@@ -51,8 +51,8 @@ mod tests {
 
     use super::*;
     use crate::controller::client::fake::PATIENCE;
+    use crate::controller::offline_reporter::tests::{controller, start};
     use crate::metadata::ImageFile;
-    use crate::offline_reporter::tests::{controller, start};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_panic_in_a_task_of_a_broker_is_reported_and_an_end_or_an_abort_is_not() {
