@@ -1,4 +1,4 @@
-//! The Python and JavaScript of this repository: a linter for all of it, and a type checker for what is not a test.
+//! Linters for the Python, JavaScript and workflows of this repository, and type checkers for what is not a test.
 
 #![allow(clippy::unwrap_used, reason = "a test may unwrap")]
 
@@ -24,6 +24,14 @@ fn javascript_passes_eslint_and_typescript() {
     check(node.program("eslint").args(["--config", "tests/lint/eslint.config.js"]), "*.js");
     let tsc = ["--noEmit", "--checkJs", "--strict", "--skipLibCheck", "--target", "es2022"];
     check(node.program("tsc").args(tsc), "crates/*.js");
+}
+
+#[test]
+fn workflows_pass_actionlint() {
+    let actionlint = tools::conda_program("actionlint", "1.7.12");
+    let Some(actionlint) = skip::unless("workflows_pass_actionlint", actionlint) else { return };
+    // Without the linters that it would take from the machine, in any version.
+    check(Command::new(actionlint).args(["-shellcheck=", "-pyflakes="]), ".github/workflows/*.yml");
 }
 
 /// Runs a checker on the tracked files that match `pattern`.

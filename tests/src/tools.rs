@@ -5,6 +5,7 @@
 
 mod bookworm;
 mod compiled;
+mod conda;
 mod debian;
 mod installation;
 mod librdkafka;
@@ -20,6 +21,7 @@ use std::time::Duration;
 
 pub use bookworm::debian_tree;
 pub use compiled::{GoProgram, JavaProgram};
+pub use conda::conda_program;
 pub use debian::kcat;
 pub use librdkafka::rdkafka_performance;
 pub use maven::Jars;

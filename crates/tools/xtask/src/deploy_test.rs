@@ -3,7 +3,6 @@
 mod containers;
 mod files;
 mod packages;
-mod tools;
 
 use std::path::Path;
 use std::process::Command;
@@ -12,6 +11,7 @@ use clap::{Args, ValueEnum};
 
 use crate::command::{self, cargo};
 use crate::dist;
+use crate::foreign_tools;
 use crate::workspace::Workspace;
 
 const DASHBOARD: &str = "dashboard::each_query_of_the_dashboard_has_data_under_load";
@@ -67,7 +67,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
 
 fn check_dashboard(workspace: &Workspace, program: &Path) -> anyhow::Result<()> {
     let mut test = test_command(workspace, program, DASHBOARD);
-    command::run(test.env("KLAMM_PROMETHEUS_DIR", tools::prometheus(workspace)?))
+    command::run(test.env("KLAMM_PROMETHEUS_DIR", foreign_tools::prometheus(workspace)?))
 }
 
 /// Runs one ignored test of `tests/chaos` with `program`. The tests have the harness that starts nodes.

@@ -1,7 +1,9 @@
 //! `cargo xtask dist`: what people install who have no checkout, as a tarball and as a Debian package.
 //!
 //! Both hold the same tree: the program, its manual and completions, the unit for systemd, and the names of Kafka's tools.
+//! On macOS there is only a tarball, with the layout of `/usr/local` and without the files of a server.
 
+use std::env::consts::{ARCH, OS};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -21,6 +23,8 @@ pub(crate) struct Options {
     profile: String,
 }
 
+const IS_MACOS: bool = cfg!(target_os = "macos");
+
 /// The names of Kafka's tools, without `kafka-` and `.sh`. The image has the same.
 const KAFKA_TOOLS: &str = include_str!("../../../../deploy/kafka-tools");
 
@@ -32,10 +36,24 @@ const COMPLETIONS: [(&str, &str); 3] = [
 ];
 
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
-    for file in make(workspace, &build(workspace, &options.profile)?)? {
+    let files = make(workspace, &build(workspace, &options.profile)?)?;
+    let sums = write_checksums(&workspace.target.join("dist"), &files)?;
+    for file in files.iter().chain([&sums]) {
         println!("{}", file.display());
     }
     Ok(())
+}
+
+/// Writes `SHA256SUMS` for files of `directory`, and returns its path.
+fn write_checksums(directory: &Path, files: &[PathBuf]) -> anyhow::Result<PathBuf> {
+    let mut sum = Command::new(if IS_MACOS { "shasum" } else { "sha256sum" });
+    if IS_MACOS {
+        sum.args(["-a", "256"]);
+    }
+    sum.current_dir(directory).args(files.iter().filter_map(|file| file.file_name()));
+    let path = directory.join("SHA256SUMS");
+    fs::write(&path, stdout_of(&mut sum)?)?;
+    Ok(path)
 }
 
 /// Makes the tarball and, where there is `dpkg-deb`, the package. Gives the files.
@@ -43,19 +61,28 @@ pub(crate) fn make(workspace: &Workspace, program: &Path) -> anyhow::Result<Vec<
     let version = stdout_of(Command::new(program).arg("--version"))?;
     let version = version.split_whitespace().nth(1).context("the program does not print its version")?;
     let dist = workspace.target.join("dist");
-    let name = format!("klamm-{version}-{}-linux", std::env::consts::ARCH);
+    let name = format!("klamm-{version}-{ARCH}-{OS}");
     let tree = dist.join(&name);
     if dist.exists() {
         fs::remove_dir_all(&dist)?;
     }
-    lay_out(&workspace.root, program, &tree)?;
-
-    let tarball = dist.join(format!("{name}.tar.gz"));
     let mut tar = Command::new("tar");
-    tar.args(["--owner=0", "--group=0", "--sort=name", "-C"]).arg(&dist).arg("-czf").arg(&tarball);
+    if IS_MACOS {
+        lay_out(&workspace.root, program, &tree)?;
+        // Without this variable, the tar of macOS adds a file for the extended attributes of each file.
+        tar.args(["--uid", "0", "--gid", "0"]).env("COPYFILE_DISABLE", "1");
+    } else {
+        lay_out(&workspace.root, program, &tree.join("usr"))?;
+        let deploy = workspace.root.join("deploy");
+        put(&deploy.join("klamm.service"), &tree.join("usr/lib/systemd/system/klamm.service"))?;
+        put(&deploy.join("debian/server.properties"), &tree.join("etc/klamm/server.properties"))?;
+        tar.args(["--owner=0", "--group=0", "--sort=name"]);
+    }
+    let tarball = dist.join(format!("{name}.tar.gz"));
+    tar.arg("-C").arg(&dist).arg("-czf").arg(&tarball);
     command::run(tar.arg(&name))?;
     let mut made = vec![tarball];
-    if on_path("dpkg-deb").is_some() {
+    if !IS_MACOS && on_path("dpkg-deb").is_some() {
         made.push(debian_package(&workspace.root, &tree, version)?);
     } else {
         println!("no Debian package: there is no dpkg-deb here");
@@ -73,23 +100,20 @@ pub(crate) fn build(workspace: &Workspace, profile: &str) -> anyhow::Result<Path
     Ok(workspace.target.join(directory).join("klamm"))
 }
 
-/// Puts everything where a system has it that is not the package manager's business.
+/// Fills `tree`, which stands for `/usr`, with the program and what belongs to it on every system.
 fn lay_out(root: &Path, program: &Path, tree: &Path) -> anyhow::Result<()> {
-    let deploy = root.join("deploy");
-    put(program, &tree.join("usr/bin/klamm"))?;
-    put(&deploy.join("klamm.service"), &tree.join("usr/lib/systemd/system/klamm.service"))?;
-    put(&deploy.join("debian/server.properties"), &tree.join("etc/klamm/server.properties"))?;
-    put(&root.join("LICENSE"), &tree.join("usr/share/doc/klamm/copyright"))?;
-    let manual = tree.join("usr/share/man/man1");
+    put(program, &tree.join("bin/klamm"))?;
+    put(&root.join("LICENSE"), &tree.join("share/doc/klamm/copyright"))?;
+    let manual = tree.join("share/man/man1");
     fs::create_dir_all(&manual)?;
     command::run(Command::new(program).args(["man", "--dir"]).arg(&manual))?;
     for (shell, place) in COMPLETIONS {
-        let file = tree.join("usr/share").join(place);
+        let file = tree.join("share").join(place);
         fs::create_dir_all(file.parent().unwrap_or(tree))?;
         fs::write(file, stdout_of(Command::new(program).args(["completion", shell]))?)?;
     }
     // Not in /opt/kafka/bin, where a machine may have Kafka's own.
-    let tools = tree.join("usr/lib/klamm/kafka/bin");
+    let tools = tree.join("lib/klamm/kafka/bin");
     fs::create_dir_all(&tools)?;
     for tool in KAFKA_TOOLS.lines() {
         symlink("../../../../bin/klamm", tools.join(format!("kafka-{tool}.sh")))?;
@@ -123,4 +147,13 @@ fn debian_package(root: &Path, tree: &Path, version: &str) -> anyhow::Result<Pat
     let mut pack = Command::new("dpkg-deb");
     command::run(pack.args(["--root-owner-group", "-Zgzip", "--build"]).arg(tree).arg(&package))?;
     Ok(package)
+}
+
+#[test]
+fn checksums_name_their_files_without_a_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("klamm.tar.gz");
+    fs::write(&file, "abc").unwrap();
+    let sums = fs::read_to_string(write_checksums(directory.path(), &[file]).unwrap()).unwrap();
+    assert_eq!(sums, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad  klamm.tar.gz\n");
 }

@@ -2,7 +2,8 @@
 //!
 //! **For:** the one test command (`ci`), the long campaigns (`soak`), the rules that no compiler checks (`tidy`), the
 //! check that the tests catch known bugs (`mutants`), the comparison with Kafka (`bench`), the package (`dist`), the
-//! test of what is shipped (`deploy-test`), and the commands that change sources (`fix`, `codegen`).
+//! builds for other systems (`cross`), the test of what is shipped (`deploy-test`),
+//! and the commands that change sources (`fix`, `codegen`).
 //!
 //! **Not for:** anything a user runs. It depends on no product crate, only on `klamm-codegen`.
 //!
@@ -12,9 +13,11 @@ mod bench;
 mod ci;
 mod codegen;
 mod command;
+mod cross;
 mod deploy_test;
 mod dist;
 mod fix;
+mod foreign_tools;
 mod mutants;
 mod side_by_side;
 mod soak;
@@ -50,8 +53,10 @@ enum Verb {
     Soak(soak::Options),
     /// Applies clippy's automatic fixes, then formats
     Fix,
-    /// Builds a tarball and a Debian package in `target/dist`
+    /// Builds a tarball, a Debian package and their checksums in `target/dist`
     Dist(dist::Options),
+    /// Builds for macOS and for Linux on ARM, and runs the second in an emulator
+    Cross(cross::Options),
     /// Tests the files of `deploy/`, the packages, the dashboard and the image
     DeployTest(deploy_test::Options),
     /// Regenerates the code of the wire protocol's messages from its listing
@@ -78,6 +83,7 @@ fn run(verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Bench(options) => bench::run(&workspace, &options),
         Verb::Ci(options) => ci::run(&workspace, &options),
+        Verb::Cross(options) => cross::run(&workspace, &options),
         Verb::DeployTest(options) => deploy_test::run(&workspace, &options),
         Verb::Dist(options) => dist::run(&workspace, &options),
         Verb::Codegen(options) => codegen::run(&workspace, &options),

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use clap::Args;
 
-use self::campaigns::{CAMPAIGNS, Campaign, RELEASED_COMMIT, Work};
+use self::campaigns::{CAMPAIGNS, Campaign, Part, RELEASED_COMMIT, Work};
 use self::results::{Outcome, Results};
 use crate::command::{self, cargo, stdout_of};
 use crate::verdict::count_passed;
@@ -26,6 +26,9 @@ pub(crate) struct Options {
     /// Only these campaigns, in their usual order
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = campaigns::parse_name)]
     only: Vec<&'static str>,
+    /// Only one of several shares of the campaigns, such as 2/3
+    #[arg(long, value_name = "N/COUNT", value_parser = Part::parse, default_value = "1/1")]
+    part: Part,
     /// Start no campaign that is expected to end later than this many minutes from now
     #[arg(long, value_name = "N")]
     minutes: Option<u64>,
@@ -47,7 +50,8 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
     let sources = format!("{} {}", state_of_sources(&workspace.root)?, options.profile);
     let mut results = Results::load(directory.join("results.json"), sources);
     let is_chosen = |campaign: &&Campaign| options.only.is_empty() || options.only.contains(&campaign.name);
-    let chosen: Vec<_> = CAMPAIGNS.iter().filter(is_chosen).collect();
+    let in_part = CAMPAIGNS.iter().enumerate().filter(|(index, _)| options.part.has(*index));
+    let chosen: Vec<_> = in_part.map(|(_, campaign)| campaign).filter(is_chosen).collect();
     let runner = Runner { workspace, directory: &directory, profile: &options.profile };
     let start = Instant::now();
     for campaign in chosen.iter().filter(|_| !options.list) {

@@ -5,9 +5,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use super::tools;
 use crate::command::{self, on_path};
+use crate::foreign_tools;
 use crate::workspace::Workspace;
+
+/// It carries the schemas of all versions of Kubernetes that it knows, and brings a reader of YAML.
+const KUBERNETES_VALIDATE: &str = "kubernetes-validate==1.37.0";
 
 const MANIFEST: &str = "deploy/kubernetes/klamm.yaml";
 const COMPOSE: &str = "deploy/docker-compose.yml";
@@ -16,7 +19,7 @@ const KUBERNETES: [&str; 2] = ["1.25", "1.37"];
 
 pub(super) fn check(workspace: &Workspace, program: &Path) -> anyhow::Result<()> {
     let root = &workspace.root;
-    let python = tools::python(workspace)?;
+    let python = foreign_tools::python(workspace, &[KUBERNETES_VALIDATE])?;
     for version in KUBERNETES {
         let mut validate = Command::new(python.join("kubernetes-validate"));
         validate.args(["--strict", "--kubernetes-version", version, MANIFEST]);
@@ -29,7 +32,7 @@ pub(super) fn check(workspace: &Workspace, program: &Path) -> anyhow::Result<()>
     settings.arg("crates/tools/xtask/src/deploy_test/settings.py").arg(&checker).args([MANIFEST, COMPOSE]);
     command::run(settings.current_dir(root))?;
 
-    let promtool = tools::prometheus(workspace)?.join("promtool");
+    let promtool = foreign_tools::prometheus(workspace)?.join("promtool");
     for check in [["check", "config", "prometheus.yml"], ["test", "rules", "alerts_test.yml"]] {
         command::run(Command::new(&promtool).args(check).current_dir(root.join("deploy/monitoring")))?;
     }

@@ -182,6 +182,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: Work::Xtask(&["deploy-test"]),
     },
     Campaign {
+        name: "platforms",
+        what: "the builds for macOS and for Linux on ARM; the second runs in an emulator",
+        minutes: 15,
+        work: Work::Xtask(&["cross"]),
+    },
+    Campaign {
         name: "compose",
         what: "the image with the settings of Apache's compose examples",
         minutes: 5,
@@ -202,12 +208,45 @@ pub(super) fn parse_name(name: &str) -> Result<&'static str, String> {
     known.ok_or_else(|| format!("the campaigns are {}", names().collect::<Vec<_>>().join(", ")))
 }
 
+/// One of several shares of the campaigns, for machines that run side by side.
+#[derive(Clone, Copy)]
+pub(super) struct Part {
+    /// From 1 to `count`.
+    number: usize,
+    count: usize,
+}
+
+impl Part {
+    /// Reads a value of `--part`, such as `2/3`.
+    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
+        let read = |(number, count): (&str, &str)| {
+            Some(Self { number: number.parse().ok()?, count: count.parse().ok()? })
+        };
+        let part = text.split_once('/').and_then(read).filter(|part| (1..=part.count).contains(&part.number));
+        part.ok_or("write 2/3 for the second of three parts")
+    }
+
+    /// Whether the campaign at this index of the table belongs to this part.
+    pub(super) fn has(self, index: usize) -> bool {
+        index % self.count + 1 == self.number
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::process::Command;
 
     use super::*;
     use crate::command::stdout_of;
+
+    #[test]
+    fn every_campaign_is_in_one_part() {
+        let parts = ["1/3", "2/3", "3/3"].map(|text| Part::parse(text).unwrap());
+        for index in 0..CAMPAIGNS.len() {
+            assert_eq!(parts.iter().filter(|part| part.has(index)).count(), 1);
+        }
+        assert!(["0/3", "4/3", "1/0", "2"].iter().all(|text| Part::parse(text).is_err()));
+    }
 
     #[test]
     fn every_name_in_the_table_is_that_of_a_long_test() {

@@ -6,10 +6,11 @@ use super::Finding;
 use super::tracked::TrackedFile;
 
 /// The required entries at the top level.
-const ALLOWED: [&str; 17] = [
+const ALLOWED: [&str; 18] = [
     ".cargo",
     ".ci",
     ".gitattributes",
+    ".github",
     ".gitignore",
     "Cargo.lock",
     "Cargo.toml",

@@ -1,0 +1,21 @@
+name: advisories
+
+on:
+  schedule:
+    - cron: "43 5 * * *"
+  pull_request:
+    paths: [Cargo.lock, deny.toml]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  deny:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install
+      - run: cargo install --locked cargo-deny@0.19.0
+      - run: cargo deny check

@@ -1,0 +1,72 @@
+# A tag such as v0.1.0 makes a draft of a release, which a maintainer publishes.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  dist:
+    strategy:
+      matrix:
+        # A program for Linux needs the glibc that it was built with, so these are old.
+        runner: [ubuntu-22.04, ubuntu-22.04-arm, macos-15]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install
+      - run: cargo xtask dist
+      - name: Check that the tag is the version
+        run: test "v$(target/release/klamm --version | cut -d ' ' -f 2)" = "$GITHUB_REF_NAME"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.runner }}
+          path: target/dist/
+
+  image:
+    strategy:
+      matrix:
+        include:
+          - { runner: ubuntu-24.04, architecture: amd64 }
+          - { runner: ubuntu-24.04-arm, architecture: arm64 }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - name: Build the image, as a file for docker load
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          docker build -f deploy/Dockerfile --build-arg KLAMM_COMMIT="$(git rev-parse HEAD)" -t "klamm:$version" .
+          mkdir image && cd image
+          docker save "klamm:$version" | gzip > "klamm-$version-image-${{ matrix.architecture }}.tar.gz"
+          sha256sum klamm* > SHA256SUMS
+        shell: bash
+      - uses: actions/upload-artifact@v4
+        with:
+          name: image-${{ matrix.architecture }}
+          path: image/
+
+  release:
+    needs: [dist, image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          path: built
+      - name: Join the files and their checksums
+        run: |
+          mkdir files
+          cp built/*/klamm* files/
+          cat built/*/SHA256SUMS > files/SHA256SUMS
+          cd files && sha256sum --check SHA256SUMS
+      - env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --generate-notes files/*
