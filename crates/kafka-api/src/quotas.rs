@@ -53,12 +53,12 @@ impl ClientQuotas {
             samples: u32::try_from(cluster.settings.unsigned(samples)).unwrap_or(u32::MAX),
             sample_time: Duration::from_secs(cluster.settings.unsigned(seconds)),
         };
-        let of_clients = window("quota.window.num", "quota.window.size.seconds");
+        let of_clients = window(keys::QUOTA_WINDOW_NUM, keys::QUOTA_WINDOW_SIZE_SECONDS);
         Self {
             rates: Sensors::new(of_clients),
             mutations: Sensors::new(window(
-                "controller.quota.window.num",
-                "controller.quota.window.size.seconds",
+                keys::CONTROLLER_QUOTA_WINDOW_NUM,
+                keys::CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS,
             )),
             connections: Sensors::new(of_clients),
             connection_rate: cluster.settings.get(CONNECTION_RATE),
