@@ -1,6 +1,6 @@
 //! Logs panics, and stops the node if one has ended a thread.
 
-use klamm_broker::cleaner;
+use klamm_broker::storage::cleaner;
 use klamm_broker::supervision::report_panic;
 
 pub(crate) const CONTROL_THREAD: &str = "klamm-control";
