@@ -48,12 +48,12 @@ pub fn sync_all(file: &File) -> io::Result<()> {
 
 /// Reserves disk space for later writes, where that makes them faster. The file's length does not change.
 pub fn preallocate(file: &File, range: Range<u64>) {
-    dispatch!(preallocate(file, range))
+    dispatch!(preallocate(file, range));
 }
 
 /// Drops synced bytes of a file from the page cache, if the system can. `None` means up to the end of the file.
 pub fn evict(file: &File, position: u64, len: Option<NonZeroU64>) {
-    dispatch!(evict(file, position, len))
+    dispatch!(evict(file, position, len));
 }
 
 /// Reads as far as the page cache has the bytes, and returns the count.
@@ -113,7 +113,7 @@ pub fn unusual_trust_store() -> Option<PathBuf> {
 
 /// Gives the calling thread the lowest priority, if the system can do so for a single thread.
 pub fn lower_thread_priority() {
-    dispatch!(lower_thread_priority())
+    dispatch!(lower_thread_priority());
 }
 
 /// Raises the limit on open files as far as allowed, and returns it; `None` if there is no limit. A container often

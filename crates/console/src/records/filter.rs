@@ -1,4 +1,6 @@
 //! The filter of a record search.
+//!
+//! This crate is compiled without optimisation, so loops over the bytes of records are left to libraries.
 
 use klamm_client::ConsumedRecord;
 use regex::bytes::Regex;
@@ -26,8 +28,6 @@ pub(crate) enum Field {
 pub(crate) enum Condition {
     /// It exists.
     Any,
-    /// It contains the text, in any case of ASCII letters.
-    Contains(Vec<u8>),
     Is(Vec<u8>),
     Matches(Regex),
 }
@@ -54,7 +54,7 @@ impl Filter {
         };
         let condition = match how {
             _ if text.is_empty() => Condition::Any,
-            "" | "contains" => Condition::Contains(text.as_bytes().to_vec()),
+            "" | "contains" => Condition::Matches(containing(text)?),
             "is" => Condition::Is(text.as_bytes().to_vec()),
             "matches" => Condition::Matches(regex(text)?),
             _ => return Err(Failure::form("How", "choose contains, is or matches")),
@@ -108,7 +108,8 @@ impl Filter {
     }
 
     fn takes_json(&self, text: &[u8], pointer: &str) -> bool {
-        let Ok(value) = serde_json::from_slice::<serde_json::Value>(text) else { return false };
+        // Unlike `from_slice`, this parser is not generic, so it is compiled with the library.
+        let Ok(Ok(value)) = str::from_utf8(text).map(str::parse::<serde_json::Value>) else { return false };
         value.pointer(pointer).is_some_and(|found| match found {
             serde_json::Value::String(text) => self.condition.holds(text.as_bytes()),
             // Parsing has changed the spelling of numbers such as 2.50.
@@ -127,7 +128,6 @@ impl Condition {
     fn holds(&self, bytes: &[u8]) -> bool {
         match self {
             Self::Any => true,
-            Self::Contains(part) => contains(bytes, part),
             Self::Is(whole) => bytes == whole,
             Self::Matches(regex) => regex.is_match(bytes),
         }
@@ -148,13 +148,10 @@ fn regex(text: &str) -> Result<Regex, Failure> {
     })
 }
 
-/// Whether `bytes` contains `part`, ignoring ASCII case.
-fn contains(bytes: &[u8], part: &[u8]) -> bool {
-    let Some(first) = part.first() else { return true };
-    let (lower, upper) = (first.to_ascii_lowercase(), first.to_ascii_uppercase());
-    let Some(last) = bytes.len().checked_sub(part.len()) else { return false };
-    let mut starts = bytes[..=last].iter().enumerate().filter(|(_, byte)| **byte == lower || **byte == upper);
-    starts.any(|(at, _)| bytes[at..at + part.len()].eq_ignore_ascii_case(part))
+/// An expression that finds `text`, in any case of ASCII letters.
+fn containing(text: &str) -> Result<Regex, Failure> {
+    let escaped: String = text.bytes().map(|byte| format!(r"\x{byte:02x}")).collect();
+    Regex::new(&format!("(?i-u){escaped}")).map_err(|_| Failure::form("Pattern", "it is too long"))
 }
 
 /// `$.items[0].price`, `items[0].price` and `/items/0/price` as a JSON pointer.
@@ -188,8 +185,11 @@ mod tests {
 
     #[test]
     fn a_part_is_found_whatever_its_case() {
-        assert!(contains(b"The Order", b"order") && contains(b"x", b"") && contains(b"ab", b"AB"));
-        assert!(!contains(b"or", b"order") && !contains(b"", b"o") && !contains(b"ordeR", b"orders"));
+        let contains = |bytes: &[u8], text| takes("contains", text, bytes);
+        assert!(contains(b"The Order", "order") && contains(b"x", "") && contains(b"\xffab", "AB"));
+        assert!(!contains(b"or", "order") && !contains(b"", "o") && !contains(b"ordeR", "orders"));
+        assert!(contains(b"a.(b", ".(") && !contains(b"ab", "."));
+        assert!(contains("KÄSE".as_bytes(), "kÄse") && !contains("KÄSE".as_bytes(), "käse"));
     }
 
     #[test]
