@@ -1,5 +1,6 @@
 //! Damage is found, never served, and repaired from other replicas.
 
+mod absences;
 mod replicas;
 
 use std::collections::BTreeMap;
