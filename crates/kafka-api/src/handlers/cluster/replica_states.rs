@@ -13,7 +13,7 @@ use klamm_protocol::messages::describe_quorum_response::{PartitionData, ReplicaS
 use klamm_types::BrokerId;
 
 use crate::handlers::records::data_plane::DataPlane;
-use crate::handlers::records::fetch::session::TopicKey;
+use crate::handlers::records::fetch::sessions::TopicKey;
 use crate::handlers::records::partition_errors::not_serving_code;
 
 /// The value of unknown fields.

@@ -19,7 +19,7 @@ use crate::dispatch::table::PendingResponse;
 use crate::dispatch::table::Response;
 use crate::handlers::cluster::is_internal;
 use crate::handlers::records::data_plane::DataPlane;
-use crate::handlers::records::fetch::session::TopicKey;
+use crate::handlers::records::fetch::sessions::TopicKey;
 use crate::handlers::records::partition_errors::deletion_code;
 
 /// In place of an offset: deletes all committed records.

@@ -26,16 +26,16 @@ use crate::dispatch::table::Handler;
 use crate::dispatch::table::PendingResponse;
 use crate::dispatch::table::Response;
 use crate::handlers::records::data_plane::DataPlane;
-use crate::handlers::records::fetch::session::FetchPlan;
-use crate::handlers::records::fetch::session::PartitionFetch;
-use crate::handlers::records::fetch::session::PartitionKey;
-use crate::handlers::records::fetch::session::SessionRequest;
-use crate::handlers::records::fetch::session::TopicKey;
+use crate::handlers::records::fetch::sessions::FetchPlan;
+use crate::handlers::records::fetch::sessions::PartitionFetch;
+use crate::handlers::records::fetch::sessions::PartitionKey;
+use crate::handlers::records::fetch::sessions::SessionRequest;
+use crate::handlers::records::fetch::sessions::TopicKey;
 
 pub(crate) mod closest_replica;
 mod read;
 mod response;
-pub(crate) mod session;
+pub(crate) mod sessions;
 
 use read::{Limits, Reader, Search};
 use response::FetchResponder;

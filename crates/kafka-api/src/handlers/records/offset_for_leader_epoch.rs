@@ -18,7 +18,7 @@ use crate::dispatch::table::PendingResponse;
 use crate::dispatch::table::Response;
 use crate::handlers::records::data_plane::DataPlane;
 use crate::handlers::records::data_plane::known_epoch;
-use crate::handlers::records::fetch::session::TopicKey;
+use crate::handlers::records::fetch::sessions::TopicKey;
 use crate::handlers::records::partition_errors::read_code;
 
 #[derive(Debug)]

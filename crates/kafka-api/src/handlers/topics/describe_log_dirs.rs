@@ -16,7 +16,7 @@ use crate::dispatch::table::Handler;
 use crate::dispatch::table::PendingResponse;
 use crate::dispatch::table::Response;
 use crate::handlers::records::data_plane::DataPlane;
-use crate::handlers::records::fetch::session::TopicKey;
+use crate::handlers::records::fetch::sessions::TopicKey;
 use crate::server::blocking::spawn_for_client;
 
 const UNKNOWN_BYTES: i64 = -1;

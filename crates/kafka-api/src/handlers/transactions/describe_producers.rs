@@ -17,7 +17,7 @@ use crate::dispatch::table::Handler;
 use crate::dispatch::table::PendingResponse;
 use crate::dispatch::table::Response;
 use crate::handlers::records::data_plane::DataPlane;
-use crate::handlers::records::fetch::session::TopicKey;
+use crate::handlers::records::fetch::sessions::TopicKey;
 use crate::handlers::records::partition_errors::not_serving_code;
 
 #[derive(Debug)]

@@ -19,9 +19,9 @@ use crate::handlers::records::data_plane::DataPlane;
 use crate::handlers::records::data_plane::known_epoch;
 use crate::handlers::records::fetch::closest_replica::Consumer;
 use crate::handlers::records::fetch::closest_replica::ReplicaSelector;
-use crate::handlers::records::fetch::session::PartitionFetch;
-use crate::handlers::records::fetch::session::PartitionKey;
-use crate::handlers::records::fetch::session::TopicKey;
+use crate::handlers::records::fetch::sessions::PartitionFetch;
+use crate::handlers::records::fetch::sessions::PartitionKey;
+use crate::handlers::records::fetch::sessions::TopicKey;
 use crate::handlers::records::partition_errors::not_serving_code;
 use crate::handlers::records::partition_errors::read_code;
 

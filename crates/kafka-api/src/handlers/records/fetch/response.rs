@@ -14,10 +14,10 @@ use crate::connection::file_payload::FilePayloads;
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::Response;
 use crate::handlers::records::data_plane::DataPlane;
-use crate::handlers::records::fetch::session::FetchContext;
-use crate::handlers::records::fetch::session::Fetched;
-use crate::handlers::records::fetch::session::PartitionKey;
-use crate::handlers::records::fetch::session::TopicKey;
+use crate::handlers::records::fetch::sessions::FetchContext;
+use crate::handlers::records::fetch::sessions::Fetched;
+use crate::handlers::records::fetch::sessions::PartitionKey;
+use crate::handlers::records::fetch::sessions::TopicKey;
 use crate::handlers::records::leader_hints::LeaderHints;
 
 /// First version whose responses name the current leader (KIP-951).

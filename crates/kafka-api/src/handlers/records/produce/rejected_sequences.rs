@@ -25,7 +25,7 @@ use klamm_types::{ProducerEpoch, ProducerId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use crate::handlers::records::fetch::session::PartitionKey;
+use crate::handlers::records::fetch::sessions::PartitionKey;
 
 /// The most batches that are recorded. With the longest topic names they take about 3 MiB.
 const ENTRIES_MAX: usize = 4096;
@@ -240,7 +240,7 @@ mod tests {
     use klamm_types::TopicId;
 
     use super::*;
-    use crate::handlers::records::fetch::session::TopicKey;
+    use crate::handlers::records::fetch::sessions::TopicKey;
 
     fn named(name: &str) -> PartitionKey {
         PartitionKey { topic: TopicKey::Name(Arc::from(name)), partition: 0 }
