@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_metadata::{ConfigResource, METADATA_VERSION, MetadataRecord, SECURITY_LEVEL};
 use klamm_types::{ErrorCode, mutant};
 
-use crate::draft::Draft;
-use crate::partition_change::Election;
-use crate::replication_control::{LeaderEligibility, is_unfenced};
-use crate::settings::{MIN_INSYNC_REPLICAS, min_insync_replicas};
+use crate::decision::draft::Draft;
+use crate::partitions::partition_change::Election;
+use crate::partitions::replication_control::{LeaderEligibility, is_unfenced};
+use crate::partitions::settings::{MIN_INSYNC_REPLICAS, min_insync_replicas};
 use crate::{ControlConfig, ControlResult, HasErrorCode, ReplicationControl};
 
 /// The longest value, as in Kafka.

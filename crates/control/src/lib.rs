@@ -19,59 +19,45 @@
 //! **Invariants** (`docs/internals/invariants.md`), asserted for every decision: `valid-replica-sets`,
 //! `last-known-elr-kept`, `epochs-only-grow`.
 
-mod alter_partition;
-mod balancer;
-mod cluster_control;
+mod brokers;
 mod config;
 mod configuration_control;
-mod draft;
-mod election;
-mod error_code;
+mod decision;
 mod feature_control;
-mod invariants;
-mod liveness;
-mod offline_replicas;
-mod partition_change;
-mod placement;
+mod partitions;
 mod producer_id_control;
-mod randomness;
-mod reassignment;
-mod recovery;
-mod replication_control;
 mod restore;
-mod result;
-mod settings;
 mod topics;
 
-pub use alter_partition::{
-    AlterPartitionError, AlterPartitionRequest, IsrError, IsrMember, IsrProposal, IsrResponse, PartitionState,
-};
-pub use balancer::LeaderBalancer;
-pub use cluster_control::{
+pub use brokers::cluster_control::{
     ClusterControl, HeartbeatRequest, HeartbeatResponse, LifecycleError, RecoveryVerdict, RegisterRequest,
     Registered,
 };
+pub use brokers::liveness::{Evidence, Liveness, Suspicion};
 pub use config::{ControlConfig, ControlConfigError};
 pub use configuration_control::{
     AlterResource, ConfigError, ConfigOperation, ConfigSchema, ConfigValueError, ConfigurationControl,
 };
-pub use election::{ElectionError, ElectionKind, ElectionOutcomes};
-pub use error_code::HasErrorCode;
+pub use decision::error_code::HasErrorCode;
+pub use decision::randomness::Randomness;
+pub use decision::result::{ControlResult, ENTRY_RECORDS_MAX};
 pub use feature_control::{FeatureControl, FeatureError, FeatureUpdate, FeatureUpdateKind};
-pub use invariants::{check_image, check_partition};
-pub use liveness::{Evidence, Liveness, Suspicion};
-pub use offline_replicas::{OfflineReplica, OfflineReport, OfflineReportError};
-pub use placement::{Placement, PlacementError, ReplicaPlacer, UsableBroker};
-pub use producer_id_control::{PRODUCER_ID_BLOCK, ProducerIdBlock, ProducerIdControl, ProducerIdError};
-pub use randomness::Randomness;
-pub use reassignment::{Reassignment, ReassignmentError};
-pub use recovery::{LogReport, LogReports, LostLog, LostLogs, Recovered};
-pub use replication_control::ReplicationControl;
-pub use restore::{Adoption, RestoreControl, RestoreError};
-pub use result::{ControlResult, ENTRY_RECORDS_MAX};
-pub use settings::{
+pub use partitions::alter_partition::{
+    AlterPartitionError, AlterPartitionRequest, IsrError, IsrMember, IsrProposal, IsrResponse, PartitionState,
+};
+pub use partitions::balancer::LeaderBalancer;
+pub use partitions::election::{ElectionError, ElectionKind, ElectionOutcomes};
+pub use partitions::invariants::{check_image, check_partition};
+pub use partitions::offline_replicas::{OfflineReplica, OfflineReport, OfflineReportError};
+pub use partitions::placement::{Placement, PlacementError, ReplicaPlacer, UsableBroker};
+pub use partitions::reassignment::{Reassignment, ReassignmentError};
+pub use partitions::recovery::{LogReport, LogReports, LostLog, LostLogs, Recovered};
+pub use partitions::replication_control::ReplicationControl;
+pub use partitions::settings::{
     DEFAULT_WRITE_CACHING, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE, WRITE_CACHING,
 };
+pub use producer_id_control::{PRODUCER_ID_BLOCK, ProducerIdBlock, ProducerIdControl, ProducerIdError};
+pub use restore::{Adoption, RestoreControl, RestoreError};
 pub use topics::{
     CreatedTopic, DeletedTopic, GrowTopic, NewTopic, RECORDS_PER_REQUEST_MAX, TopicError, TopicReference,
 };

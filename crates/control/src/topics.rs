@@ -6,8 +6,8 @@ use klamm_metadata::{ConfigResource, MetadataRecord, PartitionRegistration, Topi
 use klamm_types::{BrokerId, ErrorCode, PartitionId, TopicId, TopicName, TopicNameError};
 
 use crate::configuration_control::ConfigValueError;
-use crate::draft::Draft;
-use crate::placement::{PlacementError, ReplicaPlacer};
+use crate::decision::draft::Draft;
+use crate::partitions::placement::{PlacementError, ReplicaPlacer};
 use crate::{ConfigSchema, ControlResult, HasErrorCode, Randomness, ReplicationControl};
 
 /// The maximum number of records per request; the rest of the request is rejected. As in Kafka.

@@ -21,8 +21,7 @@ use crate::handlers::cluster::unregister_controller::UnregisterControllerHandler
 use crate::handlers::cluster::update_features::UpdateFeaturesHandler;
 use crate::handlers::configs::alarms::Alarms;
 use crate::handlers::configs::alter_configs::AlterConfigsHandler;
-use crate::handlers::configs::change::ConfigChanges;
-use crate::handlers::configs::change::KeyStores;
+use crate::handlers::configs::change::{ConfigChanges, KeyStores};
 use crate::handlers::configs::describe_configs::DescribeConfigsHandler;
 use crate::handlers::configs::incremental_alter_configs::IncrementalAlterConfigsHandler;
 use crate::handlers::configs::list_config_resources::ListConfigResourcesHandler;

@@ -7,12 +7,8 @@ pub(crate) mod table;
 use klamm_protocol::{ApiKey, Budget, HeaderError, Reader, RequestHead, Writer};
 
 use crate::connection::request_reader::Frame;
-use crate::dispatch::context::Peer;
-use crate::dispatch::context::RequestContext;
-use crate::dispatch::context::RequestMemory;
-use crate::dispatch::table::ApiTable;
-use crate::dispatch::table::Dispatched;
-use crate::dispatch::table::EncodedResponseFuture;
+use crate::dispatch::context::{Peer, RequestContext, RequestMemory};
+use crate::dispatch::table::{ApiTable, Dispatched, EncodedResponseFuture};
 use crate::errors::{RequestError, ResponseError};
 use crate::handlers::cluster::api_versions::answer_to_unknown_version;
 use crate::server::config::decode_bytes;

@@ -17,21 +17,13 @@ use std::time::Duration;
 
 use klamm_types::{Offset, Timestamp, mutant};
 
-use crate::disk::checkpoint::LEADER_EPOCH_FILE;
-use crate::disk::checkpoint::PARTITION_METADATA_FILE;
-use crate::disk::checkpoint::render_topic_id;
-use crate::disk::checkpoint::write_epochs;
-use crate::disk::fs::put_file;
-use crate::disk::fs::write_file;
+use crate::disk::checkpoint::{LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, render_topic_id, write_epochs};
+use crate::disk::fs::{put_file, write_file};
 use crate::disk::log_dir::FailOnPanic;
-use crate::disk::names::FileKind;
-use crate::disk::names::segment_file_name;
+use crate::disk::names::{FileKind, segment_file_name};
 use crate::error::{Describe as _, LogError};
 use crate::flush::journal::Journal;
-use crate::flush::state::FlushListener;
-use crate::flush::state::FlushState;
-use crate::flush::state::FlushedTail;
-use crate::flush::state::Unflushed;
+use crate::flush::state::{FlushListener, FlushState, FlushedTail, Unflushed};
 use crate::log::Log;
 use crate::read::offsets::Offsets;
 use crate::read::reader::LogReader;

@@ -11,13 +11,11 @@ use crate::config::LogConfig;
 use crate::disk::partition_dir::PartitionDir;
 use crate::flush::state::FlushState;
 use crate::producers::{ProducerEntry, Producers};
-use crate::read::offsets::DamagedRange;
-use crate::read::offsets::Offsets;
+use crate::read::offsets::{DamagedRange, Offsets};
 use crate::read::reader::LogReader;
 use crate::segment::Segment;
 use crate::write::active_segment::ActiveSegment;
-use crate::write::writer::LogWriter;
-use crate::write::writer::WriterState;
+use crate::write::writer::{LogWriter, WriterState};
 
 /// The log of one partition: one writer at a time, many readers.
 ///

@@ -9,17 +9,13 @@ use klamm_types::{BrokerEpoch, BrokerId, DurationCounts, Offset, Timestamp, Topi
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use crate::config::LogConfig;
-use crate::disk::checkpoint::CleanShutdown;
-use crate::disk::checkpoint::MetaProperties;
-use crate::disk::checkpoint::Siblings;
+use crate::disk::checkpoint::{CleanShutdown, MetaProperties, Siblings};
 use crate::disk::file_cache::FileCache;
 use crate::disk::fs::LogFs;
 use crate::disk::log_dir::LogDir;
 use crate::error::{Describe as _, DirOffline, LogError};
-use crate::flush::flusher::FlushQueue;
-use crate::flush::flusher::Flusher;
-use crate::flush::journal::Journal;
-use crate::flush::journal::JournalLimits;
+use crate::flush::flusher::{FlushQueue, Flusher};
+use crate::flush::journal::{Journal, JournalLimits};
 use crate::log::{Log, ProducerLimits};
 use crate::recovery::{FlushPoint, OpenOptions, RecoveryReport};
 

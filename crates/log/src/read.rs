@@ -11,12 +11,9 @@ use std::sync::Arc;
 use klamm_types::{Offset, Timestamp};
 
 use crate::damage::Checked;
-use crate::disk::fs::LogFile;
-use crate::disk::fs::read_up_to_at;
+use crate::disk::fs::{LogFile, read_up_to_at};
 use crate::error::{Describe as _, ReadError};
-use crate::read::reader::BoundPosition;
-use crate::read::reader::BoundPositions;
-use crate::read::reader::LogReader;
+use crate::read::reader::{BoundPosition, BoundPositions, LogReader};
 use crate::segment::index::AbortedTxn;
 use crate::segment::{Segment, floor_segment};
 

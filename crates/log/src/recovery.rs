@@ -25,16 +25,12 @@ use klamm_types::{Offset, Timestamp, TopicId, TopicPartition};
 use crate::config::LogConfig;
 use crate::damage::segment_list::SegmentList;
 use crate::damage::{Repairer, restore_first_segment};
-use crate::disk::checkpoint::LEADER_EPOCH_FILE;
-use crate::disk::checkpoint::PARTITION_METADATA_FILE;
-use crate::disk::checkpoint::check_partition;
-use crate::disk::checkpoint::read_topic_id;
-use crate::disk::checkpoint::render_topic_id;
-use crate::disk::checkpoint::write_epochs;
+use crate::disk::checkpoint::{
+    LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, check_partition, read_topic_id, render_topic_id, write_epochs,
+};
 use crate::disk::fs::write_file;
 use crate::disk::log_dir::LogDir;
-use crate::disk::names::FileKind;
-use crate::disk::names::segment_file_name;
+use crate::disk::names::{FileKind, segment_file_name};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
 use crate::log::{Log, ProducerLimits, RecoveredState};

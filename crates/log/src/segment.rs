@@ -18,24 +18,12 @@ use parking_lot::Mutex;
 use crate::damage::Condition;
 use crate::disk::cached_file::CachedFile;
 use crate::disk::file_cache::Closable as _;
-use crate::disk::fs::LogFile;
-use crate::disk::fs::OpenMode;
-use crate::disk::fs::write_all_vectored_at;
-use crate::disk::names::Ending;
-use crate::disk::names::FileKind;
+use crate::disk::fs::{LogFile, OpenMode, write_all_vectored_at};
+use crate::disk::names::{Ending, FileKind};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError, ReadError, StorageError};
-use crate::segment::index::AbortedTxn;
-use crate::segment::index::Index;
-use crate::segment::index::OffsetEntry;
-use crate::segment::index::TimeEntry;
-use crate::segment::scan::BatchScanner;
-use crate::segment::scan::Fit;
-use crate::segment::scan::Promise;
-use crate::segment::scan::ScanError;
-use crate::segment::scan::Scanned;
-use crate::segment::scan::Sound;
-use crate::segment::scan::SoundScanner;
+use crate::segment::index::{AbortedTxn, Index, OffsetEntry, TimeEntry};
+use crate::segment::scan::{BatchScanner, Fit, Promise, ScanError, Scanned, Sound, SoundScanner};
 
 /// The index of the first of `segments` that may contain `offset` or a later one.
 pub(crate) fn floor_segment(segments: &[Arc<Segment>], offset: Offset) -> usize {

@@ -3,13 +3,17 @@
 //! A decision looks up the literal name, `*`, and the prefixes of the name in a hash index of the metadata image, and of
 //! each of these patterns only the entries of the principal. So its cost does not depend on the number of ACLs.
 
+pub(crate) mod acl;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use klamm_metadata::MetadataImage;
 use klamm_types::mutant;
 
-use crate::acl::{AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType, stored_name};
+use crate::authorizer::acl::{
+    AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType, stored_name,
+};
 use crate::principal::Principal;
 
 /// What a client wants to do.

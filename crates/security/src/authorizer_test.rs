@@ -2,7 +2,7 @@ use klamm_metadata::{ConfigResource, MetadataDelta, MetadataProvenance, Metadata
 use proptest::prelude::*;
 
 use super::*;
-use crate::acl::AclBinding;
+use crate::authorizer::acl::AclBinding;
 
 const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
 

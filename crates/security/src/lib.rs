@@ -22,15 +22,12 @@
     )
 )]
 
-mod acl;
 pub mod audit;
 mod authorizer;
 mod client;
 pub mod delegation;
 pub mod jaas;
 mod logged_rejections;
-mod login_step;
-mod mechanism;
 pub mod oauth;
 mod principal;
 pub mod quota;
@@ -40,7 +37,9 @@ mod secret;
 pub mod settings;
 pub mod tls;
 
-pub use acl::{AclBinding, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType};
+pub use authorizer::acl::{
+    AclBinding, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
+};
 pub use authorizer::{AccessRequest, Authorizer};
 pub use client::{ClientSecurity, Login, LoginExchange};
 pub use logged_rejections::LoggedRejections;

@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 use crate::scram::decode_name;
 use keys::text;
 
-pub use crate::login_step::TokenError;
+pub use crate::sasl::login_step::TokenError;
 pub use keys::{KeySet, KeySetError};
 
 /// The claims that a token must have.

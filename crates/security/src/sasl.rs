@@ -1,5 +1,8 @@
 //! SASL authentication: the part that all mechanisms share.
 
+pub(crate) mod login_step;
+pub(crate) mod mechanism;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,8 +14,8 @@ use crate::principal::Principal;
 use crate::scram::{ScramCredential, ScramExchange, ScramMechanism, is_token_login};
 use crate::secret::Secret;
 
-pub use crate::login_step::{Credential, SaslError, SaslStep};
-pub use crate::mechanism::SaslMechanism;
+pub use crate::sasl::login_step::{Credential, SaslError, SaslStep};
+pub use crate::sasl::mechanism::SaslMechanism;
 
 /// Users and passwords of a listener, from its login settings.
 #[derive(Clone, Default, Debug)]

@@ -10,10 +10,10 @@ use std::num::NonZeroU32;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use crate::login_step::{Credential, SaslError, SaslStep};
+use crate::sasl::login_step::{Credential, SaslError, SaslStep};
 use crate::secret::Secret;
 
-pub use crate::mechanism::ScramMechanism;
+pub use crate::sasl::mechanism::ScramMechanism;
 pub use client::ScramClient;
 pub use salt::{random, salted_password};
 

@@ -7,8 +7,7 @@ use klamm_types::Offset;
 use tokio::sync::oneshot;
 
 use super::effects::StepIo;
-use super::lock;
-use super::{DeletionFailure, PartitionHandle, State};
+use super::{DeletionFailure, PartitionHandle, State, lock};
 
 /// A deletion that has started or was rejected.
 #[derive(Debug)]

@@ -1,9 +1,8 @@
 //! Clusters by name: `~/.config/klamm/contexts`, one `NAME=HOST:PORT,...` a line, and `*` before the one in use.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::PathBuf;
-use std::{env, fs};
+use std::{env, fs, io};
 
 use crate::exit::Failure;
 use crate::input::text_file;

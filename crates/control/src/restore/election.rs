@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use klamm_types::{BrokerId, Offset};
 
-use crate::replication_control::Located;
+use crate::partitions::replication_control::Located;
 use crate::{LogReport, ReplicationControl};
 
 /// How long to wait for all members, in milliseconds.

@@ -10,7 +10,7 @@ use klamm_types::{LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 
 use super::skip_producer_ids;
 use crate::Randomness;
-use crate::draft::Draft;
+use crate::decision::draft::Draft;
 
 /// How far the epochs of a partition jump: beyond all changes that a broker may have acted on without storing them.
 const EPOCH_JUMP: i32 = 1_000;

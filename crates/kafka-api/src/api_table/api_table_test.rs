@@ -20,9 +20,7 @@ mod quotas;
 use crate::api_table::protocol_page;
 use crate::dispatch::table::BoxFuture;
 use crate::fixtures::broker::TestBroker;
-use crate::fixtures::cluster::context_of;
-use crate::fixtures::cluster::setting;
-use crate::fixtures::cluster::timed_out;
+use crate::fixtures::cluster::{context_of, setting, timed_out};
 use crate::fixtures::groups::TestGroups;
 use crate::{ProducerIdSource, RequestContext};
 

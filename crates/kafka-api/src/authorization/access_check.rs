@@ -11,8 +11,7 @@ use klamm_types::TopicId;
 use tracing::info;
 
 use crate::audit::{ConnectionAudit, shortened};
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::OPERATIONS_NOT_ASKED;
+use crate::handlers::cluster::{Cluster, OPERATIONS_NOT_ASKED};
 use crate::login::session::Session;
 
 /// What one client may do, by the ACLs at the time of its request.

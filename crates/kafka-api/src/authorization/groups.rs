@@ -26,9 +26,7 @@ use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED,
     message, remove_denied,
 };
-use crate::handlers::groups::find_coordinator::BATCHED_SINCE;
-use crate::handlers::groups::find_coordinator::GROUP;
-use crate::handlers::groups::find_coordinator::TRANSACTION;
+use crate::handlers::groups::find_coordinator::{BATCHED_SINCE, GROUP, TRANSACTION};
 use crate::handlers::groups::join_group::failed_join;
 
 /// Rules for the requests of members of classic groups.

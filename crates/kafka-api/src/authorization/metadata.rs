@@ -14,8 +14,7 @@ use klamm_security::{Operation, ResourcePattern, ResourceType};
 use klamm_types::TopicName;
 
 use super::{AccessCheck, Authorize, Decision, TOPIC_DENIED, remove_denied};
-use crate::handlers::cluster::is_internal;
-use crate::handlers::cluster::names_for_page;
+use crate::handlers::cluster::{is_internal, names_for_page};
 
 impl AccessCheck {
     /// Whether the client may create this topic by asking for it.

@@ -10,9 +10,7 @@ use tokio::net::TcpStream;
 
 use crate::connection::transport::Transport;
 use crate::server::config::as_u64;
-use crate::server::memory::Acquire;
-use crate::server::memory::MemoryPermit;
-use crate::server::memory::MemoryPool;
+use crate::server::memory::{Acquire, MemoryPermit, MemoryPool};
 
 /// The size of the length field before each frame.
 const PREFIX_LEN: usize = 4;

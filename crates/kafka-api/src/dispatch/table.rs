@@ -14,10 +14,8 @@ use klamm_protocol::{
 use crate::audit::audited_change::AuditedChange;
 use crate::authorization::{self, AccessCheck, Authorize, Decision};
 use crate::connection::file_payload::FilePayloads;
-use crate::dispatch::context::RequestContext;
-use crate::dispatch::context::RequestMemory;
-pub use crate::dispatch::response::BoxFuture;
-pub use crate::dispatch::response::Response;
+use crate::dispatch::context::{RequestContext, RequestMemory};
+pub use crate::dispatch::response::{BoxFuture, Response};
 use crate::errors::{RequestError, ResponseError, TableError};
 use crate::handlers::cluster::Cluster;
 use crate::quotas::request_quota::RequestQuota;

@@ -1,10 +1,7 @@
 use klamm_protocol::messages::{MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse};
 
 use super::*;
-use crate::handlers::cluster::api_versions::ApiVersionsHandler;
-use crate::handlers::cluster::api_versions::FeatureSource;
-use crate::handlers::cluster::api_versions::Features;
-use crate::handlers::cluster::api_versions::advertise;
+use crate::handlers::cluster::api_versions::{ApiVersionsHandler, FeatureSource, Features, advertise};
 
 struct NoFeatures;
 

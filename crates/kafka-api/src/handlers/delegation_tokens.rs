@@ -17,8 +17,7 @@ use klamm_types::Timestamp;
 
 use crate::dispatch::context::RequestContext;
 use crate::handlers::cluster::Cluster;
-use crate::handlers::security::change::Changes;
-use crate::handlers::security::change::change;
+use crate::handlers::security::change::{Changes, change};
 use crate::login::session::wall_clock;
 
 /// First version of CreateDelegationToken and DescribeDelegationToken with the requester of a token (KIP-373).

@@ -14,9 +14,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::audit::{ConnectionAudit, shortened};
 use crate::connection::transport::Transport;
 use crate::dispatch::context::Peer;
-use crate::login::session::ListenerSecurity;
-use crate::login::session::ListenerTls;
-use crate::login::session::Session;
+use crate::login::session::{ListenerSecurity, ListenerTls, Session};
 use crate::server::pending_connections::PendingConnections;
 
 /// How long a client may take for the TLS handshake.

@@ -14,8 +14,7 @@ use crate::errors::CloseCause;
 use crate::login::session::Session;
 use crate::quotas::sensors::{Sensor, Sensors};
 use crate::server::config::SocketServerConfig;
-use crate::server::open_connections::ConnectionSlot;
-use crate::server::open_connections::OpenConnections;
+use crate::server::open_connections::{ConnectionSlot, OpenConnections};
 
 /// An address may use up this many seconds of its rate of failures at once.
 const FAILURE_WINDOW: QuotaWindow = QuotaWindow { samples: 10, sample_time: Duration::from_secs(1) };

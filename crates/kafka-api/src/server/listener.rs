@@ -18,8 +18,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::connection::Connection;
 use crate::connection::transport::Transport;
-use crate::dispatch::context::ClientSoftware;
-use crate::dispatch::context::Peer;
+use crate::dispatch::context::{ClientSoftware, Peer};
 use crate::dispatch::table::BoxFuture;
 use crate::errors::{CloseCause, ListenerError, RequestError};
 use crate::login::handshake::secure;

@@ -8,8 +8,7 @@ use klamm_protocol::ApiKey;
 use klamm_types::{DurationCounts, DurationHistogram};
 use parking_lot::Mutex;
 
-use crate::dispatch::table::ApiTable;
-use crate::dispatch::table::ServedVersion;
+use crate::dispatch::table::{ApiTable, ServedVersion};
 use crate::errors::CloseCause;
 
 macro_rules! counters {

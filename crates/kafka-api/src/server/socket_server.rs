@@ -14,15 +14,11 @@ use crate::dispatch::context::ConnectionId;
 use crate::dispatch::key_of;
 use crate::dispatch::table::ApiTable;
 use crate::login::limits::LoginLimits;
-use crate::server::config::ConfigError;
-use crate::server::config::SocketServerConfig;
+use crate::server::config::{ConfigError, SocketServerConfig};
 use crate::server::live_transports::LiveTransports;
 use crate::server::memory::MemoryPool;
-use crate::server::metrics::RequestCounts;
-use crate::server::metrics::SocketServerCounts;
-use crate::server::metrics::SocketServerMetrics;
-use crate::server::open_connections::ConnectionSlot;
-use crate::server::open_connections::OpenConnections;
+use crate::server::metrics::{RequestCounts, SocketServerCounts, SocketServerMetrics};
+use crate::server::open_connections::{ConnectionSlot, OpenConnections};
 use crate::server::pending_connections::PendingConnections;
 
 /// Connections whose protocol is not known yet.

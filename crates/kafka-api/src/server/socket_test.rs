@@ -17,12 +17,8 @@ use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use crate::fixtures::broker::TestBroker;
-use crate::fixtures::broker::append;
-use crate::fixtures::broker::batch;
-use crate::fixtures::broker::wall;
-use crate::fixtures::malformed::bombs;
-use crate::fixtures::malformed::malformed_batches;
+use crate::fixtures::broker::{TestBroker, append, batch, wall};
+use crate::fixtures::malformed::{bombs, malformed_batches};
 use crate::handlers::records::DataDependencies;
 use crate::{
     ApiTable, BoxFuture, FeatureSource, Features, Listener, ProducerIdSource, RunningListener, SocketServer,

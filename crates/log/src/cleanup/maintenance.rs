@@ -5,8 +5,7 @@ use std::sync::atomic::Ordering;
 
 use klamm_types::{Offset, Timestamp};
 
-use crate::disk::names::FileKind;
-use crate::disk::names::segment_file_name;
+use crate::disk::names::{FileKind, segment_file_name};
 use crate::error::{Describe as _, LogError, StorageError};
 use crate::log::Log;
 use crate::producers::snapshot;

@@ -8,8 +8,7 @@ use klamm_record::{BatchHeader, Batches, HEADER_LEN, LOG_OVERHEAD};
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset, Timestamp};
 
 use super::RepairError;
-use crate::cleanup::compaction::CleaningError;
-use crate::cleanup::compaction::NewSegment;
+use crate::cleanup::compaction::{CleaningError, NewSegment};
 use crate::error::ReadError;
 use crate::log::Log;
 use crate::read::offsets::DamagedRange;

@@ -11,20 +11,13 @@ use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset};
 
 use super::Repairer;
 use super::checked_read::has_epoch_of;
-use crate::cleanup::compaction::CleaningError;
-use crate::cleanup::compaction::Throttle;
+use crate::cleanup::compaction::{CleaningError, Throttle};
 use crate::disk::fs::LogFile;
 use crate::error::{Describe as _, LogError, StorageError};
 use crate::log::Log;
 use crate::read::offsets::DamagedRange;
-use crate::segment::index::OffsetEntry;
-use crate::segment::index::TimeEntry;
-use crate::segment::scan::BatchScanner;
-use crate::segment::scan::Fit;
-use crate::segment::scan::Promise;
-use crate::segment::scan::Scanned;
-use crate::segment::scan::Sound;
-use crate::segment::scan::SoundScanner;
+use crate::segment::index::{OffsetEntry, TimeEntry};
+use crate::segment::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
 use crate::segment::{MaxTimestamp, Segment, is_out_of_reach};
 
 /// The unit in which a disk fails to read.

@@ -5,12 +5,8 @@ use std::num::NonZeroU64;
 use klamm_types::{Offset, Timestamp, TopicPartition};
 
 use super::Repairer;
-use crate::cleanup::compaction::Aborted;
-use crate::cleanup::compaction::CleaningError;
-use crate::cleanup::compaction::Throttle;
-use crate::disk::fs::LogFile;
-use crate::disk::fs::read_file;
-use crate::disk::fs::write_file;
+use crate::cleanup::compaction::{Aborted, CleaningError, Throttle};
+use crate::disk::fs::{LogFile, read_file, write_file};
 use crate::disk::log_dir::LogDir;
 use crate::error::{Describe as _, LogError};
 use crate::log::Log;

@@ -21,9 +21,7 @@ use std::path::Path;
 use klamm_types::{Offset, Timestamp};
 
 use super::{Repairer, TxnDigest};
-use crate::disk::fs::LogFs;
-use crate::disk::fs::put_file;
-use crate::disk::fs::read_file;
+use crate::disk::fs::{LogFs, put_file, read_file};
 use crate::error::{Describe as _, LogError, StorageError};
 use crate::flush::LogFlusher;
 use crate::read::offsets::DamagedRange;

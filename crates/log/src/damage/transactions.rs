@@ -15,8 +15,7 @@ use crate::producers::{Producers, ReplayStart, replay_producers};
 use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
 use crate::recovery::names::snapshots;
-use crate::segment::index::AbortedTxn;
-use crate::segment::index::IndexEntry as _;
+use crate::segment::index::{AbortedTxn, IndexEntry as _};
 use crate::segment::{Segment, floor_segment};
 
 /// The checksum of the first entries of a transaction index.

@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use rustix::io::Errno;
 
-use crate::disk::fs::LogFs;
-use crate::disk::fs::Space;
+use crate::disk::fs::{LogFs, Space};
 use crate::error::{Describe as _, StorageError};
 
 /// The space to leave free, in bytes, on large enough disks.

@@ -15,10 +15,8 @@ use std::time::{Duration, Instant};
 use klamm_types::{DurationCounts, DurationHistogram};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use crate::disk::log_dir::FailOnPanic;
-use crate::disk::log_dir::LogDir;
-use crate::flush::group_flush::GroupFlush;
-use crate::flush::group_flush::LeftOver;
+use crate::disk::log_dir::{FailOnPanic, LogDir};
+use crate::flush::group_flush::{GroupFlush, LeftOver};
 use crate::flush::journal::Journal;
 use crate::log::Log;
 

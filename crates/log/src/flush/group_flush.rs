@@ -7,10 +7,7 @@ use parking_lot::MutexGuard;
 
 use crate::disk::fs::read_exact_at;
 use crate::error::LogError;
-use crate::flush::journal::Entry;
-use crate::flush::journal::Frame;
-use crate::flush::journal::Journal;
-use crate::flush::journal::WriteOutcome;
+use crate::flush::journal::{Entry, Frame, Journal, WriteOutcome};
 use crate::flush::state::FlushedTail;
 use crate::log::Log;
 use crate::segment::Segment;

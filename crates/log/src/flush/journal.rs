@@ -20,9 +20,7 @@ use parking_lot::Mutex;
 
 use self::format::{HEADER_LEN, Salt};
 use crate::disk::cached_file::CachedFile;
-use crate::disk::fs::LogFile;
-use crate::disk::fs::OpenMode;
-use crate::disk::fs::write_all_at;
+use crate::disk::fs::{LogFile, OpenMode, write_all_at};
 use crate::disk::log_dir::LogDir;
 use crate::disk::parallel::in_parallel;
 use crate::error::{Describe as _, LogError, StorageError};

@@ -7,14 +7,9 @@ use klamm_types::Offset;
 
 use super::segment::open_file;
 use super::{ContentKind, InspectError};
-use crate::disk::fs::LogFile;
-use crate::disk::fs::LogFs;
-use crate::disk::fs::read_up_to_at;
+use crate::disk::fs::{LogFile, LogFs, read_up_to_at};
 use crate::error::{Describe as _, StorageError};
-use crate::segment::index::AbortedTxn;
-use crate::segment::index::IndexEntry;
-use crate::segment::index::OffsetEntry;
-use crate::segment::index::TimeEntry;
+use crate::segment::index::{AbortedTxn, IndexEntry, OffsetEntry, TimeEntry};
 
 /// Bytes read at once: whole entries of every kind fit in many times.
 const BLOCK_BYTES: usize = 64 << 10;

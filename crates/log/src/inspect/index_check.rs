@@ -6,8 +6,7 @@ use super::finding::{Place, Problem, VerifyReport};
 use super::ordered::Ordered;
 use super::segment::FoundBatch;
 use super::settled::Settled;
-use crate::segment::index::OffsetEntry;
-use crate::segment::index::TimeEntry;
+use crate::segment::index::{OffsetEntry, TimeEntry};
 
 /// The absolute form of a relative offset, which may have any value if the index is damaged.
 fn absolute(base_offset: Offset, relative: u32) -> Offset {

@@ -4,12 +4,8 @@ use std::path::Path;
 
 use klamm_types::Offset;
 
-use crate::disk::checkpoint::LEADER_EPOCH_FILE;
-use crate::disk::checkpoint::MetaProperties;
-use crate::disk::checkpoint::PARTITION_METADATA_FILE;
-use crate::disk::log_dir::CLEANED_FILE;
-use crate::disk::log_dir::LOG_START_FILE;
-use crate::disk::log_dir::RECOVERY_POINT_FILE;
+use crate::disk::checkpoint::{LEADER_EPOCH_FILE, MetaProperties, PARTITION_METADATA_FILE};
+use crate::disk::log_dir::{CLEANED_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::disk::names::FileKind;
 use crate::manager::HIGH_WATERMARK_FILE;
 

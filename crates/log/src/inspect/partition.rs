@@ -14,12 +14,9 @@ use super::segment_check::{self, SegmentToCheck};
 use super::settled::Settled;
 use super::state::{StateFile, read_state};
 use crate::damage::segment_list::{SEGMENT_LIST_FILE, SealedSegment, SegmentList};
-use crate::disk::checkpoint::LEADER_EPOCH_FILE;
-use crate::disk::checkpoint::PARTITION_METADATA_FILE;
-use crate::disk::fs::DirEntry;
-use crate::disk::fs::LogFs;
-use crate::disk::names::FileKind;
-use crate::disk::names::segment_file_name;
+use crate::disk::checkpoint::{LEADER_EPOCH_FILE, PARTITION_METADATA_FILE};
+use crate::disk::fs::{DirEntry, LogFs};
+use crate::disk::names::{FileKind, segment_file_name};
 use crate::error::Describe as _;
 
 /// Files that Kafka keeps in the directory of its metadata log, in formats of its own.

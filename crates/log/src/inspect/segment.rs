@@ -7,15 +7,9 @@ use klamm_record::{BatchError, BatchHeader, HEADER_LEN};
 use klamm_types::Offset;
 
 use super::{BATCH_BYTES_MAX, ContentKind, InspectError};
-use crate::disk::fs::LogFile;
-use crate::disk::fs::LogFs;
-use crate::disk::fs::OpenMode;
-use crate::disk::fs::read_up_to_at;
+use crate::disk::fs::{LogFile, LogFs, OpenMode, read_up_to_at};
 use crate::error::{Describe as _, StorageError};
-use crate::segment::scan::BatchScanner;
-use crate::segment::scan::ScanError;
-use crate::segment::scan::Scanned;
-use crate::segment::scan::read_batch;
+use crate::segment::scan::{BatchScanner, ScanError, Scanned, read_batch};
 
 /// A file of batches: a segment, or a snapshot of a metadata log.
 #[derive(Debug)]

@@ -5,13 +5,8 @@ use std::path::Path;
 use klamm_types::{BrokerEpoch, LeaderEpochCache, ProducerId, TopicId};
 
 use super::{ContentKind, InspectError, STATE_FILE_BYTES_MAX};
-use crate::disk::checkpoint::CleanShutdown;
-use crate::disk::checkpoint::MetaProperties;
-use crate::disk::checkpoint::OffsetCheckpoint;
-use crate::disk::checkpoint::read_epochs;
-use crate::disk::checkpoint::read_topic_id;
-use crate::disk::fs::LogFs;
-use crate::disk::fs::read_file;
+use crate::disk::checkpoint::{CleanShutdown, MetaProperties, OffsetCheckpoint, read_epochs, read_topic_id};
+use crate::disk::fs::{LogFs, read_file};
 use crate::error::{Describe as _, LogError};
 use crate::producers::{ProducerEntry, snapshot};
 

@@ -10,12 +10,9 @@ use super::kind::{CLEAN_SHUTDOWN_FILE, ContentKind};
 use super::partition::{self, Checkpointed};
 use super::state::StateFile;
 use crate::damage::SCRUB_POSITION_FILE;
-use crate::disk::checkpoint::MetaProperties;
-use crate::disk::checkpoint::OffsetCheckpoint;
-use crate::disk::fs::DirEntry;
-use crate::disk::fs::LogFs;
-use crate::disk::log_dir::LOG_START_FILE;
-use crate::disk::log_dir::RECOVERY_POINT_FILE;
+use crate::disk::checkpoint::{MetaProperties, OffsetCheckpoint};
+use crate::disk::fs::{DirEntry, LogFs};
+use crate::disk::log_dir::{LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::error::Describe as _;
 use crate::manager::HIGH_WATERMARK_FILE;
 

@@ -6,11 +6,9 @@ use klamm_types::{Offset, Timestamp};
 
 use super::{LogManager, ManagedDir};
 use crate::disk::checkpoint::OffsetCheckpoint;
-use crate::disk::log_dir::LogDir;
-use crate::disk::log_dir::OffsetKind;
+use crate::disk::log_dir::{LogDir, OffsetKind};
 use crate::error::LogError;
-use crate::flush::flusher::FlushQueue;
-use crate::flush::flusher::Task;
+use crate::flush::flusher::{FlushQueue, Task};
 use crate::log::Log;
 
 /// When each kind of work was last done.

@@ -9,8 +9,7 @@ use klamm_types::{Offset, TopicPartition};
 
 use super::deletion::was_taken_away;
 use crate::disk::checkpoint::OffsetCheckpoint;
-use crate::disk::log_dir::LogDir;
-use crate::disk::log_dir::OffsetKind;
+use crate::disk::log_dir::{LogDir, OffsetKind};
 use crate::error::LogError;
 
 /// The partitions that had flushed records in `dir`, and now have a directory in none of `all_dirs`. `names` are the

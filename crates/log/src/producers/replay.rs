@@ -6,14 +6,11 @@ use klamm_types::Offset;
 
 use super::{Producers, snapshot};
 use crate::disk::fs::LogFile;
-use crate::disk::names::FileKind;
-use crate::disk::names::segment_file_name;
+use crate::disk::names::{FileKind, segment_file_name};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
-use crate::segment::index::AbortedTxn;
-use crate::segment::index::IndexEntry as _;
-use crate::segment::scan::Scanned;
-use crate::segment::scan::read_batch;
+use crate::segment::index::{AbortedTxn, IndexEntry as _};
+use crate::segment::scan::{Scanned, read_batch};
 use crate::segment::{Segment, floor_segment};
 use crate::write::ready::marker_of;
 

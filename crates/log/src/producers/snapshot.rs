@@ -16,8 +16,7 @@ use std::path::Path;
 use klamm_types::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use super::{BatchMetadata, ProducerEntry, Producers};
-use crate::disk::fs::LogFs;
-use crate::disk::fs::read_file;
+use crate::disk::fs::{LogFs, read_file};
 use crate::error::{Describe as _, LogError};
 
 const VERSION: i16 = 1;

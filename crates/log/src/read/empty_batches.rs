@@ -9,8 +9,7 @@ use klamm_types::Offset;
 use super::{FetchIsolation, LogSlice, ReadOutcome};
 use crate::error::ReadError;
 use crate::read::reader::LogReader;
-use crate::segment::scan::BatchScanner;
-use crate::segment::scan::ScanError;
+use crate::segment::scan::{BatchScanner, ScanError};
 
 /// Where the empty batches of a slice are.
 enum Layout {

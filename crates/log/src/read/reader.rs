@@ -10,8 +10,7 @@ use crate::config::LogConfig;
 use crate::disk::log_dir::LogDir;
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{LogError, ReadError};
-use crate::read::offsets::DamagedRange;
-use crate::read::offsets::Offsets;
+use crate::read::offsets::{DamagedRange, Offsets};
 use crate::segment::Segment;
 
 /// The published state of a [`Log`](crate::Log), for any number of readers beside its writer.

@@ -9,9 +9,7 @@ use crate::error::{Describe as _, ReadError};
 use crate::read::TimestampedOffset;
 use crate::read::reader::LogReader;
 use crate::segment::Segment;
-use crate::segment::scan::BatchScanner;
-use crate::segment::scan::Scanned;
-use crate::segment::scan::read_batch;
+use crate::segment::scan::{BatchScanner, Scanned, read_batch};
 
 /// The maximum decompressed size of a batch whose timestamps are read; a larger one counts as corrupt.
 const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;

@@ -10,9 +10,7 @@ use super::tail::{EpochRun, Tail, stored};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
 use crate::segment::floor_segment;
-use crate::segment::scan::BatchScanner;
-use crate::segment::scan::Scanned;
-use crate::segment::scan::Sound;
+use crate::segment::scan::{BatchScanner, Scanned, Sound};
 
 /// Reads the leader epochs and makes them consistent with the log. Returns whether the file must be written.
 pub(super) fn pass(

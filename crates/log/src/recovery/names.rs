@@ -7,11 +7,8 @@ use klamm_types::Offset;
 
 use super::RecoveryReport;
 use crate::damage::segment_list::SEGMENT_LIST_FILE;
-use crate::disk::fs::DirEntry;
-use crate::disk::fs::OpenMode;
-use crate::disk::names::Ending;
-use crate::disk::names::FileKind;
-use crate::disk::names::segment_file_name;
+use crate::disk::fs::{DirEntry, OpenMode};
+use crate::disk::names::{Ending, FileKind, segment_file_name};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
 use crate::segment::scan::BatchScanner;

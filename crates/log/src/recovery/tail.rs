@@ -8,23 +8,14 @@ use klamm_types::{EpochEntry, LeaderEpoch, LeaderEpochCache, Offset};
 
 use super::names::Listing;
 use super::{FlushPoint, OpenOptions, RecoveryReport};
-use crate::disk::checkpoint::LEADER_EPOCH_FILE;
-use crate::disk::checkpoint::read_epochs;
-use crate::disk::fs::LogFile;
-use crate::disk::fs::read_exact_at;
+use crate::disk::checkpoint::{LEADER_EPOCH_FILE, read_epochs};
+use crate::disk::fs::{LogFile, read_exact_at};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
 use crate::read::offsets::DamagedRange;
-use crate::segment::index::AbortedTxn;
-use crate::segment::index::TimeEntry;
-use crate::segment::indexing::index_batch;
-use crate::segment::indexing::truncate_indexes;
-use crate::segment::scan::BatchScanner;
-use crate::segment::scan::Fit;
-use crate::segment::scan::Promise;
-use crate::segment::scan::Scanned;
-use crate::segment::scan::Sound;
-use crate::segment::scan::SoundScanner;
+use crate::segment::index::{AbortedTxn, TimeEntry};
+use crate::segment::indexing::{index_batch, truncate_indexes};
+use crate::segment::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
 use crate::segment::{MaxTimestamp, Place, Segment, floor_segment, is_out_of_reach};
 use crate::write::active_segment::ActiveSegment;
 

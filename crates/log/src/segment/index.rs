@@ -12,9 +12,7 @@ use klamm_types::Offset;
 use parking_lot::{RwLock, RwLockWriteGuard};
 
 use crate::disk::cached_file::CachedFile;
-use crate::disk::fs::OpenMode;
-use crate::disk::fs::read_exact_at;
-use crate::disk::fs::write_all_at;
+use crate::disk::fs::{OpenMode, read_exact_at, write_all_at};
 use crate::disk::names::FileKind;
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, StorageError};

@@ -5,8 +5,7 @@ use klamm_types::Offset;
 
 use crate::error::StorageError;
 use crate::segment::Segment;
-use crate::segment::index::OffsetEntry;
-use crate::segment::index::TimeEntry;
+use crate::segment::index::{OffsetEntry, TimeEntry};
 use crate::write::active_segment::ActiveSegment;
 
 /// Adds index entries for a batch at `position` if they are due, and updates the segment's statistics. Also used by

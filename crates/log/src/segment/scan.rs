@@ -4,9 +4,7 @@ use std::io;
 
 use klamm_record::{BatchError, BatchHeader, HEADER_LEN};
 
-use crate::disk::fs::LogFile;
-use crate::disk::fs::read_exact_at;
-use crate::disk::fs::read_up_to_at;
+use crate::disk::fs::{LogFile, read_exact_at, read_up_to_at};
 
 mod sound;
 

@@ -18,10 +18,7 @@ use crate::segment::Segment;
 use crate::segment::index::AbortedTxn;
 use crate::segment::indexing::index_batch;
 use crate::write::preallocation::range_to_allocate;
-use crate::write::ready::Assigned;
-use crate::write::ready::Place;
-use crate::write::ready::Ready;
-use crate::write::ready::marker_of;
+use crate::write::ready::{Assigned, Place, Ready, marker_of};
 use crate::write::writer::LogWriter;
 
 /// The most bytes that a client's compressed batch may become.

@@ -6,8 +6,7 @@ use std::sync::atomic::Ordering;
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 use parking_lot::MutexGuard;
 
-use crate::disk::checkpoint::LEADER_EPOCH_FILE;
-use crate::disk::checkpoint::write_epochs;
+use crate::disk::checkpoint::{LEADER_EPOCH_FILE, write_epochs};
 use crate::disk::log_dir::OffsetKind;
 use crate::error::{Describe as _, LogError, ReadError, StorageError};
 use crate::log::Log;

@@ -18,8 +18,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::service::Routes;
 
 use crate::error::NodeError;
-use crate::roles::controller::FIRST_BYTES_TIMEOUT;
-use crate::roles::controller::STOP_PATIENCE;
+use crate::roles::controller::{FIRST_BYTES_TIMEOUT, STOP_PATIENCE};
 use crate::roles::sockets::ListenAt;
 use crate::security::node_links::NodeLinks;
 use crate::settings::endpoint::Endpoint;

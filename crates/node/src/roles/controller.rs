@@ -27,8 +27,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::error::NodeError;
-use crate::roles::sockets::BACKLOG;
-use crate::roles::sockets::ListenAt;
+use crate::roles::sockets::{BACKLOG, ListenAt};
 use crate::security::audit::ElectionAudit;
 use crate::security::node_links::NodeLinks;
 use crate::settings::derived::DerivedSettings;

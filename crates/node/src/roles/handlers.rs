@@ -10,8 +10,7 @@ use klamm_kafka_api::{
 };
 
 use crate::error::NodeError;
-use crate::monitoring::telemetry::LevelError;
-use crate::monitoring::telemetry::Telemetry;
+use crate::monitoring::telemetry::{LevelError, Telemetry};
 use crate::security::listener_security::authorizer;
 use crate::settings::derived::DerivedSettings;
 use crate::settings::node_config::NodeConfig;

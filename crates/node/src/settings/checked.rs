@@ -11,10 +11,8 @@ use crate::security::node_links::NodeLinks;
 use crate::security::open_listeners;
 use crate::settings::derived::DerivedSettings;
 use crate::settings::listener_settings::ListenerSettings;
-use crate::settings::node_config::InitialControllers;
-use crate::settings::node_config::NodeConfig;
-use crate::settings::sources::LoadedSettings;
-use crate::settings::sources::Sources;
+use crate::settings::node_config::{InitialControllers, NodeConfig};
+use crate::settings::sources::{LoadedSettings, Sources};
 use crate::storage::was_open_by_default;
 
 /// Valid settings, as far as this can be checked without access to disks and sockets.

@@ -10,8 +10,7 @@ use klamm_security::jaas::JaasModule;
 use klamm_security::sasl::SaslMechanism;
 use klamm_types::{BrokerId, NodeAddress};
 
-use crate::settings::endpoint::Voter;
-use crate::settings::endpoint::host_and_port;
+use crate::settings::endpoint::{Voter, host_and_port};
 use crate::settings::error::ConfigError;
 use crate::settings::sources::LoadedSettings;
 

@@ -1,8 +1,7 @@
 //! The settings of a node for tests.
 
 use crate::settings::node_config::NodeConfig;
-use crate::settings::sources::LoadedSettings;
-use crate::settings::sources::Sources;
+use crate::settings::sources::{LoadedSettings, Sources};
 
 const ALONE: &str = "process.roles=broker,controller node.id=1 controller.quorum.voters=1@h:2 listeners=B://:1,C://:2 \
                      controller.listener.names=C listener.security.protocol.map=B:SASL_SSL,C:PLAINTEXT";

@@ -6,7 +6,7 @@ use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, Verificat
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::login_step::TokenError;
+use crate::sasl::login_step::TokenError;
 
 /// Only asymmetric keys are kept, and the type of a key limits its algorithms. So a token cannot choose `none`, or
 /// have a public key used as an HMAC secret.

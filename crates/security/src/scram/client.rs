@@ -6,8 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::salt::{random, salted_password};
-use crate::login_step::SaslError;
-use crate::mechanism::ScramMechanism;
+use crate::sasl::login_step::SaslError;
+use crate::sasl::mechanism::ScramMechanism;
 use crate::secret::Secret;
 
 /// The most iterations that a server may ask for; more only cost time.
@@ -93,7 +93,7 @@ impl ScramClient {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::login_step::SaslStep;
+    use crate::sasl::login_step::SaslStep;
     use crate::scram::{ScramCredential, ScramExchange};
 
     /// A login of `al,ice`; `change` is applied to the server's messages.

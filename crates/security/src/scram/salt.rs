@@ -5,8 +5,8 @@ use std::num::NonZeroU32;
 use ring::pbkdf2;
 use ring::rand::{SecureRandom as _, SystemRandom};
 
-use crate::login_step::SaslError;
-use crate::mechanism::ScramMechanism;
+use crate::sasl::login_step::SaslError;
+use crate::sasl::mechanism::ScramMechanism;
 use crate::secret::Secret;
 
 /// What AlterUserScramCredentials carries in place of a password.

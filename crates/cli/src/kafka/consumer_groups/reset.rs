@@ -9,8 +9,7 @@ use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 
 use super::{Args, Stop};
-use crate::commands::group::TopicSelection;
-use crate::commands::group::target;
+use crate::commands::group::{TopicSelection, target};
 use crate::input::text_file;
 use crate::kafka::{Ended, warn};
 use crate::output::columns::Columns;

@@ -9,13 +9,9 @@ use klamm_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::code_and_message;
-use crate::handlers::cluster::timeout;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::controller_request::{ApiError, code_and_message};
+use crate::handlers::cluster::{Cluster, timeout};
 
 pub(crate) struct AddRaftVoterHandler {
     cluster: Arc<Cluster>,
@@ -75,11 +71,7 @@ mod tests {
     use klamm_protocol::messages::add_raft_voter_request::Listener;
 
     use super::*;
-    use crate::fixtures::cluster::TestCluster;
-    use crate::fixtures::cluster::VoterChange;
-    use crate::fixtures::cluster::answer;
-    use crate::fixtures::cluster::context_of;
-    use crate::fixtures::cluster::timed_out;
+    use crate::fixtures::cluster::{TestCluster, VoterChange, answer, context_of, timed_out};
 
     fn request() -> AddRaftVoterRequest {
         let listener = |name: &str, port| Listener { name: name.to_owned(), host: "h".to_owned(), port };

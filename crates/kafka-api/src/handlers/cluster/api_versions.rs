@@ -13,11 +13,7 @@ use klamm_protocol::{
 };
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::ApiTable;
-use crate::dispatch::table::ApiTableBuilder;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{ApiTable, ApiTableBuilder, Handler, PendingResponse, Response};
 use crate::errors::{ApiVersionsError, TableError};
 
 /// First version whose clients can read features with a minimum level of 0 (KAFKA-17011). Older clients do not get

@@ -7,12 +7,8 @@ use klamm_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::CLUSTER_OPERATIONS;
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::OPERATIONS_NOT_ASKED;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::{CLUSTER_OPERATIONS, Cluster, OPERATIONS_NOT_ASKED};
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
@@ -84,9 +80,7 @@ fn rejected(code: ErrorCode, message: &str) -> DescribeClusterResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::cluster::TestCluster;
-    use crate::fixtures::cluster::answer;
-    use crate::fixtures::cluster::context_of;
+    use crate::fixtures::cluster::{TestCluster, answer, context_of};
 
     fn ask(version: i16, request: DescribeClusterRequest) -> DescribeClusterResponse {
         let test = TestCluster::with_brokers(&[(1, false), (2, true), (3, false)]);

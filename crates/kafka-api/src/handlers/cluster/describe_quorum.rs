@@ -6,22 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_config::keys;
-use klamm_protocol::messages::describe_quorum_request as asked;
 use klamm_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
-use klamm_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
+use klamm_protocol::messages::{
+    DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request as asked,
+};
 use klamm_protocol::{Uuid, VersionRange};
 use klamm_types::{BrokerId, Offset};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::METADATA_TOPIC;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::controller_request::ApiError;
 use crate::handlers::cluster::replica_states::describe_partitions;
+use crate::handlers::cluster::{Cluster, METADATA_TOPIC};
 use crate::handlers::records::data_plane::DataPlane;
 use klamm_broker::controller::client::{QuorumDescription, QuorumReplica};
 
@@ -171,8 +169,7 @@ mod tests {
     use klamm_protocol::{ErrorCode, Writer};
 
     use super::*;
-    use crate::fixtures::broker::TestBroker;
-    use crate::fixtures::broker::batch;
+    use crate::fixtures::broker::{TestBroker, batch};
 
     async fn ask(test: &TestBroker, topics: &[(&str, &[i32])]) -> DescribeQuorumResponse {
         ask_in(2, test, topics).await

@@ -5,10 +5,7 @@ use std::sync::Arc;
 use klamm_metadata::{FeatureRange, shown_level};
 
 use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::api_versions::FeatureSource;
-use crate::handlers::cluster::api_versions::Features;
-use crate::handlers::cluster::api_versions::FinalizedFeature;
-use crate::handlers::cluster::api_versions::SupportedFeature;
+use crate::handlers::cluster::api_versions::{FeatureSource, Features, FinalizedFeature, SupportedFeature};
 
 /// Reads the features from the newest metadata image.
 pub(crate) struct ClusterFeatures {

@@ -8,12 +8,9 @@ use klamm_protocol::VersionRange;
 use klamm_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::code_and_message;
+use crate::handlers::cluster::controller_request::{ApiError, code_and_message};
 
 /// The time limit for the quorum; the request does not have one.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -62,10 +59,7 @@ mod tests {
     use klamm_protocol::{ErrorCode, Uuid};
 
     use super::*;
-    use crate::fixtures::cluster::TestCluster;
-    use crate::fixtures::cluster::VoterChange;
-    use crate::fixtures::cluster::answer;
-    use crate::fixtures::cluster::context_of;
+    use crate::fixtures::cluster::{TestCluster, VoterChange, answer, context_of};
 
     fn ask(test: &Arc<TestCluster>, cluster_id: &str) -> (i16, Option<String>) {
         let handler = RemoveRaftVoterHandler::new(test.cluster());

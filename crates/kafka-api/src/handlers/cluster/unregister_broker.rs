@@ -10,14 +10,9 @@ use klamm_protocol::VersionRange;
 use klamm_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::code_and_message;
-use crate::handlers::cluster::controller_request::item_result;
-use crate::handlers::cluster::controller_request::submit;
+use crate::handlers::cluster::controller_request::{ApiError, code_and_message, item_result, submit};
 
 /// The time limit for the controller; the request does not have one.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -64,9 +59,7 @@ mod tests {
     use klamm_protocol::ErrorCode;
 
     use super::*;
-    use crate::fixtures::cluster::TestCluster;
-    use crate::fixtures::cluster::answer;
-    use crate::fixtures::cluster::context_of;
+    use crate::fixtures::cluster::{TestCluster, answer, context_of};
 
     #[test]
     fn the_outcome_is_the_controllers() {

@@ -11,12 +11,9 @@ use klamm_protocol::messages::{UnregisterControllerRequest, UnregisterController
 use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::code_and_message;
+use crate::handlers::cluster::controller_request::{ApiError, code_and_message};
 
 /// The time limit for the quorum's leader; the request does not have one.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -65,9 +62,7 @@ mod tests {
     use klamm_types::{BrokerId, Offset};
 
     use super::*;
-    use crate::fixtures::cluster::TestCluster;
-    use crate::fixtures::cluster::answer;
-    use crate::fixtures::cluster::context_of;
+    use crate::fixtures::cluster::{TestCluster, answer, context_of};
     use klamm_broker::controller::client::{QuorumDescription, QuorumReplica};
 
     #[test]

@@ -14,15 +14,9 @@ use klamm_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::code_and_message;
-use crate::handlers::cluster::controller_request::item_result;
-use crate::handlers::cluster::controller_request::submit;
-use crate::handlers::cluster::timeout;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::controller_request::{ApiError, code_and_message, item_result, submit};
+use crate::handlers::cluster::{Cluster, timeout};
 
 /// First version with a single result for all updates.
 const ONE_OUTCOME_SINCE: i16 = 2;
@@ -117,9 +111,7 @@ mod tests {
     use klamm_pb::controller::v1::{RequestError, UpdateFeaturesOutcome};
 
     use super::*;
-    use crate::fixtures::cluster::TestCluster;
-    use crate::fixtures::cluster::answer;
-    use crate::fixtures::cluster::context_of;
+    use crate::fixtures::cluster::{TestCluster, answer, context_of};
 
     fn ask(test: &Arc<TestCluster>, version: i16, updates: Vec<FeatureUpdateKey>) -> UpdateFeaturesResponse {
         let request =

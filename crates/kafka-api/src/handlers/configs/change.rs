@@ -13,12 +13,9 @@ use klamm_pb::controller::v1::{AlterConfigs, AlterResource, AlteredResource, Con
 use klamm_protocol::ErrorCode;
 
 use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::item_result;
-use crate::handlers::cluster::controller_request::submit;
+use crate::handlers::cluster::controller_request::{ApiError, item_result, submit};
 use crate::handlers::configs::log_levels::LogLevels;
-use crate::handlers::configs::resource::ResourceKind;
-use crate::handlers::configs::resource::broker_of;
+use crate::handlers::configs::resource::{ResourceKind, broker_of};
 
 pub use key_stores::KeyStores;
 

@@ -1,10 +1,7 @@
 use klamm_pb::controller::v1::{AlterConfigsOutcome, RequestError};
 
 use super::*;
-use crate::fixtures::cluster::TestCluster;
-use crate::fixtures::cluster::answer;
-use crate::fixtures::cluster::context_of;
-use crate::fixtures::cluster::timed_out;
+use crate::fixtures::cluster::{TestCluster, answer, context_of, timed_out};
 use crate::handlers::configs::alter_configs::AlterConfigsHandler;
 use crate::handlers::configs::incremental_alter_configs::IncrementalAlterConfigsHandler;
 use klamm_protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest};

@@ -15,19 +15,14 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::TopicName;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::ApiError;
 use crate::handlers::configs::alarms;
 use crate::handlers::configs::alarms::Alarms;
 use crate::handlers::configs::log_levels::LogLevels;
-use crate::handlers::configs::resource::ResourceKind;
-use crate::handlers::configs::resource::broker_of;
-use crate::handlers::configs::view::ConfigView;
-use crate::handlers::configs::view::Detail;
-use crate::handlers::configs::view::log_level;
+use crate::handlers::configs::resource::{ResourceKind, broker_of};
+use crate::handlers::configs::view::{ConfigView, Detail, log_level};
 
 /// The approximate memory limit of a response; the settings of some 20,000 topics fit. It is not configurable, since
 /// no client in use requests that much.

@@ -2,11 +2,7 @@ use klamm_metadata::ConfigResource;
 use klamm_types::BrokerId;
 
 use super::*;
-use crate::fixtures::cluster::TestCluster;
-use crate::fixtures::cluster::answer;
-use crate::fixtures::cluster::context_of;
-use crate::fixtures::cluster::setting;
-use crate::fixtures::cluster::topic;
+use crate::fixtures::cluster::{TestCluster, answer, context_of, setting, topic};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;

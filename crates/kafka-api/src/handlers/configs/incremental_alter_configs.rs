@@ -7,13 +7,9 @@ use klamm_protocol::messages::incremental_alter_configs_response::AlterConfigsRe
 use klamm_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::controller_request::code_and_message;
-use crate::handlers::configs::change::ConfigChanges;
-use crate::handlers::configs::change::Operation as Change;
-use crate::handlers::configs::change::ResourceChange;
+use crate::handlers::configs::change::{ConfigChanges, Operation as Change, ResourceChange};
 
 pub(crate) struct IncrementalAlterConfigsHandler {
     changes: Arc<ConfigChanges>,

@@ -10,11 +10,8 @@ use klamm_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::ClusterView;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::{Cluster, ClusterView};
 use crate::handlers::configs::resource::ResourceKind;
 
 pub(crate) struct ListConfigResourcesHandler {
@@ -92,11 +89,7 @@ fn resources(view: &ClusterView, kind: ResourceKind) -> Vec<ConfigResource> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::cluster::TestCluster;
-    use crate::fixtures::cluster::answer;
-    use crate::fixtures::cluster::context_of;
-    use crate::fixtures::cluster::setting;
-    use crate::fixtures::cluster::topic;
+    use crate::fixtures::cluster::{TestCluster, answer, context_of, setting, topic};
 
     fn ask(version: i16, kinds: &[ResourceKind], extra: Option<i8>) -> ListConfigResourcesResponse {
         let test = TestCluster::with_brokers(&[(1, false), (2, true)]);

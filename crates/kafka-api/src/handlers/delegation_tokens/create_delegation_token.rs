@@ -9,12 +9,9 @@ use klamm_security::scram::random;
 use klamm_security::{Operation, Principal, ResourceType};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
-use crate::handlers::delegation_tokens::TokenRequest;
-use crate::handlers::delegation_tokens::requester_of;
+use crate::handlers::delegation_tokens::{TokenRequest, requester_of};
 
 /// Every user may create tokens, and every node keeps them in memory.
 const TOKENS_PER_REQUESTER_MAX: usize = 1_000;

@@ -14,12 +14,9 @@ use klamm_security::delegation::DelegationToken;
 use klamm_security::{Operation, Principal, ResourceType};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
-use crate::handlers::delegation_tokens::TokenRequest;
-use crate::handlers::delegation_tokens::requester_of;
+use crate::handlers::delegation_tokens::{TokenRequest, requester_of};
 
 pub(crate) struct DescribeDelegationTokenHandler {
     cluster: Arc<Cluster>,

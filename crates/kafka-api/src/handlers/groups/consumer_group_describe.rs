@@ -10,12 +10,9 @@ use klamm_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescri
 use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::OPERATIONS_NOT_ASKED;
-use crate::handlers::groups::requests::GROUP_OPERATIONS;
-use crate::handlers::groups::requests::coordinator_code;
+use crate::handlers::groups::requests::{GROUP_OPERATIONS, coordinator_code};
 
 pub(crate) struct ConsumerGroupDescribeHandler {
     groups: Arc<dyn Groups>,

@@ -11,11 +11,8 @@ use klamm_protocol::messages::delete_groups_response::DeletableGroupResult;
 use klamm_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::groups::requests::Asked;
-use crate::handlers::groups::requests::picked;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::groups::requests::{Asked, picked};
 
 pub(crate) struct DeleteGroupsHandler {
     groups: Arc<dyn Groups>,

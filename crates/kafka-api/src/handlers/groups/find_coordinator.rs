@@ -15,11 +15,8 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::TopicId;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::AdvertisedBroker;
-use crate::handlers::cluster::Cluster;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::{AdvertisedBroker, Cluster};
 use crate::handlers::groups::requests::coordinator_code;
 
 /// How long a response waits for the internal topic to be created, or for a coordinator to serve.

@@ -2,9 +2,7 @@ use klamm_broker_coordinators::CoordinatorError;
 use klamm_types::BrokerId;
 
 use super::*;
-use crate::fixtures::cluster::TestCluster;
-use crate::fixtures::cluster::answer;
-use crate::fixtures::cluster::context_of;
+use crate::fixtures::cluster::{TestCluster, answer, context_of};
 use crate::fixtures::groups::TestGroups;
 
 fn ask(

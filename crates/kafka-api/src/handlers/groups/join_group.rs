@@ -8,12 +8,8 @@ use klamm_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::groups::requests::Asked;
-use crate::handlers::groups::requests::caller;
-use crate::handlers::groups::requests::picked;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::groups::requests::{Asked, caller, picked};
 
 /// First version whose error responses have no protocol name, instead of an empty one.
 const NO_PROTOCOL_SINCE: i16 = 7;

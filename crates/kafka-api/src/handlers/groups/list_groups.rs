@@ -7,9 +7,7 @@ use klamm_protocol::VersionRange;
 use klamm_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::groups::requests::coordinator_code;
 
 pub(crate) struct ListGroupsHandler {

@@ -6,8 +6,7 @@ use klamm_broker_coordinators::{CoordinatorError, Groups, PendingReply, RequestG
 use klamm_coordinator::group::{Caller, GroupRequest, GroupResponse, VisibleTopics};
 use klamm_protocol::ErrorCode;
 
-use crate::dispatch::context::RequestContext;
-use crate::dispatch::context::RequestMemory;
+use crate::dispatch::context::{RequestContext, RequestMemory};
 
 /// All operations on a group, as a bit set of their numbers in Kafka's ACLs: read, delete, describe, describe
 /// configs, alter configs.

@@ -9,12 +9,8 @@ use klamm_protocol::VersionRange;
 use klamm_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::groups::requests::Asked;
-use crate::handlers::groups::requests::caller;
-use crate::handlers::groups::requests::picked;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::groups::requests::{Asked, caller, picked};
 
 pub(crate) struct SyncGroupHandler {
     groups: Arc<dyn Groups>,

@@ -17,13 +17,9 @@ use klamm_protocol::{ErrorCode, Uuid, VersionRange};
 use klamm_types::{PartitionId, TopicId, TopicName};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
-use crate::handlers::groups::requests::Asked;
-use crate::handlers::groups::requests::caller;
-use crate::handlers::groups::requests::picked;
+use crate::handlers::groups::requests::{Asked, caller, picked};
 
 /// First version with topic ids instead of names (KIP-848).
 const IDS_SINCE: i16 = 10;

@@ -3,13 +3,8 @@ use klamm_coordinator::group::GroupResponse;
 use klamm_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
 
 use super::*;
-use crate::fixtures::cluster::TestCluster;
-use crate::fixtures::cluster::answer;
-use crate::fixtures::cluster::context_of;
-use crate::fixtures::cluster::topic;
-use crate::fixtures::cluster::topic_id;
-use crate::fixtures::groups::Asked as AskedOf;
-use crate::fixtures::groups::TestGroups;
+use crate::fixtures::cluster::{TestCluster, answer, context_of, topic, topic_id};
+use crate::fixtures::groups::{Asked as AskedOf, TestGroups};
 
 fn wanted(name: &str, id: u8, partitions: &[i32]) -> OffsetCommitRequestTopic {
     let partitions = partitions.iter().map(|index| OffsetCommitRequestPartition {

@@ -13,13 +13,9 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::TopicName;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
-use crate::handlers::groups::requests::Asked;
-use crate::handlers::groups::requests::caller;
-use crate::handlers::groups::requests::picked;
+use crate::handlers::groups::requests::{Asked, caller, picked};
 
 pub(crate) struct OffsetDeleteHandler {
     cluster: Arc<Cluster>,

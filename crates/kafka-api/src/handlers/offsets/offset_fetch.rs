@@ -21,12 +21,9 @@ use klamm_types::{TopicId, TopicName};
 
 use crate::authorization::{AccessCheck, remove_denied};
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
-use crate::handlers::groups::requests::caller;
-use crate::handlers::groups::requests::coordinator_code;
+use crate::handlers::groups::requests::{caller, coordinator_code};
 
 /// First version with an error code for the whole group; before, every partition has it.
 const GROUP_ERROR_SINCE: i16 = 2;

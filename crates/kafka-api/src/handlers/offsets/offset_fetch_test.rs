@@ -2,13 +2,8 @@ use klamm_protocol::Uuid;
 use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 
 use super::*;
-use crate::fixtures::cluster::TestCluster;
-use crate::fixtures::cluster::answer;
-use crate::fixtures::cluster::context_of;
-use crate::fixtures::cluster::topic;
-use crate::fixtures::cluster::topic_id;
-use crate::fixtures::groups::Asked;
-use crate::fixtures::groups::TestGroups;
+use crate::fixtures::cluster::{TestCluster, answer, context_of, topic, topic_id};
+use crate::fixtures::groups::{Asked, TestGroups};
 
 fn fetched(topics: &[(&str, u8, i64)]) -> GroupResponse {
     let topics = topics.iter().map(|(name, id, offset)| OffsetFetchResponseTopics {

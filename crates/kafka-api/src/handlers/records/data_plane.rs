@@ -11,9 +11,7 @@ use klamm_types::{LeaderEpoch, PartitionId, TopicName};
 
 use crate::handlers::cluster::Cluster;
 use crate::handlers::records::fetch::closest_replica::ReplicaSelector;
-use crate::handlers::records::fetch::sessions::FetchSessions;
-use crate::handlers::records::fetch::sessions::SessionLimits;
-use crate::handlers::records::fetch::sessions::TopicKey;
+use crate::handlers::records::fetch::sessions::{FetchSessions, SessionLimits, TopicKey};
 use crate::handlers::records::produce::rejected_sequences::RejectedSequences;
 
 /// How long a fetch session is protected from eviction. This is Kafka's value.

@@ -14,9 +14,7 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::Offset;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::is_internal;
 use crate::handlers::records::data_plane::DataPlane;
 use crate::handlers::records::fetch::sessions::TopicKey;
@@ -114,8 +112,7 @@ mod tests {
     use klamm_protocol::messages::delete_records_request::DeleteRecordsTopic;
 
     use super::*;
-    use crate::fixtures::broker::TestBroker;
-    use crate::fixtures::broker::batch;
+    use crate::fixtures::broker::{TestBroker, batch};
 
     async fn bed_with_records() -> TestBroker {
         let test = TestBroker::new().await;

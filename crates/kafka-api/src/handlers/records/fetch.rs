@@ -22,15 +22,11 @@ use klamm_protocol::{ErrorCode, Records, VersionRange};
 use tokio::time::Instant;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::records::data_plane::DataPlane;
-use crate::handlers::records::fetch::sessions::FetchPlan;
-use crate::handlers::records::fetch::sessions::PartitionFetch;
-use crate::handlers::records::fetch::sessions::PartitionKey;
-use crate::handlers::records::fetch::sessions::SessionRequest;
-use crate::handlers::records::fetch::sessions::TopicKey;
+use crate::handlers::records::fetch::sessions::{
+    FetchPlan, PartitionFetch, PartitionKey, SessionRequest, TopicKey,
+};
 
 pub(crate) mod closest_replica;
 mod read;

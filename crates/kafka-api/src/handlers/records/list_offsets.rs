@@ -14,11 +14,8 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::{LeaderEpoch, Timestamp};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::records::data_plane::DataPlane;
-use crate::handlers::records::data_plane::known_epoch;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::records::data_plane::{DataPlane, known_epoch};
 use crate::handlers::records::fetch::sessions::TopicKey;
 use crate::handlers::records::partition_errors::read_code;
 use crate::server::blocking::spawn_for_client;

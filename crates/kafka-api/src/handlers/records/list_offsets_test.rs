@@ -2,9 +2,7 @@ use klamm_broker::partition::{Acks, AppendOptions, AppendOrigin};
 use klamm_record::Codec;
 
 use super::*;
-use crate::fixtures::broker::TestBroker;
-use crate::fixtures::broker::compressed;
-use crate::fixtures::broker::stamped;
+use crate::fixtures::broker::{TestBroker, compressed, stamped};
 
 const LATEST: i16 = 11;
 

@@ -13,11 +13,8 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::LeaderEpoch;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::records::data_plane::DataPlane;
-use crate::handlers::records::data_plane::known_epoch;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::records::data_plane::{DataPlane, known_epoch};
 use crate::handlers::records::fetch::sessions::TopicKey;
 use crate::handlers::records::partition_errors::read_code;
 
@@ -84,8 +81,7 @@ mod tests {
     use klamm_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderTopic;
 
     use super::*;
-    use crate::fixtures::broker::TestBroker;
-    use crate::fixtures::broker::batch;
+    use crate::fixtures::broker::{TestBroker, batch};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn epochs_end_where_the_log_says() {

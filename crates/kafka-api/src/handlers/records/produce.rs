@@ -38,17 +38,13 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::is_internal;
 use crate::handlers::records::data_plane::DataPlane;
-use crate::handlers::records::fetch::sessions::PartitionKey;
-use crate::handlers::records::fetch::sessions::TopicKey;
+use crate::handlers::records::fetch::sessions::{PartitionKey, TopicKey};
 use crate::handlers::records::leader_hints::LeaderHints;
 use crate::handlers::records::partition_errors::append_code;
-use crate::handlers::records::produce::rejected_sequences::Sequenced;
-use crate::handlers::records::produce::rejected_sequences::comes_again;
+use crate::handlers::records::produce::rejected_sequences::{Sequenced, comes_again};
 use crate::server::blocking::spawn_for_client;
 use transactional::{Admissions, Questions};
 

@@ -11,14 +11,10 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_security::quota::QuotaEntity;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::code_and_message;
-use crate::handlers::security::change::Changes;
-use crate::handlers::security::change::change;
+use crate::handlers::cluster::controller_request::{ApiError, code_and_message};
+use crate::handlers::security::change::{Changes, change};
 
 pub(crate) struct AlterClientQuotasHandler {
     cluster: Arc<Cluster>,

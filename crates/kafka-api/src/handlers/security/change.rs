@@ -12,9 +12,7 @@ use klamm_pb::metadata::v1::ResourceType;
 use klamm_security::AclBinding;
 
 use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::item_result;
-use crate::handlers::cluster::controller_request::submit;
+use crate::handlers::cluster::controller_request::{ApiError, item_result, submit};
 
 /// The time limit for a change. The requests have no field for it.
 const TIMEOUT: Duration = Duration::from_secs(30);

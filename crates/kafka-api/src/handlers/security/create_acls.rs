@@ -11,12 +11,9 @@ use klamm_security::{
 };
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::code_and_message;
+use crate::handlers::cluster::controller_request::{ApiError, code_and_message};
 use crate::handlers::security::change::change_acls;
 
 pub(crate) struct CreateAclsHandler {

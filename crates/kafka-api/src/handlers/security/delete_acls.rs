@@ -9,15 +9,10 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_security::{AclBinding, Operation, Permission, ResourceType};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::code_and_message;
-use crate::handlers::security::acl_filter::AclFilter;
-use crate::handlers::security::acl_filter::PatternFilter;
-use crate::handlers::security::acl_filter::any_or;
+use crate::handlers::cluster::controller_request::{ApiError, code_and_message};
+use crate::handlers::security::acl_filter::{AclFilter, PatternFilter, any_or};
 use crate::handlers::security::change::change_acls;
 
 pub(crate) struct DeleteAclsHandler {

@@ -12,9 +12,7 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_security::scram::{ScramCredential, ScramMechanism};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
 
 pub(crate) struct DescribeUserScramCredentialsHandler {

@@ -4,11 +4,8 @@ use klamm_protocol::VersionRange;
 use klamm_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::login::session::LoginError;
-use crate::login::session::LoginResponse;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::login::session::{LoginError, LoginResponse};
 
 pub(crate) struct SaslAuthenticateHandler;
 

@@ -4,9 +4,7 @@ use klamm_protocol::VersionRange;
 use klamm_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 
 pub(crate) struct SaslHandshakeHandler;
 

@@ -16,15 +16,9 @@ use klamm_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitio
 use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::code_and_message;
-use crate::handlers::cluster::controller_request::item_result;
-use crate::handlers::cluster::controller_request::submit;
-use crate::handlers::cluster::timeout;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::controller_request::{ApiError, code_and_message, item_result, submit};
+use crate::handlers::cluster::{Cluster, timeout};
 
 pub(crate) struct AlterPartitionReassignmentsHandler {
     cluster: Arc<Cluster>,
@@ -130,10 +124,7 @@ mod tests {
     use klamm_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 
     use super::*;
-    use crate::fixtures::cluster::TestCluster;
-    use crate::fixtures::cluster::answer;
-    use crate::fixtures::cluster::context_of;
-    use crate::fixtures::cluster::timed_out;
+    use crate::fixtures::cluster::{TestCluster, answer, context_of, timed_out};
 
     fn topic(name: &str, partitions: &[(i32, Option<&[i32]>)]) -> ReassignableTopic {
         let partition = |(partition_index, replicas): &(i32, Option<&[i32]>)| ReassignablePartition {

@@ -13,15 +13,9 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::TopicName;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::code_and_message;
-use crate::handlers::cluster::controller_request::item_result;
-use crate::handlers::cluster::controller_request::submit;
-use crate::handlers::cluster::timeout;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::controller_request::{ApiError, code_and_message, item_result, submit};
+use crate::handlers::cluster::{Cluster, timeout};
 use crate::quotas::admit_mutation;
 
 pub(crate) struct CreatePartitionsHandler {
@@ -146,10 +140,7 @@ mod tests {
     use klamm_protocol::messages::create_partitions_request::CreatePartitionsAssignment;
 
     use super::*;
-    use crate::fixtures::cluster::TestCluster;
-    use crate::fixtures::cluster::answer;
-    use crate::fixtures::cluster::context_of;
-    use crate::fixtures::cluster::timed_out;
+    use crate::fixtures::cluster::{TestCluster, answer, context_of, timed_out};
 
     fn ask(test: &Arc<TestCluster>, topics: Vec<CreatePartitionsTopic>) -> Vec<CreatePartitionsTopicResult> {
         let handler = CreatePartitionsHandler::new(test.cluster());

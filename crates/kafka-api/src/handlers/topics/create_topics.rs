@@ -17,15 +17,9 @@ use klamm_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use klamm_protocol::{ErrorCode, Uuid, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::METADATA_TOPIC;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::item_result;
-use crate::handlers::cluster::controller_request::submit;
-use crate::handlers::cluster::timeout;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::controller_request::{ApiError, item_result, submit};
+use crate::handlers::cluster::{Cluster, METADATA_TOPIC, timeout};
 use crate::handlers::configs::view::ConfigView;
 use crate::quotas::admit_mutation;
 

@@ -3,11 +3,7 @@ use klamm_pb::controller::v1::{CreateTopicsOutcome, RequestError};
 use klamm_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopicConfig};
 
 use super::*;
-use crate::fixtures::cluster::TestCluster;
-use crate::fixtures::cluster::answer;
-use crate::fixtures::cluster::context_of;
-use crate::fixtures::cluster::setting;
-use crate::fixtures::cluster::timed_out;
+use crate::fixtures::cluster::{TestCluster, answer, context_of, setting, timed_out};
 
 fn ask(test: &Arc<TestCluster>, version: i16, topics: Vec<CreatableTopic>) -> Vec<CreatableTopicResult> {
     let handler = CreateTopicsHandler::new(test.cluster());

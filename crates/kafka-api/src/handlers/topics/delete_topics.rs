@@ -15,14 +15,9 @@ use klamm_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use klamm_protocol::{ErrorCode, Uuid, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::item_result;
-use crate::handlers::cluster::controller_request::submit;
-use crate::handlers::cluster::timeout;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::controller_request::{ApiError, item_result, submit};
+use crate::handlers::cluster::{Cluster, timeout};
 use crate::quotas::admit_mutation;
 
 /// First version with topic ids.
@@ -154,10 +149,7 @@ mod tests {
     use klamm_pb::controller::v1::{DeleteTopicsOutcome, RequestError};
 
     use super::*;
-    use crate::fixtures::cluster::TestCluster;
-    use crate::fixtures::cluster::answer;
-    use crate::fixtures::cluster::context_of;
-    use crate::fixtures::cluster::timed_out;
+    use crate::fixtures::cluster::{TestCluster, answer, context_of, timed_out};
 
     fn ask(test: &Arc<TestCluster>, version: i16, request: DeleteTopicsRequest) -> Vec<DeletableTopicResult> {
         let handler = DeleteTopicsHandler::new(test.cluster());

@@ -12,9 +12,7 @@ use klamm_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::records::data_plane::DataPlane;
 use crate::handlers::records::fetch::sessions::TopicKey;
 use crate::server::blocking::spawn_for_client;

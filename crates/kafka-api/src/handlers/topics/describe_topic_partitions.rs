@@ -9,25 +9,21 @@ use std::sync::Arc;
 
 use klamm_config::keys;
 use klamm_metadata::{PartitionRegistration, TopicImage};
-use klamm_protocol::messages::describe_topic_partitions_request as asked;
 use klamm_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
-use klamm_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
+use klamm_protocol::messages::{
+    DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
+    describe_topic_partitions_request as asked,
+};
 use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::{PartitionId, TopicId, TopicName};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::ClusterView;
-use crate::handlers::cluster::OPERATIONS_NOT_ASKED;
-use crate::handlers::cluster::TOPIC_OPERATIONS;
-use crate::handlers::cluster::ids;
-use crate::handlers::cluster::is_internal;
-use crate::handlers::cluster::names_for_page;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::{
+    Cluster, ClusterView, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS, ids, is_internal, names_for_page,
+};
 
 pub(crate) struct DescribeTopicPartitionsHandler {
     cluster: Arc<Cluster>,
@@ -184,11 +180,7 @@ fn describe_partition(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::cluster::TestCluster;
-    use crate::fixtures::cluster::answer;
-    use crate::fixtures::cluster::context_of;
-    use crate::fixtures::cluster::offline;
-    use crate::fixtures::cluster::topic;
+    use crate::fixtures::cluster::{TestCluster, answer, context_of, offline, topic};
 
     type Page = (Vec<(String, i16, Vec<i32>)>, Option<(String, i32)>);
 

@@ -13,15 +13,9 @@ use klamm_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::cluster::controller_request::code_and_message;
-use crate::handlers::cluster::controller_request::item_result;
-use crate::handlers::cluster::controller_request::submit;
-use crate::handlers::cluster::timeout;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::controller_request::{ApiError, code_and_message, item_result, submit};
+use crate::handlers::cluster::{Cluster, timeout};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -128,10 +122,7 @@ mod tests {
     use klamm_pb::controller::v1::{ElectLeadersOutcome, RequestError};
 
     use super::*;
-    use crate::fixtures::cluster::TestCluster;
-    use crate::fixtures::cluster::answer;
-    use crate::fixtures::cluster::context_of;
-    use crate::fixtures::cluster::timed_out;
+    use crate::fixtures::cluster::{TestCluster, answer, context_of, timed_out};
 
     fn ask(test: &Arc<TestCluster>, version: i16, request: ElectLeadersRequest) -> ElectLeadersResponse {
         let handler = ElectLeadersHandler::new(test.cluster());

@@ -12,11 +12,8 @@ use klamm_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionR
 use klamm_types::PartitionId;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::ids;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::{Cluster, ids};
 
 pub(crate) struct ListPartitionReassignmentsHandler {
     cluster: Arc<Cluster>,
@@ -84,12 +81,7 @@ mod tests {
     use klamm_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 
     use super::*;
-    use crate::fixtures::cluster::TestCluster;
-    use crate::fixtures::cluster::answer;
-    use crate::fixtures::cluster::broker_ids;
-    use crate::fixtures::cluster::context_of;
-    use crate::fixtures::cluster::partition;
-    use crate::fixtures::cluster::topic;
+    use crate::fixtures::cluster::{TestCluster, answer, broker_ids, context_of, partition, topic};
 
     fn ask(topics: Option<&[(&str, &[i32])]>) -> Vec<(String, Vec<OngoingPartitionReassignment>)> {
         let test = TestCluster::with_brokers(&[(1, false)]);

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use klamm_config::keys;
 use klamm_metadata::{PartitionRegistration, TopicImage};
-use klamm_pb::controller::v1::{CreateTopics, NewTopic, submit_request::Change};
+use klamm_pb::controller::v1::submit_request::Change;
+use klamm_pb::controller::v1::{CreateTopics, NewTopic};
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
 use klamm_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -21,17 +22,11 @@ use klamm_types::{BrokerId, PartitionId, TopicId, TopicName};
 use parking_lot::Mutex;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::cluster::CLUSTER_OPERATIONS;
-use crate::handlers::cluster::Cluster;
-use crate::handlers::cluster::ClusterView;
-use crate::handlers::cluster::OPERATIONS_NOT_ASKED;
-use crate::handlers::cluster::TOPIC_OPERATIONS;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::controller_request::submit;
-use crate::handlers::cluster::ids;
-use crate::handlers::cluster::is_internal;
+use crate::handlers::cluster::{
+    CLUSTER_OPERATIONS, Cluster, ClusterView, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS, ids, is_internal,
+};
 
 /// How long a response waits for a topic to be created.
 const CREATION_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -4,15 +4,9 @@ use klamm_pb::controller::v1::submit_response::Outcome;
 use klamm_types::{LeaderEpoch, PartitionEpoch};
 
 use super::*;
-use crate::fixtures::cluster::TestCluster;
-use crate::fixtures::cluster::answer;
-use crate::fixtures::cluster::broker_ids;
-use crate::fixtures::cluster::context_of;
-use crate::fixtures::cluster::offline;
-use crate::fixtures::cluster::partition;
-use crate::fixtures::cluster::timed_out;
-use crate::fixtures::cluster::topic;
-use crate::fixtures::cluster::topic_id;
+use crate::fixtures::cluster::{
+    TestCluster, answer, broker_ids, context_of, offline, partition, timed_out, topic, topic_id,
+};
 
 fn test() -> Arc<TestCluster> {
     let test = TestCluster::with_brokers(&[(1, false), (2, false), (3, true)]);

@@ -11,16 +11,12 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::{TopicName, TopicPartition};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::groups::find_coordinator::WAIT_MAX;
 use crate::handlers::groups::requests::coordinator_code;
-use crate::handlers::transactions::requests::OFFSETS_TOPIC;
-use crate::handlers::transactions::requests::TransactionDependencies;
-use crate::handlers::transactions::requests::connection_of;
-use crate::handlers::transactions::requests::fenced_code;
-use crate::handlers::transactions::requests::producer;
+use crate::handlers::transactions::requests::{
+    OFFSETS_TOPIC, TransactionDependencies, connection_of, fenced_code, producer,
+};
 
 /// First version whose clients know PRODUCER_FENCED.
 const FENCED_SINCE: i16 = 2;

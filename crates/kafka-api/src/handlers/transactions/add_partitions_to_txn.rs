@@ -17,15 +17,10 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::TopicPartition;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::groups::requests::coordinator_code;
-use crate::handlers::transactions::requests::connection_of;
-use crate::handlers::transactions::requests::existing_partitions;
-use crate::handlers::transactions::requests::fenced_code;
-use crate::handlers::transactions::requests::producer;
+use crate::handlers::transactions::requests::{connection_of, existing_partitions, fenced_code, producer};
 
 /// First version that brokers send, with several transactions per request.
 pub(crate) const BATCHED_SINCE: i16 = 4;

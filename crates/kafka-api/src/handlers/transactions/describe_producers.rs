@@ -13,9 +13,7 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::{ProducerId, TopicName};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::records::data_plane::DataPlane;
 use crate::handlers::records::fetch::sessions::TopicKey;
 use crate::handlers::records::partition_errors::not_serving_code;
@@ -98,9 +96,7 @@ mod tests {
     use klamm_types::{BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, ProducerEpoch};
 
     use super::*;
-    use crate::fixtures::broker::TestBroker;
-    use crate::fixtures::broker::append;
-    use crate::fixtures::broker::wall;
+    use crate::fixtures::broker::{TestBroker, append, wall};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn producers_are_described_by_partition() {

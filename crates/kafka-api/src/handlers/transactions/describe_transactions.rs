@@ -9,9 +9,7 @@ use klamm_protocol::messages::{DescribeTransactionsRequest, DescribeTransactions
 use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::groups::requests::coordinator_code;
 use crate::handlers::transactions::requests::by_topic;
 

@@ -9,14 +9,10 @@ use klamm_protocol::messages::{EndTxnRequest, EndTxnResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::transactions::requests::ProducerIdSource;
-use crate::handlers::transactions::requests::connection_of;
-use crate::handlers::transactions::requests::fenced_code;
-use crate::handlers::transactions::requests::producer;
-use crate::handlers::transactions::requests::with_fresh_id;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::transactions::requests::{
+    ProducerIdSource, connection_of, fenced_code, producer, with_fresh_id,
+};
 
 /// First version in which a producer gets a new epoch with each transaction.
 const BUMPS_SINCE: i16 = 5;

@@ -14,14 +14,8 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::ProducerId;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::BoxFuture;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::transactions::requests::ProducerIdSource;
-use crate::handlers::transactions::requests::fenced_code;
-use crate::handlers::transactions::requests::producer;
-use crate::handlers::transactions::requests::with_fresh_id;
+use crate::dispatch::table::{BoxFuture, Handler, PendingResponse, Response};
+use crate::handlers::transactions::requests::{ProducerIdSource, fenced_code, producer, with_fresh_id};
 
 /// First version whose clients know PRODUCER_FENCED.
 const FENCED_SINCE: i16 = 4;
@@ -158,8 +152,7 @@ mod tests {
     use std::sync::atomic::{AtomicI64, Ordering};
 
     use super::*;
-    use crate::fixtures::broker::context;
-    use crate::fixtures::broker::outcome;
+    use crate::fixtures::broker::{context, outcome};
 
     /// Counts up; there is no id while the counter is negative.
     #[derive(Debug)]

@@ -11,9 +11,7 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::ProducerId;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::groups::requests::coordinator_code;
 
 pub(crate) struct ListTransactionsHandler {

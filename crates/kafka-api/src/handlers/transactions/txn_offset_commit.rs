@@ -18,14 +18,9 @@ use klamm_types::{PartitionId, TopicId, TopicName};
 
 use super::add_offsets_to_txn::offsets_partition;
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
-use crate::handlers::groups::requests::Asked;
-use crate::handlers::groups::requests::caller;
-use crate::handlers::groups::requests::picked;
-use crate::handlers::transactions::requests::TransactionDependencies;
-use crate::handlers::transactions::requests::producer;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::groups::requests::{Asked, caller, picked};
+use crate::handlers::transactions::requests::{TransactionDependencies, producer};
 
 /// First version in which this request adds the partition to the transaction.
 const ADDS_SINCE: i16 = 5;

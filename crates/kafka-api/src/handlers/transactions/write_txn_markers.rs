@@ -14,9 +14,7 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::{CoordinatorEpoch, PartitionId, TopicName, TopicPartition};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::table::Handler;
-use crate::dispatch::table::PendingResponse;
-use crate::dispatch::table::Response;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::transactions::requests::producer;
 

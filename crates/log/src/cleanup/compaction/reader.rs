@@ -4,8 +4,7 @@ use klamm_record::{BatchError, BatchHeader, HEADER_LEN, RecordBatch};
 use klamm_types::Offset;
 
 use super::{CleaningError, Throttle};
-use crate::disk::fs::LogFile;
-use crate::disk::fs::read_up_to_at;
+use crate::disk::fs::{LogFile, read_up_to_at};
 use crate::error::{Describe as _, ReadError};
 use crate::segment::Segment;
 use crate::segment::scan::Scanned;

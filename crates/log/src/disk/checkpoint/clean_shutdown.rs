@@ -6,8 +6,7 @@ use klamm_types::BrokerEpoch;
 use serde::{Deserialize, Serialize};
 
 use super::table::read_text;
-use crate::disk::fs::LogFs;
-use crate::disk::fs::replace_file;
+use crate::disk::fs::{LogFs, replace_file};
 use crate::error::{Describe as _, LogError};
 
 /// Records that every log of a directory was flushed and closed, and the broker epoch that did so.

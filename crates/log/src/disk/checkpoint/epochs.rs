@@ -5,8 +5,7 @@ use std::path::Path;
 use klamm_types::{EpochEntry, LeaderEpoch, LeaderEpochCache, Offset};
 
 use super::table;
-use crate::disk::fs::LogFs;
-use crate::disk::fs::put_file;
+use crate::disk::fs::{LogFs, put_file};
 use crate::error::{Describe as _, LogError};
 
 /// The name of the file in a partition's directory.

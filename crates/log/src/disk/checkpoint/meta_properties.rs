@@ -6,8 +6,7 @@ use klamm_types::{BrokerId, QuorumId};
 use uuid::Uuid;
 
 use super::table::read_text;
-use crate::disk::fs::LogFs;
-use crate::disk::fs::replace_file;
+use crate::disk::fs::{LogFs, replace_file};
 use crate::error::{Describe as _, LogError};
 
 /// The identity of a log directory.

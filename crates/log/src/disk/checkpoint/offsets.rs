@@ -6,8 +6,7 @@ use std::path::Path;
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 
 use super::table;
-use crate::disk::fs::LogFs;
-use crate::disk::fs::replace_file;
+use crate::disk::fs::{LogFs, replace_file};
 use crate::error::{Describe as _, LogError};
 
 /// Marks the row with the checksum. Kafka and older versions take it for a deleted partition, and drop it when they

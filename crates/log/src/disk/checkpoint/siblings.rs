@@ -7,8 +7,7 @@ use uuid::Uuid;
 
 use super::meta_properties::{id_text, parse_id};
 use super::table::{read, render};
-use crate::disk::fs::LogFs;
-use crate::disk::fs::replace_file;
+use crate::disk::fs::{LogFs, replace_file};
 use crate::error::{Describe as _, LogError};
 
 /// The ids of all log directories that a broker had when it last registered, stored in each of them.

@@ -3,8 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use crate::disk::fs::LogFs;
-use crate::disk::fs::read_file;
+use crate::disk::fs::{LogFs, read_file};
 use crate::error::{Describe as _, LogError};
 
 const VERSION: &str = "0";

@@ -1,7 +1,5 @@
 use super::*;
-use crate::disk::fs::read_file;
-use crate::disk::fs::replace_file;
-use crate::disk::fs::write_all_at;
+use crate::disk::fs::{read_file, replace_file, write_all_at};
 
 fn path(text: &str) -> &Path {
     Path::new(text)

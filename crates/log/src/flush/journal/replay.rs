@@ -6,12 +6,8 @@ use std::path::{Path, PathBuf};
 
 use super::format::{HEADER_LEN, HeaderError, parse_frame, parse_header};
 use super::{JOURNAL_FILE, SYNC_THREADS};
-use crate::disk::fs::LogFs;
-use crate::disk::fs::OpenMode;
-use crate::disk::fs::read_file;
-use crate::disk::fs::write_all_at;
-use crate::disk::names::FileKind;
-use crate::disk::names::segment_file_name;
+use crate::disk::fs::{LogFs, OpenMode, read_file, write_all_at};
+use crate::disk::names::{FileKind, segment_file_name};
 use crate::disk::parallel::in_parallel;
 use crate::error::{Describe as _, LogError, StorageError};
 

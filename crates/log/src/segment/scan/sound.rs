@@ -13,8 +13,7 @@ use klamm_record::{BatchError, BatchHeader, HEADER_LEN, LOG_OVERHEAD};
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset, mutant};
 
 use super::{BatchScanner, ScanError, Scanned};
-use crate::disk::fs::LogFile;
-use crate::disk::fs::read_up_to_at;
+use crate::disk::fs::{LogFile, read_up_to_at};
 
 /// The position of the length in a batch.
 const LENGTH_AT: u64 = 8;

@@ -13,8 +13,7 @@ use klamm_types::TopicId;
 
 use super::NodeConfig;
 use crate::roles::sockets::host_name;
-use crate::settings::endpoint::Endpoint;
-use crate::settings::endpoint::Voter;
+use crate::settings::endpoint::{Endpoint, Voter};
 use crate::storage::error::StorageError;
 
 /// One `id@host:port` per line; empty for a controller that only joins.

@@ -10,8 +10,7 @@ use klamm_protocol::ErrorCode;
 use super::{DELETE, ResourceChange};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::ApiError;
-use crate::handlers::configs::resource::ResourceKind;
-use crate::handlers::configs::resource::broker_of;
+use crate::handlers::configs::resource::{ResourceKind, broker_of};
 
 /// The stores of this broker's listeners.
 pub trait KeyStores: Send + Sync + 'static {

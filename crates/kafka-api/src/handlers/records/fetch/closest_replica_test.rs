@@ -9,14 +9,8 @@ use klamm_record::Batches;
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, PartitionId, TopicName};
 
 use super::*;
-use crate::fixtures::broker::TestBroker;
-use crate::fixtures::broker::batch;
-use crate::fixtures::broker::context;
-use crate::fixtures::broker::outcome;
-use crate::fixtures::cluster::broker;
-use crate::fixtures::cluster::setting;
-use crate::fixtures::cluster::topic;
-use crate::fixtures::cluster::topic_id;
+use crate::fixtures::broker::{TestBroker, batch, context, outcome};
+use crate::fixtures::cluster::{broker, setting, topic, topic_id};
 
 const LATEST: i16 = 18;
 const SELECTOR: (&str, &str) =

@@ -11,10 +11,7 @@ use klamm_record::Batches;
 use klamm_types::Offset;
 
 use super::*;
-use crate::fixtures::broker::TestBroker;
-use crate::fixtures::broker::batch;
-use crate::fixtures::broker::context;
-use crate::fixtures::broker::outcome;
+use crate::fixtures::broker::{TestBroker, batch, context, outcome};
 use crate::fixtures::cluster::topic_id;
 use crate::handlers::records::data_plane::DataConfig;
 

@@ -15,15 +15,10 @@ use klamm_types::{BrokerId, Offset, TopicId};
 use tokio::time::{Instant, timeout_at};
 
 use crate::authorization::AccessCheck;
-use crate::handlers::records::data_plane::DataPlane;
-use crate::handlers::records::data_plane::known_epoch;
-use crate::handlers::records::fetch::closest_replica::Consumer;
-use crate::handlers::records::fetch::closest_replica::ReplicaSelector;
-use crate::handlers::records::fetch::sessions::PartitionFetch;
-use crate::handlers::records::fetch::sessions::PartitionKey;
-use crate::handlers::records::fetch::sessions::TopicKey;
-use crate::handlers::records::partition_errors::not_serving_code;
-use crate::handlers::records::partition_errors::read_code;
+use crate::handlers::records::data_plane::{DataPlane, known_epoch};
+use crate::handlers::records::fetch::closest_replica::{Consumer, ReplicaSelector};
+use crate::handlers::records::fetch::sessions::{PartitionFetch, PartitionKey, TopicKey};
+use crate::handlers::records::partition_errors::{not_serving_code, read_code};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {

@@ -14,10 +14,7 @@ use crate::connection::file_payload::FilePayloads;
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::Response;
 use crate::handlers::records::data_plane::DataPlane;
-use crate::handlers::records::fetch::sessions::FetchContext;
-use crate::handlers::records::fetch::sessions::Fetched;
-use crate::handlers::records::fetch::sessions::PartitionKey;
-use crate::handlers::records::fetch::sessions::TopicKey;
+use crate::handlers::records::fetch::sessions::{FetchContext, Fetched, PartitionKey, TopicKey};
 use crate::handlers::records::leader_hints::LeaderHints;
 
 /// First version whose responses name the current leader (KIP-951).

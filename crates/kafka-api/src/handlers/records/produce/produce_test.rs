@@ -7,14 +7,7 @@ use klamm_types::{
 };
 
 use super::*;
-use crate::fixtures::broker::TestBroker;
-use crate::fixtures::broker::append;
-use crate::fixtures::broker::batch;
-use crate::fixtures::broker::compressed;
-use crate::fixtures::broker::context;
-use crate::fixtures::broker::outcome;
-use crate::fixtures::broker::stamped;
-use crate::fixtures::broker::wall;
+use crate::fixtures::broker::{TestBroker, append, batch, compressed, context, outcome, stamped, wall};
 use crate::fixtures::cluster::topic_id;
 use crate::fixtures::malformed::malformed_batches;
 use crate::fixtures::transactions::NoTransactions;

@@ -6,7 +6,7 @@ use klamm_metadata::{BrokerLoad, MetadataImage};
 use klamm_types::BrokerId;
 
 use crate::Randomness;
-use crate::randomness::shuffle;
+use crate::decision::randomness::shuffle;
 
 /// A broker that may get new replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -2,7 +2,7 @@
 
 use klamm_types::Timestamp;
 
-use crate::mechanism::ScramMechanism;
+use crate::sasl::mechanism::ScramMechanism;
 
 /// Why a login failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

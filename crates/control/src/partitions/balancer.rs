@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_metadata::{MetadataRecord, PartitionChanged};
 use klamm_types::{BrokerId, Timestamp};
 
-use crate::partition_change::Election;
+use crate::partitions::partition_change::Election;
 use crate::{ControlConfig, ControlResult, ReplicationControl};
 
 /// Moves leaderships back to preferred leaders (`auto.leader.rebalance.enable`), a limited number per second.

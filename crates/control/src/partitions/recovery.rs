@@ -14,9 +14,9 @@ use klamm_types::{
     BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicPartition,
 };
 
-use crate::election::ElectionError;
-use crate::partition_change::Election;
-use crate::replication_control::{LeaderEligibility, Located};
+use crate::partitions::election::ElectionError;
+use crate::partitions::partition_change::Election;
+use crate::partitions::replication_control::{LeaderEligibility, Located};
 use crate::restore::MEMBERS_WAIT_MS;
 use crate::{ControlResult, LifecycleError, ReplicationControl};
 

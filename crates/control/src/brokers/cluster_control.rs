@@ -17,9 +17,9 @@ use klamm_metadata::{
 };
 use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, Offset, Timestamp};
 
-use crate::draft::Draft;
-use crate::replication_control::Loss;
-use crate::result::last_entry_offset;
+use crate::decision::draft::Draft;
+use crate::decision::result::last_entry_offset;
+use crate::partitions::replication_control::Loss;
 use crate::{ControlConfig, ControlResult, HasErrorCode, Liveness, ReplicationControl};
 
 /// Decisions about brokers, on one image.

@@ -13,9 +13,9 @@ use std::collections::BTreeSet;
 use klamm_metadata::PartitionRegistration;
 use klamm_types::{BrokerId, ErrorCode, TopicPartition};
 
-use crate::draft::Draft;
-use crate::partition_change::Election;
-use crate::replication_control::{LeaderEligibility, is_unfenced};
+use crate::decision::draft::Draft;
+use crate::partitions::partition_change::Election;
+use crate::partitions::replication_control::{LeaderEligibility, is_unfenced};
 use crate::{ControlResult, HasErrorCode, ReplicationControl};
 
 /// The reassignment of one partition.

@@ -3,7 +3,7 @@
 use klamm_metadata::{LeaderRecovery, MetadataRecord, PartitionChanged, PartitionRegistration};
 use klamm_types::{BrokerId, PartitionId, TopicId, mutant};
 
-use crate::invariants::check_partition;
+use crate::partitions::invariants::check_partition;
 
 /// Which leader the builder may elect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

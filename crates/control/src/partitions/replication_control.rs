@@ -8,9 +8,9 @@ use klamm_metadata::{
 use klamm_types::{BrokerId, PartitionId, TopicId};
 
 use crate::ControlConfig;
-use crate::draft::Draft;
-use crate::partition_change::{Election, PartitionChangeBuilder};
-use crate::settings::{min_insync_replicas, unclean_election_enabled, write_caching};
+use crate::decision::draft::Draft;
+use crate::partitions::partition_change::{Election, PartitionChangeBuilder};
+use crate::partitions::settings::{min_insync_replicas, unclean_election_enabled, write_caching};
 
 /// Decisions about topics and partitions, on one image.
 ///

@@ -3,10 +3,10 @@
 use klamm_metadata::MetadataRecord;
 use klamm_types::{BrokerId, ErrorCode, PartitionId, TopicName, TopicPartition};
 
-use crate::draft::Draft;
-use crate::partition_change::Election;
-use crate::replication_control::{LeaderEligibility, Located, is_unfenced};
-use crate::settings::{min_insync_replicas, unclean_election_enabled};
+use crate::decision::draft::Draft;
+use crate::partitions::partition_change::Election;
+use crate::partitions::replication_control::{LeaderEligibility, Located, is_unfenced};
+use crate::partitions::settings::{min_insync_replicas, unclean_election_enabled};
 use crate::{ControlResult, HasErrorCode, ReplicationControl};
 
 /// The kind of election that an administrator requests.

@@ -3,7 +3,7 @@
 use klamm_metadata::{MetadataImage, PartitionRegistration};
 
 use crate::ControlConfig;
-use crate::settings::min_insync_replicas;
+use crate::partitions::settings::min_insync_replicas;
 
 /// Asserts `valid-replica-sets` and `last-known-elr-kept` on one partition, given `min.insync.replicas` as configured.
 ///

@@ -7,9 +7,9 @@ use klamm_types::{
     BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionId, TopicId, mutant,
 };
 
-use crate::draft::Draft;
-use crate::replication_control::{LeaderEligibility, Located, is_unfenced};
-use crate::settings::min_insync_replicas;
+use crate::decision::draft::Draft;
+use crate::partitions::replication_control::{LeaderEligibility, Located, is_unfenced};
+use crate::partitions::settings::min_insync_replicas;
 use crate::{ControlResult, HasErrorCode, ReplicationControl};
 
 /// The proposals of one broker, for partitions that it leads.

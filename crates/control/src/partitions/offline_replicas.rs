@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use klamm_metadata::{METADATA_VERSION, MetadataRecord, OFFLINE_REPLICAS_LEVEL, ReplicasOffline};
 use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionId, TopicId};
 
-use crate::draft::Draft;
-use crate::replication_control::Located;
+use crate::decision::draft::Draft;
+use crate::partitions::replication_control::Located;
 use crate::{ControlResult, HasErrorCode, ReplicationControl};
 
 /// A broker's report of replicas that it cannot serve.

@@ -1,0 +1,4 @@
+//! Decides which brokers are members of the cluster, and which are alive.
+
+pub(crate) mod cluster_control;
+pub(crate) mod liveness;
