@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use klamm_tests::chance::Chance;
+use klamm_types::SplitMix64;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::PARTITIONS;
@@ -46,7 +46,7 @@ pub(crate) fn now() -> f64 {
 struct Campaign {
     rig: Rig,
     producers: Producers,
-    chance: Chance,
+    chance: SplitMix64,
     report: Report,
     last_strike: Instant,
 }
@@ -58,7 +58,7 @@ pub(crate) async fn run(server: Server, tools: &Tools, plan: Plan) -> (Server, F
     let rig = Rig::new(server).await;
     let producers = Producers::start(tools, &rig.server).await;
     let report = Report::create(plan.seed, plan.lines);
-    let mut chance = Chance::new(plan.seed);
+    let mut chance = SplitMix64::new(plan.seed);
     let faults = plan.counts.in_order_of(&mut chance);
     let mut campaign = Campaign { rig, producers, chance, report, last_strike: Instant::now() };
     for (number, kind) in faults.into_iter().enumerate() {
@@ -79,7 +79,7 @@ impl Campaign {
         self.producers.acknowledge(STEP).await;
         let arranged = now();
         sleep_until(self.last_strike + BRAKE).await;
-        sleep(self.chance.below(MOMENT_MAX)).await;
+        sleep(self.chance.duration_below(MOMENT_MAX)).await;
 
         let at = now();
         self.last_strike = Instant::now();
@@ -94,7 +94,7 @@ impl Campaign {
         // A client waits for a paused leader until that continues, or until its request times out.
         if kind != Kind::Pause {
             self.producers.acknowledge(STEP).await;
-            sleep(self.chance.below(RETURN_MAX)).await;
+            sleep(self.chance.duration_below(RETURN_MAX)).await;
         }
 
         let mut until = now();

@@ -8,7 +8,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use klamm_client::{Admin, Endpoint, NewTopic};
+use klamm_client::{Admin, NewTopic, NodeAddress};
 use klamm_tests::cluster::wait_for;
 use klamm_tests::containers::{self, Builder, Deployment, WORKBENCH};
 use klamm_tests::node_process::binary;
@@ -155,7 +155,7 @@ async fn publishes_metrics_on_request(deployment: &Deployment) {
     let has_metrics = async || {
         let container = deployment.container("klamm-1").unwrap();
         let address = deployment.engine().docker(["port", &container, "9190"]).unwrap();
-        let page = admin_page(&Endpoint::parse_list(&address).unwrap()[0], "/metrics").await;
+        let page = admin_page(&NodeAddress::parse_list(&address).unwrap()[0], "/metrics").await;
         page.is_ok_and(|page| page.contains("klamm_broker_"))
     };
     assert!(!has_metrics().await);

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use klamm_client::ProducerOptions;
-use klamm_tests::chance::Chance;
 use klamm_tests::cluster::Cluster;
 use klamm_tests::workload::{Writers, verify};
+use klamm_types::SplitMix64;
 use tokio::time::sleep;
 
 use super::partitions;
@@ -40,7 +40,7 @@ async fn each_in_turn(kind: Kind) -> usize {
         sleep(SECOND).await;
         rig.strike(kind, victim).await;
         rig.wait_replaced(victim, kind != Kind::Term).await;
-        rig.restore(kind, victim, &mut Chance::new(0));
+        rig.restore(kind, victim, &mut SplitMix64::new(0));
         rig.server.wait_ready().await;
     }
     rig.arrange(&BTreeSet::new()).await;

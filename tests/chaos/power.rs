@@ -9,12 +9,11 @@ use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
 use klamm_client::{Admin, Isolation, NewTopic, OffsetSpec, ProducerOptions};
-use klamm_tests::chance::Chance;
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::distribution::Distribution;
 use klamm_tests::workload::{Verification, Writers, verify};
 use klamm_tests::{disk, skip};
-use klamm_types::{PartitionId, TopicName, TopicPartition};
+use klamm_types::{PartitionId, SplitMix64, TopicName, TopicPartition};
 use tokio::time::sleep;
 
 use super::campaign::now;
@@ -203,7 +202,7 @@ async fn topic(admin: &Admin, name: &str, write_caching: &str) -> Vec<TopicParti
 struct Blackouts {
     rig: Rig,
     producers: Producers,
-    chance: Chance,
+    chance: SplitMix64,
     /// The longest time between two acknowledgements, by outage and client.
     gaps: BTreeMap<(Outage, usize), Distribution>,
 }
@@ -218,7 +217,7 @@ async fn run(test: &str, counts_otherwise: &[(Outage, usize)]) {
     let cluster = Cluster::start(&three().on_disks()).await.unwrap();
     let rig = Rig::new(Server::Klamm(cluster)).await;
     let producers = Producers::start(&tools, &rig.server).await;
-    let mut chance = Chance::new(seed);
+    let mut chance = SplitMix64::new(seed);
     let outages = counts.iter().flat_map(|(outage, count)| std::iter::repeat_n(*outage, *count));
     let outages = chance.shuffled(outages.collect());
     let mut blackouts = Blackouts { rig, producers, chance, gaps: BTreeMap::new() };
@@ -241,7 +240,7 @@ impl Blackouts {
         let idle = (outage == Outage::BetweenPauses).then_some(ids[0]).into_iter().collect();
         self.rig.arrange(&idle).await;
         self.producers.acknowledge(STEP).await;
-        sleep(self.chance.below(MOMENT_MAX)).await;
+        sleep(self.chance.duration_below(MOMENT_MAX)).await;
         let at = match outage {
             Outage::All => self.cut(&ids, &ids).await,
             Outage::OneLate => self.cut(&ids, &ids[1..]).await,
@@ -273,7 +272,7 @@ impl Blackouts {
         let at = now();
         self.rig.server.klamm().cut_power(victims).unwrap();
         for id in returning {
-            sleep(self.chance.below(RETURN_MAX)).await;
+            sleep(self.chance.duration_below(RETURN_MAX)).await;
             self.rig.server.restart(*id);
         }
         at

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use klamm_tests::chance::Chance;
 use klamm_tests::cluster::wait_for;
 use klamm_tests::node_process::binary;
+use klamm_types::SplitMix64;
 use tokio::process::Command;
 
 use super::server::Server;
@@ -69,17 +69,17 @@ pub(crate) fn damage(data: &Path) {
 }
 
 /// Flips a bit in the first half of the oldest segment of each partition in `data`.
-pub(crate) fn flip_bits(data: &Path, chance: &mut Chance) {
+pub(crate) fn flip_bits(data: &Path, chance: &mut SplitMix64) {
     for partition in 0..PARTITIONS {
         let segment = data.join(format!("{TOPIC}-{partition}/{:020}.log", 0));
         let file = fs::OpenOptions::new().read(true).write(true).open(&segment).unwrap();
         // A segment whose loss is not repaired yet is empty.
         let half = usize::try_from(file.metadata().unwrap().len() / 2).unwrap();
         if half > 0 {
-            let position = chance.place(half) as u64;
+            let position = chance.index(half) as u64;
             let mut byte = [0];
             file.read_exact_at(&mut byte, position).unwrap();
-            file.write_all_at(&[byte[0] ^ (1 << chance.place(8))], position).unwrap();
+            file.write_all_at(&[byte[0] ^ (1 << chance.index(8))], position).unwrap();
         }
     }
 }

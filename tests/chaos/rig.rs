@@ -7,10 +7,9 @@ use std::time::Duration;
 use klamm_client::{ClientOptions, Connection, NewTopic};
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
 use klamm_protocol::messages::{MetadataRequest, MetadataResponse};
-use klamm_tests::chance::Chance;
 use klamm_tests::cluster::{ClusterSpec, wait_for};
 use klamm_tests::disk::Frozen;
-use klamm_types::BrokerId;
+use klamm_types::{BrokerId, SplitMix64};
 use tokio::time::{Instant, sleep_until};
 
 use super::schedule::Kind;
@@ -126,7 +125,7 @@ impl Rig {
     }
 
     /// Arranges leaderships for a fault of this kind, which leaves a settled node to take over.
-    pub(crate) async fn prepare(&self, kind: Kind, chance: &mut Chance) -> Prepared {
+    pub(crate) async fn prepare(&self, kind: Kind, chance: &mut SplitMix64) -> Prepared {
         let ids = self.server.ids();
         loop {
             let active = self.server.active_controller().await;
@@ -152,7 +151,7 @@ impl Rig {
                 sleep_until(*next.expect("all nodes serve, and settle")).await;
                 continue;
             }
-            let victim = victims[chance.place(victims.len())];
+            let victim = victims[chance.index(victims.len())];
             if kind == Kind::Follower {
                 idle.insert(victim);
             }
@@ -218,7 +217,7 @@ impl Rig {
     }
 
     /// Brings the victim back.
-    pub(crate) fn restore(&mut self, kind: Kind, victim: u16, chance: &mut Chance) {
+    pub(crate) fn restore(&mut self, kind: Kind, victim: u16, chance: &mut SplitMix64) {
         match kind {
             Kind::Calm => {}
             Kind::Pause | Kind::LongPause => self.server.klamm().node(victim).resume().unwrap(),

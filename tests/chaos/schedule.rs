@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use klamm_tests::chance::Chance;
+use klamm_types::SplitMix64;
 
 /// A kind of fault.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -119,7 +119,7 @@ impl FromStr for Counts {
 
 impl Counts {
     /// All faults, in an order of chance.
-    pub(crate) fn in_order_of(&self, chance: &mut Chance) -> Vec<Kind> {
+    pub(crate) fn in_order_of(&self, chance: &mut SplitMix64) -> Vec<Kind> {
         let faults = self.0.iter().flat_map(|(kind, count)| std::iter::repeat_n(*kind, *count));
         chance.shuffled(faults.collect())
     }
@@ -128,10 +128,10 @@ impl Counts {
 #[test]
 fn a_seed_decides_the_faults() {
     let counts: Counts = "leader=3,term=2".parse().unwrap();
-    let order = counts.in_order_of(&mut Chance::new(7));
-    assert_eq!(order, counts.in_order_of(&mut Chance::new(7)));
+    let order = counts.in_order_of(&mut SplitMix64::new(7));
+    assert_eq!(order, counts.in_order_of(&mut SplitMix64::new(7)));
     assert_eq!(order.iter().filter(|kind| **kind == Kind::Leader).count(), 3);
     assert_eq!(order.len(), 5);
-    assert!((8..40).any(|seed| counts.in_order_of(&mut Chance::new(seed)) != order));
+    assert!((8..40).any(|seed| counts.in_order_of(&mut SplitMix64::new(seed)) != order));
     assert!("leader=3,unknown=2".parse::<Counts>().is_err());
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use klamm_client::{Admin, ClientOptions, Cluster as Client, Endpoint};
+use klamm_client::{Admin, ClientOptions, Cluster as Client, NodeAddress};
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::containers::Deployment;
 use klamm_tests::kafka::Kafka;
@@ -28,7 +28,7 @@ impl Server {
     }
 
     /// The bootstrap addresses: all nodes by id.
-    pub(crate) fn bootstrap(&self) -> Vec<Endpoint> {
+    pub(crate) fn bootstrap(&self) -> Vec<NodeAddress> {
         match self {
             Self::Klamm(cluster) => cluster.bootstrap(),
             Self::Kafka(kafka) => kafka.bootstrap(),
@@ -36,7 +36,7 @@ impl Server {
         }
     }
 
-    pub(crate) fn endpoint(&self, id: u16) -> Endpoint {
+    pub(crate) fn endpoint(&self, id: u16) -> NodeAddress {
         self.bootstrap()[usize::from(id) - 1].clone()
     }
 

@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use klamm_client::{Admin, ClientError, ClientOptions, Cluster as Client, Endpoint, QuorumDescription};
+use klamm_client::{Admin, ClientError, ClientOptions, Cluster as Client, NodeAddress, QuorumDescription};
 use klamm_types::BrokerId;
 use tempfile::TempDir;
 use tokio::time::Instant;
@@ -279,29 +279,29 @@ impl Cluster {
 
     /// The bootstrap addresses: all nodes.
     #[must_use]
-    pub fn bootstrap(&self) -> Vec<Endpoint> {
+    pub fn bootstrap(&self) -> Vec<NodeAddress> {
         self.ports.keys().map(|id| self.endpoint(*id)).collect()
     }
 
     /// The client address of one node.
     #[must_use]
-    pub fn endpoint(&self, id: u16) -> Endpoint {
+    pub fn endpoint(&self, id: u16) -> NodeAddress {
         let port = self.ports.get(&id).map_or(0, |ports| ports.client);
-        Endpoint { host: "127.0.0.1".to_owned(), port }
+        NodeAddress { host: "127.0.0.1".to_owned(), port }
     }
 
     /// The HTTP address for metrics and health of one node.
     #[must_use]
-    pub fn admin_endpoint(&self, id: u16) -> Endpoint {
+    pub fn admin_endpoint(&self, id: u16) -> NodeAddress {
         let port = self.ports.get(&id).map_or(0, |ports| ports.admin);
-        Endpoint { host: "127.0.0.1".to_owned(), port }
+        NodeAddress { host: "127.0.0.1".to_owned(), port }
     }
 
     /// The controller address of one node, for the other nodes.
     #[must_use]
-    pub fn controller_endpoint(&self, id: u16) -> Endpoint {
+    pub fn controller_endpoint(&self, id: u16) -> NodeAddress {
         let port = self.ports.get(&id).map_or(0, |ports| ports.controller);
-        Endpoint { host: "127.0.0.1".to_owned(), port }
+        NodeAddress { host: "127.0.0.1".to_owned(), port }
     }
 
     /// The ids of all nodes.
@@ -358,7 +358,7 @@ impl Cluster {
         Self::client_of(vec![self.endpoint(id)])
     }
 
-    pub(crate) fn client_of(bootstrap: Vec<Endpoint>) -> Client {
+    pub(crate) fn client_of(bootstrap: Vec<NodeAddress>) -> Client {
         let options = ClientOptions {
             client_id: "klamm-tests".to_owned(),
             connect_timeout: Duration::from_secs(1),

@@ -14,7 +14,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use std::{env, thread};
 
-use klamm_client::{Admin, Cluster as Client, Endpoint};
+use klamm_client::{Admin, Cluster as Client, NodeAddress};
 use tempfile::TempDir;
 
 use crate::cluster::{self, Cluster, HarnessError, wait_for};
@@ -171,8 +171,8 @@ impl Hosts {
     }
 
     #[must_use]
-    pub fn endpoint(&self, id: u16) -> Endpoint {
-        Endpoint { host: address(id), port: 9092 }
+    pub fn endpoint(&self, id: u16) -> NodeAddress {
+        NodeAddress { host: address(id), port: 9092 }
     }
 
     /// A new client of all brokers.

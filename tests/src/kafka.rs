@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use klamm_client::{Admin, ClientOptions, Cluster as Client, Endpoint};
+use klamm_client::{Admin, ClientOptions, Cluster as Client, NodeAddress};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -247,8 +247,8 @@ impl Kafka {
 
     /// The bootstrap addresses: all nodes.
     #[must_use]
-    pub fn bootstrap(&self) -> Vec<Endpoint> {
-        let endpoint = |ports: &KafkaPorts| Endpoint { host: "127.0.0.1".to_owned(), port: ports.client };
+    pub fn bootstrap(&self) -> Vec<NodeAddress> {
+        let endpoint = |ports: &KafkaPorts| NodeAddress { host: "127.0.0.1".to_owned(), port: ports.client };
         self.ports.iter().map(endpoint).collect()
     }
 
@@ -262,7 +262,7 @@ impl Kafka {
     pub async fn wait_ready(&mut self) -> Result<(), HarnessError> {
         let running: Vec<u16> = self.ids().filter(|id| self.slot(*id).is_some()).collect();
         for id in &running {
-            let endpoint = Endpoint { host: "127.0.0.1".to_owned(), port: self.ports(*id).client };
+            let endpoint = NodeAddress { host: "127.0.0.1".to_owned(), port: self.ports(*id).client };
             let admin = Admin::new(Client::new(vec![endpoint], ClientOptions::default()));
             wait_for("all nodes of Kafka serve", START_TIME_MAX, async || {
                 self.check_alive().map_err(|error| error.to_string())?;

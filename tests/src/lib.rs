@@ -22,7 +22,6 @@
 //! # }
 //! ```
 
-pub mod chance;
 pub mod cluster;
 pub mod containers;
 pub mod disk;

@@ -13,7 +13,7 @@ use std::io::{Read as _, Seek as _, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use klamm_client::Endpoint;
+use klamm_client::NodeAddress;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -92,7 +92,7 @@ async fn metrics(cluster: &Cluster, id: u16) -> Result<String, HarnessError> {
 }
 
 /// The response of a node's admin listener for `path`, including the HTTP header.
-pub async fn admin_page(at: &Endpoint, path: &str) -> std::io::Result<String> {
+pub async fn admin_page(at: &NodeAddress, path: &str) -> std::io::Result<String> {
     let mut socket = TcpStream::connect((at.host.as_str(), at.port)).await?;
     let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
     socket.write_all(request.as_bytes()).await?;

@@ -14,8 +14,8 @@ use klamm_broker::peers::BrokerPeers;
 use klamm_coordinator::Shard;
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::coordinators_client::CoordinatorsClient;
-use klamm_rpc::{Backoff, Deadline, TrafficClass};
-use klamm_types::{BrokerId, LeaderEpoch, PartitionId};
+use klamm_rpc::{Deadline, TrafficClass};
+use klamm_types::{Backoff, BrokerId, LeaderEpoch, PartitionId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -10,7 +10,9 @@ use std::str::FromStr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use klamm_client::{Admin, ClientError, ClientOptions, ClientSecurity, Cluster, Endpoint, EndpointError};
+use klamm_client::{
+    Admin, ClientError, ClientOptions, ClientSecurity, Cluster, NodeAddress, ParseAddressError,
+};
 use klamm_types::Timestamp;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, sleep};
@@ -74,13 +76,13 @@ impl FormatArgs {
 
 /// A list of endpoints, as one argument.
 #[derive(Clone, Debug)]
-struct Servers(Vec<Endpoint>);
+struct Servers(Vec<NodeAddress>);
 
 impl FromStr for Servers {
-    type Err = EndpointError;
+    type Err = ParseAddressError;
 
-    fn from_str(text: &str) -> Result<Self, EndpointError> {
-        Endpoint::parse_list(text).map(Self)
+    fn from_str(text: &str) -> Result<Self, ParseAddressError> {
+        NodeAddress::parse_list(text).map(Self)
     }
 }
 
@@ -89,7 +91,7 @@ impl ClusterArgs {
     ///
     /// # Errors
     /// What is wrong with an argument, a variable or a file, in one line.
-    pub fn connection(&self, users_log_in: bool) -> Result<(Vec<Endpoint>, ClientSecurity), String> {
+    pub fn connection(&self, users_log_in: bool) -> Result<(Vec<NodeAddress>, ClientSecurity), String> {
         let connection = || {
             let mut properties = self.properties()?;
             let security = properties.security(users_log_in)?;
@@ -108,10 +110,10 @@ impl ClusterArgs {
     }
 
     /// The brokers to begin with: the first place that names some counts.
-    fn servers(&self) -> Result<Vec<Endpoint>, Failure> {
+    fn servers(&self) -> Result<Vec<NodeAddress>, Failure> {
         const VARIABLE: &str = "KLAMM_BOOTSTRAP_SERVER";
         let read = |text: &str, place: &str| {
-            Endpoint::parse_list(text).map_err(|error| Failure::Usage {
+            NodeAddress::parse_list(text).map_err(|error| Failure::Usage {
                 message: format!("{place}: {error}"),
                 hint: "name brokers as HOST:PORT,...",
             })
@@ -130,7 +132,7 @@ impl ClusterArgs {
         let Contexts { servers, current } = Contexts::load()?;
         match current.and_then(|name| Some((servers.get(&name)?.clone(), name))) {
             Some((servers, name)) => read(&servers, &format!("context {name}")),
-            None => Ok(vec![Endpoint { host: "127.0.0.1".to_owned(), port: 9092 }]),
+            None => Ok(vec![NodeAddress { host: "127.0.0.1".to_owned(), port: 9092 }]),
         }
     }
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use klamm_protocol::ApiRequest;
 
-use crate::backoff::Backoff;
 use crate::cluster::Cluster;
 use crate::error::ClientError;
+use crate::retries::Retries;
 
 mod alarms;
 mod cluster_info;
@@ -68,14 +68,14 @@ impl Admin {
     /// Sends a change to one broker, once. Tries another broker only if no connection could be opened. The client
     /// waits one second longer than the broker, so that the broker can report its own timeout.
     async fn change<R: ApiRequest>(&self, request: &R) -> Result<R::Response, ClientError> {
-        let mut backoff = Backoff::for_operation(self.cluster.options());
+        let mut retries = Retries::for_operation(self.cluster.options());
         loop {
             match self.cluster.any_broker().await {
                 Ok(connection) => {
                     let limit = self.request_timeout() + Duration::from_secs(1);
                     return connection.call_within(request, limit).await;
                 }
-                Err(error) if error.is_retryable() => backoff.pause(error).await?,
+                Err(error) if error.is_retryable() => retries.pause(error).await?,
                 Err(error) => return Err(error),
             }
         }
@@ -87,11 +87,11 @@ impl Admin {
         request: &R,
         mut classify: impl FnMut(R::Response) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let mut backoff = Backoff::for_operation(self.cluster.options());
+        let mut retries = Retries::for_operation(self.cluster.options());
         loop {
             match self.cluster.ask_any(request, self.request_timeout()).await.and_then(&mut classify) {
                 Ok(found) => return Ok(found),
-                Err(error) if error.is_retryable() => backoff.pause(error).await?,
+                Err(error) if error.is_retryable() => retries.pause(error).await?,
                 Err(error) => return Err(error),
             }
         }

@@ -11,11 +11,11 @@ use klamm_types::{BrokerId, LeaderEpoch, TopicName, TopicPartition};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
-use crate::Endpoint;
-use crate::backoff::Backoff;
+use crate::NodeAddress;
 use crate::connection::Connection;
 use crate::error::ClientError;
 use crate::options::ClientOptions;
+use crate::retries::Retries;
 use crate::view::{ClusterView, Leader, TopicView};
 
 /// The most topics in one Metadata request of [`Cluster::topics`], so that the response arrives within the timeout.
@@ -33,11 +33,11 @@ pub struct Cluster {
 #[derive(Debug)]
 struct Shared {
     options: ClientOptions,
-    bootstrap: Vec<Endpoint>,
+    bootstrap: Vec<NodeAddress>,
     view: Mutex<ClusterView>,
-    slots: Mutex<HashMap<Endpoint, Slot>>,
+    slots: Mutex<HashMap<NodeAddress, Slot>>,
     /// The broker that responded last. The next request goes to it first.
-    preferred: Mutex<Option<Endpoint>>,
+    preferred: Mutex<Option<NodeAddress>>,
     /// Held during a metadata request, so that concurrent callers share one request.
     refreshing: tokio::sync::Mutex<()>,
 }
@@ -45,13 +45,13 @@ struct Shared {
 impl Cluster {
     /// Requests the list of brokers from the first reachable server in `bootstrap`. Retries until the operation times
     /// out.
-    pub async fn connect(bootstrap: Vec<Endpoint>, options: ClientOptions) -> Result<Self, ClientError> {
+    pub async fn connect(bootstrap: Vec<NodeAddress>, options: ClientOptions) -> Result<Self, ClientError> {
         let cluster = Self::new(bootstrap, options);
-        let mut backoff = Backoff::for_operation(&cluster.shared.options);
+        let mut retries = Retries::for_operation(&cluster.shared.options);
         loop {
             match cluster.metadata(Some(&[])).await {
                 Ok(_) => return Ok(cluster),
-                Err(error) if error.is_retryable() => backoff.pause(error).await?,
+                Err(error) if error.is_retryable() => retries.pause(error).await?,
                 Err(error) => return Err(error),
             }
         }
@@ -59,7 +59,7 @@ impl Cluster {
 
     /// A cluster without metadata. It connects with the first request.
     #[must_use]
-    pub fn new(bootstrap: Vec<Endpoint>, options: ClientOptions) -> Self {
+    pub fn new(bootstrap: Vec<NodeAddress>, options: ClientOptions) -> Self {
         let shared = Shared {
             options,
             bootstrap,
@@ -96,7 +96,7 @@ impl Cluster {
 
     /// The brokers in the last metadata response, by ascending id.
     #[must_use]
-    pub fn brokers(&self) -> Vec<(BrokerId, Endpoint)> {
+    pub fn brokers(&self) -> Vec<(BrokerId, NodeAddress)> {
         self.view().brokers.iter().map(|(id, endpoint)| (*id, endpoint.clone())).collect()
     }
 
@@ -273,12 +273,12 @@ impl Cluster {
         epoch: i32,
         endpoint: Option<(&str, i32)>,
     ) -> bool {
-        let endpoint = endpoint.and_then(|(host, port)| Endpoint::from_wire(host, port));
+        let endpoint = endpoint.and_then(|(host, port)| NodeAddress::from_wire(host, port));
         self.view().learn_leader(at, BrokerId(broker), LeaderEpoch(epoch), endpoint)
     }
 
     /// Returns the open connection to `endpoint`, or opens one. Concurrent callers share the attempt.
-    async fn connection(&self, endpoint: &Endpoint) -> Result<Connection, ClientError> {
+    async fn connection(&self, endpoint: &NodeAddress) -> Result<Connection, ClientError> {
         let slot = Arc::clone(self.shared.slots.lock().entry(endpoint.clone()).or_default());
         let mut slot = slot.lock().await;
         if let Some(connection) = slot.as_ref().filter(|connection| !connection.is_closed()) {
@@ -290,9 +290,9 @@ impl Cluster {
     }
 
     /// The servers to try, in order: the last one that responded, all known brokers, the bootstrap servers.
-    fn candidates(&self) -> Vec<Endpoint> {
-        let mut candidates: Vec<Endpoint> = self.shared.preferred.lock().clone().into_iter().collect();
-        let known: Vec<Endpoint> = self.view().brokers.values().cloned().collect();
+    fn candidates(&self) -> Vec<NodeAddress> {
+        let mut candidates: Vec<NodeAddress> = self.shared.preferred.lock().clone().into_iter().collect();
+        let known: Vec<NodeAddress> = self.view().brokers.values().cloned().collect();
         for endpoint in known.into_iter().chain(self.shared.bootstrap.iter().cloned()) {
             if !candidates.contains(&endpoint) {
                 candidates.push(endpoint);
@@ -306,6 +306,6 @@ impl Cluster {
     }
 }
 
-fn unknown_endpoint() -> Endpoint {
-    Endpoint { host: "unknown".to_owned(), port: 0 }
+fn unknown_endpoint() -> NodeAddress {
+    NodeAddress { host: "unknown".to_owned(), port: 0 }
 }

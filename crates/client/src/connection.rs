@@ -28,7 +28,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
 
-use crate::Endpoint;
+use crate::NodeAddress;
 use crate::error::{ApiError, ClientError};
 use crate::options::ClientOptions;
 
@@ -44,7 +44,7 @@ pub struct Connection {
 
 #[derive(Debug)]
 struct Shared {
-    endpoint: Endpoint,
+    endpoint: NodeAddress,
     client_id: String,
     request_timeout: Duration,
     queue: mpsc::Sender<Outgoing>,
@@ -59,7 +59,7 @@ struct Shared {
 #[must_use]
 pub struct PendingResponse<A> {
     answer: oneshot::Receiver<Result<Bytes, ClientError>>,
-    endpoint: Endpoint,
+    endpoint: NodeAddress,
     api: ApiKey,
     version: i16,
     deadline: Instant,
@@ -69,7 +69,7 @@ pub struct PendingResponse<A> {
 
 impl Connection {
     /// Connects to `endpoint` and requests the supported versions.
-    pub async fn open(endpoint: Endpoint, options: &ClientOptions) -> Result<Self, ClientError> {
+    pub async fn open(endpoint: NodeAddress, options: &ClientOptions) -> Result<Self, ClientError> {
         let deadline = Instant::now() + options.connect_timeout;
         let rejected =
             |source: io::Error| ClientError::Connect { endpoint: endpoint.clone(), source: Arc::new(source) };
@@ -107,7 +107,7 @@ impl Connection {
     }
 
     #[must_use]
-    pub fn endpoint(&self) -> &Endpoint {
+    pub fn endpoint(&self) -> &NodeAddress {
         &self.shared.endpoint
     }
 
@@ -319,7 +319,7 @@ fn decode<A: ApiMessage>(frame: &Bytes, api: ApiKey, version: i16) -> Result<A, 
     A::decode_whole(version, reader)
 }
 
-fn disconnected(endpoint: &Endpoint) -> ClientError {
+fn disconnected(endpoint: &NodeAddress) -> ClientError {
     let source = Arc::new(io::Error::from(io::ErrorKind::ConnectionAborted));
     ClientError::Disconnected { endpoint: endpoint.clone(), source }
 }

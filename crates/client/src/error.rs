@@ -8,7 +8,7 @@ use klamm_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, FrameError};
 use klamm_record::BatchError;
 use klamm_types::TopicPartition;
 
-use crate::Endpoint;
+use crate::NodeAddress;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {}", self.text())]
@@ -77,29 +77,29 @@ impl ApiError {
 pub enum ClientError {
     /// The connection could not be opened.
     #[error("cannot connect to {endpoint}: {source}")]
-    Connect { endpoint: Endpoint, source: Arc<io::Error> },
+    Connect { endpoint: NodeAddress, source: Arc<io::Error> },
     /// The connection was closed before the response arrived. The request may or may not have been carried out.
     #[error("the connection to {endpoint} ended: {source}")]
-    Disconnected { endpoint: Endpoint, source: Arc<io::Error> },
+    Disconnected { endpoint: NodeAddress, source: Arc<io::Error> },
     /// The response did not arrive in time. The request may or may not have been carried out.
     #[error("{api} to {endpoint} was not answered within {} ms", .timeout.as_millis())]
     Timeout {
-        endpoint: Endpoint,
+        endpoint: NodeAddress,
         api: ApiKey,
         /// The timeout that was exceeded.
         timeout: Duration,
     },
     /// The client and the broker have no common version of the API.
     #[error("{endpoint} has no version of {api} that this client supports")]
-    Unsupported { endpoint: Endpoint, api: ApiKey },
+    Unsupported { endpoint: NodeAddress, api: ApiKey },
     /// A frame with an invalid length. The connection is closed.
     #[error("{endpoint} sent a malformed frame: {source}")]
-    Frame { endpoint: Endpoint, source: FrameError },
+    Frame { endpoint: NodeAddress, source: FrameError },
     #[error("{endpoint} sent a malformed response to {api}: {source}")]
-    Decode { endpoint: Endpoint, api: ApiKey, source: DecodeError },
+    Decode { endpoint: NodeAddress, api: ApiKey, source: DecodeError },
     /// A response without the requested data, or for another request.
     #[error("{endpoint} sent a response that does not match {api}")]
-    Mismatch { endpoint: Endpoint, api: ApiKey },
+    Mismatch { endpoint: NodeAddress, api: ApiKey },
     /// The request cannot be encoded in the negotiated version.
     #[error("this broker does not support {api} as needed: {source}")]
     Encode { api: ApiKey, source: EncodeError },

@@ -15,7 +15,6 @@
 //! closed before the response arrived, the request may or may not have been carried out.
 
 mod admin;
-mod backoff;
 mod cluster;
 mod connection;
 mod consumer;
@@ -25,6 +24,7 @@ mod offsets;
 mod options;
 mod partitioner;
 mod producer;
+mod retries;
 pub mod status;
 mod view;
 
@@ -49,7 +49,7 @@ pub use klamm_security::{
     AclBinding, AclEntry, ClientSecurity, Login, Operation, PatternType, Permission, ResourcePattern,
     ResourceType, Secret,
 };
-pub use klamm_types::{NodeAddress as Endpoint, ParseAddressError as EndpointError};
+pub use klamm_types::{NodeAddress, ParseAddressError};
 pub use offsets::{Isolation, OffsetSpec, PartitionOffset};
 pub use options::ClientOptions;
 pub use partitioner::partition_of_key;

@@ -9,9 +9,9 @@ use klamm_protocol::messages::list_offsets_response::ListOffsetsPartitionRespons
 use klamm_protocol::{ApiKey, ErrorCode};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicPartition};
 
-use crate::backoff::Backoff;
 use crate::cluster::Cluster;
 use crate::error::{ApiError, ClientError};
+use crate::retries::Retries;
 
 /// The isolation level, which determines the visible records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl Cluster {
         queries: &[(TopicPartition, OffsetSpec)],
         isolation: Isolation,
     ) -> BTreeMap<TopicPartition, Result<PartitionOffset, ClientError>> {
-        let mut backoff = Backoff::for_operation(self.options());
+        let mut retries = Retries::for_operation(self.options());
         let mut found = Found::new();
         let mut open = queries.to_vec();
         loop {
@@ -110,7 +110,7 @@ impl Cluster {
             open = queries.iter().filter(|(at, _)| passing(at)).cloned().collect();
             let cause = open.first().and_then(|(at, _)| found.get(at)?.as_ref().err().cloned());
             let Some(cause) = cause else { return found };
-            if backoff.pause(cause).await.is_err() {
+            if retries.pause(cause).await.is_err() {
                 return found;
             }
         }

@@ -8,7 +8,7 @@ use klamm_protocol::messages::MetadataResponse;
 use klamm_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use klamm_types::{BrokerId, LeaderEpoch, PartitionId, TopicPartition};
 
-use crate::Endpoint;
+use crate::NodeAddress;
 use crate::connection::Connection;
 use crate::error::{ApiError, ClientError};
 
@@ -103,7 +103,7 @@ impl PartitionView {
 #[derive(Debug, Default)]
 pub(crate) struct ClusterView {
     pub(crate) cluster_id: Option<String>,
-    pub(crate) brokers: BTreeMap<BrokerId, Endpoint>,
+    pub(crate) brokers: BTreeMap<BrokerId, NodeAddress>,
     topics: HashMap<String, Entry>,
 }
 
@@ -122,7 +122,7 @@ impl ClusterView {
         wanted: Option<&str>,
     ) -> Result<(), ClientError> {
         self.cluster_id.clone_from(&answer.cluster_id);
-        let endpoint = |host: &str, port| Endpoint::from_wire(host, port);
+        let endpoint = |host: &str, port| NodeAddress::from_wire(host, port);
         let brokers = answer.brokers.iter();
         let known = brokers.filter_map(|b| Some((BrokerId(b.node_id), endpoint(&b.host, b.port)?)));
         let known: BTreeMap<_, _> = known.collect();
@@ -165,7 +165,7 @@ impl ClusterView {
         at: &TopicPartition,
         broker: BrokerId,
         epoch: LeaderEpoch,
-        endpoint: Option<Endpoint>,
+        endpoint: Option<NodeAddress>,
     ) -> bool {
         if broker.0 < 0 {
             return false;
@@ -239,7 +239,7 @@ mod tests {
         assert!(!view.learn_leader(&at, BrokerId(-1), LeaderEpoch(6), None));
         view.mark_stale("orders");
         assert_eq!(leader(&view), None);
-        let endpoint = Endpoint { host: "localhost".to_owned(), port: 9003 };
+        let endpoint = NodeAddress { host: "localhost".to_owned(), port: 9003 };
         assert!(view.learn_leader(&at, BrokerId(3), LeaderEpoch(6), Some(endpoint)));
         assert_eq!(leader(&view), Some(BrokerId(3)));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use klamm_client::{Admin, ClientOptions, ClientSecurity, Cluster, Endpoint, Producer, ProducerOptions};
+use klamm_client::{Admin, ClientOptions, ClientSecurity, Cluster, NodeAddress, Producer, ProducerOptions};
 
 use crate::failure::Failure;
 use crate::html::page::{Frame, Section};
@@ -25,7 +25,7 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 /// The connection settings that all users share.
 #[derive(Debug)]
 pub(crate) struct Connecting {
-    pub(crate) bootstrap: Vec<Endpoint>,
+    pub(crate) bootstrap: Vec<NodeAddress>,
     pub(crate) security: ClientSecurity,
     pub(crate) schemas: Arc<Schemas>,
     pub(crate) loader: Loader,

@@ -20,6 +20,6 @@ mod schemas;
 mod server;
 mod state;
 
-pub use klamm_client::{ClientSecurity, Endpoint, EndpointError};
+pub use klamm_client::{ClientSecurity, NodeAddress, ParseAddressError};
 pub use schemas::registry::{RegistryAddress, RegistryAddressError};
 pub use server::{Console, ConsoleError, ConsoleOptions};

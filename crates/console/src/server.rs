@@ -9,7 +9,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{get, post};
 use axum::{Router, middleware};
-use klamm_client::{ClientSecurity, Endpoint};
+use klamm_client::{ClientSecurity, NodeAddress};
 use tokio::net::TcpListener;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -29,7 +29,7 @@ use crate::state::loader::{Loader, LoaderThread};
 /// Which cluster to show, and where.
 #[derive(Clone, Debug)]
 pub struct ConsoleOptions {
-    pub bootstrap: Vec<Endpoint>,
+    pub bootstrap: Vec<NodeAddress>,
     /// Where to listen; port 0 takes any free one.
     pub listen: SocketAddr,
     /// TLS and the login, if the cluster wants them.
@@ -46,7 +46,7 @@ pub struct ConsoleOptions {
 impl ConsoleOptions {
     /// For people on this machine, who may do everything.
     #[must_use]
-    pub fn open(bootstrap: Vec<Endpoint>, listen: SocketAddr) -> Self {
+    pub fn open(bootstrap: Vec<NodeAddress>, listen: SocketAddr) -> Self {
         Self {
             bootstrap,
             listen,

@@ -11,8 +11,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use klamm_pb::raft::v1 as pb;
 use klamm_rpc::stubs::raft::v1::discovery_client::DiscoveryClient;
-use klamm_rpc::{Backoff, Deadline, NodeAddress, TrafficClass};
-use klamm_types::BrokerId;
+use klamm_rpc::{Deadline, NodeAddress, TrafficClass};
+use klamm_types::{Backoff, BrokerId};
 use tokio::time::Instant;
 
 use self::decision::{Identified, decide};

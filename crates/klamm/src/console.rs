@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 use std::thread;
 
-use klamm_console::{Console, ConsoleError, ConsoleOptions, Endpoint, RegistryAddress};
+use klamm_console::{Console, ConsoleError, ConsoleOptions, NodeAddress, RegistryAddress};
 use klamm_node::{CheckedSettings, NodeConfig, Sources, keys};
 use tokio::runtime::{Builder, Runtime};
 
@@ -88,7 +88,7 @@ pub(crate) fn start(options: ConsoleOptions) -> Result<SocketAddr, ConsoleError>
 /// # Errors
 /// If no port is free.
 pub(crate) fn start_on_free_port(bootstrap: &str) -> Result<SocketAddr, ConsoleError> {
-    let bootstrap = Endpoint::parse_list(bootstrap).unwrap_or_default();
+    let bootstrap = NodeAddress::parse_list(bootstrap).unwrap_or_default();
     let on = |port| {
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         start(ConsoleOptions::open(bootstrap.clone(), listen))
@@ -135,7 +135,7 @@ fn options_of_node(config: &NodeConfig) -> Result<Option<ConsoleOptions>, String
          node; run klamm console instead",
     )?;
     let host = if broker.is_every_address() { "127.0.0.1".to_owned() } else { broker.host.clone() };
-    let bootstrap = vec![Endpoint { host, port: broker.port }];
+    let bootstrap = vec![NodeAddress { host, port: broker.port }];
     let options = ConsoleOptions::open(bootstrap, listen);
     Ok(Some(ConsoleOptions { has_login: plain.is_none(), schema_registry, ..options }))
 }

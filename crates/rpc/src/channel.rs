@@ -42,7 +42,7 @@ impl Default for ChannelConfig {
 ///
 /// A channel connects with its first call, and reconnects with the first call after the connection broke. A call to a
 /// node that is down fails as soon as the system refuses the connection, so the caller must pause between attempts
-/// ([`Backoff`](crate::Backoff)). Every call needs a [`Deadline`](crate::Deadline), since there is no other timeout
+/// ([`Backoff`](klamm_types::Backoff)). Every call needs a [`Deadline`](crate::Deadline), since there is no other timeout
 /// for connecting.
 #[derive(Clone, Debug)]
 pub struct ChannelPool {

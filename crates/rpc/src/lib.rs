@@ -30,7 +30,7 @@ pub use channel::{ChannelConfig, ChannelPool};
 pub use deadline::Deadline;
 pub use first_bytes::{FirstBytesError, Protocol, first_bytes, likely_protocol};
 pub use identity::NodeIdentity;
-pub use klamm_types::{Backoff, NodeAddress};
+pub use klamm_types::NodeAddress;
 pub use known_quorum::{ForeignQuorum, KnownQuorum};
 pub use link::{Link, LinkCredentials, LinkKind, LinkPeer, LinkTls};
 pub use log_limiter::LogLimiter;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use klamm_client::{Admin, ClientOptions, Cluster as Client, Endpoint};
+use klamm_client::{Admin, ClientOptions, Cluster as Client, NodeAddress};
 
 use super::{Builder, Engine, run};
 use crate::cluster::{HarnessError, wait_for};
@@ -72,8 +72,8 @@ impl Deployment {
 
     /// The bootstrap addresses on this machine: all nodes by id.
     #[must_use]
-    pub fn bootstrap(&self) -> Vec<Endpoint> {
-        PORTS.iter().map(|port| Endpoint { host: "127.0.0.1".to_owned(), port: *port }).collect()
+    pub fn bootstrap(&self) -> Vec<NodeAddress> {
+        PORTS.iter().map(|port| NodeAddress { host: "127.0.0.1".to_owned(), port: *port }).collect()
     }
 
     /// An administrator of the whole cluster.

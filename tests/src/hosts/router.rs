@@ -10,12 +10,12 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
+use klamm_types::SplitMix64;
 use parking_lot::Mutex;
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 use tokio::time::Instant;
 
 use super::CLIENTS;
-use crate::chance::Chance;
 
 pub(super) const TUN_DEVICE: &str = "/dev/net/tun";
 
@@ -40,7 +40,7 @@ struct State {
     flows: BTreeSet<Flow>,
     delay: Duration,
     loss_percent: usize,
-    chance: Chance,
+    chance: SplitMix64,
 }
 
 impl Router {
@@ -59,7 +59,7 @@ impl Router {
             flows: BTreeSet::new(),
             delay: Duration::ZERO,
             loss_percent: 0,
-            chance: Chance::new(1),
+            chance: SplitMix64::new(1),
         };
         Self { state: Arc::new(Mutex::new(state)), delayed }
     }
@@ -131,7 +131,7 @@ impl State {
             self.flows.insert(flow);
         }
         let passes = self.flows.contains(&flow) && !self.cuts.contains(&flow.map(|(host, _)| host));
-        (passes && self.chance.place(100) >= self.loss_percent).then_some((link, self.delay))
+        (passes && self.chance.index(100) >= self.loss_percent).then_some((link, self.delay))
     }
 }
 

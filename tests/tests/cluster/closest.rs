@@ -3,7 +3,7 @@
 use std::process::Stdio;
 
 use bytes::Bytes;
-use klamm_client::{Endpoint, OwnedRecord, Producer, ProducerOptions};
+use klamm_client::{NodeAddress, OwnedRecord, Producer, ProducerOptions};
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::requests::admin_page;
 use klamm_tests::{skip, tools};
@@ -100,7 +100,7 @@ async fn given_to_consumers(cluster: &Cluster) -> Vec<(u16, u64)> {
     given
 }
 
-async fn bytes_out(at: &Endpoint) -> Result<u64, String> {
+async fn bytes_out(at: &NodeAddress) -> Result<u64, String> {
     let metrics = admin_page(at, "/metrics").await.map_err(|error| error.to_string())?;
     let sample = metrics.lines().find_map(|line| line.strip_prefix("klamm_broker_bytes_out_total "));
     let value = sample.ok_or_else(|| format!("no such metric in {metrics}"))?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use klamm_client::Endpoint;
+use klamm_client::NodeAddress;
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::requests::admin_page;
 use tokio::time::timeout;
@@ -54,7 +54,7 @@ impl Digests {
 }
 
 /// The offset that a node has reached, and the whole line.
-async fn ask(at: &Endpoint) -> Result<(i64, String), String> {
+async fn ask(at: &NodeAddress) -> Result<(i64, String), String> {
     let text = timeout(Duration::from_secs(5), admin_page(at, "/metadata"))
         .await
         .map_err(|_| "no answer".to_owned())?;

@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use bytes::Bytes;
 use klamm_client::{
-    Acks, ConfigOperation, ConfigResource, Endpoint, NewTopic, OwnedRecord, Producer, ProducerOptions,
+    Acks, ConfigOperation, ConfigResource, NewTopic, NodeAddress, OwnedRecord, Producer, ProducerOptions,
 };
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::node_process::binary;
@@ -18,7 +18,7 @@ use super::{SECOND, broker, create, create_with, three};
 const RECORDS: u64 = 12;
 
 /// The samples of a node by name, from `/metrics`.
-async fn metrics(at: &Endpoint) -> Result<Vec<(String, u64)>, String> {
+async fn metrics(at: &NodeAddress) -> Result<Vec<(String, u64)>, String> {
     let text = admin_page(at, "/metrics").await.map_err(|error| error.to_string())?;
     let samples = text.lines().filter(|line| !line.starts_with('#'));
     let sample = |line: &str| {
@@ -29,13 +29,13 @@ async fn metrics(at: &Endpoint) -> Result<Vec<(String, u64)>, String> {
 }
 
 /// The value of one metric of a node.
-pub(super) async fn metric(at: &Endpoint, name: &str) -> Result<u64, String> {
+pub(super) async fn metric(at: &NodeAddress, name: &str) -> Result<u64, String> {
     let found = metrics(at).await?.into_iter().find(|(known, _)| known == name);
     found.map(|(_, value)| value).ok_or_else(|| format!("no {name}"))
 }
 
 /// The output of `klamm topic describe` with one node as bootstrap server.
-async fn describe(at: &Endpoint, args: &[&str]) -> Result<String, String> {
+async fn describe(at: &NodeAddress, args: &[&str]) -> Result<String, String> {
     let mut command = Command::new(binary().map_err(|error| error.to_string())?);
     command.args(["topic", "describe", "--bootstrap-server", &at.to_string()]).args(args);
     let output = command.stdin(Stdio::null()).output().await.map_err(|error| error.to_string())?;
@@ -47,7 +47,7 @@ async fn describe(at: &Endpoint, args: &[&str]) -> Result<String, String> {
 }
 
 /// The followers' lags in `klamm topic describe` for a topic with one partition.
-async fn described_lag(at: &Endpoint, topic: &str) -> Result<Vec<Value>, String> {
+async fn described_lag(at: &NodeAddress, topic: &str) -> Result<Vec<Value>, String> {
     let text = describe(at, &[topic, "--json"]).await?;
     let row: Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
     row["lag"].as_array().cloned().ok_or_else(|| format!("no lag: {row}"))

@@ -5,7 +5,7 @@ use std::fs;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use klamm_client::{
-    AclBinding, AclEntry, Admin, ClientOptions, ClientSecurity, Connection, Endpoint, Login, Operation,
+    AclBinding, AclEntry, Admin, ClientOptions, ClientSecurity, Connection, Login, NodeAddress, Operation,
     PatternType, Permission, ResourcePattern, ResourceType, SaslMechanism, Secret, SecurityAdmin,
 };
 use klamm_protocol::ErrorCode;
@@ -27,7 +27,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 async fn tokens_log_in_and_are_audited() {
     let pom = tools::workspace().join("tests/interop/java/pom.xml");
     let jars = tokio::task::spawn_blocking(move || Jars::of_pom("interop", &pom)).await.unwrap();
-    let endpoint = Endpoint { host: "127.0.0.1".to_owned(), port: ports::free(1).unwrap()[0] };
+    let endpoint = NodeAddress { host: "127.0.0.1".to_owned(), port: ports::free(1).unwrap()[0] };
     let listener = Listener { files: TempDir::new().unwrap(), endpoint };
     let cluster = listener.start().await;
     let admin = Admin::new(klamm_client::Cluster::new(cluster.bootstrap(), options()));
@@ -208,7 +208,7 @@ fn options() -> ClientOptions {
 /// The secured listener, with its files and the key of its token issuer.
 struct Listener {
     files: TempDir,
-    endpoint: Endpoint,
+    endpoint: NodeAddress,
 }
 
 impl Listener {

@@ -10,11 +10,10 @@ use klamm_client::{Acks, Admin, Isolation, NewTopic, OwnedRecord, Producer, Prod
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::ListOffsetsRequest;
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use klamm_tests::chance::Chance;
 use klamm_tests::cluster::wait_for;
 use klamm_tests::hosts::{Hosts, Namespace};
 use klamm_tests::workload::{Fate, Writers, read_all, read_logs, verify};
-use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
+use klamm_types::{PartitionId, SplitMix64, Timestamp, TopicName, TopicPartition};
 use parking_lot::Mutex;
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
@@ -86,12 +85,12 @@ async fn a_long_link_that_loses_packets_fences_no_node() {
 async fn the_reports_of_a_node_that_was_cut_off_fence_no_other_node() {
     let Some(namespace) = Namespace::enter() else { return };
     let hosts = start(namespace).await;
-    let mut chance = Chance::new(1);
+    let mut chance = SplitMix64::new(1);
     for round in 0..15 {
         let victim = if round % 2 == 0 { active_controller(&hosts).await } else { NODES[round % 3] };
         let before = fences(&hosts).await;
         NODES.into_iter().for_each(|other| hosts.router().cut(victim, other));
-        sleep(SECOND / 2 + chance.below(SECOND * 3 / 2)).await;
+        sleep(SECOND / 2 + chance.duration_below(SECOND * 3 / 2)).await;
         hosts.router().heal();
         sleep(2 * SECOND).await;
         all_in_sync(&hosts).await;

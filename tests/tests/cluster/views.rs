@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{ClientOptions, Connection, Endpoint};
+use klamm_client::{ClientOptions, Connection, NodeAddress};
 use klamm_protocol::Uuid;
 use klamm_protocol::messages::MetadataRequest;
 use klamm_protocol::messages::metadata_response::MetadataResponsePartition;
@@ -25,7 +25,7 @@ pub(crate) struct Viewer {
 }
 
 impl Viewer {
-    pub(crate) async fn open(endpoint: Endpoint) -> Result<Self, String> {
+    pub(crate) async fn open(endpoint: NodeAddress) -> Result<Self, String> {
         let options = ClientOptions::default();
         let connection = Connection::open(endpoint, &options).await.map_err(|error| error.to_string())?;
         Ok(Self { connection })

@@ -1,6 +1,6 @@
 //! Acts as a browser: plain HTTP with the headers that browsers send.
 
-use klamm_console::{Console, ConsoleOptions, Endpoint};
+use klamm_console::{Console, ConsoleOptions, NodeAddress};
 use klamm_tests::cluster::wait_for;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl Drop for Browser {
 
 impl Browser {
     /// Opens a console of its own for the cluster.
-    pub(crate) async fn open(bootstrap: Vec<Endpoint>) -> Self {
+    pub(crate) async fn open(bootstrap: Vec<NodeAddress>) -> Self {
         let listen = SocketAddr::from(([127, 0, 0, 1], 0));
         Self::of(ConsoleOptions::open(bootstrap, listen)).await
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use klamm_client::Endpoint;
+use klamm_client::NodeAddress;
 use klamm_protocol::messages::api_versions_response::ApiVersion;
 use klamm_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use klamm_protocol::messages::describe_groups_response::DescribedGroup;
@@ -81,7 +81,7 @@ pub(crate) struct RequestCounts {
 }
 
 pub(crate) struct LargeBroker {
-    pub(crate) endpoint: Endpoint,
+    pub(crate) endpoint: NodeAddress,
     pub(crate) counts: Mutex<RequestCounts>,
     is_held: watch::Sender<fn(&Request) -> bool>,
 }
@@ -197,7 +197,7 @@ impl LargeBroker {
             name: Some(name),
             ..Default::default()
         });
-        let Endpoint { host, port } = self.endpoint.clone();
+        let NodeAddress { host, port } = self.endpoint.clone();
         let brokers = vec![MetadataResponseBroker { node_id: 1, host, port: port.into(), rack: None }];
         MetadataResponse { brokers, topics: topics.collect(), ..Default::default() }
     }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use klamm_client::{
-    AclBinding, AclEntry, Endpoint, Operation, PatternType, Permission, ResourcePattern, ResourceType,
+    AclBinding, AclEntry, NodeAddress, Operation, PatternType, Permission, ResourcePattern, ResourceType,
     SecurityAdmin,
 };
 use klamm_console::ConsoleOptions;
@@ -39,7 +39,10 @@ async fn people_log_in_as_users_of_the_cluster() {
     cluster.wait_ready().await.unwrap();
     let options = ConsoleOptions {
         has_login: true,
-        ..ConsoleOptions::open(Endpoint::parse_list(&address).unwrap(), SocketAddr::from(([127, 0, 0, 1], 0)))
+        ..ConsoleOptions::open(
+            NodeAddress::parse_list(&address).unwrap(),
+            SocketAddr::from(([127, 0, 0, 1], 0)),
+        )
     };
     let console = Browser::of(options).await;
 

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use klamm_client::{Admin, ConsumedRecord, Isolation, NewTopic};
-use klamm_tests::chance::Chance;
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::requests::admin_page;
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_tests::workload::read_logs;
-use klamm_types::{BrokerId, TopicPartition};
+use klamm_types::{BrokerId, SplitMix64, TopicPartition};
 
 use super::{PATIENCE, three};
 
@@ -39,7 +38,7 @@ async fn run(seed: u64, absences: usize) {
             history.transaction(producer, true).await;
         }
         let open = [history.begin(0).await, history.begin(1).await];
-        let absent = 1 + u16::try_from(history.chance.place(3)).unwrap();
+        let absent = 1 + u16::try_from(history.chance.index(3)).unwrap();
         history.cluster.node(absent).kill().unwrap();
         for (producer, writes) in open.into_iter().enumerate() {
             history.end(producer, writes, false).await;
@@ -70,7 +69,7 @@ type Writes = Vec<(String, Option<String>)>;
 struct History {
     cluster: Cluster,
     at: TopicPartition,
-    chance: Chance,
+    chance: SplitMix64,
     producers: Vec<TransactionalProducer>,
     /// The committed value of each key.
     table: BTreeMap<String, String>,
@@ -102,7 +101,7 @@ impl History {
         Self {
             cluster,
             at,
-            chance: Chance::new(seed),
+            chance: SplitMix64::new(seed),
             producers,
             table: BTreeMap::new(),
             aborted: Vec::new(),
@@ -112,7 +111,7 @@ impl History {
 
     /// Writes a new key and one of the few that all transactions share.
     async fn begin(&mut self, producer: usize) -> Writes {
-        let keys = [format!("once {}", self.count), format!("shared {}", self.chance.place(KEYS))];
+        let keys = [format!("once {}", self.count), format!("shared {}", self.chance.index(KEYS))];
         let mut writes = Vec::new();
         for key in keys {
             self.count += 1;

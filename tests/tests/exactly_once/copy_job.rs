@@ -9,11 +9,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use klamm_client::{
     Admin, ClientError, ConsumedRecord, Isolation, OffsetSpec, PartitionOffset, ProducerOptions,
 };
-use klamm_tests::chance::Chance;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::skip;
 use klamm_tests::workload::{Writers, read_logs, verify};
-use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
+use klamm_types::{Offset, PartitionId, SplitMix64, TopicName, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use super::checker::{CheckResult, Copied, Evidence, check};
@@ -143,7 +142,7 @@ struct Campaign {
     cluster: Cluster,
     admin: Admin,
     jobs: Vec<Running>,
-    chance: Chance,
+    chance: SplitMix64,
 }
 
 /// `KLAMM_CHAOS_SEED`, or a new one.
@@ -188,7 +187,7 @@ async fn run(
     }
     let client = cluster.client();
     let writers = Writers::start(&client, &ProducerOptions::default(), &partitions(SOURCE), WRITE_PAUSE);
-    let mut chance = Chance::new(seed);
+    let mut chance = SplitMix64::new(seed);
     let faults = chance.shuffled(faults);
     let mut campaign = Campaign { admin: cluster.admin(), cluster, jobs, chance };
     campaign.all_partitions_go_on().await;
@@ -210,8 +209,8 @@ async fn run(
 
 impl Campaign {
     async fn strike(&mut self, fault: Fault) {
-        let job = self.chance.place(self.jobs.len());
-        let numbers: Vec<_> = self.jobs.iter().map(|_| self.chance.place(INSTANCES)).collect();
+        let job = self.chance.index(self.jobs.len());
+        let numbers: Vec<_> = self.jobs.iter().map(|_| self.chance.index(INSTANCES)).collect();
         let topic = match fault {
             Fault::Leader => self.jobs[job].job.target(),
             Fault::TransactionCoordinator => "__transaction_state".to_owned(),
@@ -236,7 +235,7 @@ impl Campaign {
         };
         let victim = self.leader_in(&topic).await;
         self.cluster.node(victim).kill().unwrap();
-        sleep(self.chance.below(RETURN_MAX)).await;
+        sleep(self.chance.duration_below(RETURN_MAX)).await;
         self.cluster.node(victim).restart().unwrap();
         self.cluster.wait_ready().await.unwrap();
         self.jobs_go_on().await;
@@ -246,7 +245,7 @@ impl Campaign {
     async fn leader_in(&mut self, topic: &str) -> u16 {
         let view = self.cluster.admin().wait_for_leaders(topic).await.unwrap();
         let leaders: Vec<_> = view.partitions.iter().filter_map(|partition| partition.leader).collect();
-        u16::try_from(leaders[self.chance.place(leaders.len())].0).unwrap()
+        u16::try_from(leaders[self.chance.index(leaders.len())].0).unwrap()
     }
 
     /// Starts instances again that have ended by themselves, as a supervisor would.

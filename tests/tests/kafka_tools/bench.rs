@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-use klamm_client::{ClientOptions, Connection, Endpoint};
+use klamm_client::{ClientOptions, Connection, NodeAddress};
 use klamm_protocol::messages::MetadataRequest;
 use klamm_tests::cluster::wait_for;
 use tempfile::TempDir;
@@ -28,7 +28,7 @@ pub(crate) enum Tools {
 /// A cluster and the tools to run.
 pub(crate) struct Bench {
     tools: Tools,
-    nodes: Vec<Endpoint>,
+    nodes: Vec<NodeAddress>,
     bootstrap: String,
     normal: Normal,
     /// The directory of the tools' input files.
@@ -37,7 +37,7 @@ pub(crate) struct Bench {
 
 impl Bench {
     /// `names` maps ports, paths and ids of this cluster to their replacements in the output.
-    pub(crate) fn new(tools: Tools, nodes: Vec<Endpoint>, mut names: BTreeMap<String, String>) -> Self {
+    pub(crate) fn new(tools: Tools, nodes: Vec<NodeAddress>, mut names: BTreeMap<String, String>) -> Self {
         let addresses: Vec<_> = nodes.iter().map(|node| format!("{}:{}", node.host, node.port)).collect();
         let dir = tempfile::tempdir().unwrap();
         names.insert(dir.path().display().to_string(), "{dir}".to_owned());
@@ -98,7 +98,7 @@ impl Bench {
 }
 
 /// The topics and partitions that a node shows.
-async fn view(node: &Endpoint) -> Result<String, String> {
+async fn view(node: &NodeAddress) -> Result<String, String> {
     let options = ClientOptions::default();
     let connection = Connection::open(node.clone(), &options).await.map_err(|error| error.to_string())?;
     let request =

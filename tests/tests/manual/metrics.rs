@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::time::Duration;
 
-use klamm_client::Endpoint;
+use klamm_client::NodeAddress;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -61,7 +61,7 @@ async fn the_reference_of_metrics_is_up_to_date() {
     }
 }
 
-async fn scrape(admin: &Endpoint) -> String {
+async fn scrape(admin: &NodeAddress) -> String {
     let mut stream = TcpStream::connect(admin.to_string()).await.unwrap();
     stream.write_all(b"GET /metrics HTTP/1.1\r\nhost: klamm\r\nconnection: close\r\n\r\n").await.unwrap();
     let mut response = String::new();

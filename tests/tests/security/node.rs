@@ -3,7 +3,7 @@
 use std::fs;
 
 use klamm_client::{
-    AclBinding, AclEntry, Admin, ClientSecurity, Connection, Endpoint, Login, Operation, PatternType,
+    AclBinding, AclEntry, Admin, ClientSecurity, Connection, Login, NodeAddress, Operation, PatternType,
     Permission, ResourcePattern, ResourceType, SaslMechanism, Secret, SecurityAdmin,
 };
 use klamm_protocol::messages::MetadataRequest;
@@ -84,9 +84,9 @@ impl Node {
         Admin::new(klamm_client::Cluster::new(self.cluster.bootstrap(), options(ClientSecurity::default())))
     }
 
-    pub(crate) fn endpoint(&self, listener: &str) -> Endpoint {
+    pub(crate) fn endpoint(&self, listener: &str) -> NodeAddress {
         match LISTENERS.iter().position(|name| *name == listener) {
-            Some(at) => Endpoint { host: "127.0.0.1".to_owned(), port: self.ports[at] },
+            Some(at) => NodeAddress { host: "127.0.0.1".to_owned(), port: self.ports[at] },
             None => self.cluster.endpoint(1),
         }
     }

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use bytes::Bytes;
-use klamm_client::Endpoint;
+use klamm_client::NodeAddress;
 use klamm_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
 use klamm_protocol::{
     ApiKey, ApiMessage, ApiRequest, Budget, Reader, RequestHead, Writer, decode_response_header,
@@ -34,12 +34,12 @@ pub(crate) fn encoded<R: ApiRequest>(version: i16, request: &R) -> Vec<u8> {
 }
 
 impl Socket {
-    pub(crate) async fn open(to: &Endpoint) -> Self {
+    pub(crate) async fn open(to: &NodeAddress) -> Self {
         Self(TcpStream::connect((to.host.as_str(), to.port)).await.unwrap())
     }
 
     /// Connects from the loopback address 127.0.0.`host`, which the node takes for another machine.
-    pub(crate) async fn open_from(host: u8, to: &Endpoint) -> Self {
+    pub(crate) async fn open_from(host: u8, to: &NodeAddress) -> Self {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind((Ipv4Addr::new(127, 0, 0, host), 0).into()).unwrap();
         Self(socket.connect(SocketAddr::new(to.host.parse().unwrap(), to.port)).await.unwrap())

@@ -17,7 +17,7 @@ use futures_util::future::BoxFuture;
 use klamm_broker::partition::{AppendFailure, Appended, Interest};
 use klamm_coordinator::Shard;
 use klamm_log::FetchIsolation;
-use klamm_types::{LeaderEpoch, mutant};
+use klamm_types::{Backoff, LeaderEpoch, mutant};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -65,7 +65,7 @@ pub(super) struct ShardTask<'a, S: Shard> {
     phase: Phase<S>,
     /// When the replica became leader, as long as the shard is still loading.
     loading_since: Option<Instant>,
-    pause: Duration,
+    backoff: Backoff,
     /// The committed state whose pending work was announced last.
     announced: Option<(LeaderEpoch, u64)>,
 }
@@ -86,7 +86,8 @@ impl<'a, S: Shard> ShardTask<'a, S> {
 
     fn new(host: Arc<ShardHost<S>>, mailbox: &'a mut mpsc::Receiver<ShardEvent<S>>) -> Self {
         let phase = Phase::starting(&host, Instant::now());
-        Self { host, mailbox, phase, loading_since: None, pause: RETRY_PAUSES.0, announced: None }
+        let backoff = Backoff::new(RETRY_PAUSES.0, RETRY_PAUSES.1);
+        Self { host, mailbox, phase, loading_since: None, backoff, announced: None }
     }
 
     async fn run(mut self) {
@@ -204,17 +205,18 @@ impl<'a, S: Shard> ShardTask<'a, S> {
         let now = Instant::now();
         match outcome {
             Ok(()) => {
-                self.pause = RETRY_PAUSES.0;
+                self.backoff.reset();
                 let pause =
                     if self.host.partition.role().is_leader { Duration::ZERO } else { FOLLOW_INTERVAL };
                 self.phase = Phase::Resting { replay: Box::new(replay), not_before: now + pause };
             }
             Err(error) => {
                 self.host.metrics.failures.add(1);
-                let (partition, retry_ms) = (self.host.partition.partition(), self.pause.as_millis());
+                let partition = self.host.partition.partition();
+                let pause = self.backoff.next_pause();
+                let retry_ms = pause.as_millis();
                 tracing::error!(%partition, %error, retry_ms, "cannot replay the coordinator's log");
-                self.phase = Phase::starting(&self.host, now + self.pause);
-                self.pause = (self.pause * 2).min(RETRY_PAUSES.1);
+                self.phase = Phase::starting(&self.host, now + pause);
             }
         }
     }

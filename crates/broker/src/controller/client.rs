@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_pb::controller::v1 as pb;
-use klamm_rpc::{Backoff, ChannelPool, Deadline, NodeAddress, NodeIdentity, RpcError, TrafficClass};
-use klamm_types::{ErrorCode, Offset};
+use klamm_rpc::{ChannelPool, Deadline, NodeAddress, NodeIdentity, RpcError, TrafficClass};
+use klamm_types::{Backoff, ErrorCode, Offset};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::transport::Channel;

@@ -20,7 +20,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use klamm_metadata::{METADATA_VERSION, OFFLINE_REPLICAS_LEVEL};
 use klamm_pb::controller::v1 as pb;
-use klamm_rpc::{Backoff, Deadline};
+use klamm_rpc::Deadline;
+use klamm_types::Backoff;
 use tracing::{info, warn};
 
 use crate::ReplicaManager;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use klamm_client::{Admin, ClientOptions, Cluster, Endpoint};
+use klamm_client::{Admin, ClientOptions, Cluster, NodeAddress};
 
 use super::{Ended, warn};
 use crate::session::properties::ClientProperties;
@@ -42,8 +42,8 @@ impl Connect {
         client_id: &str,
     ) -> Result<Cluster, Ended> {
         let servers =
-            Endpoint::parse_list(&self.bootstrap_server).map_err(|error| Ended::err(error.to_string()))?;
-        properties.accept("bootstrap.servers", |text| Endpoint::parse_list(text).as_ref() == Ok(&servers));
+            NodeAddress::parse_list(&self.bootstrap_server).map_err(|error| Ended::err(error.to_string()))?;
+        properties.accept("bootstrap.servers", |text| NodeAddress::parse_list(text).as_ref() == Ok(&servers));
         let operation_timeout = properties.millis("default.api.timeout.ms")?;
         let mut options = properties.connection(ClientOptions {
             client_id: client_id.to_owned(),

@@ -20,8 +20,8 @@ use klamm_protocol::{ApiKey, ApiRequest};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicName, TopicPartition};
 
 use super::Admin;
-use crate::backoff::Backoff;
 use crate::error::{ApiError, ClientError};
+use crate::retries::Retries;
 
 mod description;
 mod lag;
@@ -104,7 +104,7 @@ impl Admin {
     }
 
     async fn groups_of(&self, broker: BrokerId) -> Result<Vec<GroupSummary>, ClientError> {
-        let mut backoff = Backoff::for_operation(self.cluster.options());
+        let mut retries = Retries::for_operation(self.cluster.options());
         loop {
             let asked = async {
                 let answer = self.cluster.broker(broker).await?.call(&ListGroupsRequest::default()).await?;
@@ -121,7 +121,7 @@ impl Admin {
                     });
                     return Ok(summary.collect());
                 }
-                Err(error) if is_passing(&error) => backoff.pause(error).await?,
+                Err(error) if is_passing(&error) => retries.pause(error).await?,
                 Err(error) => return Err(error),
             }
         }
@@ -266,7 +266,7 @@ impl Admin {
         choose: impl Fn(i16) -> R,
         mut decode: impl FnMut(R::Response) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let mut backoff = Backoff::for_operation(self.cluster.options());
+        let mut retries = Retries::for_operation(self.cluster.options());
         loop {
             let asked = async {
                 let connection = self.cluster.broker(self.coordinator(key_type, key).await?).await?;
@@ -275,7 +275,7 @@ impl Admin {
             };
             match asked.await.and_then(&mut decode) {
                 Ok(found) => return Ok(found),
-                Err(error) if is_passing(&error) => backoff.pause(error).await?,
+                Err(error) if is_passing(&error) => retries.pause(error).await?,
                 Err(error) => return Err(error),
             }
         }

@@ -15,8 +15,8 @@ use klamm_protocol::{ApiKey, ErrorCode};
 use klamm_types::{BrokerId, Offset, PartitionId, TopicName, TopicPartition};
 
 use super::Admin;
-use crate::backoff::Backoff;
 use crate::error::{ApiError, ClientError};
+use crate::retries::Retries;
 
 /// A reassignment in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl Admin {
         let partitions = vec![DeleteRecordsPartition { partition_index: at.partition.0, offset }];
         let topics = vec![DeleteRecordsTopic { name: at.topic.to_string(), partitions }];
         let request = DeleteRecordsRequest { topics, timeout_ms: self.timeout_ms() };
-        let mut backoff = Backoff::for_operation(self.cluster.options());
+        let mut retries = Retries::for_operation(self.cluster.options());
         loop {
             let error = match self.delete_once(at, &request).await {
                 Ok(low_watermark) => return Ok(low_watermark),
@@ -52,7 +52,7 @@ impl Admin {
             if !error.is_retryable() {
                 return Err(error);
             }
-            backoff.pause(error).await?;
+            retries.pause(error).await?;
         }
     }
 

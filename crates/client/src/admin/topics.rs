@@ -250,7 +250,7 @@ impl Admin {
     /// # Errors
     /// The last error if the operation times out.
     pub async fn wait_for_leaders(&self, name: &str) -> Result<TopicView, ClientError> {
-        let mut backoff = crate::backoff::Backoff::for_operation(self.cluster.options());
+        let mut retries = crate::retries::Retries::for_operation(self.cluster.options());
         let wanted = [name.to_owned()];
         loop {
             let missing = match self.cluster.metadata(Some(&wanted)).await {
@@ -272,7 +272,7 @@ impl Admin {
             if !missing.is_retryable() {
                 return Err(missing);
             }
-            backoff.pause(missing).await?;
+            retries.pause(missing).await?;
         }
     }
 }

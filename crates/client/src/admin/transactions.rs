@@ -13,9 +13,9 @@ use klamm_types::{BrokerId, Offset, PartitionId, Timestamp, TopicName, TopicPart
 
 use super::Admin;
 use super::groups::KeyType;
-use crate::backoff::Backoff;
 use crate::cluster::Cluster;
 use crate::error::{ApiError, ClientError};
+use crate::retries::Retries;
 
 /// A transactional id in a list.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -181,7 +181,7 @@ async fn transactions_of(
     cluster: &Cluster,
     coordinator: BrokerId,
 ) -> Result<Vec<TransactionSummary>, ClientError> {
-    let mut backoff = Backoff::for_operation(cluster.options());
+    let mut retries = Retries::for_operation(cluster.options());
     loop {
         let listed = async {
             let connection = cluster.broker(coordinator).await?;
@@ -199,7 +199,7 @@ async fn transactions_of(
                 });
                 return Ok(rows.collect());
             }
-            Err(error) if error.is_retryable() => backoff.pause(error).await?,
+            Err(error) if error.is_retryable() => retries.pause(error).await?,
             Err(error) => return Err(error),
         }
     }

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use crate::Endpoint;
+use crate::NodeAddress;
 use crate::error::ClientError;
 use crate::options::ClientOptions;
 
@@ -39,7 +39,7 @@ pub(super) fn spawn(
         impl AsyncRead + Unpin + Send + 'static,
         impl AsyncWrite + Unpin + Send + 'static,
     ),
-    endpoint: Endpoint,
+    endpoint: NodeAddress,
     options: &ClientOptions,
 ) -> mpsc::Sender<Outgoing> {
     let (queue, outgoing) = mpsc::channel(options.in_flight_max.max(1));
@@ -130,7 +130,7 @@ struct ResponseReader<S> {
     awaited: mpsc::Receiver<Pending>,
     /// The request that gets the next response.
     first: Option<Pending>,
-    endpoint: Endpoint,
+    endpoint: NodeAddress,
     /// Whether more requests may follow.
     idle: bool,
 }

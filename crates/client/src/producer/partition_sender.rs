@@ -15,9 +15,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::window::{Batch, Encoded, Item, Window};
 use super::{Acks, ProduceError, ProducerOptions};
-use crate::backoff::Backoff;
 use crate::cluster::Cluster;
 use crate::error::{ApiError, ClientError};
+use crate::retries::Retries;
 use crate::view::Leader;
 
 /// The maximum number of queued records. Their total size is limited by the producer's buffer.
@@ -50,7 +50,7 @@ pub(super) struct PartitionSender {
     batch_bytes: usize,
     window: Window,
     identity: Option<Identity>,
-    backoff: Option<Backoff>,
+    retries: Option<Retries>,
 }
 
 impl PartitionSender {
@@ -69,7 +69,7 @@ impl PartitionSender {
             carried: None,
             window: Window::default(),
             identity: None,
-            backoff: None,
+            retries: None,
         };
         tokio::spawn(task.run());
         sender
@@ -224,7 +224,7 @@ impl PartitionSender {
     }
 
     fn complete(&mut self, response: &PartitionProduceResponse) {
-        self.backoff = None;
+        self.retries = None;
         if let Some(identity) = &mut self.identity {
             identity.may_pipeline = true;
         }
@@ -251,8 +251,8 @@ impl PartitionSender {
         if !has_new_leader && error.is_stale_view() {
             self.cluster.mark_stale(&self.at);
         }
-        let backoff = self.backoff.get_or_insert_with(|| Backoff::new(self.cluster.options(), deadline));
-        if !has_new_leader && let Err(last) = backoff.pause(error).await {
+        let retries = self.retries.get_or_insert_with(|| Retries::new(self.cluster.options(), deadline));
+        if !has_new_leader && let Err(last) = retries.pause(error).await {
             let last = Box::new(last);
             return self.give_up(ProduceError::TimedOut { partition: self.at.clone(), last }).await;
         }
@@ -262,7 +262,7 @@ impl PartitionSender {
     /// Replaces the rejected first batch by its halves, so that in the end only the records at fault fail. All records
     /// keep their sequence numbers.
     async fn split(&mut self, error: &ApiError) {
-        self.backoff = None;
+        self.retries = None;
         let Some(batch) = self.window.pop() else { return };
         if matches!(error.code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) {
             let bytes: usize = batch.items.iter().map(|item| item.record.encoded_size()).sum();
@@ -278,7 +278,7 @@ impl PartitionSender {
 
     /// Fails the first batch permanently. That leaves a gap in the sequence, so later batches use a new producer id.
     async fn give_up(&mut self, error: ProduceError) {
-        self.backoff = None;
+        self.retries = None;
         self.identity = None;
         if let Some(batch) = self.window.pop() {
             batch.fail(&error);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use klamm_client::{ClientOptions, Cluster, Endpoint};
+use klamm_client::{ClientOptions, Cluster, NodeAddress};
 use klamm_protocol::messages::api_versions_response::ApiVersion;
 use klamm_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use klamm_protocol::messages::list_offsets_response::{
@@ -71,7 +71,7 @@ struct State {
 #[derive(Clone)]
 pub(crate) struct Broker {
     state: Arc<Mutex<State>>,
-    endpoint: Endpoint,
+    endpoint: NodeAddress,
 }
 
 pub(crate) fn partition() -> TopicPartition {
@@ -81,7 +81,7 @@ pub(crate) fn partition() -> TopicPartition {
 impl Broker {
     pub(crate) async fn start(faults: &[Fault]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let endpoint: Endpoint = listener.local_addr().unwrap().to_string().parse().unwrap();
+        let endpoint: NodeAddress = listener.local_addr().unwrap().to_string().parse().unwrap();
         let state = State { faults: faults.iter().copied().collect(), ..State::default() };
         let broker = Self { state: Arc::new(Mutex::new(state)), endpoint };
         let serving = broker.clone();

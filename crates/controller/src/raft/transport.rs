@@ -11,9 +11,9 @@ use klamm_metadata::{MetadataImage, SnapshotWriter};
 use klamm_pb::raft::v1 as pb;
 use klamm_rpc::stubs::raft::v1::raft_client::RaftClient;
 use klamm_rpc::{
-    AddressError, Backoff as Pauses, ChannelPool, Deadline, LogLimiter, NodeAddress, NodeIdentity, RpcError,
-    TrafficClass,
+    AddressError, ChannelPool, Deadline, LogLimiter, NodeAddress, NodeIdentity, RpcError, TrafficClass,
 };
+use klamm_types::Backoff as Pauses;
 use openraft::OptionalSend;
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use klamm_client::{
-    Admin, ClientOptions, Cluster as Client, Endpoint, Isolation, NewTopic, OffsetSpec, OwnedRecord,
+    Admin, ClientOptions, Cluster as Client, Isolation, NewTopic, NodeAddress, OffsetSpec, OwnedRecord,
     Producer, ProducerOptions,
 };
 use klamm_tests::cluster::{Cluster, ClusterSpec};
@@ -155,7 +155,7 @@ impl Bed {
             let cluster = self.build_mut(system);
             (cluster.bootstrap(), cluster.ids().filter_map(|id| cluster.node(id).pid()).collect())
         };
-        let list: Vec<String> = bootstrap.iter().map(Endpoint::to_string).collect();
+        let list: Vec<String> = bootstrap.iter().map(NodeAddress::to_string).collect();
         Side { bootstrap: list.join(","), pids, admin: Admin::new(client(bootstrap)), secured }
     }
 
@@ -187,7 +187,7 @@ impl Bed {
     }
 }
 
-fn client(bootstrap: Vec<Endpoint>) -> Client {
+fn client(bootstrap: Vec<NodeAddress>) -> Client {
     let options = ClientOptions {
         client_id: "klamm-bench".to_owned(),
         request_timeout: Duration::from_secs(60),
@@ -245,7 +245,7 @@ impl Side {
     pub(crate) async fn acknowledged(&self, topic: &str, limit: Duration) -> anyhow::Result<()> {
         let at = TopicPartition::new(TopicName::new(topic)?, PartitionId(0));
         let options = ProducerOptions { delivery_timeout: limit, ..ProducerOptions::default() };
-        let producer = Producer::new(client(Endpoint::parse_list(&self.bootstrap)?), options);
+        let producer = Producer::new(client(NodeAddress::parse_list(&self.bootstrap)?), options);
         let record = OwnedRecord::of_value(Timestamp(0), Bytes::from_static(b"first"));
         producer.send(&at, record).await?.wait().await?;
         Ok(())

@@ -11,8 +11,8 @@ use super::{Campaign, Fault};
 impl Campaign {
     pub(super) async fn lose_quorum(&mut self, fault: Fault) {
         let ids: Vec<_> = self.cluster.ids().collect();
-        let chosen = ids[self.chance.place(ids.len())];
-        let other = ids[self.chance.place(ids.len())];
+        let chosen = ids[self.chance.index(ids.len())];
+        let other = ids[self.chance.index(ids.len())];
         let home = self.cluster.home(chosen);
         let copy = self.cluster.path().join("metadata-copy");
         if fault == Fault::QuorumRestore {

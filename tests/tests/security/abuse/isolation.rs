@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use klamm_client::{
-    AclBinding, AclEntry, Admin, Endpoint, NewTopic, Operation, OwnedRecord, PatternType, Permission,
+    AclBinding, AclEntry, Admin, NewTopic, NodeAddress, Operation, OwnedRecord, PatternType, Permission,
     Producer, ProducerOptions, ResourcePattern, ResourceType, SecurityAdmin,
 };
 use klamm_protocol::ErrorCode;
@@ -164,7 +164,7 @@ async fn records_are_replicated_beside_a_fetch_storm() {
 }
 
 /// Lets consumers fetch as fast as they can, and counts their responses. Also returns the sockets of those that never read.
-async fn start_storm(node: Endpoint, fetched: Arc<AtomicUsize>) -> (JoinSet<()>, Vec<Socket>) {
+async fn start_storm(node: NodeAddress, fetched: Arc<AtomicUsize>) -> (JoinSet<()>, Vec<Socket>) {
     let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..FetchPartition::default() }];
     let topics = vec![FetchTopic { topic: "stored".to_owned(), partitions, ..FetchTopic::default() }];
     let request = FetchRequest { topics, ..FetchRequest::default() };

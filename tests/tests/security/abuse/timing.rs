@@ -7,7 +7,7 @@ use klamm_client::Secret;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
 use klamm_protocol::messages::{CreateDelegationTokenRequest, MetadataRequest};
-use klamm_tests::chance::Chance;
+use klamm_types::SplitMix64;
 use tokio::time::Instant;
 
 use crate::abuse::hostile::{FAILED, sasl};
@@ -18,9 +18,9 @@ const SAMPLES: usize = 10_000;
 
 /// Samples the cases in random order, and checks that the ranges between their first and last deciles overlap.
 async fn assert_alike<T>(what: &str, cases: [(&str, T); 2], mut time: impl AsyncFnMut(&T) -> Duration) {
-    let (mut times, mut chance) = ([Vec::new(), Vec::new()], Chance::new(21));
+    let (mut times, mut chance) = ([Vec::new(), Vec::new()], SplitMix64::new(21));
     for _ in 0..SAMPLES {
-        let case = chance.place(2);
+        let case = chance.index(2);
         times[case].push(time(&cases[case].1).await);
     }
     let [one, other] = times.map(|mut times| {

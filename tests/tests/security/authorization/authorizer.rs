@@ -9,9 +9,9 @@ use klamm_security::{
     AccessRequest, AclEntry, Authorizer, Operation, PatternType, Permission, Principal, ResourcePattern,
     ResourceType,
 };
-use klamm_tests::chance::Chance;
 use klamm_tests::skip;
 use klamm_tests::tools::{JavaProgram, workspace};
+use klamm_types::SplitMix64;
 
 use crate::jars;
 
@@ -20,18 +20,18 @@ const HOSTS: [&str; 4] = ["10.0.0.1", "10.0.0.2", "*", "*"];
 
 /// Random rules and requests, as lines for `KafkaAuthorizer.java`, and our answers.
 struct Script {
-    chance: Chance,
+    chance: SplitMix64,
     lines: String,
     answers: Vec<(String, bool)>,
 }
 
 impl Script {
     fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.chance.place(choices.len())]
+        choices[self.chance.index(choices.len())]
     }
 
     fn name(&mut self, len_max: usize) -> String {
-        (0..=self.chance.place(len_max)).map(|_| self.pick(&['a', 'b', 'é'])).collect()
+        (0..=self.chance.index(len_max)).map(|_| self.pick(&['a', 'b', 'é'])).collect()
     }
 
     /// Half of them are the common ones, so that rules and requests meet.
@@ -50,13 +50,13 @@ impl Script {
         writeln!(self.lines, "new {} User:u0", authorizer.allow_without_acl).unwrap();
         let mut delta = MetadataDelta::new(MetadataImage::empty());
         for _ in 0..count {
-            let name = if self.chance.place(count.max(12)) == 0 { "*".to_owned() } else { self.name(spread) };
+            let name = if self.chance.index(count.max(12)) == 0 { "*".to_owned() } else { self.name(spread) };
             let pattern = ResourcePattern {
                 resource: self.pick(&RESOURCES),
                 pattern: self.pick(PatternType::ALL),
                 name,
             };
-            let user = self.chance.place(spread * spread);
+            let user = self.chance.index(spread * spread);
             let entry = AclEntry {
                 principal: if user == 0 { "User:*".to_owned() } else { format!("User:u{user}") },
                 host: self.pick(&HOSTS).to_owned(),
@@ -82,7 +82,7 @@ impl Script {
     }
 
     fn ask(&mut self, authorizer: &Authorizer, image: &MetadataImage, spread: usize) {
-        let principal = Principal::user(&format!("u{}", self.chance.place(spread * spread + 1)));
+        let principal = Principal::user(&format!("u{}", self.chance.index(spread * spread + 1)));
         let request = AccessRequest {
             principal: &principal,
             host: self.pick(&HOSTS[..2]).parse().unwrap(),
@@ -96,7 +96,7 @@ impl Script {
             authorizer.allows(image, &request),
         )];
         // Kafka walks all rules for this one, which an idempotent producer causes.
-        if self.chance.place(spread.pow(2)) == 0 {
+        if self.chance.index(spread.pow(2)) == 0 {
             let write =
                 AccessRequest { operation: Operation::Write, resource: ResourceType::Topic, ..request };
             asked.push((format!("any {principal} {host} WRITE TOPIC"), authorizer.allows_any(image, &write)));
@@ -113,7 +113,7 @@ fn answers_are_those_of_apache_kafka() {
     let source = workspace().join("tests/tests/security/KafkaAuthorizer.java");
     let program = jars().and_then(|jars| JavaProgram::compile(jars, &source));
     let Some(program) = skip::unless("answers_are_those_of_apache_kafka", program) else { return };
-    let mut script = Script { chance: Chance::new(21), lines: String::new(), answers: Vec::new() };
+    let mut script = Script { chance: SplitMix64::new(21), lines: String::new(), answers: Vec::new() };
     (0..500).for_each(|_| script.add(20, 2));
     script.add(10_000, 7);
     let mut file = tempfile::NamedTempFile::new().unwrap();

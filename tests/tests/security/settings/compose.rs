@@ -7,7 +7,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use klamm_client::{Admin, ClientOptions, ClientSecurity, Endpoint};
+use klamm_client::{Admin, ClientOptions, ClientSecurity, NodeAddress};
 use klamm_tests::cluster::wait_for;
 use klamm_tests::containers::{self, Builder, Deployment};
 use klamm_tests::node_process::binary;
@@ -57,7 +57,7 @@ async fn compose_files_for_the_apache_image_run() {
         let security = if port % 10 == 3 { with_tls.clone() } else { ClientSecurity::default() };
         let options = ClientOptions { operation_timeout: PATIENCE / 4, ..options(security) };
         let client =
-            klamm_client::Cluster::new(vec![Endpoint { host: "localhost".to_owned(), port }], options);
+            klamm_client::Cluster::new(vec![NodeAddress { host: "localhost".to_owned(), port }], options);
         let (admin, brokers) =
             (Admin::new(client.clone()), if example.starts_with("cluster") { 3 } else { 1 });
         let served = wait_for("all brokers serve", PATIENCE, async || {

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use klamm_client::{ClientSecurity, Endpoint};
+use klamm_client::{ClientSecurity, NodeAddress};
 use klamm_tests::cluster::wait_for;
 use klamm_tests::node_process::binary;
 use klamm_tests::ports;
@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use crate::{PATIENCE, assert_replicates, options};
 
 /// Starts a node as Kafka's example settings do, with listeners on all addresses, and with an umask that hides nothing.
-async fn start(home: &Path) -> (Process, Endpoint) {
+async fn start(home: &Path) -> (Process, NodeAddress) {
     let [client, controller] = ports::free_array().unwrap();
     let settings = [
         "process.roles=broker,controller".to_owned(),
@@ -40,7 +40,7 @@ async fn start(home: &Path) -> (Process, Endpoint) {
         if log.contains(": ready ") { Ok(()) } else { Err(log) }
     });
     ready.await.unwrap();
-    (node, Endpoint { host: "localhost".to_owned(), port: client })
+    (node, NodeAddress { host: "localhost".to_owned(), port: client })
 }
 
 /// The addresses and ports on which a process accepts connections or datagrams.

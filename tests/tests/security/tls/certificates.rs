@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Stdio;
 
-use klamm_client::{Admin, ClientError, ConfigOperation, ConfigResource, ConfigSource, Endpoint};
+use klamm_client::{Admin, ClientError, ConfigOperation, ConfigResource, ConfigSource, NodeAddress};
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::node_process::binary;
 use klamm_tests::requests::admin_page;
@@ -31,7 +31,7 @@ async fn change(admin: &Admin, broker: u16, settings: &[(&str, &str)]) -> Result
 }
 
 /// Waits until a listener shows the certificate in a file of `pki`.
-async fn wait_for_certificate(listener: &Endpoint, pki: &Pki, file: &str) {
+async fn wait_for_certificate(listener: &NodeAddress, pki: &Pki, file: &str) {
     let store = fs::read_to_string(pki.path(file)).unwrap();
     let certificate = &store[store.find("-----BEGIN CERTIFICATE").unwrap()..];
     let show = format!("openssl s_client -connect {listener} -cert alice -key alice");
@@ -135,7 +135,7 @@ async fn brokers_replicate_with_certificates_for_servers_and_move_to_another_aut
     }
     for id in cluster.ids() {
         wait_for_certificate(
-            &Endpoint { host: "127.0.0.2".to_owned(), ..cluster.endpoint(id) },
+            &NodeAddress { host: "127.0.0.2".to_owned(), ..cluster.endpoint(id) },
             &new,
             "server",
         )
@@ -273,7 +273,7 @@ async fn the_console_trusts_a_private_registry_and_never_shows_its_password() {
     let pki = Pki::new();
     let port = prepare_service(&pki);
     pki.write("subjects", r#"["orders-value"]"#);
-    let console = Endpoint { host: "127.0.0.1".to_owned(), port: ports::free(1).unwrap()[0] };
+    let console = NodeAddress { host: "127.0.0.1".to_owned(), port: ports::free(1).unwrap()[0] };
     let listener = console.to_string();
     let url = format!("https://anna:top/secret@127.0.0.1:{port}");
     let trusted = pki.path("service");

@@ -1,6 +1,6 @@
 //! Nodes without a cluster secret link by the credentials that Kafka's nodes would use.
 
-use klamm_client::{ClientSecurity, Endpoint};
+use klamm_client::{ClientSecurity, NodeAddress};
 use klamm_tests::cluster::{Cluster, ClusterSpec};
 
 use crate::pki::{Pki, STORE_PASSWORD};
@@ -30,7 +30,7 @@ async fn nodes_link_by_key_stores_and_by_a_scram_password() {
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("super.users", "User:ANONYMOUS;User:CN=client");
     let cluster = Cluster::start(&spec).await.unwrap();
-    let bootstrap = vec![Endpoint { host: "127.0.0.2".to_owned(), ..cluster.endpoint(1) }];
+    let bootstrap = vec![NodeAddress { host: "127.0.0.2".to_owned(), ..cluster.endpoint(1) }];
     let security = client_of_stores(&pki.path("client.jks"), &pki.path("trust.jks"), STORE_PASSWORD);
     assert_replicates(&klamm_client::Cluster::new(bootstrap, options(security)), "orders", 3).await;
 }

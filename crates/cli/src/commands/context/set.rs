@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use klamm_client::Endpoint;
+use klamm_client::NodeAddress;
 
 use super::change::ChangeArgs;
 use crate::exit::{Exit, Failure};
@@ -22,8 +22,8 @@ pub struct SetArgs {
 }
 
 fn servers(text: &str) -> Result<String, String> {
-    let list = Endpoint::parse_list(text).map_err(|error| error.to_string())?;
-    Ok(list.iter().map(Endpoint::to_string).collect::<Vec<_>>().join(","))
+    let list = NodeAddress::parse_list(text).map_err(|error| error.to_string())?;
+    Ok(list.iter().map(NodeAddress::to_string).collect::<Vec<_>>().join(","))
 }
 
 pub(super) fn run(args: &SetArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use klamm_client::{
-    Admin, ClientOptions, Cluster as Client, Endpoint, NewTopic, OwnedRecord, PartitionView, Producer,
+    Admin, ClientOptions, Cluster as Client, NewTopic, NodeAddress, OwnedRecord, PartitionView, Producer,
     ProducerOptions, TopicView,
 };
 use klamm_tests::cluster::wait_for;
@@ -24,9 +24,9 @@ impl Bed {
         1..=self.nodes
     }
 
-    pub(crate) fn endpoint(&self, system: System, id: u16) -> Endpoint {
+    pub(crate) fn endpoint(&self, system: System, id: u16) -> NodeAddress {
         match system {
-            System::Kafka => Endpoint { host: "127.0.0.1".to_owned(), port: self.kafka.ports(id).client },
+            System::Kafka => NodeAddress { host: "127.0.0.1".to_owned(), port: self.kafka.ports(id).client },
             build => self.build(build).endpoint(id),
         }
     }
@@ -118,7 +118,7 @@ impl Bed {
 }
 
 /// A client that quickly notices a dead broker and retries; the same for all systems.
-pub(crate) fn impatient(bootstrap: Vec<Endpoint>) -> Client {
+pub(crate) fn impatient(bootstrap: Vec<NodeAddress>) -> Client {
     let options = ClientOptions {
         client_id: "klamm-bench".to_owned(),
         connect_timeout: Duration::from_secs(1),
@@ -134,8 +134,8 @@ pub(crate) fn impatient(bootstrap: Vec<Endpoint>) -> Client {
 }
 
 impl Side {
-    pub(crate) fn endpoints(&self) -> anyhow::Result<Vec<Endpoint>> {
-        Ok(Endpoint::parse_list(&self.bootstrap)?)
+    pub(crate) fn endpoints(&self) -> anyhow::Result<Vec<NodeAddress>> {
+        Ok(NodeAddress::parse_list(&self.bootstrap)?)
     }
 
     /// Creates a topic with the replicas of `assignment`, the leader of each partition first.

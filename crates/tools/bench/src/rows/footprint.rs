@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use klamm_client::Endpoint;
+use klamm_client::NodeAddress;
 use tokio::time::{Instant, sleep};
 
 use super::Run;
@@ -118,7 +118,7 @@ async fn start_once(run: &mut Run<'_>, system: System, topic: &str) -> anyhow::R
         if system == System::Kafka { run.bed.kafka.restart(id)? } else { run.bed.klamm.node(id).restart()? }
     }
     let side = run.bed.side(system);
-    for endpoint in Endpoint::parse_list(&side.bootstrap)? {
+    for endpoint in NodeAddress::parse_list(&side.bootstrap)? {
         wait_open(SocketAddr::from(([127, 0, 0, 1], endpoint.port)), start).await?;
     }
     let ports_ms = start.elapsed().as_secs_f64() * 1000.0;

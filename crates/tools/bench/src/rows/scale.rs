@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use klamm_client::{Endpoint, NewTopic};
+use klamm_client::{NewTopic, NodeAddress};
 use tokio::time::{Instant, sleep};
 
 use super::Run;
@@ -222,7 +222,7 @@ pub(super) async fn connections(run: &mut Run<'_>) -> anyhow::Result<()> {
     let mut shown = [Shown::default(), Shown::default()];
     for (system, shown) in SYSTEMS.iter().zip(&mut shown) {
         let side = run.bed.side(*system);
-        let endpoint = Endpoint::parse_list(&side.bootstrap)?.into_iter().next().context("no broker")?;
+        let endpoint = NodeAddress::parse_list(&side.bootstrap)?.into_iter().next().context("no broker")?;
         shown.fresh_kib = machine::memory_kib(&side.pids, "VmRSS")?;
         let mut open = Vec::new();
         let start = Instant::now();
@@ -247,7 +247,7 @@ pub(super) async fn connections(run: &mut Run<'_>) -> anyhow::Result<()> {
 }
 
 /// A connection after the request for supported versions, which every client sends.
-fn introduced(endpoint: &Endpoint) -> anyhow::Result<TcpStream> {
+fn introduced(endpoint: &NodeAddress) -> anyhow::Result<TcpStream> {
     let mut socket = TcpStream::connect((endpoint.host.as_str(), endpoint.port))?;
     socket.set_nodelay(true)?;
     socket.write_all(&API_VERSIONS)?;

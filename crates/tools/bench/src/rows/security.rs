@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use klamm_client::{
-    AclBinding, AclEntry, ClientOptions, Cluster, Connection, Endpoint, Operation, PatternType, Permission,
-    ResourcePattern, ResourceType, SecurityAdmin,
+    AclBinding, AclEntry, ClientOptions, Cluster, Connection, NodeAddress, Operation, PatternType,
+    Permission, ResourcePattern, ResourceType, SecurityAdmin,
 };
 use klamm_protocol::ErrorCode;
 use klamm_tests::cluster::wait_for;
@@ -100,9 +100,9 @@ async fn connect(side: &Side, each: u64) -> anyhow::Result<Handshakes> {
     })
 }
 
-fn secured_client(side: &Side) -> anyhow::Result<(Endpoint, ClientOptions)> {
+fn secured_client(side: &Side) -> anyhow::Result<(NodeAddress, ClientOptions)> {
     let access = side.secured.as_ref().context("the cluster is not secured")?;
-    let endpoint = Endpoint::parse_list(&access.bootstrap)?.into_iter().next().context("no broker")?;
+    let endpoint = NodeAddress::parse_list(&access.bootstrap)?.into_iter().next().context("no broker")?;
     let connect_timeout = Duration::from_secs(60);
     Ok((
         endpoint,

@@ -1,5 +1,6 @@
 //! Delays between retries, limited by a deadline.
 
+use klamm_types::Backoff;
 use tokio::time::{Instant, sleep};
 
 use crate::error::ClientError;
@@ -7,14 +8,14 @@ use crate::options::ClientOptions;
 
 /// The retries of one operation. Each [`pause`](Self::pause) is twice as long as the previous one, up to a maximum.
 #[derive(Debug)]
-pub(crate) struct Backoff {
-    pauses: klamm_types::Backoff,
+pub(crate) struct Retries {
+    pauses: Backoff,
     deadline: Instant,
 }
 
-impl Backoff {
+impl Retries {
     pub(crate) fn new(options: &ClientOptions, deadline: Instant) -> Self {
-        Self { pauses: klamm_types::Backoff::new(options.retry_backoff, options.retry_backoff_max), deadline }
+        Self { pauses: Backoff::new(options.retry_backoff, options.retry_backoff_max), deadline }
     }
 
     pub(crate) fn for_operation(options: &ClientOptions) -> Self {
