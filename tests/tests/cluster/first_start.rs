@@ -9,8 +9,8 @@ use klamm_protocol::messages::{AddRaftVoterRequest, add_raft_voter_request};
 use klamm_tests::cluster::Cluster;
 use klamm_tests::node_process::{CLUSTER_ID, binary};
 
-use super::damage::flip;
 use super::{SECOND, create, three};
+use crate::disks::damage::flip;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn controllers_find_each_other_by_bootstrap_servers() {

@@ -5,33 +5,16 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-mod broker_kill;
+mod admin;
 mod changes;
-mod closest;
-mod controller_kill;
-mod coordinators;
-mod damage;
 mod digests;
-mod directories;
-mod elect;
-mod features;
-mod first_batches;
+mod disks;
+mod failover;
 mod first_start;
-mod full_disk;
-mod hung_disks;
-mod idle;
 mod ipv6;
-mod lag;
-mod librdkafka;
-mod links;
-mod logins;
-mod lost;
-mod misplaced;
-mod moves;
 mod networks;
-mod pause;
-mod quotas;
-mod verbs;
+mod replication;
+mod secured;
 mod views;
 
 use std::time::Duration;

@@ -20,7 +20,7 @@ const CLIENTS: [(&str, &str, &str); 9] = [
     ("kafka-tools", "Kafka's command-line tools", "tests/tests/kafka_tools/main.rs"),
     ("kafkajs", "kafkajs", "tests/tests/clients/every_client.rs"),
     ("kcat", "kcat, on librdkafka", "tests/tests/clients/every_client.rs"),
-    ("klamm", "our own commands", "tests/tests/cluster/verbs.rs"),
+    ("klamm", "our own commands", "tests/tests/cluster/admin/verbs.rs"),
     ("librdkafka", "librdkafka, through confluent-kafka", "tests/tests/clients/every_client.rs"),
 ];
 

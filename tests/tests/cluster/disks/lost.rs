@@ -9,7 +9,7 @@ use klamm_client::{
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 
-use super::{SECOND, broker, three};
+use crate::{SECOND, broker, three};
 
 async fn write(client: &Client, at: &TopicPartition, count: usize) {
     let producer = Producer::new(client.clone(), ProducerOptions::default());

@@ -17,9 +17,9 @@ use klamm_tests::workload::{Writers, verify};
 use klamm_tests::{disk, skip};
 use klamm_types::Offset;
 
-use super::lag::metric;
-use super::verbs::Verbs;
-use super::{SECOND, broker, create, create_with, follower, three};
+use crate::admin::lag::metric;
+use crate::admin::verbs::Verbs;
+use crate::{SECOND, broker, create, create_with, follower, three};
 
 /// How much room records leave on a disk of the harness: a twentieth of a gigabyte.
 const RESERVE: u64 = (1 << 30) / 20;

@@ -13,7 +13,7 @@ use klamm_types::{Timestamp, TopicPartition};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::{SECOND, broker, create, create_with, three};
+use crate::{SECOND, broker, create, create_with, three};
 
 const RECORDS: u64 = 12;
 
@@ -29,7 +29,7 @@ async fn metrics(at: &NodeAddress) -> Result<Vec<(String, u64)>, String> {
 }
 
 /// The value of one metric of a node.
-pub(super) async fn metric(at: &NodeAddress, name: &str) -> Result<u64, String> {
+pub(crate) async fn metric(at: &NodeAddress, name: &str) -> Result<u64, String> {
     let found = metrics(at).await?.into_iter().find(|(known, _)| known == name);
     found.map(|(_, value)| value).ok_or_else(|| format!("no {name}"))
 }
@@ -136,7 +136,7 @@ async fn partitions_without_a_leader_and_elections_are_counted() {
         ])
     };
     let led = admin.wait_for_leaders("orders").await.unwrap().partitions;
-    let led = led.iter().filter(|partition| partition.leader == Some(super::broker(killed))).count() as u64;
+    let led = led.iter().filter(|partition| partition.leader == Some(crate::broker(killed))).count() as u64;
     assert!(led > 0, "three partitions have leaders on three brokers");
     let mut before = Vec::new();
     for id in &survivors {

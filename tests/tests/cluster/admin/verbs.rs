@@ -11,18 +11,18 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 
-use super::{SECOND, create_with, three};
+use crate::{SECOND, create_with, three};
 
 /// The verbs of one cluster.
-pub(super) struct Verbs(String);
+pub(crate) struct Verbs(String);
 
 impl Verbs {
     /// Verbs that begin at the node `id`.
-    pub(super) fn at(cluster: &Cluster, id: u16) -> Self {
+    pub(crate) fn at(cluster: &Cluster, id: u16) -> Self {
         Self(cluster.endpoint(id).to_string())
     }
 
-    pub(super) async fn run(&self, args: &[&str]) -> Output {
+    pub(crate) async fn run(&self, args: &[&str]) -> Output {
         let mut command = Command::new(binary().unwrap());
         command.args(args).args(["--bootstrap-server", &self.0]).stdin(Stdio::null());
         command.output().await.unwrap()
@@ -36,7 +36,7 @@ impl Verbs {
     }
 
     /// The objects that a command line prints, with a time-out for a busy machine.
-    pub(super) async fn rows(&self, line: &str) -> Vec<Value> {
+    pub(crate) async fn rows(&self, line: &str) -> Vec<Value> {
         self.lines(&line.split(' ').chain(["--timeout", "60"]).collect::<Vec<_>>()).await
     }
 
@@ -95,12 +95,12 @@ async fn topics_are_created_listed_described_and_deleted() {
 
 /// Waits until each of `nodes` reports this leader and these replicas of orders-0, all in sync.
 async fn placed(cluster: &Cluster, nodes: &[u16], leader: u16, replicas: &[u16]) {
-    let replicas: Vec<_> = replicas.iter().copied().map(super::broker).collect();
+    let replicas: Vec<_> = replicas.iter().copied().map(crate::broker).collect();
     for id in nodes {
         let known = wait_for("the partition is in its place", 60 * SECOND, async || {
             let topic = cluster.client_at(*id).topic("orders").await.map_err(|error| error.to_string())?;
             let found = &topic.partitions[0];
-            let is_placed = found.leader == Some(super::broker(leader))
+            let is_placed = found.leader == Some(crate::broker(leader))
                 && found.replicas == replicas
                 && found.in_sync_replicas.len() == replicas.len();
             if is_placed { Ok(()) } else { Err(format!("{found:?}")) }

@@ -15,12 +15,12 @@ use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 use tokio::process::Command;
 
-use super::lag::metric;
-use super::verbs::Verbs;
-use super::{SECOND, broker, three};
+use crate::admin::lag::metric;
+use crate::admin::verbs::Verbs;
+use crate::{SECOND, broker, three};
 
-const MANUAL: &str = include_str!("../../../docs/operate/damaged-files.md");
-const RECOVERY: &str = include_str!("../../../docs/operate/recovery.md");
+const MANUAL: &str = include_str!("../../../../docs/operate/damaged-files.md");
+const RECOVERY: &str = include_str!("../../../../docs/operate/recovery.md");
 /// Three records fill a segment.
 const VALUE_BYTES: usize = 300_000;
 const RECORDS: u8 = 14;
@@ -72,7 +72,7 @@ fn segment(cluster: &Cluster, id: u16, base_offset: u8) -> PathBuf {
     cluster.home(id).join(format!("data/orders-0/{base_offset:020}.log"))
 }
 
-pub(super) fn flip(path: &PathBuf, position: usize) {
+pub(crate) fn flip(path: &PathBuf, position: usize) {
     let mut bytes = fs::read(path).unwrap();
     bytes[position] ^= 1;
     fs::write(path, bytes).unwrap();
@@ -274,7 +274,7 @@ async fn with_coordinators() -> (Cluster, Vec<TransactionalProducer>) {
     let spec =
         three().with("offsets.topic.num.partitions", "1").with("transaction.state.log.num.partitions", "1");
     let cluster = Cluster::start(&spec).await.unwrap();
-    super::create(&cluster.admin(), "orders", 1).await;
+    crate::create(&cluster.admin(), "orders", 1).await;
     let mut producers = Vec::new();
     for name in GROUPS {
         let offsets = BTreeMap::from([(orders(), Offset(7))]);
@@ -418,8 +418,8 @@ async fn the_cost_of_checked_reads_and_of_the_scrub() {
     let spec = spec.with("log.flush.offset.checkpoint.interval.ms", "3600000");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     // Each log stays below the 64 MiB after which it is checkpointed, so all of it is tail until the restart.
-    super::create_with(&cluster.admin(), "old", 24, 1).await;
-    super::create_with(&cluster.admin(), "new", 1, 1).await;
+    crate::create_with(&cluster.admin(), "old", 24, 1).await;
+    crate::create_with(&cluster.admin(), "new", 1, 1).await;
     perf(&cluster, "perf produce --topic old --records 1000000 --duration 600").await;
     let (unchecked, reads) = catch_up(&mut cluster).await;
     assert!(reads < 1.5, "the tail was checked: {reads:.2} reads of each byte");

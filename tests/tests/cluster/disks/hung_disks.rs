@@ -15,11 +15,11 @@ use klamm_types::TopicPartition;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use super::broker_kill::all_in_sync;
 use super::directories::{ends_of, until_written};
-use super::lag::metric;
-use super::verbs::Verbs;
-use super::{SECOND, broker, create, create_with, follower, three};
+use crate::admin::lag::metric;
+use crate::admin::verbs::Verbs;
+use crate::failover::broker_kill::all_in_sync;
+use crate::{SECOND, broker, create, create_with, follower, three};
 
 /// A hang timeout with a probation of 12 s.
 const SHORT: &str = "600";

@@ -6,10 +6,10 @@ use klamm_tests::cluster::Cluster;
 use klamm_tests::distribution::Distribution;
 use tokio::time::Instant;
 
-use super::changes::{Change, Changes, Outcome};
-use super::digests::Digests;
-use super::views::{self, View};
-use super::{SECOND, create, three};
+use crate::changes::{Change, Changes, Outcome};
+use crate::digests::Digests;
+use crate::views::{self, View};
+use crate::{SECOND, create, three};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_accepted_change_is_lost_when_active_controllers_are_killed() {

@@ -6,7 +6,7 @@ use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use serde_json::json;
 
 use super::verbs::Verbs;
-use super::{SECOND, three};
+use crate::{SECOND, three};
 
 /// The message of a command that ends with the exit code for wrong usage.
 async fn refusal(verbs: &Verbs, line: &str) -> String {

@@ -15,8 +15,8 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::workload::{Writers, verify};
 use klamm_types::{BrokerId, PartitionId, TopicName, TopicPartition};
 
-use super::lag::metric;
-use super::{SECOND, broker, follower, three};
+use crate::admin::lag::metric;
+use crate::{SECOND, broker, follower, three};
 
 const PARTITIONS: i32 = 12;
 

@@ -14,8 +14,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::directories::until_written;
-use super::{SECOND, broker, three};
+use crate::disks::directories::until_written;
+use crate::{SECOND, broker, three};
 
 /// Enough records that they do not fit into the one response that a throttled replica gets.
 const ENOUGH: i64 = 1_000;

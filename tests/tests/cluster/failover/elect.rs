@@ -6,7 +6,7 @@ use klamm_client::ProducerOptions;
 use klamm_tests::cluster::Cluster;
 use klamm_tests::workload::{Writers, verify};
 
-use super::{SECOND, create, three, views};
+use crate::{SECOND, create, three, views};
 
 #[tokio::test]
 async fn three_nodes_elect_serve_and_come_back() {

@@ -16,8 +16,9 @@ use klamm_tests::{ports, replicas};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 
 use super::directories::until_written;
-use super::verbs::Verbs;
-use super::{SECOND, broker, three};
+use crate::admin::lag::metric;
+use crate::admin::verbs::Verbs;
+use crate::{SECOND, broker, three};
 
 /// Three nodes, and a topic whose partitions node 1 leads if it can.
 struct Scene {
@@ -192,7 +193,7 @@ async fn swapped_disks_and_a_cloned_machine_are_refused() {
     scene.assert_whole().await;
 
     // The clone has the same id and the same directory ids. Only its addresses differ, as on another machine.
-    let epoch = super::lag::metric(&scene.cluster.admin_endpoint(1), "klamm_broker_epoch").await.unwrap();
+    let epoch = metric(&scene.cluster.admin_endpoint(1), "klamm_broker_epoch").await.unwrap();
     let settings = format!(
         "node.id=1\nprocess.roles=broker\ncontroller.listener.names=CONTROLLER\nlog.dirs=data\n\
          controller.quorum.bootstrap.servers={}\nlisteners=PLAINTEXT://127.0.0.1:{}\nklamm.admin.listener=none\n",
@@ -211,5 +212,5 @@ async fn swapped_disks_and_a_cloned_machine_are_refused() {
     .unwrap();
     scene.write_until(300).await;
     scene.assert_whole().await;
-    assert_eq!(super::lag::metric(&scene.cluster.admin_endpoint(1), "klamm_broker_epoch").await, Ok(epoch));
+    assert_eq!(metric(&scene.cluster.admin_endpoint(1), "klamm_broker_epoch").await, Ok(epoch));
 }

@@ -1,0 +1,4 @@
+//! Clusters with TLS and logins.
+
+pub(crate) mod links;
+pub(crate) mod logins;
