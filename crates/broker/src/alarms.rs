@@ -13,7 +13,7 @@ pub enum AlarmCode {
     /// A listener has never loaded the keys of its OAuth issuer.
     IssuerKeysMissing,
     /// The certificate of a listener has expired, or expires soon.
-    CertificateExpiring,
+    CertificateExpired,
     /// A log on this broker cannot be opened or has failed.
     ReplicaOffline,
     /// Writes or syncs in a log directory do not end, and its disk is not demoted.
@@ -39,7 +39,7 @@ pub enum AlarmCode {
 impl AlarmCode {
     pub const ALL: &[Self] = &[
         Self::IssuerKeysMissing,
-        Self::CertificateExpiring,
+        Self::CertificateExpired,
         Self::ReplicaOffline,
         Self::DiskHung,
         Self::DiskDemoted,
@@ -55,7 +55,7 @@ impl AlarmCode {
     pub fn name(self) -> &'static str {
         match self {
             Self::IssuerKeysMissing => "issuer-keys-missing",
-            Self::CertificateExpiring => "certificate-expiring",
+            Self::CertificateExpired => "certificate-expired",
             Self::ReplicaOffline => "replica-offline",
             Self::DiskHung => "disk-hung",
             Self::DiskDemoted => "disk-demoted",

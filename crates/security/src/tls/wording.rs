@@ -46,6 +46,12 @@ pub fn expiry_warning(certificate: &CertificateDer<'_>, now: UnixTime) -> Option
     Some(format!("the certificate {subject:?} {verb} on {}", validity.not_after))
 }
 
+/// The same sentence, but only once the certificate has expired.
+pub fn expiry_error(certificate: &CertificateDer<'_>, now: UnixTime) -> Option<String> {
+    let end = parse(certificate).ok()?.validity().not_after.timestamp();
+    expiry_warning(certificate, now).filter(|_| i64::try_from(now.as_secs()).is_ok_and(|now| now > end))
+}
+
 fn date(time: UnixTime) -> String {
     let date = i64::try_from(time.as_secs()).ok().and_then(|seconds| ASN1Time::from_timestamp(seconds).ok());
     date.map_or_else(|| format!("second {}", time.as_secs()), |date| date.to_string())
@@ -71,7 +77,9 @@ mod tests {
             params.not_before = date_time_ymd(since_year, 1, 1);
             params.not_after = date_time_ymd(2030, 1, 21);
             let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-            expiry_warning(certificate.der(), january(day))
+            let warning = expiry_warning(certificate.der(), january(day));
+            assert_eq!(expiry_error(certificate.der(), january(day)), warning.clone().filter(|_| day > 21));
+            warning
         };
         assert_eq!([warning(2029, 6), warning(2030, 18)], [None, None]);
         for soon in [warning(2029, 8), warning(2030, 20)] {

@@ -186,7 +186,7 @@ async fn an_expired_certificate_is_reported_until_it_is_renewed() {
         String::from_utf8(command.output().await.unwrap().stdout).unwrap()
     };
     let report = health().await;
-    assert!(report.contains("certificate-expiring") && report.contains("expired on Jan"), "{report}");
+    assert!(report.contains("certificate-expired") && report.contains("expired on Jan"), "{report}");
     node.pki.issue_client("own", "alice");
     let ended = wait_for("the end of the alarm", PATIENCE, async || {
         let report = health().await;

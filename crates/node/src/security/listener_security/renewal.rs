@@ -9,8 +9,8 @@ use klamm_config::store_setting;
 use klamm_kafka_api::{KeyStores, ListenerSecurity};
 use klamm_log::fs::RealFs;
 use klamm_metadata::{ConfigResource, MetadataImage};
-use klamm_security::tls::{ServerTls, TlsSettings, expiry_warning};
-use rustls::pki_types::UnixTime;
+use klamm_security::tls::{ServerTls, TlsSettings, expiry_error, expiry_warning};
+use rustls::pki_types::{CertificateDer, UnixTime};
 
 use crate::error::NodeError;
 use crate::security::node_links::NodeLinks;
@@ -110,19 +110,24 @@ impl Renewal {
 
     /// A line for each listener whose certificate has expired or expires soon. This reads memory only.
     pub(crate) fn expiry_warnings(&self) -> Vec<String> {
+        self.about_certificates(expiry_warning)
+    }
+
+    /// A certificate that is still valid raises no alarm: the rolling restart that replaces it waits for health.
+    pub(crate) fn expiry_alarm(&self) -> Option<Alarm> {
+        let message = self.about_certificates(expiry_error).join("; ");
+        (!message.is_empty()).then_some(Alarm { code: AlarmCode::CertificateExpired, message })
+    }
+
+    fn about_certificates(&self, check: fn(&CertificateDer<'_>, UnixTime) -> Option<String>) -> Vec<String> {
         let warning = |listener: &String| {
             let for_clients = self.servers.get(listener).and_then(|server| server.certificate());
             let for_nodes = self.links.stores(listener).map(|stores| stores.certificate());
             let mut certificates = for_clients.into_iter().chain(for_nodes);
-            let warning = certificates.find_map(|own| expiry_warning(&own, UnixTime::now()))?;
+            let warning = certificates.find_map(|own| check(&own, UnixTime::now()))?;
             Some(format!("listener {listener}: {warning}"))
         };
         self.listeners().filter_map(warning).collect()
-    }
-
-    pub(crate) fn expiry_alarm(&self) -> Option<Alarm> {
-        let message = self.expiry_warnings().join("; ");
-        (!message.is_empty()).then_some(Alarm { code: AlarmCode::CertificateExpiring, message })
     }
 
     /// The listeners that have stores.
