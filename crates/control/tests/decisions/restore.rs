@@ -179,7 +179,9 @@ fn after_a_recovery_from_a_copy_one_old_replica_never_leads_alone() {
     let copy = cluster.image.clone();
     cluster.set_isr("t", &[1, 2]);
     let lost = cluster.image.clone();
-    let recovered = RestoreControl::new(&copy, Offset(1_000)).recover(&mut cluster.chance).unwrap();
+    let mut recovered = RestoreControl::new(&copy, Offset(1_000)).recover(&mut cluster.chance).unwrap();
+    // The controller stores the image as a snapshot that ends at that offset.
+    recovered.provenance.last_offset = Offset(1_000);
     restore(&mut cluster, &recovered);
     assert_eq!(leader(&mut cluster, &[(3, 0, 10)], false), None);
     assert_eq!(cluster.partition("t", 0).leader, None);
