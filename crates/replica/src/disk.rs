@@ -220,9 +220,11 @@ impl DiskMonitor {
         if self.is_hung() {
             return Some(DiskSymptom::Hung);
         }
-        let span = self.syncs.back()?.0 - self.syncs.front()?.0;
-        let is_slow =
-            span >= WINDOW / 2 && self.syncs.len() >= 3 && self.median_micros() > self.interval_ms * 1_000;
+        let limit = self.interval_ms * 1_000;
+        let mut slow = self.syncs.iter().filter(|(_, micros)| *micros > limit);
+        let first = slow.next()?.0;
+        let span = slow.next_back()?.0 - first;
+        let is_slow = span >= WINDOW / 2 && self.syncs.len() >= 3 && self.median_micros() > limit;
         is_slow.then_some(DiskSymptom::Slow)
     }
 

@@ -63,6 +63,16 @@ fn a_hung_disk_is_demoted_after_the_timeout_and_a_slow_one_within_eleven_seconds
 }
 
 #[test]
+fn one_burst_of_slow_syncs_does_not_demote_a_disk_that_syncs_seldom() {
+    let sample = |number| match number {
+        2 | 4 => synced(400),
+        28 => synced(1),
+        _ => DiskSample::default(),
+    };
+    assert_eq!(until_demoted(&mut DiskMonitor::new(3_000), sample, &FAST_PEERS), None);
+}
+
+#[test]
 fn no_disk_is_demoted_unless_half_of_the_brokers_are_much_faster() {
     let saturated = Some(300_000);
     for peers in
