@@ -17,10 +17,14 @@ const PAGE: &str = "docs/reference/metrics.md";
 /// The page is written by hand up to this line.
 const MARKER: &str = "<!-- The rest is generated from what running nodes serve; a test compares. -->\n";
 
-/// A metric shows its labels only when it has a sample. This gives samples to those of topics, groups and errors.
+/// A metric shows its labels only when it has a sample. This gives samples to those of topics, groups, compaction
+/// and errors.
 const LOAD: &str = "klamm topic create orders -p 3 -r 3
     klamm topic produce orders --partition 0 --value first
     klamm group reset-offsets billing --topic orders --to-earliest --execute
+    klamm topic create prices -p 1 -r 3 -c cleanup.policy=compact -c segment.ms=1
+    klamm topic produce prices --key tea --value 3
+    klamm topic produce prices --key tea --value 4
     klamm topic create orders || true";
 
 #[derive(Default)]
@@ -33,8 +37,8 @@ struct Metric {
 
 #[tokio::test]
 async fn the_reference_of_metrics_is_up_to_date() {
-    let mut cluster =
-        Cluster::start(&ClusterSpec::default().with("offsets.topic.num.partitions", "1")).await.unwrap();
+    let spec = ClusterSpec::default().with("offsets.topic.num.partitions", "1");
+    let mut cluster = Cluster::start(&spec.with("log.cleaner.backoff.ms", "100")).await.unwrap();
     let shell = Shell::new(&cluster.endpoint(1).to_string());
     shell.run(LOAD, &[]).await.unwrap();
     // A follower that lags has metrics of its own.
