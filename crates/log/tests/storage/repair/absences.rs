@@ -189,7 +189,7 @@ fn table(records: impl Iterator<Item = (Vec<u8>, Option<Vec<u8>>)>) -> BTreeMap<
 fn all_leaders_serve_the_committed_values_after_absences_and_copies() {
     let mut missed_markers = 0;
     // About one seed in eighty makes a replica miss a marker. The last three do.
-    for seed in (0..20).chain([69, 242, 339]) {
+    for seed in (0..40).chain([69, 242, 339]) {
         let mut history = History::new(seed);
         (0..500).for_each(|_| history.step());
         missed_markers += history.missed_markers;
