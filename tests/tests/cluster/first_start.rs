@@ -72,6 +72,8 @@ async fn an_emptied_controller_comes_back(cluster: &mut Cluster) {
     cluster.node(1).kill().unwrap();
     assert_ne!(cluster.active_controller().await.unwrap(), 1);
     assert_eq!(voters(cluster).await, [1, 2, 3]);
+    cluster.node(1).restart().unwrap();
+    cluster.wait_ready().await.unwrap();
 }
 
 fn empty(cluster: &mut Cluster, id: u16) {
