@@ -22,22 +22,16 @@
 //! # }
 //! ```
 
-pub mod cluster;
+mod clients;
 pub mod containers;
-pub mod disk;
 pub mod distribution;
-pub mod group_load;
-pub mod hosts;
-pub mod kafka;
-pub mod light_group;
-pub mod network;
-pub mod node_process;
-pub mod ports;
-pub mod process;
+mod faults;
+mod nodes;
 pub mod replicas;
 pub mod requests;
-pub mod single_node;
 pub mod skip;
 pub mod tools;
-pub mod transactional;
-pub mod workload;
+
+pub use clients::{group_load, light_group, transactional, workload};
+pub use faults::{disk, hosts, network};
+pub use nodes::{cluster, kafka, node_process, ports, process, single_node};

@@ -14,35 +14,28 @@
 #![forbid(unsafe_code)]
 
 mod dynamic;
-mod elsewhere;
-mod encoding;
-mod environment;
 mod group;
 mod key;
 pub mod keys;
-mod nearest;
-mod properties;
-mod reference;
 mod resolve;
 mod server_settings;
 mod setting;
-mod synonyms;
 mod table;
-mod units;
+mod text;
 mod value;
 
 pub use dynamic::{DynamicError, check_dynamic_server, check_group, check_topic, store_setting};
-pub use encoding::{EncodingError, decode_text};
-pub use environment::{Variable, read_variable};
 pub use group::{check_group_settings, effective_group_value, resolve_group};
 pub use key::{FromValue, Key};
-pub use properties::{PropertiesError, Property, read_properties, unescape_value};
-pub use reference::configuration_reference;
 pub use resolve::{
     BrokerLayers, Candidate, DynamicValues, Resolved, Source, TopicConfig, resolve_own, resolve_topic,
 };
 pub use server_settings::{Notice, ServerSettings, SettingError};
 pub use setting::{Importance, Kind, Scope, Setting, Treatment};
-pub use synonyms::{Synonym, server_synonyms, topic_synonyms};
 pub use table::Table;
+pub use table::reference::configuration_reference;
+pub use table::synonyms::{Synonym, server_synonyms, topic_synonyms};
+pub use text::encoding::{EncodingError, decode_text};
+pub use text::environment::{Variable, read_variable};
+pub use text::properties::{PropertiesError, Property, read_properties, unescape_value};
 pub use value::{Value, ValueError};

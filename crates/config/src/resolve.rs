@@ -1,7 +1,7 @@
 //! Determines the effective value of a setting that is set in several sources, and its source.
 
 use crate::server_settings::{scaled, synonyms_of};
-use crate::synonyms::{Synonym, topic_synonyms};
+use crate::table::synonyms::{Synonym, topic_synonyms};
 use crate::{Scope, ServerSettings, Setting, Table, Value};
 
 /// The dynamic values of one resource, from the metadata image.

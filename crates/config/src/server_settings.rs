@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::elsewhere::{Elsewhere, elsewhere};
-use crate::nearest::nearest;
-use crate::synonyms::{Synonym, server_synonyms};
+use crate::table::elsewhere::{Elsewhere, elsewhere};
+use crate::table::nearest::nearest;
+use crate::table::synonyms::{Synonym, server_synonyms};
 use crate::{FromValue, Key, Kind, Setting, Table, Treatment, Value, ValueError};
 
 /// The settings that a node was started with, on top of the defaults of the table.

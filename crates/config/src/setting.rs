@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::units::without_unit;
+use crate::text::units::without_unit;
 use crate::value::{Value, ValueError};
 
 /// The type of a setting in `DescribeConfigs`.

@@ -3,11 +3,16 @@
 //! A line has eight columns with `|` between them: name, type, default, allowed values, importance, scope, treatment,
 //! meaning. The listings are part of the program, so a line that cannot be read is a bug, and a test reads them all.
 
+pub(crate) mod elsewhere;
+pub(crate) mod nearest;
+pub(crate) mod reference;
+pub(crate) mod synonyms;
+
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use crate::nearest::nearest;
 use crate::setting::Allowed;
+use crate::table::nearest::nearest;
 use crate::{Importance, Kind, Scope, Setting, Treatment};
 
 /// The kind of resource that has the settings.

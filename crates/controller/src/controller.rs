@@ -1,5 +1,9 @@
 //! A controller: starts and stops its tasks and services.
 
+pub(crate) mod options;
+pub(crate) mod status;
+pub(crate) mod tasks;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,20 +19,20 @@ use tonic::service::Routes;
 
 use crate::active::{ActiveController, ActiveSettings, ControllerHandle};
 use crate::clock::Clock;
-use crate::damaged_store::open_or_set_aside;
+use crate::controller::options::{ControllerOptions, RaftTiming};
+use crate::controller::status::{ControllerStatus, QuorumRole};
+use crate::controller::tasks::ControllerTasks;
 use crate::detection::{DeadLeader, LastContact, LeaderWatch};
 use crate::discovery::discover_voters;
 use crate::error::StartError;
 use crate::metrics::{ControllerMetrics, ElectionCounter};
-use crate::options::{ControllerOptions, RaftTiming};
 use crate::raft::transport::{CallTimeouts, RaftTransport};
 use crate::raft::{
     ControllerNode, LogReader, LogStore, LogStoreOptions, LostRecord, MetadataStateMachine, Raft,
     SnapshotStore, WatchReceiver as _, wait_until,
 };
 use crate::service::{self, ServiceDependencies};
-use crate::status::{ControllerStatus, QuorumRole};
-use crate::tasks::ControllerTasks;
+use crate::voter_recovery::damaged_store::open_or_set_aside;
 use crate::voter_recovery::{self, VoterRecovery, VoterRecoveryOutcome, VoterRecoveryState};
 
 /// How long the next founder waits for the previous one to create the quorum.

@@ -16,9 +16,9 @@ use klamm_types::{Backoff, BrokerId};
 use tokio::time::Instant;
 
 use self::decision::{Identified, decide};
+use crate::controller::options::{ControllerOptions, Voter};
 use crate::controller::raft_id;
 use crate::error::VoterRecoveryError;
-use crate::options::{ControllerOptions, Voter};
 use crate::raft::transport::RaftTransport;
 use crate::raft::{ControllerNode, Membership, Raft, wire};
 use crate::voter_recovery::VoterRecovery;

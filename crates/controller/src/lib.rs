@@ -33,22 +33,18 @@
 mod active;
 mod clock;
 mod controller;
-mod damaged_store;
 mod detection;
 mod discovery;
 mod error;
 mod metrics;
-mod options;
 pub mod raft;
 mod service;
-mod status;
 pub mod stopped;
-mod tasks;
 mod voter_recovery;
 
 pub use controller::Controller;
+pub use controller::options::{ControllerOptions, OptionsError, RaftTiming, Voter};
+pub use controller::status::{ControllerStatus, QuorumRole};
 pub use discovery::BootstrapServers;
 pub use error::{ControllerError, StartError};
 pub use metrics::{ClusterGauges, ControllerMetrics, ElectionObserver, Elections};
-pub use options::{ControllerOptions, OptionsError, RaftTiming, Voter};
-pub use status::{ControllerStatus, QuorumRole};

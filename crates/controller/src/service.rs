@@ -34,11 +34,11 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 use crate::active::ControllerHandle;
+use crate::controller::status::ControllerStatus;
 use crate::detection::{DeadLeader, LastContact, is_acknowledged_within};
 use crate::discovery::BootstrapServers;
 use crate::raft::transport::RaftTransport;
 use crate::raft::{LogReader, Raft, SnapshotStore};
-use crate::status::ControllerStatus;
 use crate::voter_recovery::VoterRecoveryWatch;
 
 /// The dependencies of the services.

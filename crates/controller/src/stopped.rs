@@ -15,7 +15,7 @@ use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipO
 
 use crate::clock::SystemRandomness;
 use crate::controller::open_store;
-use crate::options::Voter;
+use crate::controller::options::Voter;
 use crate::raft::wire::new_vote;
 use crate::raft::{
     CommittedLeaderId, ControllerNode, EntryPayload, LogId, LogStoreOptions, Membership, TypeConfig,

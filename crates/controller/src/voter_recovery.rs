@@ -20,6 +20,7 @@
 //!   that state: neither a second vote in a term, nor one for a candidate that lacks an acknowledged entry.
 //! - `founders-are-empty`: a quorum is created only after all its founders have confirmed that they have no metadata.
 
+pub(crate) mod damaged_store;
 mod decision;
 mod task;
 

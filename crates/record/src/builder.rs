@@ -2,7 +2,7 @@
 
 use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
-use crate::compress::{CompressError, Compressor};
+use crate::compression::compress::{CompressError, Compressor};
 use crate::compression::{Codec, Compression};
 use crate::header::{
     ATTRIBUTES_AT, Attributes, BASE_SEQUENCE_AT, BASE_TIMESTAMP_AT, CRC_AT, HEADER_LEN, LAST_OFFSET_DELTA_AT,

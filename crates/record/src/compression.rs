@@ -1,5 +1,9 @@
 //! Codecs and their levels, by Kafka's names and ranges (KIP-390).
 
+pub(crate) mod compress;
+pub(crate) mod decompress;
+pub(crate) mod recompress;
+
 use std::fmt;
 use std::str::FromStr;
 

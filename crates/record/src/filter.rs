@@ -8,15 +8,15 @@ use klamm_types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use crate::batch::RecordBatch;
 use crate::builder::{self, BuildError};
-use crate::compress::Compressor;
+use crate::compression::compress::Compressor;
+use crate::compression::decompress::{CodecMemory, Decompressor};
+use crate::compression::recompress::RecompressError;
 use crate::compression::{Codec, Compression};
-use crate::decompress::{CodecMemory, Decompressor};
 use crate::error::{BatchError, Fault, RecordError};
 use crate::header::{
     ATTRIBUTES_AT, Attributes, BASE_SEQUENCE_AT, BASE_TIMESTAMP_AT, BatchHeader, HEADER_LEN,
     MAX_TIMESTAMP_AT, PRODUCER_EPOCH_AT, PRODUCER_ID_AT, RECORD_COUNT_AT, TimestampType,
 };
-use crate::recompress::RecompressError;
 use crate::scan::{self, Limited, Source, Stream};
 use crate::varint::{put_varlong, varlong_len};
 

@@ -1,5 +1,8 @@
 //! The 61 bytes in front of the records.
 
+pub(crate) mod crc;
+pub(crate) mod patched;
+
 use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use crate::compression::Codec;

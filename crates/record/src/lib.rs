@@ -24,16 +24,11 @@
 
 mod batch;
 mod builder;
-mod compress;
 mod compression;
 mod control;
-mod crc;
-mod decompress;
 mod error;
 mod filter;
 mod header;
-mod patched;
-mod recompress;
 mod record;
 mod scan;
 mod validate;
@@ -41,15 +36,15 @@ mod varint;
 
 pub use batch::{Batches, RecordBatch};
 pub use builder::{BatchBuilder, BuildError, NewRecord};
-pub use compress::{CompressError, Compressor};
+pub use compression::compress::{CompressError, Compressor};
+pub use compression::decompress::{CodecMemory, Decompressor};
+pub use compression::recompress::{RecompressError, recompress};
 pub use compression::{Codec, Compression, CompressionError};
 pub use control::{ControlError, ControlRecord, EndTxnMarker, TransactionResult};
-pub use decompress::{CodecMemory, Decompressor};
 pub use error::{BatchError, CodecError, RecordError};
 pub use filter::{BatchFilter, RecordOutline, RecordVisitor, empty_batch};
+pub use header::patched::{PatchedHeader, RecordBatchMut};
 pub use header::{Attributes, BatchHeader, HEADER_LEN, LOG_OVERHEAD, TimestampType};
-pub use patched::{PatchedHeader, RecordBatchMut};
-pub use recompress::{RecompressError, recompress};
 pub use record::{Headers, Record, Records};
 pub use validate::{
     Origin, RECORDS_NAMED_MAX, Validated, ValidationError, ValidationOptions, validate, validate_with,

@@ -4,7 +4,7 @@ use klamm_types::{Offset, Timestamp};
 
 use crate::batch::RecordBatch;
 use crate::compression::Codec;
-use crate::decompress::Decompressor;
+use crate::compression::decompress::Decompressor;
 use crate::error::{BatchError, Fault, RecordError};
 use crate::header::{BatchHeader, TimestampType};
 use crate::scan::{self, Limited, Source, Stream};

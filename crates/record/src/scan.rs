@@ -8,7 +8,7 @@
 
 mod quick;
 
-use crate::decompress::{CodecMemory, Decompressor};
+use crate::compression::decompress::{CodecMemory, Decompressor};
 use crate::error::{Fault, RecordError};
 use crate::varint::{self, Decoded, VARLONG_LEN_MAX};
 

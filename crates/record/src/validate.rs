@@ -4,7 +4,7 @@ use klamm_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use crate::batch::RecordBatch;
 use crate::compression::Codec;
-use crate::decompress::{CodecMemory, Decompressor};
+use crate::compression::decompress::{CodecMemory, Decompressor};
 use crate::error::{BatchError, CodecError, RecordError};
 use crate::header::{Attributes, BatchHeader, MAGIC_AT, TimestampType};
 use crate::scan::{self, Shape, Source, Stream};

@@ -1,5 +1,9 @@
 //! Channels to other nodes.
 
+pub(crate) mod address;
+pub(crate) mod response_times;
+pub(crate) mod tcp;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +14,8 @@ use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Response, Status};
 
+use crate::channel::tcp::TcpConnector;
 use crate::link::LinkConnector;
-use crate::tcp::TcpConnector;
 use crate::{AddressError, Deadline, LinkTls, NodeAddress, RpcError, TrafficClass};
 
 /// The most connections that one hedged call uses.
@@ -141,7 +145,7 @@ impl ChannelPool {
 
     fn endpoint(address: &NodeAddress, traffic_class: TrafficClass) -> Result<Endpoint, AddressError> {
         let limits = traffic_class.limits();
-        let endpoint = Endpoint::from(crate::address::uri(address)?)
+        let endpoint = Endpoint::from(address::uri(address)?)
             .initial_stream_window_size(limits.stream_window_bytes)
             .initial_connection_window_size(limits.connection_window_bytes)
             .max_frame_size(FRAME_BYTES_MAX)

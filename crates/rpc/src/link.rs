@@ -21,7 +21,7 @@ use tonic::{Request, Status};
 use tower_service::Service;
 
 use crate::NodeAddress;
-use crate::tcp::TcpConnector;
+use crate::channel::tcp::TcpConnector;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 

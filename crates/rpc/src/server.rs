@@ -1,5 +1,8 @@
 //! Serves calls of other nodes on connections that the caller has accepted.
 
+pub(crate) mod first_bytes;
+pub(crate) mod rejection_log;
+
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};

@@ -15,27 +15,19 @@
 //! | `membership` | the effects of every change: epochs, target assignment, reconciliation, fencing, timers |
 //! | `reconciliation` | computes the next assignment of one member |
 //! | `target` | computes the target assignment, using an assignor |
-//! | `subscriptions` | counts the members' subscriptions |
-//! | `regex` | subscriptions by regular expression |
-//! | `metadata_hash` | detects changed topics |
-//! | `classic_member` | members that use the classic protocol |
-//! | `embedded` | the encoding of subscriptions and assignments for classic members |
-//! | `conversion` | upgrades from classic groups, and downgrades to them |
+//! | `subscriptions` | counts the members' subscriptions, resolves regular expressions, detects changed topics |
+//! | `classic` | members that use the classic protocol; upgrades from classic groups, and downgrades to them |
 //!
 //! **Invariants** (`docs/internals/invariants.md`): `one-owner-per-partition`, also while it is being revoked;
 //! `group-epochs-in-order` (member epoch <= assignment epoch <= group epoch); `group-replay-matches`.
 
-mod classic_member;
-mod conversion;
+mod classic;
 mod describe;
-mod embedded;
 mod error;
 mod group;
 mod heartbeat;
 mod membership;
-mod metadata_hash;
 mod reconciliation;
-mod regex;
 mod replay;
 mod settings;
 mod step;
@@ -45,6 +37,6 @@ mod target;
 mod tests;
 
 pub use group::ConsumerGroup;
-pub(super) use metadata_hash::TopicHashes;
-pub use regex::TopicRegex;
 pub(super) use step::ConsumerStep;
+pub(super) use subscriptions::metadata_hash::TopicHashes;
+pub use subscriptions::regex::TopicRegex;

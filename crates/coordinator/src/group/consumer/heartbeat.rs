@@ -11,8 +11,8 @@ use klamm_types::{PartitionId, Timestamp, TopicId};
 use super::error::ApiError;
 use super::group::ConsumerGroup;
 use super::reconciliation::{MemberState, Owned};
-use super::regex::TopicRegex;
 use super::step::{ConsumerStep, revocation_timer};
+use crate::group::consumer::subscriptions::regex::TopicRegex;
 use crate::group::timer::{ConsumerTimer, TimerKey};
 use crate::group::{
     Caller, ConsumerMemberValue, CurrentAssignmentValue, GroupConfig, GroupRecord, GroupResponse, MemberId,

@@ -8,10 +8,10 @@ use klamm_types::{Timestamp, mutant};
 
 use super::group::ConsumerGroup;
 use super::reconciliation::{MemberState, Owned, Reconciliation};
-use super::regex::TopicRegex;
 use super::step::{ConsumerStep, revocation_timer};
 use crate::TopicChanges;
 use crate::group::assignor::Assignor;
+use crate::group::consumer::subscriptions::regex::TopicRegex;
 use crate::group::shard::{GroupShard, Step};
 use crate::group::timer::ConsumerTimer;
 use crate::group::{

@@ -1,5 +1,8 @@
 //! Counts the members' subscriptions, so that a change of one member does not require a scan of all members.
 
+pub(crate) mod metadata_hash;
+pub(crate) mod regex;
+
 use klamm_metadata::PersistentMap;
 
 use crate::group::ConsumerMemberValue;

@@ -14,7 +14,8 @@ use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 use klamm_types::{PartitionId, TopicId};
 
 use self::coordinator::{Coordinator, GROUP, types};
-use super::{ConsumerGroup, TopicHashes, metadata_hash};
+use super::subscriptions::metadata_hash;
+use super::{ConsumerGroup, TopicHashes};
 use crate::Shard;
 use crate::group::request::Committer;
 use crate::group::{GroupConfig, GroupRecord};

@@ -16,7 +16,7 @@ use super::coordinator::{Coordinator, GROUP};
 use super::mixed::{caller, classic_join_of, encode_assignment};
 use super::simulation::{Fate, REQUEST_TIMEOUT_MS};
 use crate::RequestId;
-use crate::group::consumer::embedded;
+use crate::group::consumer::classic::embedded;
 use crate::group::consumer::reconciliation::Owned;
 use crate::group::{Caller, GroupRequest, GroupResponse};
 

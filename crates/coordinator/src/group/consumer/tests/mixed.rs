@@ -18,7 +18,7 @@ use klamm_types::PartitionId;
 use super::coordinator::{Coordinator, GROUP, types};
 use super::{answer, error, join, join_static, request};
 use crate::RequestId;
-use crate::group::consumer::embedded;
+use crate::group::consumer::classic::embedded;
 use crate::group::consumer::reconciliation::Owned;
 use crate::group::{Caller, GroupConfig, GroupRequest, GroupResponse};
 

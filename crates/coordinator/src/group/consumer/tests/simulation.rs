@@ -11,7 +11,7 @@ use super::classic_client::ClassicClient;
 use super::coordinator::{Coordinator, GROUP};
 use super::modern_client::ModernClient;
 use crate::group::consumer::reconciliation::Owned;
-use crate::group::consumer::regex::TopicRegex;
+use crate::group::consumer::subscriptions::regex::TopicRegex;
 use crate::group::{GroupConfig, GroupRecord};
 
 /// The topics that may exist, and that clients subscribe to.

@@ -41,7 +41,7 @@ impl TopicRegex {
     }
 
     /// The names of all matching topics, sorted. This includes internal topics.
-    pub(super) fn topics(&self, image: &MetadataImage) -> Vec<String> {
+    pub(in crate::group::consumer) fn topics(&self, image: &MetadataImage) -> Vec<String> {
         let names = image.topics.topics().map(|topic| topic.name.as_str());
         let mut names: Vec<String> = names.filter(|name| self.is_match(name)).map(str::to_owned).collect();
         names.sort_unstable();

@@ -20,7 +20,7 @@ struct Row {
 }
 
 static ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
-    let lines = include_str!("../settings/elsewhere.table").lines();
+    let lines = include_str!("../../settings/elsewhere.table").lines();
     let rows = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     rows.map(|line| read_row(line).unwrap_or_else(|| panic!("the table has a bad line: {line}"))).collect()
 });

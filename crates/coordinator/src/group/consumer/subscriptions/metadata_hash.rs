@@ -18,7 +18,7 @@ pub(in crate::group) struct TopicHashes {
 
 impl TopicHashes {
     /// The combined hash of the topics `names`, which must be sorted. Topics that do not exist are ignored.
-    pub(super) fn of_topics<'a>(
+    pub(in crate::group::consumer) fn of_topics<'a>(
         &mut self,
         image: &MetadataImage,
         names: impl Iterator<Item = &'a str>,
@@ -63,12 +63,12 @@ impl TopicHashes {
 }
 
 /// Combines the hashes of a group's topics, which must be sorted by topic name.
-pub(super) fn combine(hashes: &[i64]) -> i64 {
+pub(in crate::group::consumer) fn combine(hashes: &[i64]) -> i64 {
     let bytes: Vec<u8> = hashes.iter().flat_map(|hash| hash.to_le_bytes()).collect();
     if bytes.is_empty() { 0 } else { XxHash3_64::oneshot(&bytes).cast_signed() }
 }
 
-pub(super) fn hash_topic(topic: &TopicImage, racks: &BTreeMap<BrokerId, String>) -> i64 {
+pub(in crate::group::consumer) fn hash_topic(topic: &TopicImage, racks: &BTreeMap<BrokerId, String>) -> i64 {
     let (high, low) = topic.id.0.split_at(8);
     let mut bytes = vec![0];
     bytes.extend(high.iter().rev());

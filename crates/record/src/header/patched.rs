@@ -3,8 +3,8 @@
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 
 use crate::batch::RecordBatch;
-use crate::crc;
 use crate::error::BatchError;
+use crate::header::crc;
 use crate::header::{
     ATTRIBUTES_AT, Attributes, BatchHeader, CRC_AT, HEADER_LEN, LEADER_EPOCH_AT, MAX_TIMESTAMP_AT,
 };

@@ -7,20 +7,24 @@ use klamm_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubsc
 use klamm_protocol::{Budget, DecodeError, Reader, Writer};
 use klamm_types::{PartitionId, TopicId, TopicName};
 
-use super::reconciliation::Owned;
+use crate::group::consumer::reconciliation::Owned;
 
 /// The protocol type of groups of consumers.
-pub(super) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
+pub(in crate::group::consumer) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// Decodes a subscription. Later versions only append fields, which are ignored.
-pub(super) fn read_subscription(bytes: &Bytes) -> Result<ConsumerProtocolSubscription, DecodeError> {
+pub(in crate::group::consumer) fn read_subscription(
+    bytes: &Bytes,
+) -> Result<ConsumerProtocolSubscription, DecodeError> {
     let mut reader = Reader::shared(bytes, Budget::for_request(bytes.len()));
     let version = reader.int16()?.clamp(0, ConsumerProtocolSubscription::VERSIONS.max());
     ConsumerProtocolSubscription::decode(version, &mut reader)
 }
 
 /// Decodes an assignment. Empty bytes mean an empty assignment.
-pub(super) fn read_assignment(bytes: &Bytes) -> Result<ConsumerProtocolAssignment, DecodeError> {
+pub(in crate::group::consumer) fn read_assignment(
+    bytes: &Bytes,
+) -> Result<ConsumerProtocolAssignment, DecodeError> {
     if bytes.is_empty() {
         return Ok(ConsumerProtocolAssignment::default());
     }
@@ -30,7 +34,7 @@ pub(super) fn read_assignment(bytes: &Bytes) -> Result<ConsumerProtocolAssignmen
 }
 
 /// Encodes an assignment, in the same version as the member's `subscription`.
-pub(super) fn write_assignment<'a>(
+pub(in crate::group::consumer) fn write_assignment<'a>(
     image: &MetadataImage,
     subscription: &[u8],
     partitions: impl Iterator<Item = &'a (TopicId, PartitionId)>,
@@ -58,7 +62,7 @@ pub(super) fn write_assignment<'a>(
 }
 
 /// Converts topic names to ids. Topics and partitions that do not exist are omitted.
-pub(super) fn partitions<'a>(
+pub(in crate::group::consumer) fn partitions<'a>(
     image: &MetadataImage,
     topics: impl Iterator<Item = (&'a String, &'a Vec<i32>)>,
 ) -> Owned {

@@ -3,7 +3,7 @@
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::status::ControllerStatus;
+use crate::controller::status::ControllerStatus;
 
 /// Spawns the tasks of a controller. If one panics, the controller fails as a whole: otherwise it would remain a
 /// voter that does only part of its work.

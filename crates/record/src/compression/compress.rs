@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use flate2::write::GzEncoder;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
+use crate::compression::decompress::snappy;
 use crate::compression::{Codec, Compression};
-use crate::decompress::snappy;
 
 /// Size in bytes of the blocks that the Java library cuts snappy data into.
 const SNAPPY_BLOCK_LEN: usize = 32 << 10;

@@ -13,10 +13,10 @@ use klamm_protocol::messages::{
 };
 
 use super::embedded::{self, CONSUMER_PROTOCOL_TYPE};
-use super::group::ConsumerGroup;
-use super::heartbeat::{Entry, new_member_id};
-use super::reconciliation::MemberState;
-use super::step::ConsumerStep;
+use crate::group::consumer::group::ConsumerGroup;
+use crate::group::consumer::heartbeat::{Entry, new_member_id};
+use crate::group::consumer::reconciliation::MemberState;
+use crate::group::consumer::step::ConsumerStep;
 use crate::group::timer::{ConsumerTimer, TimerKey};
 use crate::group::{
     Caller, ClassicProtocol, ConsumerMemberValue, CurrentAssignmentValue, GroupResponse, MemberId,

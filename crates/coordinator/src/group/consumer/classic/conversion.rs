@@ -6,12 +6,12 @@ use std::sync::Arc;
 use klamm_protocol::ErrorCode;
 
 use super::embedded::{self, CONSUMER_PROTOCOL_TYPE};
-use super::error::ApiError;
-use super::group::ConsumerGroup;
-use super::reconciliation::{MemberState, Owned};
-use super::step::ConsumerStep;
 use crate::Context;
 use crate::group::classic::ClassicGroup;
+use crate::group::consumer::error::ApiError;
+use crate::group::consumer::group::ConsumerGroup;
+use crate::group::consumer::reconciliation::{MemberState, Owned};
+use crate::group::consumer::step::ConsumerStep;
 use crate::group::{
     ClassicGroupValue, ClassicMemberValue, ClassicProtocol, ConsumerGroupValue, ConsumerMemberValue,
     CurrentAssignmentValue, GroupRecord, MemberId, PartitionsByTopic, TargetEpochValue, codec,
@@ -35,7 +35,7 @@ struct Converted {
 impl ConsumerStep<'_, '_> {
     /// Upgrades the classic group to a consumer group. Its members keep their assignments. If the group is
     /// rebalancing, even for the first time, its members rejoin.
-    pub(super) fn upgrade_classic_group(&mut self) -> Result<(), ApiError> {
+    pub(in crate::group::consumer) fn upgrade_classic_group(&mut self) -> Result<(), ApiError> {
         let Some(classic) = self.shard.classic_group(self.id).cloned() else { return Ok(()) };
         let members = self.convert_members(&classic).map_err(|reason| {
             let message =
@@ -139,7 +139,7 @@ impl ConsumerStep<'_, '_> {
     }
 
     /// Whether to downgrade the group once `leaving` have left, because all other members use the classic protocol.
-    pub(super) fn can_downgrade_without(&self, leaving: &BTreeSet<MemberId>) -> bool {
+    pub(in crate::group::consumer) fn can_downgrade_without(&self, leaving: &BTreeSet<MemberId>) -> bool {
         let Some(group) = self.group() else { return false };
         let remaining = group.members.iter().filter(|(member, _)| !leaving.contains(*member));
         let count = group.members.len().saturating_sub(leaving.len());
@@ -152,7 +152,7 @@ impl ConsumerStep<'_, '_> {
 
     /// Converts the remaining members to a classic group, which then rebalances. Returns whether it did: a group that is
     /// too large for one record stays a consumer group.
-    pub(super) fn try_downgrade(&mut self, leaving: &BTreeSet<MemberId>) -> bool {
+    pub(in crate::group::consumer) fn try_downgrade(&mut self, leaving: &BTreeSet<MemberId>) -> bool {
         let Some(group) = self.group().cloned() else { return false };
         let value = group.to_classic(self.step.context, leaving);
         let record =

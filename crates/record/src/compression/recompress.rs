@@ -2,9 +2,9 @@
 
 use crate::batch::RecordBatch;
 use crate::builder::{self, BuildError};
-use crate::compress::{CompressError, Compressor};
 use crate::compression::Compression;
-use crate::decompress::Decompressor;
+use crate::compression::compress::{CompressError, Compressor};
+use crate::compression::decompress::Decompressor;
 use crate::error::{BatchError, CodecError};
 use crate::header::{ATTRIBUTES_AT, HEADER_LEN};
 

@@ -1,0 +1,6 @@
+//! Producers and members of groups that a test drives.
+
+pub mod group_load;
+pub mod light_group;
+pub mod transactional;
+pub mod workload;

@@ -1,0 +1,5 @@
+//! Disks that lose power, and networks that are cut or slow.
+
+pub mod disk;
+pub mod hosts;
+pub mod network;

@@ -1,0 +1,8 @@
+//! Starts and stops nodes: those of Klamm, alone or as a cluster, and those of Apache Kafka.
+
+pub mod cluster;
+pub mod kafka;
+pub mod node_process;
+pub mod ports;
+pub mod process;
+pub mod single_node;
