@@ -1,5 +1,6 @@
 //! One campaign: a series of faults while all producers write, and the final check.
 
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -7,6 +8,7 @@ use klamm_types::SplitMix64;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::PARTITIONS;
+use super::accounts::{self, Accounts};
 use super::final_check::{FinalCheck, run_final_check};
 use super::producers::{Producers, Tools};
 use super::report::{Fault, Report, Span};
@@ -30,6 +32,8 @@ const STEP: usize = 20;
 pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) counts: Counts,
+    /// Whether [`Accounts`] are written during each fault, and compared between all leaders after it.
+    pub(crate) has_accounts: bool,
     /// The file that gets one line per fault.
     pub(crate) lines: PathBuf,
 }
@@ -60,18 +64,39 @@ pub(crate) async fn run(server: Server, tools: &Tools, plan: Plan) -> (Server, F
     let report = Report::create(plan.seed, plan.lines);
     let mut chance = SplitMix64::new(plan.seed);
     let faults = plan.counts.in_order_of(&mut chance);
+    let mut accounts = None;
+    if plan.has_accounts {
+        accounts = Some(Accounts::create(rig.server.client(), chance.next_u64()).await);
+    }
     let mut campaign = Campaign { rig, producers, chance, report, last_strike: Instant::now() };
     for (number, kind) in faults.into_iter().enumerate() {
-        campaign.fault(number, kind).await;
+        match &mut accounts {
+            Some(accounts) => campaign.fault_with_accounts(number, kind, accounts).await,
+            None => campaign.fault(number, kind).await,
+        }
     }
     let Campaign { mut rig, producers, report, .. } = campaign;
     let final_check = run_final_check(&mut rig, producers).await;
     println!("{report}");
+    if let Some(accounts) = accounts {
+        println!("{accounts}");
+    }
     println!("{final_check}; the faults are in {}", report.path.display());
     (rig.server, final_check)
 }
 
 impl Campaign {
+    async fn fault_with_accounts(&mut self, number: usize, kind: Kind, accounts: &mut Accounts) {
+        eprintln!("fault {number}: {kind}");
+        let is_over = Cell::new(false);
+        let fault = async {
+            self.fault(number, kind).await;
+            is_over.set(true);
+        };
+        tokio::join!(Box::pin(fault), Box::pin(accounts.write_until(&is_over)));
+        accounts.compare_leaders().await;
+    }
+
     async fn fault(&mut self, number: usize, kind: Kind) {
         let all: Vec<usize> = (0..PARTITIONS).collect();
         let arranging = now();
@@ -97,9 +122,13 @@ impl Campaign {
             sleep(self.chance.duration_below(RETURN_MAX)).await;
         }
 
+        if kind == Kind::Absence {
+            accounts::outlast_tombstones(&self.rig.server.client()).await;
+        }
+
         let mut until = now();
         let returned = until;
-        self.rig.restore(kind, victim, &mut self.chance);
+        self.rig.restore(kind, victim, &mut self.chance).await;
         if kind == Kind::Pause {
             self.producers.acknowledge(STEP).await;
             until = now();

@@ -7,10 +7,11 @@
 //!
 //! Then the same with power cuts of several nodes at once, so that unflushed data is lost.
 //!
-//! `docs/internals/testing.md` describes the long forms.
+//! `docs/internals/campaigns.md` describes the long forms.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod accounts;
 mod campaign;
 mod containers;
 mod dashboard;
@@ -121,12 +122,32 @@ async fn clients_lose_nothing_in_a_rolling_upgrade() {
     run(Server::Klamm(cluster), &tools, plan).await;
 }
 
-/// Proxies are used only for cuts: they would accept connections for a dead node.
+#[ignore = "takes a quarter of an hour"]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_leaders_serve_the_same_after_every_kind_of_fault() {
+    let test = "all_leaders_serve_the_same_after_every_kind_of_fault";
+    let Some(()) = skip::unless(test, klamm_tests::disk::available()) else { return };
+    let Some(tools) = skip::unless(test, Tools::install().await) else { return };
+    let plan = plan(Counts::of(&Kind::ALL.map(|kind| (kind, 1))));
+    run_on_klamm(&tools, Plan { has_accounts: true, ..plan }).await;
+}
+
+/// Proxies and disks are used only if a fault needs them, since they change the measured times.
 async fn run_on_klamm(tools: &Tools, plan: Plan) {
-    let spec = if plan.counts.has_cuts() { rig::three().with_network() } else { rig::three() };
-    // With the default, a relapse would double the probation beyond the campaign's patience.
-    let on_disks = || spec.clone().on_disks().with("klamm.disk.hang.timeout.ms", "1200");
-    let spec = if plan.counts.has_freezes() { on_disks() } else { spec };
+    let mut spec = rig::three();
+    if plan.counts.has_any(&[Kind::Mute, Kind::Deaf, Kind::Pair]) {
+        spec = spec.with_network();
+    }
+    if plan.counts.has_any(&[Kind::HungSyncs, Kind::SlowSyncs]) {
+        spec = spec.on_stacked_disks();
+    }
+    if plan.counts.has_any(&[Kind::Freeze, Kind::HungSyncs, Kind::SlowSyncs, Kind::PowerCut]) {
+        // With the default, a relapse would double the probation beyond the campaign's patience.
+        spec = spec.on_disks().with("klamm.disk.hang.timeout.ms", "1200");
+    }
+    if plan.has_accounts {
+        spec = accounts::with_settings(spec);
+    }
     run(Server::Klamm(Cluster::start(&spec).await.unwrap()), tools, plan).await;
 }
 
@@ -179,5 +200,5 @@ fn plan(counts: Counts) -> Plan {
     let counts = said("KLAMM_CHAOS_FAULTS").map_or(counts, |text| text.parse().unwrap());
     let lines =
         said("KLAMM_CHAOS_LINES").map_or_else(|| env::temp_dir().join("klamm-chaos.jsonl"), PathBuf::from);
-    Plan { seed: seed(), counts, lines }
+    Plan { seed: seed(), has_accounts: counts.has_any(&[Kind::Absence]), counts, lines }
 }

@@ -40,7 +40,7 @@ async fn each_in_turn(kind: Kind) -> usize {
         sleep(SECOND).await;
         rig.strike(kind, victim).await;
         rig.wait_replaced(victim, kind != Kind::Term).await;
-        rig.restore(kind, victim, &mut SplitMix64::new(0));
+        rig.restore(kind, victim, &mut SplitMix64::new(0)).await;
         rig.server.wait_ready().await;
     }
     rig.arrange(&BTreeSet::new()).await;

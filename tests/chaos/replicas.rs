@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use klamm_types::SplitMix64;
 use tokio::process::Command;
 
 use super::server::Server;
-use super::{PARTITIONS, TOPIC};
+use super::{PARTITIONS, TOPIC, accounts, partitions};
 
 /// Longer than it takes a node to note its high watermarks again.
 const NOTE_TIME_MAX: Duration = Duration::from_secs(30);
@@ -56,12 +56,30 @@ pub(crate) fn compare(server: &Server) -> Result<u64, String> {
     (0..PARTITIONS).map(|partition| klamm_tests::replicas::compare(&replicas(partition))).sum()
 }
 
+/// Empties `data`, which may be a mount point.
+pub(crate) fn wipe(data: &Path) {
+    for entry in fs::read_dir(data).unwrap() {
+        let path = entry.unwrap().path();
+        let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+        removed.unwrap();
+    }
+}
+
+/// The oldest segment of each partition in `data`, and that of the accounts if there are any.
+fn oldest_segments(data: &Path) -> Vec<PathBuf> {
+    let oldest = |directory: PathBuf| {
+        let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+        files.filter(|path| path.extension().is_some_and(|ending| ending == "log")).min().unwrap()
+    };
+    let compacted = Some(data.join(accounts::partition().to_string())).filter(|path| path.exists());
+    partitions().map(|at| data.join(at.to_string())).chain(compacted).map(oldest).collect()
+}
+
 /// Removes the oldest segment of every other partition in `data`, and halves that of the rest.
-pub(crate) fn damage(data: &Path) {
-    for partition in 0..PARTITIONS {
-        let segment = data.join(format!("{TOPIC}-{partition}/{:020}.log", 0));
+pub(crate) fn damage(data: &Path, chance: &mut SplitMix64) {
+    for (number, segment) in (chance.index(2)..).zip(oldest_segments(data)) {
         let file = fs::OpenOptions::new().write(true).open(&segment).unwrap();
-        match partition % 2 {
+        match number % 2 {
             0 => fs::remove_file(segment).unwrap(),
             _ => file.set_len(file.metadata().unwrap().len() / 2).unwrap(),
         }
@@ -70,8 +88,7 @@ pub(crate) fn damage(data: &Path) {
 
 /// Flips a bit in the first half of the oldest segment of each partition in `data`.
 pub(crate) fn flip_bits(data: &Path, chance: &mut SplitMix64) {
-    for partition in 0..PARTITIONS {
-        let segment = data.join(format!("{TOPIC}-{partition}/{:020}.log", 0));
+    for segment in oldest_segments(data) {
         let file = fs::OpenOptions::new().read(true).write(true).open(&segment).unwrap();
         // A segment whose loss is not repaired yet is empty.
         let half = usize::try_from(file.metadata().unwrap().len() / 2).unwrap();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::process::Stdio;
 use std::time::Duration;
 
 use klamm_client::{ClientOptions, Connection, NewTopic};
@@ -9,7 +10,9 @@ use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
 use klamm_protocol::messages::{MetadataRequest, MetadataResponse};
 use klamm_tests::cluster::{ClusterSpec, wait_for};
 use klamm_tests::disk::Frozen;
+use klamm_tests::node_process::binary;
 use klamm_types::{BrokerId, SplitMix64};
+use tokio::process::Command;
 use tokio::time::{Instant, sleep_until};
 
 use super::schedule::Kind;
@@ -17,11 +20,14 @@ use super::server::Server;
 use super::{PARTITIONS, TOPIC, partitions};
 
 /// How long a state may take to come about. Apache Kafka's need ten seconds and more.
-const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// How long a node leads nothing after its return. A cluster moves leaderships back only after 30 s, and a client
 /// that failed to connect may not retry for ten seconds (`reconnect.backoff.max.ms` of librdkafka).
 const SETTLING: Duration = Duration::from_secs(10);
+
+/// How often the syncs of a slow disk get through. It is below the hang timeout of the campaigns.
+const SLOW_SYNC_PERIOD: Duration = Duration::from_millis(500);
 
 /// Three nodes that replicate everything three times.
 pub(crate) fn three() -> ClusterSpec {
@@ -143,6 +149,12 @@ impl Rig {
                 | Kind::Damage
                 | Kind::Flip
                 | Kind::Freeze
+                | Kind::HungSyncs
+                | Kind::SlowSyncs
+                | Kind::PowerCut
+                | Kind::Absence
+                | Kind::RestoredQuorum
+                | Kind::LostQuorum
                 | Kind::Wipe => !idle.contains(id),
             };
             let victims: Vec<u16> = ids.iter().copied().filter(may_be_victim).collect();
@@ -167,7 +179,7 @@ impl Rig {
 
     /// Waits until all other nodes show that the victim leads nothing, and, if it `is_gone`, is in no in-sync set.
     pub(crate) async fn wait_replaced(&self, victim: u16, is_gone: bool) {
-        let others: Vec<u16> = self.server.ids().into_iter().filter(|id| *id != victim).collect();
+        let others = self.others(victim);
         let replaced = wait_for("others have taken over", PATIENCE, async || {
             for id in &others {
                 let shown = self.look(*id).await?;
@@ -194,8 +206,14 @@ impl Rig {
             | Kind::LeaderAndController
             | Kind::Wipe
             | Kind::Damage
-            | Kind::Flip => {
-                self.server.kill(victim);
+            | Kind::Flip
+            | Kind::Absence
+            | Kind::RestoredQuorum
+            | Kind::LostQuorum => self.server.kill(victim),
+            Kind::PowerCut => self.server.klamm().cut_power(&[victim]).unwrap(),
+            Kind::HungSyncs | Kind::SlowSyncs => {
+                let period = (kind == Kind::SlowSyncs).then_some(SLOW_SYNC_PERIOD);
+                self.frozen = Some(self.server.klamm().delay_syncs(victim, period).unwrap());
             }
             Kind::Term => self.server.klamm().node(victim).terminate(PATIENCE).await.unwrap(),
             Kind::Pause | Kind::LongPause => self.server.klamm().node(victim).pause().unwrap(),
@@ -208,7 +226,7 @@ impl Rig {
                 }
             }
             Kind::Mute | Kind::Deaf => {
-                for other in self.server.ids().into_iter().filter(|id| *id != victim) {
+                for other in self.others(victim) {
                     let (from, to) = if kind == Kind::Mute { (victim, other) } else { (other, victim) };
                     self.server.klamm().network().cut(from, to);
                 }
@@ -217,17 +235,26 @@ impl Rig {
     }
 
     /// Brings the victim back.
-    pub(crate) fn restore(&mut self, kind: Kind, victim: u16, chance: &mut SplitMix64) {
+    pub(crate) async fn restore(&mut self, kind: Kind, victim: u16, chance: &mut SplitMix64) {
         match kind {
             Kind::Calm => {}
             Kind::Pause | Kind::LongPause => self.server.klamm().node(victim).resume().unwrap(),
             Kind::Mute | Kind::Deaf | Kind::Pair => self.server.klamm().network().heal(),
-            Kind::Leader | Kind::Follower | Kind::LeaderAndController | Kind::Term => {
+            Kind::Leader | Kind::Follower | Kind::LeaderAndController | Kind::Term | Kind::Absence => {
                 self.server.restart(victim);
             }
-            Kind::Freeze => self.frozen = None,
+            Kind::Freeze | Kind::HungSyncs | Kind::SlowSyncs => self.frozen = None,
+            Kind::PowerCut => {
+                let others = self.others(victim);
+                self.server.klamm().cut_power(&others).unwrap();
+                self.restart_all(chance);
+            }
+            Kind::RestoredQuorum | Kind::LostQuorum => {
+                self.replace_quorum(victim, kind == Kind::RestoredQuorum).await;
+                self.restart_all(chance);
+            }
             Kind::Damage => {
-                super::replicas::damage(&self.server.data(victim));
+                super::replicas::damage(&self.server.data(victim), chance);
                 self.server.restart(victim);
             }
             Kind::Flip => {
@@ -236,7 +263,7 @@ impl Rig {
             }
             Kind::Wipe => {
                 // Kafka would need to be formatted again.
-                fs::remove_dir_all(self.server.klamm().home(victim).join("data")).unwrap();
+                super::replicas::wipe(&self.server.klamm().home(victim).join("data"));
                 self.server.restart(victim);
             }
         }
@@ -244,6 +271,33 @@ impl Rig {
         if !matches!(kind, Kind::Calm | Kind::Pause | Kind::Pair) {
             self.settled.insert(victim, Instant::now() + SETTLING);
         }
+    }
+
+    fn others(&self, victim: u16) -> Vec<u16> {
+        self.server.ids().into_iter().filter(|id| *id != victim).collect()
+    }
+
+    fn restart_all(&mut self, chance: &mut SplitMix64) {
+        for id in chance.shuffled(self.server.ids()) {
+            self.server.restart(id);
+        }
+    }
+
+    /// Kills the nodes that have outlived `victim`, removes their metadata logs, and creates a new quorum on `victim`.
+    async fn replace_quorum(&mut self, victim: u16, keeps_log: bool) {
+        let others = self.others(victim);
+        for id in &others {
+            self.server.klamm().node(*id).send_kill().unwrap();
+        }
+        for id in others.into_iter().chain((!keeps_log).then_some(victim)) {
+            self.server.kill(id);
+            fs::remove_dir_all(self.server.data(id).join("metadata")).unwrap();
+        }
+        let mut recover = Command::new(binary().unwrap());
+        recover.args(["quorum", "recover", "--config", "server.properties"]);
+        recover.current_dir(self.server.klamm().home(victim)).env_clear().stdin(Stdio::null());
+        let output = recover.output().await.unwrap();
+        assert!(output.status.success(), "{output:?}");
     }
 }
 

@@ -37,10 +37,23 @@ pub(crate) enum Kind {
     Damage,
     /// `kill -9` of a node that leads, which comes back with a flipped bit in the oldest segment of each partition.
     Flip,
+    /// No sync of a node that leads ends, until all clients write to others.
+    HungSyncs,
+    /// The syncs of a node that leads take hundreds of milliseconds, until all clients write to others.
+    SlowSyncs,
+    /// A node that leads loses power. When all clients write to the others, those lose power too.
+    PowerCut,
+    /// `kill -9` of a node that leads, which stays away while the others compact past `delete.retention.ms`.
+    Absence,
+    /// `kill -9` of a node that leads. When all clients write to the others, those are killed and lose their metadata
+    /// logs. The quorum is restored from the outdated log of the first node.
+    RestoredQuorum,
+    /// The same, but all metadata logs are lost. A new quorum is created from the outdated image of the first broker.
+    LostQuorum,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::Calm,
         Self::Leader,
         Self::Follower,
@@ -55,6 +68,12 @@ impl Kind {
         Self::Freeze,
         Self::Damage,
         Self::Flip,
+        Self::HungSyncs,
+        Self::SlowSyncs,
+        Self::PowerCut,
+        Self::Absence,
+        Self::RestoredQuorum,
+        Self::LostQuorum,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -73,6 +92,12 @@ impl Kind {
             Self::Freeze => "freeze",
             Self::Damage => "damage",
             Self::Flip => "flip",
+            Self::HungSyncs => "hung-syncs",
+            Self::SlowSyncs => "slow-syncs",
+            Self::PowerCut => "power-cut",
+            Self::Absence => "absence",
+            Self::RestoredQuorum => "restored-quorum",
+            Self::LostQuorum => "lost-quorum",
         }
     }
 }
@@ -92,12 +117,8 @@ impl Counts {
         Self(counts.iter().copied().collect())
     }
 
-    pub(crate) fn has_freezes(&self) -> bool {
-        self.0.contains_key(&Kind::Freeze)
-    }
-
-    pub(crate) fn has_cuts(&self) -> bool {
-        [Kind::Mute, Kind::Deaf, Kind::Pair].iter().any(|kind| self.0.contains_key(kind))
+    pub(crate) fn has_any(&self, kinds: &[Kind]) -> bool {
+        kinds.iter().any(|kind| self.0.contains_key(kind))
     }
 }
 

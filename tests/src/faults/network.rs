@@ -19,38 +19,27 @@ use tokio::task::{JoinSet, spawn_blocking};
 /// From one node to another, by id.
 type Direction = (u16, u16);
 
+/// The process id of a node, while it runs.
+type Pid = watch::Receiver<Option<u32>>;
+
 /// The proxies of a cluster. They end when this is dropped.
 #[derive(Debug, Default)]
 pub struct Network {
     cuts: watch::Sender<BTreeSet<Direction>>,
-    /// The process of each node.
-    pids: Arc<Mutex<BTreeMap<u16, u32>>>,
+    pids: Arc<Mutex<BTreeMap<u16, Pid>>>,
     proxies: JoinSet<()>,
 }
 
 impl Network {
-    /// Forwards connections from the port `outer` to the port `inner` of `node`.
-    pub(crate) async fn add_proxy(&mut self, node: u16, outer: u16, inner: u16) -> io::Result<()> {
-        let listener = TcpListener::bind(("127.0.0.1", outer)).await?;
-        let (cuts, pids) = (self.cuts.subscribe(), Arc::clone(&self.pids));
-        self.proxies.spawn(async move {
-            let mut connections = JoinSet::new();
-            while let Ok((caller, address)) = listener.accept().await {
-                while connections.try_join_next().is_some() {}
-                let (pids, cuts) = (pids.lock().clone(), cuts.clone());
-                connections.spawn(async move {
-                    // A caller that is not found has closed its socket already.
-                    let from = spawn_blocking(move || owner(address.port(), outer, &pids)).await.ok()??;
-                    connect(caller, inner, (from, node), cuts).await.ok()
-                });
-            }
-        });
-        Ok(())
-    }
-
-    /// Must be called for each node before it connects to another. Nodes of such a cluster are not restarted.
-    pub(crate) fn add_process(&self, node: u16, pid: u32) {
-        self.pids.lock().insert(node, pid);
+    /// Adds a node. While its process runs, connections to the first port of each pair are forwarded to the second.
+    /// Otherwise they are refused, since that is how the other nodes detect its death.
+    pub(crate) fn add_node(&mut self, node: u16, pid: &Pid, ports: [(u16, u16); 2]) {
+        self.pids.lock().insert(node, pid.clone());
+        for (outer, inner) in ports {
+            let proxy =
+                Proxy { node, outer, inner, cuts: self.cuts.subscribe(), pids: Arc::clone(&self.pids) };
+            self.proxies.spawn(proxy.run(pid.clone()));
+        }
     }
 
     /// From now on nothing that `from` sends arrives at `to`.
@@ -61,6 +50,47 @@ impl Network {
     /// Ends all cuts.
     pub fn heal(&self) {
         self.cuts.send_modify(BTreeSet::clear);
+    }
+}
+
+/// Forwards connections from the port `outer` to the port `inner` of `node`.
+struct Proxy {
+    node: u16,
+    outer: u16,
+    inner: u16,
+    cuts: watch::Receiver<BTreeSet<Direction>>,
+    pids: Arc<Mutex<BTreeMap<u16, Pid>>>,
+}
+
+impl Proxy {
+    async fn run(self, mut pid: Pid) {
+        let mut connections = JoinSet::new();
+        while pid.wait_for(Option::is_some).await.is_ok() {
+            let listener = TcpListener::bind(("127.0.0.1", self.outer)).await.expect("the port is reserved");
+            let ended = async { pid.wait_for(Option::is_none).await.is_ok() };
+            tokio::select! {
+                _ = ended => {}
+                () = self.accept(&listener, &mut connections) => {}
+            }
+        }
+    }
+
+    async fn accept(&self, listener: &TcpListener, connections: &mut JoinSet<Option<()>>) {
+        let Self { node, outer, inner, .. } = *self;
+        while let Ok((caller, address)) = listener.accept().await {
+            while connections.try_join_next().is_some() {}
+            let pids = self.running();
+            let cuts = self.cuts.clone();
+            connections.spawn(async move {
+                // A caller that is not found has closed its socket already.
+                let from = spawn_blocking(move || owner(address.port(), outer, &pids)).await.ok()??;
+                connect(caller, inner, (from, node), cuts).await.ok()
+            });
+        }
+    }
+
+    fn running(&self) -> BTreeMap<u16, u32> {
+        self.pids.lock().iter().filter_map(|(node, pid)| Some((*node, (*pid.borrow())?))).collect()
     }
 }
 

@@ -29,6 +29,8 @@ pub struct ClusterSpec {
     pub settings: Vec<(String, String)>,
     /// Whether each node's data is on its own [`Disk`], whose power can be cut.
     pub on_disks: bool,
+    /// Whether the file of each such disk is on another [`Disk`], which can delay its syncs.
+    pub has_lower_disks: bool,
     /// For each node, a directory on the disk that is to have its data. Empty if the data is with the node's other files.
     pub data_disks: Vec<PathBuf>,
     /// Whether the nodes reach each other through a [`Network`] that can be cut.
@@ -85,6 +87,7 @@ impl Default for ClusterSpec {
             nodes: 3,
             settings: Vec::new(),
             on_disks: false,
+            has_lower_disks: false,
             data_disks: Vec::new(),
             has_network: false,
             mutant: None,
@@ -113,6 +116,13 @@ impl ClusterSpec {
     pub fn on_disks(mut self) -> Self {
         self.on_disks = true;
         self
+    }
+
+    /// Like [`on_disks`](Self::on_disks), and for [`Cluster::delay_syncs`].
+    #[must_use]
+    pub fn on_stacked_disks(mut self) -> Self {
+        self.has_lower_disks = true;
+        self.on_disks()
     }
 
     /// With proxies between the nodes, for [`Cluster::network`].
@@ -157,6 +167,12 @@ impl Ports {
         self.proxied.map_or(self.controller, |proxied| proxied.controller_proxy)
     }
 
+    /// The port of each proxy, with the port to which it forwards.
+    fn forwarded(self) -> Option<[(u16, u16); 2]> {
+        let ProxiedPorts { broker, broker_proxy, controller_proxy } = self.proxied?;
+        Some([(broker_proxy, broker), (controller_proxy, self.controller)])
+    }
+
     fn listener_properties(self) -> String {
         let Self { client, controller, .. } = self;
         let (mut bound, mut advertised) = (String::new(), String::new());
@@ -181,6 +197,7 @@ pub struct Cluster {
     nodes: BTreeMap<u16, NodeProcess>,
     ports: BTreeMap<u16, Ports>,
     disks: BTreeMap<u16, Disk>,
+    lower_disks: BTreeMap<u16, Disk>,
     network: Network,
     // Must be dropped after the nodes, whose files it contains.
     dir: Option<TempDir>,
@@ -212,30 +229,38 @@ impl Cluster {
     async fn start_in_turn(spec: &ClusterSpec, program: PathBuf, turn: File) -> Result<Self, HarnessError> {
         let dir = TempDir::with_prefix("klamm-cluster-").map_err(HarnessError::io("make a directory"))?;
         let ids = 1..=spec.nodes;
-        let (mut ports, mut network) = (BTreeMap::new(), Network::default());
+        let mut ports = BTreeMap::new();
         for id in ids.clone() {
-            let free = Ports::free(spec.has_network)?;
-            if let Some(ProxiedPorts { broker, broker_proxy, controller_proxy }) = free.proxied {
-                for (outer, inner) in [(broker_proxy, broker), (controller_proxy, free.controller)] {
-                    network.add_proxy(id, outer, inner).await.map_err(HarnessError::io("start a proxy"))?;
-                }
-            }
-            ports.insert(id, free);
+            ports.insert(id, Ports::free(spec.has_network)?);
         }
-        let mut cluster =
-            Self { nodes: BTreeMap::new(), ports, disks: BTreeMap::new(), network, dir: Some(dir), turn };
+        let mut cluster = Self {
+            nodes: BTreeMap::new(),
+            ports,
+            disks: BTreeMap::new(),
+            lower_disks: BTreeMap::new(),
+            network: Network::default(),
+            dir: Some(dir),
+            turn,
+        };
         for id in ids {
             let home = cluster.home(id);
             fs::create_dir_all(&home).map_err(HarnessError::io("make a node's directory"))?;
             disk::link_data(&spec.data_disks, id, &home.join("data"))?;
+            let mut image = cluster.path().join(format!("disk{id}"));
+            if spec.has_lower_disks {
+                let lower = Disk::make(image, cluster.path().join(format!("lower{id}")))?;
+                image = lower.at().join("disk");
+                cluster.lower_disks.insert(id, lower);
+            }
             if spec.on_disks {
-                let disk = Disk::make(cluster.path().join(format!("disk{id}")), home.join("data"))?;
-                cluster.disks.insert(id, disk);
+                cluster.disks.insert(id, Disk::make(image, home.join("data"))?);
             }
             let config = home.join("server.properties");
             fs::write(&config, cluster.properties(spec, id)).map_err(HarnessError::io("write properties"))?;
             let node = NodeProcess::start(program.clone(), id, &home, spec.mutant)?;
-            node.pid().into_iter().for_each(|pid| cluster.network.add_process(id, pid));
+            if let Some(forwarded) = cluster.ports.get(&id).copied().and_then(Ports::forwarded) {
+                cluster.network.add_node(id, &node.watch_pid(), forwarded);
+            }
             cluster.nodes.insert(id, node);
         }
         cluster.wait_ready().await?;
@@ -344,6 +369,12 @@ impl Cluster {
     /// Blocks all writes of a node that is [on a disk](ClusterSpec::on_disks), until the result is dropped.
     pub fn freeze(&self, id: u16) -> Result<disk::Frozen, HarnessError> {
         self.disks.get(&id).unwrap_or_else(|| panic!("node {id} has no disk")).freeze(None)
+    }
+
+    /// Blocks the syncs of a node that is [on stacked disks](ClusterSpec::on_stacked_disks), until the result is dropped.
+    /// With a `period`, those that wait get through once in each.
+    pub fn delay_syncs(&self, id: u16, period: Option<Duration>) -> Result<disk::Frozen, HarnessError> {
+        self.lower_disks.get(&id).unwrap_or_else(|| panic!("node {id} has no lower disk")).freeze(period)
     }
 
     /// A client with short patience, so that a test sees a fault when it happens.
@@ -493,5 +524,6 @@ impl Drop for Cluster {
         // The nodes end as they are dropped, before their disks and the directory go.
         self.nodes.clear();
         self.disks.clear();
+        self.lower_disks.clear();
     }
 }

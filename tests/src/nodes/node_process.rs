@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::HarnessError;
@@ -24,6 +25,8 @@ pub struct NodeProcess {
     home: PathBuf,
     mutant: Option<&'static str>,
     child: Option<Process>,
+    /// The id of `child`, for the proxies of a network.
+    pid: watch::Sender<Option<u32>>,
 }
 
 impl NodeProcess {
@@ -33,7 +36,8 @@ impl NodeProcess {
         home: &Path,
         mutant: Option<&'static str>,
     ) -> Result<Self, HarnessError> {
-        let mut node = Self { program, id, home: home.to_owned(), mutant, child: None };
+        let mut node =
+            Self { program, id, home: home.to_owned(), mutant, child: None, pid: watch::Sender::new(None) };
         node.spawn()?;
         Ok(node)
     }
@@ -55,7 +59,18 @@ impl NodeProcess {
         command.env("CLUSTER_ID", CLUSTER_ID).current_dir(&self.home);
         let child = Process::spawn_node(command, log);
         self.child = Some(child.map_err(HarnessError::io(format!("start {}", self.program.display())))?);
+        self.pid.send_replace(self.pid());
         Ok(())
+    }
+
+    fn take_child(&mut self) -> Option<Process> {
+        self.pid.send_replace(None);
+        self.child.take()
+    }
+
+    /// Follows [`pid`](Self::pid) through ends and restarts.
+    pub(crate) fn watch_pid(&self) -> watch::Receiver<Option<u32>> {
+        self.pid.subscribe()
     }
 
     fn log_path(&self) -> PathBuf {
@@ -102,7 +117,7 @@ impl NodeProcess {
 
     /// Ends it at once, as a crash would, and waits until the system has taken it away.
     pub fn kill(&mut self) -> Result<(), HarnessError> {
-        let Some(mut child) = self.child.take() else { return Ok(()) };
+        let Some(mut child) = self.take_child() else { return Ok(()) };
         child.kill().and_then(|()| child.wait()).map_err(HarnessError::io("kill a node"))?;
         Ok(())
     }
@@ -132,7 +147,7 @@ impl NodeProcess {
                 None => return Ok(()),
             };
             if let Some(status) = ended {
-                self.child = None;
+                self.take_child();
                 if status.success() {
                     return Ok(());
                 }
@@ -177,7 +192,7 @@ impl NodeProcess {
         match child.try_wait().map_err(HarnessError::io("look at a node"))? {
             None => Ok(()),
             Some(status) => {
-                self.child = None;
+                self.take_child();
                 Err(self.failure(status.to_string()))
             }
         }

@@ -76,6 +76,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["chaos"], &["four_hundred_faults"]),
     },
     Campaign {
+        name: "mixed-faults",
+        what: "every kind of fault in one cluster, with transactions in a compacted topic",
+        minutes: 15,
+        work: with_nodes(&["chaos"], &["after_every_kind_of_fault"]),
+    },
+    Campaign {
         name: "damage",
         what: "flipped bits, lost and shortened segments among kills and pauses",
         minutes: 5,
