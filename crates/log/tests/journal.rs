@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_log::checkpoint::{LEADER_EPOCH_FILE, read_epochs};
-use klamm_log::fs::{CrashPlan, LogFs as _, MemoryFs, Operation, read_file, write_file};
+use klamm_log::fs::{CrashPlan, LogFs as _, MemoryFs, OpenMode, Operation, read_file, write_file};
 use klamm_log::inspect::{Finding, Problem, verify};
 use klamm_log::{AppendOrigin, JOURNAL_FILE, JournalLimits, JournalReplay, Log, LogManager, ManagerOptions};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
@@ -159,18 +159,56 @@ fn a_stopped_node_has_all_records_in_its_segments_and_no_journal() {
 }
 
 #[test]
-fn damage_before_the_last_frame_is_reported() {
+fn a_flipped_bit_is_reported_in_every_frame() {
     let fs = MemoryFs::new();
     let (manager, _) = open(&fs, JournalLimits::default());
     let logs = [create(&manager, 0)];
     (0..3).for_each(|_| append_durably(&manager, &logs, 1_000));
     let path = Path::new(DIR).join(JOURNAL_FILE);
-    // In the header, and in each frame.
-    for (position, is_damaged) in [(12, true), (1_000, true), (2_000, true), (3_000, false)] {
+    // In the header, in each frame, and after the last one.
+    for (position, is_damaged) in [(12, true), (1_000, true), (2_000, true), (3_000, true), (9_000, false)] {
         let disk = after_power_cut(&fs);
         let mut bytes = read_file(&disk, &path, u64::MAX).unwrap();
         bytes[position] ^= 1;
         write_file(&disk, &path, &bytes).unwrap();
         assert_eq!(open(&disk, JournalLimits::default()).1.is_damaged, is_damaged, "byte {position}");
     }
+}
+
+#[test]
+fn a_journal_that_is_shortened_or_removed_is_reported_until_the_broker_has_registered() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    let logs = [create(&manager, 0)];
+    // Enough to extend the file a second time.
+    (0..10).for_each(|_| append_durably(&manager, &logs, 10_000));
+    let path = Path::new(DIR).join(JOURNAL_FILE);
+    for len in [None, Some(0), Some(512), Some(5_000), Some(70_000)] {
+        let disk = after_power_cut(&fs);
+        match len {
+            Some(len) => disk.open(&path, OpenMode::Write).unwrap().set_len(len).unwrap(),
+            None => disk.remove_file(&path).unwrap(),
+        }
+        let (recovered, replayed) = open(&disk, JournalLimits::default());
+        assert!(replayed.is_damaged && ends(&recovered)[0] < 11, "{len:?}");
+        let is_lossy_after_another_crash = || {
+            let options = ManagerOptions::new(vec![DIR.into()], BrokerId(1), "cluster");
+            let disk = Arc::new(after_power_cut(&disk));
+            LogManager::open(disk, options, &|_| Arc::default(), NOW).unwrap().1.lacks_dir
+        };
+        assert!(is_lossy_after_another_crash(), "{len:?}");
+        recovered.remember_dirs().unwrap();
+        assert!(!is_lossy_after_another_crash(), "{len:?}");
+    }
+}
+
+#[test]
+fn a_journal_without_a_recorded_length_is_replayed() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    append_durably(&manager, &[create(&manager, 0)], 100);
+    let disk = after_power_cut(&fs);
+    disk.remove_file(&Path::new(DIR).join("append-journal-length")).unwrap();
+    let (recovered, replayed) = open(&disk, JournalLimits::default());
+    assert_eq!((ends(&recovered), replayed.is_damaged), (vec![2], false));
 }

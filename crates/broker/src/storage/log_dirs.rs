@@ -227,7 +227,9 @@ fn is_opened(content: &DirContent) -> bool {
 }
 
 fn log_report(report: &StartReport) {
-    if report.lacks_dir {
+    let has_damaged_journal =
+        report.dirs.iter().flat_map(|dir| &dir.result).any(|dir| dir.journal.is_damaged);
+    if report.lacks_dir && !has_damaged_journal {
         tracing::error!("logs of this broker are lost: a directory is missing or empty");
     }
     for dir in &report.dirs {

@@ -6,6 +6,9 @@
 //! A *reset* syncs all segments with bytes in the journal and then empties it. That happens when it is full, and before
 //! such a segment is truncated, replaced or deleted, because a replay would undo that change (`journal-reset-order`).
 //! The file keeps its length, so that later syncs only overwrite blocks and need not update the file system's metadata.
+//!
+//! The file is extended in a few large steps ahead of its frames, and a second file records that length. So a journal
+//! that was shortened or removed differs from one whose last write a power cut has torn.
 
 mod format;
 mod replay;
@@ -20,7 +23,7 @@ use parking_lot::Mutex;
 
 use self::format::{HEADER_LEN, Salt};
 use crate::disk::cached_file::CachedFile;
-use crate::disk::fs::{LogFile, OpenMode, write_all_at};
+use crate::disk::fs::{LogFile, OpenMode, replace_file, write_all_at};
 use crate::disk::log_dir::LogDir;
 use crate::disk::parallel::in_parallel;
 use crate::error::{Describe as _, LogError, StorageError};
@@ -30,6 +33,13 @@ pub use replay::JournalReplay;
 
 /// The journal's name in its log directory. It exists only while the directory is in use, and after a crash.
 pub const JOURNAL_FILE: &str = "append-journal";
+
+/// The file with a length that the journal durably has. It is written after the journal, and removed before it.
+const LENGTH_FILE: &str = "append-journal-length";
+/// The journal is extended to this many times the bytes that it needs ...
+const GROWTH_FACTOR: u64 = 8;
+/// ... and at least to this length.
+const FIRST_LEN: u64 = 64 << 10;
 
 /// How many segments a reset or a replay syncs at once.
 const SYNC_THREADS: usize = 8;
@@ -75,6 +85,8 @@ struct OpenFile {
     salt: Salt,
     /// The position of the next frame.
     end: u64,
+    /// What [`LENGTH_FILE`] has; 0 without that file.
+    len: u64,
 }
 
 /// The result of [`Journal::write`].
@@ -89,7 +101,19 @@ impl Journal {
     /// Replays and removes the journal that a crash has left in `dir`, and returns an empty one. Must be called before
     /// the logs of the directory are opened.
     pub fn open(dir: &Arc<LogDir>, limits: JournalLimits) -> Result<(Arc<Self>, JournalReplay), LogError> {
+        Self::open_noting_loss(dir, limits, || Ok(()))
+    }
+
+    /// Like [`open`](Self::open), and calls `note_loss` before a damaged journal is removed.
+    pub(crate) fn open_noting_loss(
+        dir: &Arc<LogDir>,
+        limits: JournalLimits,
+        note_loss: impl FnOnce() -> Result<(), LogError>,
+    ) -> Result<(Arc<Self>, JournalReplay), LogError> {
         let replayed = replay::replay(dir.fs().as_ref(), dir.path())?;
+        if replayed.is_damaged {
+            note_loss()?;
+        }
         Self::discard(dir)?;
         let path = dir.path().join(JOURNAL_FILE);
         Ok((Arc::new(Self { dir: Arc::clone(dir), path, limits, state: Mutex::default() }), replayed))
@@ -97,13 +121,16 @@ impl Journal {
 
     /// Durably removes the journal of `dir` without a replay.
     pub(crate) fn discard(dir: &LogDir) -> Result<(), StorageError> {
-        let path = dir.path().join(JOURNAL_FILE);
-        match dir.fs().remove_file(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            removed => dir.fail_on_error(removed.describe("remove", &path))?,
+        for name in [LENGTH_FILE, JOURNAL_FILE] {
+            let path = dir.path().join(name);
+            match dir.fs().remove_file(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => dir.fail_on_error(removed.describe("remove", &path))?,
+            }
+            // Also if there is no file: a process that was killed may have removed it without this sync.
+            dir.fail_on_error(dir.fs().sync_dir(dir.path()).describe("sync", dir.path()))?;
         }
-        // Also if there is no file: a process that was killed may have removed it without this sync.
-        dir.fail_on_error(dir.fs().sync_dir(dir.path()).describe("sync", dir.path()))
+        Ok(())
     }
 
     pub(crate) fn dir(&self) -> &LogDir {
@@ -144,26 +171,42 @@ impl Journal {
         if end > self.limits.file_bytes_max {
             return Ok(WriteOutcome::Full);
         }
+        if end > file.len {
+            file.len = self.extend(file.handle.as_ref(), end)?;
+        }
         write_all_at(file.handle.as_ref(), bytes, file.end).describe("write", &self.path)?;
         self.sync(file.handle.as_ref())?;
         file.end = end;
         Ok(WriteOutcome::Durable)
     }
 
+    /// Durably extends `file` to at least `needed` bytes, and records the new length, which it returns.
+    fn extend(&self, file: &dyn LogFile, needed: u64) -> Result<u64, StorageError> {
+        let len = (needed * GROWTH_FACTOR).max(FIRST_LEN).min(self.limits.file_bytes_max);
+        // An attempt that found the disk full may have gone further.
+        let len = len.max(file.len().describe("stat", &self.path)?);
+        file.set_len(len).describe("extend", &self.path)?;
+        self.sync(file)?;
+        let path = self.dir.path().join(LENGTH_FILE);
+        replace_file(self.dir.fs().as_ref(), &path, format!("{len}\n").as_bytes())
+            .describe("replace", &path)?;
+        Ok(len)
+    }
+
     fn create(&self) -> Result<OpenFile, StorageError> {
         let (fs, parent) = (self.dir.fs(), self.dir.path());
         let handle = fs.open(&self.path, OpenMode::Truncate).describe("create", &self.path)?;
-        let file = self.start_over(handle)?;
+        let file = self.start_over(handle, 0)?;
         self.dir.fail_on_error(fs.sync_dir(parent).describe("sync", parent))?;
         Ok(file)
     }
 
     /// Durably writes a header with a new salt, which invalidates all frames.
-    fn start_over(&self, handle: Arc<dyn LogFile>) -> Result<OpenFile, StorageError> {
+    fn start_over(&self, handle: Arc<dyn LogFile>, len: u64) -> Result<OpenFile, StorageError> {
         let salt = Salt::random();
         write_all_at(handle.as_ref(), &format::header(salt), 0).describe("write", &self.path)?;
         self.sync(handle.as_ref())?;
-        Ok(OpenFile { handle, salt, end: HEADER_LEN })
+        Ok(OpenFile { handle, salt, end: HEADER_LEN, len })
     }
 
     fn sync(&self, file: &dyn LogFile) -> Result<(), StorageError> {
@@ -190,7 +233,7 @@ impl Journal {
         }
         self.sync_segments(state)?;
         let Some(file) = state.file.take() else { return Ok(()) };
-        match self.start_over(file.handle) {
+        match self.start_over(file.handle, file.len) {
             Ok(file) => state.file = Some(file),
             // A copy-on-write file system needs space even to overwrite.
             Err(error) if error.is_full() && self.dir.check().is_ok() => Self::discard(&self.dir)?,

@@ -29,7 +29,8 @@ pub struct StartReport {
     /// Each directory, in the order of the options.
     pub dirs: Vec<DirStart>,
     /// A directory is missing that another one has recorded: it was replaced by an empty one, removed from the
-    /// options, or did not come into service. The logs in it are missing, too. Also set if a partition's directory is missing.
+    /// options, or did not come into service. The logs in it are missing, too. Also set if a partition's
+    /// directory is missing or a journal was damaged, until the broker has registered.
     pub lacks_dir: bool,
 }
 
@@ -137,7 +138,8 @@ impl LogManager {
             // Only a version without journals leaves one here, and that version may have changed the segments.
             Journal::discard(&dir)?;
         }
-        let journal = Journal::open(&dir, self.options.journal)?;
+        // The loss must outlast a crash before the registration.
+        let journal = Journal::open_noting_loss(&dir, self.options.journal, || siblings.note_loss(fs, path))?;
         let mut strays = Vec::new();
         let mut partitions = BTreeSet::new();
         let entries = fs.list(path).describe("list", path)?.into_iter();

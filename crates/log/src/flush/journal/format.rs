@@ -16,11 +16,17 @@ use std::io::Write as _;
 use klamm_types::{Offset, TopicPartition};
 use uuid::Uuid;
 
+/// A power cut tears a write only between sectors of this size.
+const SECTOR_LEN: usize = 512;
 /// A whole sector, so that a torn frame cannot damage the header.
-pub(super) const HEADER_LEN: u64 = 512;
+pub(super) const HEADER_LEN: u64 = SECTOR_LEN as u64;
 const MAGIC: &[u8; 8] = b"KLAMMJNL";
 const VERSION: u16 = 1;
 const FRAME_HEADER_LEN: usize = 16;
+/// The polynomial of CRC-32C, with the lowest bit first.
+const CRC_POLYNOMIAL: u32 = 0x82f6_3b78;
+/// So many bytes of a frame do not differ by just one bit from the former bytes of their sector.
+const DISTINCT_LEN: usize = 16;
 
 /// Marks the frames since the last reset. It is random, because older frames contain records, and a producer could
 /// otherwise send a record that looks like a future frame.
@@ -152,6 +158,43 @@ pub(super) fn parse_frame(file: &[u8], position: usize, salt: Salt) -> Option<Pa
     Some(ParsedFrame { entries, end })
 }
 
+/// Whether a frame at `position` is valid except for one bit. Such a frame was not torn: that leaves whole sectors with
+/// their former bytes.
+pub(super) fn has_flipped_bit(file: &[u8], position: usize, salt: Salt) -> bool {
+    find_flipped_byte(file, position, salt).is_some_and(|(byte, end)| {
+        let sector = byte - byte % SECTOR_LEN;
+        end.min(sector + SECTOR_LEN) - position.max(sector) >= DISTINCT_LEN
+    })
+}
+
+/// The byte in which one bit keeps the frame at `position` from being valid, and the end of that frame.
+fn find_flipped_byte(file: &[u8], position: usize, salt: Salt) -> Option<(usize, usize)> {
+    let (header, rest) = file.get(position..)?.split_first_chunk::<FRAME_HEADER_LEN>()?;
+    let start = position + FRAME_HEADER_LEN;
+    // The difference between the stored checksum and the computed one, and the end of the frame.
+    let compare = |mut header: &[u8]| {
+        take::<8>(&mut header).filter(|found| *found == salt.0)?;
+        let stored = u32::from_be_bytes(take(&mut header)?);
+        let len = take::<4>(&mut header)?;
+        let entries = rest.get(..u32::from_be_bytes(len) as usize)?;
+        let computed = crc32c::crc32c_append(frame_crc(position as u64, &len), entries);
+        Some((stored ^ computed, start + entries.len()))
+    };
+    for bit in 0..FRAME_HEADER_LEN * 8 {
+        let mut changed = *header;
+        changed[bit / 8] ^= 1 << (bit % 8);
+        if let Some((0, end)) = compare(&changed) {
+            return Some((position + bit / 8, end));
+        }
+    }
+    // A CRC is linear: how a flipped bit changes it depends only on that bit's distance from the end.
+    let (difference, end) = compare(header)?;
+    let next = |change: &u32| Some((change >> 1) ^ ((change & 1) * CRC_POLYNOMIAL));
+    let changes = std::iter::successors(Some(CRC_POLYNOMIAL), next);
+    let bits_after = changes.take((end - start) * 8).position(|change| change == difference)?;
+    Some((end - 1 - bits_after / 8, end))
+}
+
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     let (taken, rest) = bytes.split_first_chunk()?;
     *bytes = rest;
@@ -193,6 +236,31 @@ mod tests {
             damaged[position] ^= 4;
             assert!(parse_frame(&damaged, 3, salt).is_none(), "byte {position}");
         }
+    }
+
+    #[test]
+    fn a_flipped_bit_differs_from_a_torn_write() {
+        let salt = Salt::random();
+        let mut frame = Frame::default();
+        add(&mut frame, &entry("a-0", 0), &[7; 200]);
+        let file = [&[0; 400], frame.finish(salt, 400)].concat();
+        assert!(!has_flipped_bit(&file, 400, salt));
+        for bit in 400 * 8..file.len() * 8 {
+            let mut damaged = file.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(find_flipped_byte(&damaged, 400, salt), Some((bit / 8, file.len())));
+            assert!(has_flipped_bit(&damaged, 400, salt), "bit {bit}");
+        }
+        for sector in [0..SECTOR_LEN, SECTOR_LEN..file.len()] {
+            let mut torn = file.clone();
+            torn[sector].fill(0);
+            assert!(!has_flipped_bit(&torn, 400, salt));
+        }
+        // Only the last byte is in the second sector, and its former value differs by one bit.
+        let position = SECTOR_LEN + 1 - frame.0.len();
+        let mut torn = [&vec![0; position][..], frame.finish(salt, position as u64)].concat();
+        torn[SECTOR_LEN] ^= 1;
+        assert!(!has_flipped_bit(&torn, position, salt));
     }
 
     #[test]

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::format::{HEADER_LEN, HeaderError, parse_frame, parse_header};
-use super::{JOURNAL_FILE, SYNC_THREADS};
+use super::format::{HEADER_LEN, HeaderError, has_flipped_bit, parse_frame, parse_header};
+use super::{JOURNAL_FILE, LENGTH_FILE, SYNC_THREADS};
 use crate::disk::fs::{LogFs, OpenMode, read_file, write_all_at};
 use crate::disk::names::{FileKind, segment_file_name};
 use crate::disk::parallel::in_parallel;
@@ -19,7 +19,7 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 pub struct JournalReplay {
     /// The number of segments with bytes in the journal.
     pub segments: usize,
-    /// Synced parts of the journal were unreadable, so any log of the directory may lack flushed records.
+    /// Synced parts of the journal were missing or unreadable, so any log of the directory may lack flushed records.
     pub is_damaged: bool,
 }
 
@@ -29,15 +29,15 @@ type Writes<'a> = Vec<(u64, &'a [u8])>;
 /// Replays the journal of `dir`, if there is one, and syncs the segments.
 pub(super) fn replay(fs: &dyn LogFs, dir: &Path) -> Result<JournalReplay, LogError> {
     let path = dir.join(JOURNAL_FILE);
-    let file = match read_file(fs, &path, FILE_BYTES_MAX) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(JournalReplay::default()),
-        read => read.describe("read", &path)?,
-    };
+    let file = read_or_empty(fs, &path)?;
+    // An earlier version records no length, and an unreadable record costs no bytes of the journal.
+    let recorded = String::from_utf8(read_or_empty(fs, &dir.join(LENGTH_FILE))?).unwrap_or_default();
+    let is_short = recorded.trim_end().parse().is_ok_and(|len: usize| file.len() < len);
     let salt = match parse_header(&file) {
         Ok(salt) => salt,
         // Frames are written only after the header is durable.
         Err(HeaderError::Invalid) => {
-            return Ok(JournalReplay { segments: 0, is_damaged: file.len() as u64 > HEADER_LEN });
+            return Ok(JournalReplay { segments: 0, is_damaged: is_short || file.len() as u64 > HEADER_LEN });
         }
         Err(HeaderError::UnknownVersion(version)) => {
             let reason = format!("it has format version {version}; start the newer Klamm that wrote it");
@@ -45,7 +45,8 @@ pub(super) fn replay(fs: &dyn LogFs, dir: &Path) -> Result<JournalReplay, LogErr
         }
     };
     let mut segments: BTreeMap<PathBuf, Writes<'_>> = BTreeMap::new();
-    let (mut position, mut is_damaged) = (HEADER_LEN as usize, false);
+    let mut position = HEADER_LEN as usize;
+    let mut is_damaged = is_short;
     let frame_at = |position| Some((position, parse_frame(&file, position, salt)?));
     while let Some((start, frame)) = salt.positions_in(&file, position).find_map(frame_at) {
         // Only the last frame can be torn.
@@ -57,11 +58,19 @@ pub(super) fn replay(fs: &dyn LogFs, dir: &Path) -> Result<JournalReplay, LogErr
             segments.entry(segment).or_default().push((entry.position, bytes));
         }
     }
+    is_damaged |= has_flipped_bit(&file, position, salt);
     let replayed = JournalReplay { segments: segments.len(), is_damaged };
     let restore = |(path, writes): &(PathBuf, Writes<'_>)| restore_segment(fs, path, writes);
     let restored = in_parallel(segments.into_iter().collect(), SYNC_THREADS, restore);
     restored.into_iter().try_for_each(|(_, result)| result)?;
     Ok(replayed)
+}
+
+fn read_or_empty(fs: &dyn LogFs, path: &Path) -> Result<Vec<u8>, StorageError> {
+    match read_file(fs, path, FILE_BYTES_MAX) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        read => read.describe("read", path),
+    }
 }
 
 fn restore_segment(fs: &dyn LogFs, path: &Path, writes: &Writes<'_>) -> Result<(), StorageError> {
