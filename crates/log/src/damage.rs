@@ -15,6 +15,7 @@
 mod checked_read;
 mod copy;
 mod examine;
+mod gaps;
 mod markers;
 mod opening;
 mod repair;
@@ -24,6 +25,7 @@ mod transactions;
 
 pub(crate) use checked_read::Checked;
 pub use copy::{RangeRead, RepairSource};
+pub(crate) use gaps::{GapCheck, GapIndex};
 pub use markers::StableOffsets;
 pub(crate) use opening::restore_first_segment;
 pub use repair::{RepairError, Repaired};
@@ -61,9 +63,16 @@ pub(crate) struct Condition {
     needs_rewrite: AtomicBool,
     /// The start of the transaction index as it was written.
     txn_digest: Mutex<Option<TxnDigest>>,
+    /// `None` if the offset index may lack an entry after a gap.
+    pub(crate) gap_index: Mutex<Option<GapIndex>>,
 }
 
 impl Condition {
+    /// That of a segment without batches.
+    pub(crate) fn of_new(base_offset: Offset) -> Self {
+        Self { gap_index: Mutex::new(Some(GapIndex::starting_at(base_offset))), ..Self::default() }
+    }
+
     /// Has the segment examined by the next [`Log::examine_suspects`](crate::Log::examine_suspects).
     pub(crate) fn suspect(&self) {
         self.is_suspect.store(true, Ordering::Release);
@@ -77,9 +86,10 @@ impl Condition {
         self.needs_rewrite.load(Ordering::Acquire)
     }
 
-    /// Called before the transaction index is truncated.
-    pub(crate) fn forget_txn_digest(&self) {
+    /// Called before the indexes are truncated.
+    pub(crate) fn forget_checksums(&self) {
         *self.txn_digest.lock() = None;
+        *self.gap_index.lock() = None;
     }
 }
 

@@ -216,6 +216,7 @@ impl LogReader {
                 self.check_no_damage_in(offset, batch.header.base_offset())?;
                 let left = usize::try_from(end - batch.position).unwrap_or(usize::MAX);
                 let len = bytes_max.max(batch.header.size()).min(left);
+                let len = segment.len_in_place(offset, batch.position..batch.position + len as u64)?;
                 // The tail was just written, or read by recovery, and is still in the page cache.
                 let is_tail = next_base.is_none()
                     && offset >= self.recovery_point()
@@ -230,6 +231,7 @@ impl LogReader {
                     checked,
                 }));
             }
+            segment.len_in_place(offset, end..end)?;
             match next_base.filter(|next_base| *next_base <= bound) {
                 Some(next_base) => self.check_gap(segment, offset, next_base)?,
                 None => segment.check_nothing_in(offset..bound)?,

@@ -87,7 +87,7 @@ impl Segment {
             is_loaded: false,
             has_empty_batch: AtomicBool::new(false),
             max_timestamp: Mutex::new(Some(MaxTimestamp::NONE)),
-            condition: Condition::default(),
+            condition: Condition::of_new(base_offset),
         })
     }
 
@@ -349,7 +349,7 @@ impl Segment {
         }
     }
 
-    fn is_at(&self, entry: OffsetEntry, header: &BatchHeader) -> bool {
+    pub(crate) fn is_at(&self, entry: OffsetEntry, header: &BatchHeader) -> bool {
         self.absolute(entry.relative_offset) == header.last_offset()
     }
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::vec::IntoIter;
 
-use klamm_record::BatchHeader;
+use klamm_record::{BatchError, BatchHeader};
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset};
 
-use super::Repairer;
 use super::checked_read::has_epoch_of;
+use super::{GapCheck, Repairer};
 use crate::cleanup::compaction::{CleaningError, Throttle};
 use crate::disk::fs::LogFile;
 use crate::error::{Describe as _, LogError, StorageError};
@@ -159,7 +159,12 @@ fn scan(
     let file = segment.log().open_existing()?;
     let len = file.as_ref().map_or(Ok(0), |file| file.len()).describe("stat", &path)?;
     let mut walk = Walk::new(segment, epochs)?;
+    // The index of the active segment may grow between its checksum and its entries.
+    if extent.is_sealed && segment.gap_checksum().is_some() {
+        walk.findings.needs_rewrite |= !segment.confirm_gap_index()?;
+    }
     if let Some(file) = file {
+        let mut gaps = GapCheck::new(segment);
         let file = ZerosForErrors(file);
         let fit = Fit { expected: segment.base_offset(), epoch: LeaderEpoch::NONE, end: Some(extent.end) };
         let mut batches = SoundScanner::new(&file, 0..len.min(extent.size), fit, BatchScanner::BULK_BUFFER)
@@ -168,7 +173,18 @@ fn scan(
             match next {
                 Sound::Batch(batch) => {
                     throttle.on_bytes(batch.header.size() as u64)?;
-                    walk.on_batch(&batch, extent);
+                    match gaps.is_moved(&batch)? {
+                        true => walk.is_in_damage = true,
+                        false => walk.on_batch(&batch, extent),
+                    }
+                }
+                // Of two batches that contradict each other, the scanner may have blamed the one that is in place.
+                Sound::Damage { position, reason: BatchError::OffsetRange { .. } } => {
+                    let mut blamed = BatchScanner::new(&file, position, len, BatchScanner::LOOKUP_BUFFER);
+                    if let Ok(Some(batch)) = blamed.next() {
+                        gaps.is_moved(&batch)?;
+                    }
+                    walk.is_in_damage = true;
                 }
                 Sound::Damage { .. } | Sound::Torn { .. } => walk.is_in_damage = true,
             }

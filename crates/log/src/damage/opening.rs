@@ -5,7 +5,7 @@ use std::sync::Arc;
 use klamm_types::Offset;
 
 use super::segment_list::SegmentList;
-use super::{Repairer, TxnDigest};
+use super::{GapIndex, Repairer, TxnDigest};
 use crate::cleanup::compaction::CleaningError;
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::LogError;
@@ -51,6 +51,8 @@ impl Repairer<'_> {
             let segment = floor(listed.base_offset);
             if (segment.base_offset(), segment.size()) == (listed.base_offset, listed.size) {
                 segment.set_max_timestamp(listed.max_timestamp);
+                let checksum = list.gaps.get(&listed.base_offset);
+                *segment.condition.gap_index.lock() = checksum.map(|sum| GapIndex::listed(*sum, listed.end));
                 segment.expect_txns(digest_of(listed.base_offset))?;
             } else {
                 segment.condition.suspect();

@@ -5,6 +5,7 @@
 //!   version 0
 //!   start 0                               the base offset of the first segment
 //!   segment 0 929 1048311 1700000000 928  a flushed, sealed segment: base, end, bytes, largest timestamp, its offset
+//!   gaps 0 2882400001                     a sealed segment with gaps: base, the checksum of its offset index
 //!   aborted 0 2 3735928559                a transaction index: base, number of entries, their checksum
 //!   damaged 100 120                       offsets that await repair
 //!   incomplete 90                         the producer state after this offset was replayed across damage
@@ -14,6 +15,7 @@
 //! The list is written after the segments that it adds are durable, and before those that it drops are removed or
 //! truncated. Every other difference from the files only causes them to be examined, so the list may lag.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
@@ -37,6 +39,7 @@ const FIRST_LINE: &str = "version 0";
 pub(crate) struct SegmentList {
     pub(crate) start: Offset,
     pub(crate) sealed: Vec<SealedSegment>,
+    pub(crate) gaps: BTreeMap<Offset, u32>,
     pub(crate) aborted: Vec<(Offset, TxnDigest)>,
     pub(crate) damage: Vec<DamagedRange>,
     pub(crate) incomplete_from: Option<Offset>,
@@ -88,6 +91,7 @@ impl SegmentList {
                     size: size.try_into().ok()?,
                     max_timestamp: MaxTimestamp { timestamp: Timestamp(timestamp), offset: Offset(offset) },
                 }),
+                ("gaps", &[base, checksum]) => _ = list.gaps.insert(Offset(base), checksum.try_into().ok()?),
                 ("aborted", &[base, count, checksum]) => {
                     let digest =
                         TxnDigest { count: count.try_into().ok()?, checksum: checksum.try_into().ok()? };
@@ -109,6 +113,9 @@ impl SegmentList {
         let mut line = |line: std::fmt::Arguments<'_>| writeln!(text, "{line}").expect("a string can grow");
         for SealedSegment { base_offset, end, size, max_timestamp: max } in &self.sealed {
             line(format_args!("segment {base_offset} {end} {size} {} {}", max.timestamp.0, max.offset));
+        }
+        for (base_offset, checksum) in &self.gaps {
+            line(format_args!("gaps {base_offset} {checksum}"));
         }
         for (base_offset, TxnDigest { count, checksum }) in &self.aborted {
             line(format_args!("aborted {base_offset} {count} {checksum}"));
@@ -195,6 +202,7 @@ impl LogFlusher<'_> {
                 size: pair[0].size(),
                 max_timestamp: pair[0].max_timestamp()?,
             });
+            list.gaps.extend(pair[0].gap_checksum().map(|checksum| (pair[0].base_offset(), checksum)));
         }
         for segment in segments.iter() {
             let digest = segment.update_txn_digest(flushed_end)?;
@@ -218,6 +226,7 @@ mod tests {
                 size: 300,
                 max_timestamp: MaxTimestamp::NONE,
             }],
+            gaps: BTreeMap::from([(Offset(5), u32::MAX)]),
             aborted: vec![(Offset(5), TxnDigest { count: 2, checksum: u32::MAX })],
             damage: vec![DamagedRange { start: Offset(6), end: Offset(7) }],
             incomplete_from: Some(Offset(5)),

@@ -259,7 +259,8 @@ fn or_none(epoch: Option<LeaderEpoch>) -> String {
 
 const BATCHES_LOST: &str = "these records are lost here: the running broker copies them from another replica";
 const INDEX_WRONG: &str = "no record is lost: remove the segment's .index and .timeindex files while the broker is \
-                           stopped, and it makes them again";
+                           stopped, and it makes them again; but not in a compacted log, where the batch may be \
+                           wrong instead, and the broker repairs either";
 const TXN_INDEX_WRONG: &str =
     "readers of committed data may see aborted records: take the partition from another replica";
 const CHECK_ORIGIN: &str = "these bytes were written incorrectly or changed later: take the partition from another \

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use klamm_record::RecordBatch;
 use klamm_types::{Offset, Timestamp};
 
+use crate::damage::GapCheck;
 use crate::error::{Describe as _, ReadError};
 use crate::read::TimestampedOffset;
 use crate::read::reader::LogReader;
@@ -82,7 +83,12 @@ fn first_record(
     let Some(first) = segment.locate(from, size)? else { return Ok(None) };
     let file = segment.open_log()?;
     let mut scanner = BatchScanner::new(file.as_ref(), first.position, size, BatchScanner::LOOKUP_BUFFER);
+    let mut gaps = GapCheck::new(segment);
     while let Some(batch) = scanner.next().map_err(|e| segment.read_error(e))? {
+        if gaps.is_moved(&batch)? {
+            segment.condition.suspect();
+            return Err(segment.displaced(&batch));
+        }
         if batch.header.last_offset() < start || !wanted(batch.header.max_timestamp()) {
             continue;
         }

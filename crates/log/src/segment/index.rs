@@ -152,7 +152,7 @@ impl<E: IndexEntry> Index<E> {
     }
 
     /// The number of entries before the first one for which `wanted` is false.
-    fn partition_point(&self, wanted: impl Fn(&E) -> bool) -> Result<u32, StorageError> {
+    pub(crate) fn partition_point(&self, wanted: impl Fn(&E) -> bool) -> Result<u32, StorageError> {
         let stored = self.stored()?;
         {
             let state = self.state.read();
@@ -183,6 +183,14 @@ impl<E: IndexEntry> Index<E> {
             }
         }
         Ok(self.read_block(at, 1)?.first().copied())
+    }
+
+    /// Some entries from number `at` on; none at the end.
+    pub(crate) fn block_from(&self, at: u32) -> Result<Vec<E>, StorageError> {
+        match self.stored()?.saturating_sub(at) {
+            0 => Ok(self.get(at)?.into_iter().collect()),
+            left => self.read_block(at, left.min(Self::BLOCK)),
+        }
     }
 
     /// All entries, oldest first; up to where they stop being in order, if the file is damaged.

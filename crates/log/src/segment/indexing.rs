@@ -18,12 +18,17 @@ pub(crate) fn index_batch(
     interval: u64,
 ) -> Result<(), StorageError> {
     let mut result = Ok(());
-    if active.bytes_since_index_entry > interval
+    let follows_gap = segment.condition.gap_index.lock().as_mut().is_some_and(|index| index.on_batch(header));
+    if (follows_gap || active.bytes_since_index_entry > interval)
         && let (Some(relative_offset), Ok(position)) =
             (segment.relative(header.last_offset()), u32::try_from(position))
     {
         active.bytes_since_index_entry = 0;
-        result = segment.offsets.append(OffsetEntry { relative_offset, position });
+        let entry = OffsetEntry { relative_offset, position };
+        result = segment.offsets.append(entry);
+        if let Some(index) = segment.condition.gap_index.lock().as_mut() {
+            index.on_entry(entry);
+        }
         let max = active.max_timestamp;
         if max.timestamp > active.indexed_timestamp
             && let Some(relative_offset) = segment.relative(max.offset)

@@ -88,7 +88,7 @@ impl<'a> LogWriter<'a> {
         self.publish_segments(kept.to_vec());
         self.forget_bound_position();
         self.clip_damage(end);
-        active.condition.forget_txn_digest();
+        active.condition.forget_checksums();
         self.flusher().sync_segment_list(Offset::ZERO)?;
         self.drop_segments(dropped, now)?;
         self.cut_segment(active, position, end)?;

@@ -1,6 +1,7 @@
 //! Damage is found, never served, and repaired from other replicas.
 
 mod absences;
+mod gaps;
 mod replicas;
 
 use std::collections::BTreeMap;

@@ -4,6 +4,7 @@ use klamm_record::{BatchError, BatchHeader, HEADER_LEN, RecordBatch};
 use klamm_types::Offset;
 
 use super::{CleaningError, Throttle};
+use crate::damage::GapCheck;
 use crate::disk::fs::{LogFile, read_up_to_at};
 use crate::error::{Describe as _, ReadError};
 use crate::segment::Segment;
@@ -27,6 +28,7 @@ pub(super) struct BatchReader<'a> {
     buffer_start: u64,
     /// The next batch does not start below this offset.
     expected: Offset,
+    gaps: GapCheck<'a>,
 }
 
 impl<'a> BatchReader<'a> {
@@ -39,7 +41,8 @@ impl<'a> BatchReader<'a> {
     ) -> Self {
         buffer.clear();
         let expected = segment.base_offset();
-        Self { segment, file, position, size: segment.size(), buffer, buffer_start: position, expected }
+        let gaps = GapCheck::new(segment);
+        Self { segment, file, position, size: segment.size(), buffer, buffer_start: position, expected, gaps }
     }
 
     /// The next batch, and whether it is the last one of the segment; `None` at the end.
@@ -53,9 +56,10 @@ impl<'a> BatchReader<'a> {
         let position = self.position;
         self.fill(HEADER_LEN, CHUNK, throttle)?;
         let header = BatchHeader::parse(self.at_hand()).map_err(|error| self.corrupt(error))?;
-        if header.base_offset() < self.expected {
+        let scanned = Scanned { position, header };
+        if header.base_offset() < self.expected || self.gaps.is_moved(&scanned)? {
             self.segment.condition.suspect();
-            return Err(self.segment.displaced(&Scanned { position, header }).into());
+            return Err(self.segment.displaced(&scanned).into());
         }
         self.expected = header.next_offset();
         self.fill(header.size(), CHUNK, throttle)?;
