@@ -10,7 +10,9 @@ mod merge;
 use klamm_metadata::{HISTORY_LEVEL, METADATA_VERSION, MetadataImage, MetadataRecord, Timeline};
 use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, Offset, ProducerId, QuorumId, Timestamp};
 
-use crate::{ControlConfig, ControlResult, HasErrorCode, Liveness, PRODUCER_ID_BLOCK, Randomness};
+use crate::{
+    ControlConfig, ControlResult, HasErrorCode, Liveness, PRODUCER_ID_BLOCK, Randomness, ReplicationControl,
+};
 pub(crate) use election::MEMBERS_WAIT_MS;
 use merge::Merge;
 
@@ -37,6 +39,12 @@ pub enum RestoreError {
     /// Adopting it could truncate everything that the cluster has acknowledged since the restore.
     #[error("{serving} of {brokers} brokers already serve another history of the metadata")]
     AnotherHistory { serving: usize, brokers: usize },
+    /// Adopting it could truncate what this leader has acknowledged since the restore.
+    #[error(
+        "broker {leader} and its in-sync followers already serve another history of the metadata, and may have \
+         acknowledged records in it"
+    )]
+    AnotherLeader { leader: BrokerId },
     #[error("broker {broker} last ran a version that cannot use restored metadata")]
     Unsupported { broker: BrokerId },
 }
@@ -44,7 +52,7 @@ pub enum RestoreError {
 impl HasErrorCode for RestoreError {
     fn error_code(&self) -> ErrorCode {
         match self {
-            Self::AnotherHistory { .. } => ErrorCode::InvalidRequest,
+            Self::AnotherHistory { .. } | Self::AnotherLeader { .. } => ErrorCode::InvalidRequest,
             Self::Unsupported { .. } => ErrorCode::UnsupportedVersion,
         }
     }
@@ -91,7 +99,7 @@ impl<'a> RestoreControl<'a> {
         let is_included = self.image.history.includes(offered.history.position());
         let merge = Merge::new(self.image, offered);
         if !is_included && !merge.is_repeated() {
-            self.check_not_serving(offered, liveness)?;
+            self.check_not_serving(offered, liveness, config)?;
         }
         let offered_end = offered.provenance.last_offset.0.saturating_add(1);
         let needed = Offset(offered_end.saturating_add(if is_included { 0 } else { OFFSET_GAP }));
@@ -111,13 +119,33 @@ impl<'a> RestoreControl<'a> {
         Ok(ControlResult::atomic(vec![record], Adoption::Adopted { leaderless }))
     }
 
-    fn check_not_serving(&self, offered: &MetadataImage, liveness: &Liveness) -> Result<(), RestoreError> {
+    fn check_not_serving(
+        &self,
+        offered: &MetadataImage,
+        liveness: &Liveness,
+        config: &ControlConfig,
+    ) -> Result<(), RestoreError> {
         let cluster = &self.image.cluster;
         // The copy may list brokers as active that this controller has never heard from.
         let is_heard = |broker| liveness.applied(broker).is_some_and(|applied| applied >= Offset::ZERO);
         let serving = cluster.brokers().filter(|broker| broker.is_active() && is_heard(broker.id)).count();
         let brokers = cluster.broker_count().max(offered.cluster.broker_count());
-        if serving * 2 > brokers { Err(RestoreError::AnotherHistory { serving, brokers }) } else { Ok(()) }
+        if serving * 2 > brokers {
+            return Err(RestoreError::AnotherHistory { serving, brokers });
+        }
+        for located in ReplicationControl::new(self.image, config).partitions() {
+            let ours = located.registration;
+            let theirs = offered.topics.partition(located.topic.id, located.partition);
+            let Some((leader, theirs)) = ours.leader.zip(theirs) else { continue };
+            let can_commit = ours.isr.len() >= ours.effective_min_isr(located.min_isr)
+                && ours.isr.iter().all(|member| is_heard(*member));
+            // One of these may be elected after the adoption, without the records that were committed here.
+            let mut candidates = theirs.isr.iter().chain(&theirs.elr).chain(&theirs.last_known_elr);
+            if can_commit && candidates.any(|candidate| !ours.isr.contains(candidate)) {
+                return Err(RestoreError::AnotherLeader { leader });
+            }
+        }
+        Ok(())
     }
 
     /// The first image of a quorum that replaces the lost one of this image. It has a new id.

@@ -159,6 +159,28 @@ fn a_history_that_most_brokers_serve_is_not_replaced() {
 }
 
 #[test]
+fn a_history_in_which_one_broker_can_acknowledge_records_is_not_replaced() {
+    let refused = Err(RestoreError::AnotherLeader { leader: b(3) });
+    let adopted = Ok(Adoption::Adopted { leaderless: 3 });
+    for (min_isr, expected) in [(1, refused), (2, adopted)] {
+        let mut cluster = cluster();
+        cluster.topic("other", min_isr, &[&[1, 2, 3]]);
+        cluster.topic("alone", 1, &[&[3]]);
+        let copy = cluster.image.clone();
+        cluster.die(3);
+        let lost = restore(&mut cluster, &copy);
+        assert!(!cluster.heartbeat(3).fenced);
+        (1..=2).for_each(|id| cluster.fence(id));
+        assert_eq!(cluster.partition("other", 0).leader, Some(b(3)));
+        assert_eq!(offer(&mut cluster, &lost), expected, "min.insync.replicas={min_isr}");
+        if expected.is_err() {
+            cluster.fence(3);
+            assert_eq!(offer(&mut cluster, &lost), adopted);
+        }
+    }
+}
+
+#[test]
 fn a_recovered_quorum_has_a_new_id_and_names_the_lost_one() {
     let mut cluster = cluster();
     let lost = QuorumId([1; 16]);
