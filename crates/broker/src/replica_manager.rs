@@ -24,6 +24,7 @@ use crate::metrics::{BrokerMetrics, PartitionGauges};
 use crate::partition::{PartitionContext, PartitionHandle, PartitionTimers};
 use crate::storage::cleaner::LogCleaner;
 use crate::storage::log_dirs::LogDirs;
+use crate::storage::repair::RequestedScrubs;
 
 pub(crate) use apply::delete_removed_log;
 pub(crate) use demotion::{is_applying, leave_in_sync_sets};
@@ -44,6 +45,7 @@ pub struct ReplicaManager {
     timers: PartitionTimers,
     hosted: RwLock<HashMap<Key, Hosted, foldhash::fast::FixedState>>,
     removed: RemovedLogs,
+    requested_scrubs: RequestedScrubs,
     image: ArcSwap<MetadataImage>,
     /// The current broker epoch, which new replicas get.
     broker_epoch: AtomicI64,
@@ -102,6 +104,7 @@ impl ReplicaManager {
             dirs,
             hosted: RwLock::default(),
             removed: RemovedLogs::default(),
+            requested_scrubs: RequestedScrubs::default(),
             image: ArcSwap::default(),
             broker_epoch: AtomicI64::new(BrokerEpoch::NONE.0),
             applying: Mutex::new(()),
@@ -203,6 +206,10 @@ impl ReplicaManager {
 
     pub(crate) fn removed_logs(&self) -> &RemovedLogs {
         &self.removed
+    }
+
+    pub(crate) fn requested_scrubs(&self) -> &RequestedScrubs {
+        &self.requested_scrubs
     }
 
     pub fn node_id(&self) -> BrokerId {

@@ -10,8 +10,9 @@ use klamm_metadata::{
     ReplicaChange,
 };
 use klamm_replica::{BrokerState, BrokerStates, LeaderRecovery as Recovery, Registration};
-use klamm_types::{BrokerEpoch, TopicPartition};
+use klamm_types::{BrokerEpoch, BrokerId, TopicPartition};
 
+use super::removed::RemovedLog;
 use super::{Hosted, Key, ReplicaManager};
 use crate::partition::{PartitionHandle, Setup};
 
@@ -74,7 +75,7 @@ impl ReplicaManager {
     fn step(&self, delta: &MetadataDelta, image: &MetadataImage, is_first: bool) {
         let changes = delta.local_changes(self.config.node_id);
         for deleted in &changes.deletes {
-            self.delete(deleted, image, !delta.skips_records());
+            self.delete(deleted, delta, image);
         }
         let defaults = self.topic_defaults(image);
         let mut touched: BTreeSet<Key> = self.touched_by_settings(delta, image, &defaults);
@@ -84,6 +85,9 @@ impl ReplicaManager {
             let may_have_log = is_first || change.old.as_ref().is_some_and(had_replica);
             let may_create = !may_have_log || self.dirs.is_complete();
             let config = Self::log_config(image, &change.name, &defaults);
+            if config.cleanup_policy.compact {
+                self.restart_if_added_again(change, delta.skips_records());
+            }
             self.host(change, config, may_create);
             touched.insert((change.topic, change.partition));
         }
@@ -113,7 +117,7 @@ impl ReplicaManager {
 
     /// Closes a replica. Deletes its log if a record says so, and sets it aside if the metadata merely lacks it. After
     /// a reassignment the deletion waits for the remaining replicas.
-    fn delete(&self, deleted: &DeletedReplica, image: &MetadataImage, has_record: bool) {
+    fn delete(&self, deleted: &DeletedReplica, delta: &MetadataDelta, image: &MetadataImage) {
         let key = (deleted.topic, deleted.partition);
         let hosted = self.hosted.write().remove(&key);
         if let Some(Hosted::Online(partition)) = hosted {
@@ -122,14 +126,54 @@ impl ReplicaManager {
         let partition = TopicPartition::new(deleted.name.clone(), deleted.partition);
         let is_its = |log: &Arc<Log>| log.topic_id().is_none_or(|id| id == deleted.topic);
         let Some(log) = self.logs().get(&partition).filter(is_its) else { return };
-        let is_moved = log.topic_id().is_some() && image.topics.partition(key.0, key.1).is_some();
-        if !has_record {
+        let moved = image.topics.partition(key.0, key.1).filter(|_| log.topic_id().is_some());
+        if delta.skips_records() {
             self.set_aside(&partition);
-        } else if is_moved && log.size_bytes() > 0 {
+        } else if let Some(new) = moved.filter(|_| log.size_bytes() > 0) {
             tracing::info!(%partition, "replica removed; its log stays until an in-sync replica reports no damage");
-            self.removed.insert(key, log);
+            let old = delta.base().topics.partition(key.0, key.1);
+            let needs_scrub = old.is_none_or(|old| is_reduction(self.config.node_id, old, new));
+            self.removed
+                .insert(key, RemovedLog { log, scrub_epoch: needs_scrub.then_some(new.leader_epoch) });
         } else {
             self.delete_log(&partition);
+        }
+    }
+
+    /// Sets the log of a compacted partition aside if this broker may have missed the removal of its replica. Meanwhile
+    /// compaction did not wait for it, so the log may have records whose tombstones and markers no leader has.
+    ///
+    /// A reassignment cannot complete without the replica, so it is still being added. After a start, its log cannot be
+    /// told from a copy that the same reassignment has begun.
+    fn restart_if_added_again(&self, change: &ReplicaChange, skips_records: bool) {
+        let node = self.config.node_id;
+        let key = (change.topic, change.partition);
+        let new = &change.new;
+        let was_in_sync = [&new.isr, &new.elr, &new.last_known_elr].iter().any(|set| set.contains(&node));
+        if !new.adding.contains(&node) || was_in_sync {
+            return;
+        }
+        let may_have_missed_removal = match &change.old {
+            None => !matches!(self.hosted.read().get(&key), Some(Hosted::Online(_))),
+            Some(old) if old.adding.contains(&node) => skips_records && old.leader_epoch != new.leader_epoch,
+            Some(old) => old.replicas.contains(&node),
+        };
+        let partition = TopicPartition::new(change.name.clone(), change.partition);
+        let has_records = |log: Arc<Log>| log.topic_id() == Some(change.topic) && log.size_bytes() > 0;
+        if !may_have_missed_removal || !self.logs().get(&partition).is_some_and(has_records) {
+            return;
+        }
+        let hosted = self.hosted.write().remove(&key);
+        if let Some(Hosted::Online(replica)) = hosted {
+            replica.close(None);
+        }
+        match self.logs().set_aside(&partition) {
+            Ok(place) => tracing::warn!(
+                %partition,
+                kept = %place.display(),
+                "log renamed to -stray: compaction may not have waited for it, so the partition is copied again; remove the directory once the reassignment is complete"
+            ),
+            Err(error) => tracing::error!(%partition, %error, "cannot rename stray log"),
         }
     }
 
@@ -333,6 +377,12 @@ async fn in_background(work: impl FnOnce() + Send + 'static) {
             Err(error) => tracing::warn!(%error, "cannot apply metadata to replicas"),
         }
     }
+}
+
+/// Whether the step from `old` to `new` has removed the full replica of `node` without adding another.
+fn is_reduction(node: BrokerId, old: &PartitionRegistration, new: &PartitionRegistration) -> bool {
+    let was_replica = |broker: &BrokerId| old.replicas.contains(broker) && !old.adding.contains(broker);
+    was_replica(&node) && new.isr.iter().all(was_replica)
 }
 
 fn registration(from: &PartitionRegistration) -> Registration {

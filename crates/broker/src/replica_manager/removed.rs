@@ -7,27 +7,36 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_log::Log;
+use klamm_types::LeaderEpoch;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Key;
 
+#[derive(Clone, Debug)]
+pub(crate) struct RemovedLog {
+    pub(crate) log: Arc<Log>,
+    /// The leader epoch of the removal, if no added replica has made a checked copy. A remaining one must then read its
+    /// whole log first.
+    pub(crate) scrub_epoch: Option<LeaderEpoch>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct RemovedLogs {
-    logs: Mutex<BTreeMap<Key, Arc<Log>>>,
+    logs: Mutex<BTreeMap<Key, RemovedLog>>,
     added: Notify,
 }
 
 impl RemovedLogs {
-    pub(super) fn insert(&self, key: Key, log: Arc<Log>) {
-        self.logs.lock().insert(key, log);
+    pub(super) fn insert(&self, key: Key, removed: RemovedLog) {
+        self.logs.lock().insert(key, removed);
         self.added.notify_one();
     }
 
     /// Forgets `log`. Returns whether it was here.
     pub(super) fn remove(&self, log: &Arc<Log>) -> bool {
         let mut logs = self.logs.lock();
-        let key = key_of(log).filter(|key| logs.get(key).is_some_and(|kept| Arc::ptr_eq(kept, log)));
+        let key = key_of(log).filter(|key| logs.get(key).is_some_and(|kept| Arc::ptr_eq(&kept.log, log)));
         key.and_then(|key| logs.remove(&key)).is_some()
     }
 
@@ -36,10 +45,10 @@ impl RemovedLogs {
     }
 
     pub(crate) fn get(&self, key: Key) -> Option<Arc<Log>> {
-        self.logs.lock().get(&key).cloned()
+        self.logs.lock().get(&key).map(|kept| Arc::clone(&kept.log))
     }
 
-    pub(crate) fn all(&self) -> BTreeMap<Key, Arc<Log>> {
+    pub(crate) fn all(&self) -> BTreeMap<Key, RemovedLog> {
         self.logs.lock().clone()
     }
 

@@ -24,7 +24,7 @@ use klamm_metadata::MetadataImage;
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_server::{Replication, ReplicationServer};
 use klamm_rpc::{LinkPeer, NodeIdentity, TrafficClass, status};
-use klamm_types::{BrokerEpoch, BrokerId, Offset, PartitionId, TopicId};
+use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -52,6 +52,9 @@ pub trait HostedPartitions: Send + Sync + fmt::Debug {
 
     /// The log of a replica that a reassignment has taken from this broker, as long as it is kept for repairs.
     fn removed(&self, topic: TopicId, partition: PartitionId) -> Option<Arc<Log>>;
+
+    /// Returns whether the replica's log has been scrubbed since the first call with `epoch`. If not, it will be.
+    fn request_scrub(&self, topic: TopicId, partition: PartitionId, epoch: LeaderEpoch) -> bool;
 
     /// This broker's incarnation.
     fn broker_epoch(&self) -> BrokerEpoch;
@@ -102,6 +105,10 @@ impl HostedPartitions for ReplicaManager {
 
     fn removed(&self, topic: TopicId, partition: PartitionId) -> Option<Arc<Log>> {
         self.removed_logs().get((topic, partition))
+    }
+
+    fn request_scrub(&self, topic: TopicId, partition: PartitionId, epoch: LeaderEpoch) -> bool {
+        self.requested_scrubs().request((topic, partition), epoch)
     }
 
     fn broker_epoch(&self) -> BrokerEpoch {

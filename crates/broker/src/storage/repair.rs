@@ -5,6 +5,7 @@
 
 mod peers;
 mod removed;
+mod requested;
 mod scrub;
 mod settings;
 
@@ -28,6 +29,7 @@ use crate::supervision::essential;
 
 use peers::{PeerReplicas, ReplicaCalls};
 pub(crate) use peers::{check_logs, read_range};
+pub(crate) use requested::RequestedScrubs;
 use scrub::Scrubber;
 pub(crate) use settings::RepairSettings;
 
@@ -72,6 +74,8 @@ impl Repairs {
         for (dir, _) in shared.replicas.log_dirs().manager.directories() {
             tasks.spawn(essential("the repair of logs", Arc::clone(&shared).run_repairs(Arc::clone(dir))));
             tasks.spawn(essential("the scrub", Scrubber::new(Arc::clone(&shared), Arc::clone(dir)).run()));
+            let requested = requested::scrub_on_request(Arc::clone(&shared), Arc::clone(dir));
+            tasks.spawn(essential("the scrub on request", requested));
         }
         tasks.spawn(essential(
             "the deletion of removed logs",

@@ -249,6 +249,21 @@ async fn a_reassignment_does_not_remove_the_last_sound_copy() {
     until_logged(&mut cluster, 2, "log deleted").await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fewer_replicas_do_not_cost_records_whose_damage_is_unknown() {
+    let mut cluster = Cluster::start(&three().with("min.insync.replicas", "1")).await.unwrap();
+    fill(&cluster, &[1, 2]).await;
+    flip(&segment(&cluster, 1, 3), 1000);
+    let admin = Admin::new(cluster.client_at(1));
+    let moves = [(orders(), Some(vec![broker(1)]))];
+    let reassign = async || admin.reassign(&moves).await.map_err(|error| error.to_string());
+    wait_for("the reassignment", 120 * SECOND, reassign).await.unwrap();
+
+    until_logged(&mut cluster, 2, "log deleted").await;
+    wait_repaired(&cluster, 1, 1).await;
+    assert_records(&cluster, 0..RECORDS).await;
+}
+
 async fn until_logged(cluster: &mut Cluster, id: u16, text: &str) {
     let logged = wait_for(text, 120 * SECOND, async || {
         let log = cluster.node(id).log_end(1000);

@@ -11,7 +11,7 @@ use klamm_pb::replication::v1::LogCondition;
 use klamm_pb::replication::v1::read_range_response::Outcome;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{Deadline, RpcError, TrafficClass};
-use klamm_types::{BrokerId, Offset, PartitionId, TopicId};
+use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -70,7 +70,10 @@ pub(crate) fn check_logs(
         let topic = topic_id(&asked.topic_id)?;
         let partition = PartitionId(asked.partition);
         let replica = hosted.hosted(topic, partition).filter(|replica| !replica.role().is_failed);
+        let is_unread = |epoch| !hosted.request_scrub(topic, partition, LeaderEpoch(epoch));
         let condition = match replica.as_ref().map(PartitionHandle::log) {
+            // Before the look at the damage, which must include what the scrub has found.
+            Some(_) if asked.scrub_epoch.is_some_and(is_unread) => LogCondition::Damaged,
             Some(log) if log.has_suspects() || !log.damage().is_empty() => LogCondition::Damaged,
             Some(_) => LogCondition::Sound,
             None if hosted.removed(topic, partition).is_some() => LogCondition::Removed,
@@ -81,6 +84,9 @@ pub(crate) fn check_logs(
     let conditions = request.partitions.iter().map(condition).collect::<Result<_, Status>>()?;
     Ok(pb::CheckLogsResponse { conditions })
 }
+
+/// A partition to check, and the leader epoch since which its log must have been scrubbed.
+pub(super) type Question = ((TopicId, PartitionId), Option<LeaderEpoch>);
 
 /// Calls other brokers.
 #[derive(Debug)]
@@ -97,16 +103,13 @@ impl ReplicaCalls {
 
     /// The condition of the logs of `partitions` on `broker`: empty if it does not respond, and unspecified if its
     /// version lacks the call.
-    pub(super) async fn check(
-        &self,
-        broker: BrokerId,
-        partitions: &[(TopicId, PartitionId)],
-    ) -> Vec<LogCondition> {
+    pub(super) async fn check(&self, broker: BrokerId, partitions: &[Question]) -> Vec<LogCondition> {
         let channel = |address| self.peers.channels.channel(&address, TrafficClass::Control).ok();
         let Some(channel) = self.peers.address(broker).and_then(channel) else { return Vec::new() };
-        let asked = |(topic, partition): &(TopicId, PartitionId)| pb::CheckedPartition {
+        let asked = |((topic, partition), scrub_epoch): &Question| pb::CheckedPartition {
             topic_id: Bytes::copy_from_slice(&topic.0),
             partition: partition.0,
+            scrub_epoch: scrub_epoch.map(|epoch| epoch.0),
         };
         let request = pb::CheckLogsRequest {
             cluster_id: self.peers.identity.cluster_id().to_owned(),
@@ -129,7 +132,7 @@ impl ReplicaCalls {
     fn former_replicas(&self, partition: (TopicId, PartitionId), replicas: &[BrokerId]) -> Vec<BrokerId> {
         let others = self.peers.other_active().into_iter().map(|(broker, _)| broker);
         let checks = others.filter(|broker| !replicas.contains(broker)).map(|broker| async move {
-            let condition = self.check(broker, &[partition]).await.pop()?;
+            let condition = self.check(broker, &[(partition, None)]).await.pop()?;
             (!matches!(condition, LogCondition::Absent | LogCondition::Unspecified)).then_some(broker)
         });
         let found = self.runtime.block_on(self.stop.run_until_cancelled(join_all(checks)));

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use klamm_pb::replication::v1::LogCondition;
 use klamm_types::{BrokerId, PartitionId, TopicId};
 
+use super::peers::Question;
 use super::{Shared, TICK};
 use crate::replica_manager::delete_removed_log;
 
@@ -16,31 +17,32 @@ pub(super) async fn delete_removed_logs(shared: Arc<Shared>) {
         loop {
             let _ = tokio::time::timeout(TICK, removed.added()).await;
             let mut logs = removed.all();
-            let needed = needed(&shared, logs.keys().copied().collect()).await;
+            let asked = logs.iter().map(|(key, removed)| (*key, removed.scrub_epoch)).collect();
+            let needed = needed(&shared, asked).await;
             logs.retain(|key, _| !needed.contains(key));
-            for log in logs.into_values() {
-                delete_removed_log(Arc::clone(&shared.replicas), log).await;
+            for removed in logs.into_values() {
+                delete_removed_log(Arc::clone(&shared.replicas), removed.log).await;
             }
         }
     };
     shared.stop.run_until_cancelled(rounds).await;
 }
 
-/// Those of `partitions` that still exist, and of which no in-sync replica reports a sound log.
-async fn needed(
-    shared: &Shared,
-    mut partitions: BTreeSet<(TopicId, PartitionId)>,
-) -> BTreeSet<(TopicId, PartitionId)> {
+/// The partitions of `asked` that still exist, and of which no in-sync replica reports a sound log.
+async fn needed(shared: &Shared, asked: Vec<Question>) -> BTreeSet<(TopicId, PartitionId)> {
     let image = shared.replicas.image();
-    let mut questions: BTreeMap<BrokerId, Vec<_>> = BTreeMap::new();
-    partitions.retain(|key| {
-        let Some(registration) = image.topics.partition(key.0, key.1) else { return false };
-        registration.isr.iter().for_each(|broker| questions.entry(*broker).or_default().push(*key));
-        true
-    });
+    let mut questions: BTreeMap<BrokerId, Vec<Question>> = BTreeMap::new();
+    let mut partitions = BTreeSet::new();
+    for (key, scrub_epoch) in asked {
+        let Some(registration) = image.topics.partition(key.0, key.1) else { continue };
+        for broker in &registration.isr {
+            questions.entry(*broker).or_default().push((key, scrub_epoch));
+        }
+        partitions.insert(key);
+    }
     let responses = join_all(questions.iter().map(|(broker, keys)| shared.calls.check(*broker, keys))).await;
     for (keys, conditions) in questions.values().zip(responses) {
-        for (key, condition) in keys.iter().zip(conditions) {
+        for ((key, _), condition) in keys.iter().zip(conditions) {
             // A version without repairs has no use for the log.
             if matches!(condition, LogCondition::Sound | LogCondition::Unspecified) {
                 partitions.remove(key);

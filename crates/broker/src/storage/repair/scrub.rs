@@ -58,7 +58,7 @@ impl Scrubber {
     fn round(&self, mut position: ScrubPosition, mut partitions: Vec<PartitionHandle>) -> ScrubPosition {
         partitions.sort_by(|a, b| a.partition().cmp(b.partition()));
         let resumed = position.next.take();
-        let mut pace = Pace { shared: &self.shared, settings: self.shared.settings(), owed: 0, bytes: 0 };
+        let mut pace = Pace::new(&self.shared);
         let mut stored_at = self.shared.clock.wall();
         for partition in &partitions {
             let name = partition.partition();
@@ -116,12 +116,18 @@ impl Scrubber {
 }
 
 /// Limits the rate of a scrub. The time of the reads is not counted, so a busy disk slows it down further.
-struct Pace<'a> {
+pub(super) struct Pace<'a> {
     shared: &'a Shared,
     settings: RepairSettings,
     /// Bytes read that no pause has made up for.
     owed: u64,
     bytes: u64,
+}
+
+impl<'a> Pace<'a> {
+    pub(super) fn new(shared: &'a Shared) -> Self {
+        Self { shared, settings: shared.settings(), owed: 0, bytes: 0 }
+    }
 }
 
 impl Throttle for Pace<'_> {
