@@ -181,8 +181,14 @@ impl Broker {
             for (partition, registration) in topic.partitions() {
                 if registration.replicas.contains(&self.id) {
                     let config = replica_config(image, scenario);
-                    let home =
-                        Home { disk: &self.disk, topic: topic.id, broker: self.id, epoch, life: self.life };
+                    let home = Home {
+                        disk: &self.disk,
+                        scenario,
+                        topic: topic.id,
+                        broker: self.id,
+                        epoch,
+                        life: self.life,
+                    };
                     let Some(hosted) = process.host(partition, &home, config, now) else {
                         out.push(Request::DiskFailed);
                         continue;
@@ -241,6 +247,7 @@ impl Broker {
 /// Where a replica is to live.
 struct Home<'a> {
     disk: &'a Disk,
+    scenario: &'a Scenario,
     topic: TopicId,
     broker: BrokerId,
     epoch: BrokerEpoch,
@@ -259,7 +266,8 @@ impl Process {
         match self.replicas.entry(partition) {
             Entry::Occupied(hosted) => Some(hosted.into_mut()),
             Entry::Vacant(place) => {
-                let opened = home.disk.open_log(&self.dir, home.topic, partition, now);
+                let opened =
+                    home.disk.open_log(&self.dir, home.topic, partition, home.scenario.log_config(), now);
                 assert!(opened.is_ok() || home.disk.is_failing(), "a log does not open: {opened:?}");
                 self.hosted += 1;
                 let post = Post { life: home.life, number: self.hosted };

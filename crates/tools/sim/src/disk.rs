@@ -9,6 +9,7 @@ use klamm_log::{
     FileCache, FileKind, FlushPoint, Log, LogConfig, LogDir, LogError, OpenOptions, ProducerLimits,
 };
 use klamm_metadata::DirectoryId;
+use klamm_record::Batches;
 use klamm_types::{Offset, PartitionId, Timestamp, TopicId, TopicName, TopicPartition};
 
 use crate::chance::Chance;
@@ -77,13 +78,8 @@ impl Disk {
     }
 
     /// Removes or shortens a sealed segment below `end`, or flips one of its bits. Returns what it did.
-    pub(crate) fn damage(
-        &mut self,
-        partition: &TopicPartition,
-        end: Offset,
-        chance: &mut Chance,
-    ) -> Option<String> {
-        let dir = Path::new(DIR).join(partition.to_string());
+    pub(crate) fn damage(&mut self, log: &Log, end: Offset, chance: &mut Chance) -> Option<String> {
+        let dir = Path::new(DIR).join(log.partition().to_string());
         let mut segments = self.fs.list(&dir).ok()?;
         segments.retain(|entry| {
             FileKind::parse_name(&entry.name).is_some_and(|(base, kind)| kind == FileKind::Log && base < end)
@@ -95,11 +91,24 @@ impl Disk {
         let (how, done) = match chance.range(0, 3) {
             0 => ("removed", self.fs.remove_file(&path)),
             1 => ("cut", self.fs.open(&path, OpenMode::Write).and_then(|file| file.set_len(position))),
+            // No checksum covers a base offset, so a batch of a compacted log could move within its gaps unnoticed.
+            _ if log.config().cleanup_policy.compact && self.may_be_base_offset(&path, position) => {
+                return None;
+            }
             _ => ("flipped", self.fs.flip(&path, position, 1 << chance.range(0, 7))),
         };
         done.expect("a working disk can be damaged");
         self.was_damaged = true;
         Some(format!("{} {how} at byte {position}", path.display()))
+    }
+
+    fn may_be_base_offset(&self, segment: &Path, position: u64) -> bool {
+        let mut bytes = vec![0; usize::try_from(position).expect("a segment is small")];
+        let read = self.fs.open(segment, OpenMode::Write).and_then(|file| file.read_at(&mut bytes, 0));
+        read.expect("a working disk can be read");
+        let mut batches = Batches::new(&bytes);
+        while let Some(Ok(_)) = batches.next() {}
+        bytes.len() - batches.position() < size_of::<i64>()
     }
 
     pub(crate) fn is_failing(&self) -> bool {
@@ -110,6 +119,7 @@ impl Disk {
     pub(crate) fn open(&self) -> (Arc<LogDir>, BTreeMap<TopicPartition, Offset>) {
         let dir = LogDir::new(Arc::new(self.fs.clone()), Path::new(DIR), FileCache::new(64));
         let points = dir.load_recovery_points().expect("a crash leaves the checkpoint whole");
+        dir.load_cleaned_offsets().expect("a crash leaves the checkpoint whole");
         (dir, points.0)
     }
 
@@ -119,6 +129,7 @@ impl Disk {
         dir: &Arc<LogDir>,
         topic_id: TopicId,
         partition: PartitionId,
+        config: LogConfig,
         now: Timestamp,
     ) -> Result<Arc<Log>, LogError> {
         let tp = topic_partition(partition);
@@ -128,7 +139,7 @@ impl Disk {
             log_dir: Arc::clone(dir),
             partition: tp,
             topic_id: Some(topic_id),
-            config: Arc::new(LogConfig::default()),
+            config: Arc::new(config),
             producers: ProducerLimits::default(),
             flush_point: FlushPoint::Known(flush_point),
             log_start_offset: Offset::ZERO,

@@ -230,7 +230,7 @@ impl Hosted {
         self.replica.next_wakeup(self.ticked_at)
     }
 
-    fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("replica {} of broker {}", self.partition, self.broker)
     }
 
@@ -258,7 +258,8 @@ impl Hosted {
 
     fn append(&mut self, now: Timestamp, id: AppendId, epoch: LeaderEpoch, out: &mut Vec<Request>) {
         let records = std::mem::take(&mut self.appending);
-        match self.log.append_as_leader(&records, epoch, AppendOrigin::Client, now) {
+        let origin = origin_of(&self.log, &records).map_err(AppendError::Producer);
+        match origin.and_then(|origin| self.log.append_as_leader(&records, epoch, origin, now)) {
             // A delayed duplicate. Each producer waits for one batch before it sends the next, so if this happened to
             // its newest batch it would be wrong, and the producer would notice.
             Ok(info) if info.duplicate == Some(Duplicate::Forgotten) => {
@@ -272,6 +273,11 @@ impl Hosted {
             Err(AppendError::Storage(_) | AppendError::Offline(_)) => {
                 self.answer_append(id, ProduceOutcome::Retriable, out);
                 self.fail(now, out);
+            }
+            // A delayed batch or marker of an earlier transaction. If it were the newest, its producer would never finish.
+            Err(AppendError::Producer(ProducerError::Fenced { .. })) => {
+                self.answer_append(id, ProduceOutcome::Retriable, out);
+                self.feed(now, Event::AppendDropped { id }, out);
             }
             Err(error) => {
                 let out_of_order =
@@ -432,6 +438,18 @@ impl Hosted {
                 Err(rejection) => self.reject_fetch(id, rejection, out),
             }
         }
+    }
+}
+
+/// How a producer's batch is appended. Producers are their own coordinators, so each transaction counts as verified.
+fn origin_of(log: &Log, records: &[u8]) -> Result<AppendOrigin, ProducerError> {
+    let batch = Batches::new(records).next().and_then(Result::ok).expect("a producer sends a batch");
+    if batch.attributes().is_control() {
+        Ok(AppendOrigin::EndOfTransaction)
+    } else if batch.attributes().is_transactional() {
+        log.begin_transaction(batch.producer_id(), batch.producer_epoch()).map(AppendOrigin::Transaction)
+    } else {
+        Ok(AppendOrigin::Client)
     }
 }
 

@@ -24,6 +24,7 @@ mod quorum;
 mod runner;
 mod scenario;
 mod scheduler;
+mod transactions;
 mod world;
 
 pub use runner::{Outcome, Totals, Violation, run_seed, run_seeds, trace_of};

@@ -7,7 +7,10 @@
 
 use std::collections::BTreeMap;
 
+use klamm_record::Batches;
 use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, Timestamp};
+
+use crate::transactions::Committed;
 
 /// A value sent by a producer: the producer's number, and the index of the value.
 pub(crate) type Value = u64;
@@ -26,6 +29,8 @@ pub(crate) struct Oracle {
     seen: BTreeMap<(PartitionId, Offset), Value>,
     /// The leader of each epoch, and when it began to lead.
     leaders: BTreeMap<(PartitionId, LeaderEpoch), (BrokerId, Timestamp)>,
+    /// In place of the acknowledged records, if the topic is compacted.
+    pub(crate) committed: BTreeMap<PartitionId, Committed>,
 }
 
 impl Oracle {
@@ -101,6 +106,20 @@ impl Oracle {
     }
 
     pub(crate) fn acknowledged_count(&self) -> usize {
-        self.acknowledged.len()
+        self.acknowledged.len() + self.committed.values().map(Committed::count).sum::<usize>()
     }
+}
+
+/// The values in whole batches, with their offsets.
+pub(crate) fn values(bytes: &[u8]) -> Vec<(Offset, u64)> {
+    let mut found = Vec::new();
+    for batch in Batches::new(bytes) {
+        let Ok(batch) = batch else { break };
+        let Ok(mut records) = batch.records(1 << 20) else { continue };
+        while let Ok(Some(record)) = records.next_record() {
+            let value = record.value.and_then(|value| <[u8; 8]>::try_from(value).ok());
+            found.push((record.offset, value.map_or(u64::MAX, u64::from_be_bytes)));
+        }
+    }
+    found
 }

@@ -5,6 +5,8 @@ use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_types::{LeaderEpoch, PartitionId, ProducerEpoch, ProducerId, Timestamp};
 
 use crate::oracle::{Value, value};
+use crate::scenario::Scenario;
+use crate::transactions::Transactions;
 
 #[derive(Debug)]
 pub(crate) struct Producer {
@@ -17,6 +19,8 @@ pub(crate) struct Producer {
     /// The epoch of the newest leader that has acknowledged a batch. Clients do not return to an older leader
     /// (KIP-320).
     pub(crate) acknowledged_by: LeaderEpoch,
+    /// Its transactions, if the topic is compacted.
+    pub(crate) transactions: Option<Transactions>,
 }
 
 /// The batch that waits to be acknowledged.
@@ -27,7 +31,7 @@ pub(crate) struct InFlight {
 }
 
 impl Producer {
-    pub(crate) fn new(number: usize, partition: PartitionId) -> Self {
+    pub(crate) fn new(number: usize, partition: PartitionId, scenario: &Scenario) -> Self {
         Self {
             number,
             partition,
@@ -35,7 +39,13 @@ impl Producer {
             attempt: 0,
             in_flight: None,
             acknowledged_by: LeaderEpoch::NONE,
+            transactions: scenario.is_compacted.then(Transactions::default),
         }
+    }
+
+    /// Whether it has neither a batch in flight nor an open transaction.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.in_flight.is_none() && !self.transactions.as_ref().is_some_and(Transactions::is_open)
     }
 
     /// The batch to send: the pending one, or a new one of `count` records.

@@ -1,6 +1,8 @@
 //! The parameters of the simulation for a seed. Each run has its own mix of faults ("swarm testing", Groce et al.
 //! 2012), because a run with all faults at once rarely reaches deep states.
 
+use klamm_log::{CleanupPolicy, LogConfig};
+
 use crate::chance::Chance;
 
 /// The shape of one run.
@@ -24,6 +26,8 @@ pub(crate) struct Scenario {
     /// How many of a thousand messages are delivered twice (except proposals, which the transport delivers once).
     pub(crate) duplication: u32,
     pub(crate) replica_lag_time_max_ms: i64,
+    /// Whether the topic is compacted, and written in transactions.
+    pub(crate) is_compacted: bool,
     /// Weights of the faults; 0 turns one off.
     pub(crate) weights: FaultWeights,
 }
@@ -72,8 +76,24 @@ impl Scenario {
             loss: if lossy_net { chance.range(1, 80) as u32 } else { 0 },
             duplication: if lossy_net { chance.range(0, 50) as u32 } else { 0 },
             replica_lag_time_max_ms: chance.range(500, 10_000) as i64,
+            is_compacted: false,
             weights: FaultWeights::draw(chance),
         }
+    }
+
+    /// The same with a compacted topic. Its partitions do not move: compaction does not wait for a replica that is removed
+    /// and added again while it is away.
+    pub(crate) fn compacted(self) -> Self {
+        Self { is_compacted: true, weights: FaultWeights { reassign: 0, ..self.weights }, ..self }
+    }
+
+    /// The settings of the topic's logs. If they are compacted, most faults last much longer than tombstones are retained.
+    pub(crate) fn log_config(&self) -> LogConfig {
+        if !self.is_compacted {
+            return LogConfig::default();
+        }
+        let cleanup_policy = CleanupPolicy { compact: true, delete: false };
+        LogConfig { cleanup_policy, delete_retention_ms: 100, segment_bytes: 1_500, ..LogConfig::default() }
     }
 }
 

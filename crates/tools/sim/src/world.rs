@@ -1,6 +1,7 @@
 //! The world: every node, what is on its way between them, and the passing of time.
 
 mod clients;
+mod compaction;
 mod damage;
 mod durability;
 mod faults;
@@ -12,7 +13,6 @@ mod slow_disks;
 use std::fmt::Write as _;
 
 use klamm_control::{AlterPartitionRequest, OfflineReport};
-use klamm_record::Batches;
 use klamm_replica::{Event, FetchResponse, FlushToken, IsrError, IsrProposal, IsrResponse};
 use klamm_types::{BrokerId, Offset, PartitionId, Timestamp};
 
@@ -30,6 +30,8 @@ use crate::scheduler::Scheduler;
 
 pub(crate) use slow_disks::Syncs;
 
+/// One seed in so many has a compacted topic.
+const COMPACTED_EVERY: u64 = 5;
 const HEARTBEAT_US: u64 = 200_000;
 const CONTROL_TICK_US: u64 = 100_000;
 
@@ -50,6 +52,7 @@ pub(crate) enum Happening {
     TakeOver { term: u64 },
     ControlTick,
     DamageTick,
+    CompactionTick,
     SampleDisks,
     Demoted(OfflineReport),
     Produce { producer: usize, attempt: u64 },
@@ -71,6 +74,7 @@ pub(crate) struct World {
     /// A disk was lost and is not full again.
     replacing_disk: bool,
     damage: damage::Damage,
+    compaction: compaction::Compaction,
     /// No more faults, no new batches.
     healing: bool,
     steps: u64,
@@ -91,6 +95,7 @@ impl World {
     pub(crate) fn new(seed: u64, with_trace: bool) -> Self {
         let mut chance = Chance::new(seed);
         let scenario = Scenario::draw(&mut chance);
+        let scenario = if seed.is_multiple_of(COMPACTED_EVERY) { scenario.compacted() } else { scenario };
         let damage = damage::Damage::from_seed(seed, scenario.brokers);
         Self::from_scenario(scenario, damage, chance, with_trace)
     }
@@ -106,10 +111,11 @@ impl World {
         let ids = (1..=scenario.brokers).map(BrokerId);
         let brokers = ids.map(|id| Broker::new(id, Disk::empty(&mut chance))).collect();
         let partition = |producer: usize| PartitionId(producer as i32 % scenario.partitions);
-        let producers = (0..scenario.producers).map(|i| Producer::new(i, partition(i))).collect();
+        let producers = (0..scenario.producers).map(|i| Producer::new(i, partition(i), &scenario)).collect();
         let read_to = vec![Offset::ZERO; usize::try_from(scenario.partitions).unwrap_or(0)];
         let mut world = Self {
             damage,
+            compaction: compaction::Compaction::new(),
             scenario,
             chance,
             scheduler,
@@ -204,6 +210,7 @@ impl World {
             Happening::Demoted(report) => _ = self.decide(|quorum| quorum.on_report(&report)),
             Happening::Produce { producer, attempt } => self.produce(producer, attempt),
             Happening::DamageTick => damage::tick(self),
+            Happening::CompactionTick => compaction::tick(self),
             Happening::Read => self.read(),
             Happening::Fault => self.fault(),
         }
@@ -565,18 +572,4 @@ impl World {
     pub(crate) fn into_trace(self) -> String {
         self.trace.unwrap_or_default()
     }
-}
-
-/// The values in whole batches, with their offsets.
-fn values(bytes: &[u8]) -> Vec<(Offset, u64)> {
-    let mut found = Vec::new();
-    for batch in Batches::new(bytes) {
-        let Ok(batch) = batch else { break };
-        let Ok(mut records) = batch.records(1 << 20) else { continue };
-        while let Ok(Some(record)) = records.next_record() {
-            let value = record.value.and_then(|value| <[u8; 8]>::try_from(value).ok());
-            found.push((record.offset, value.map_or(u64::MAX, u64::from_be_bytes)));
-        }
-    }
-    found
 }

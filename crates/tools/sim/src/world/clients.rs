@@ -1,11 +1,14 @@
 //! Producers and readers.
 
 use klamm_log::FetchIsolation;
+use klamm_record::TransactionResult;
 use klamm_types::{BrokerId, PartitionId};
 
-use super::{Happening, World, values};
+use super::{Happening, World};
 use crate::hosted::ProducedBatch;
 use crate::message::{Address, Message, ProduceOutcome};
+use crate::oracle::values;
+use crate::producer::InFlight;
 
 const PRODUCE_TIMEOUT_US: u64 = 2_000_000;
 
@@ -14,10 +17,12 @@ impl World {
     pub(super) fn produce(&mut self, number: usize, attempt: u64) {
         let now = self.scheduler.now();
         let count = self.chance.range(1, 4);
-        let producer = &mut self.producers[number];
-        if producer.attempt != attempt || (self.healing && producer.in_flight.is_none()) {
+        let producer = &self.producers[number];
+        if producer.attempt != attempt || (self.healing && producer.is_idle()) {
             return;
         }
+        self.continue_transaction(number);
+        let producer = &mut self.producers[number];
         producer.attempt += 1;
         let batch = producer.batch(count, now);
         let (partition, attempt) = (producer.partition, producer.attempt);
@@ -30,6 +35,23 @@ impl World {
         let message = Message::Produce { producer: number, attempt, partition, batch };
         self.send(Address::Producer(number), Address::Broker(to), message);
         self.scheduler.after(PRODUCE_TIMEOUT_US, Happening::Produce { producer: number, attempt });
+    }
+
+    /// Gives a transactional producer its next batch or marker, unless one is in flight.
+    fn continue_transaction(&mut self, number: usize) {
+        let now = self.scheduler.now();
+        let producer = &mut self.producers[number];
+        let (Some(transactions), None) = (&mut producer.transactions, &producer.in_flight) else { return };
+        let batch = if transactions.is_open() && (self.healing || self.chance.per_mille(400)) {
+            let is_aborted = self.chance.per_mille(300);
+            let result = if is_aborted { TransactionResult::Abort } else { TransactionResult::Commit };
+            let (marker, committed) = transactions.end(number, result, now);
+            self.oracle.committed.entry(producer.partition).or_default().add(committed);
+            marker
+        } else {
+            transactions.write(number, now, &mut self.chance)
+        };
+        producer.in_flight = Some(InFlight { values: Vec::new(), batch });
     }
 
     pub(super) fn produced(
@@ -60,6 +82,9 @@ impl World {
                 producer.acknowledged_by = producer.acknowledged_by.max(epoch);
                 let Some(sent) = producer.in_flight.take() else { return };
                 self.oracle.acknowledge(producer.partition, offset, &sent.values);
+                if let Some(transactions) = &mut producer.transactions {
+                    transactions.on_acknowledged(offset);
+                }
                 self.chance.range(500, 60_000)
             }
             ProduceOutcome::Retriable => self.chance.range(10_000, 150_000),
@@ -90,6 +115,14 @@ impl World {
         let Some(process) = &self.brokers[Self::index(id)].process else { return };
         let Some(hosted) = process.replicas.get(&partition) else { return };
         let Ok(bounds) = hosted.replica.read_bounds(now, lease_until) else { return };
+        if self.scenario.is_compacted {
+            if self.chance.per_mille(500) {
+                // A damaged log or a failing disk may refuse the read.
+                let _ =
+                    self.oracle.committed.entry(partition).or_default().check(&hosted.log, &hosted.name());
+            }
+            return;
+        }
         let at = usize::try_from(partition.0).unwrap_or(0);
         // Sometimes read everything again.
         let from = if self.chance.per_mille(100) { bounds.log_start_offset } else { self.read_to[at] };

@@ -64,8 +64,11 @@ pub(super) fn tick(world: &mut World) {
     for partition in (0..world.scenario.partitions).map(PartitionId) {
         match running_log(world, victim, partition) {
             Some(log) => {
-                log.set_config(Arc::new(LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() }));
-                is_sound &= repair(world, victim, partition, &log);
+                log.set_config(Arc::new(LogConfig {
+                    segment_bytes: SEGMENT_BYTES,
+                    ..world.scenario.log_config()
+                }));
+                is_sound &= scrub(world, &log) && repair(world, victim, partition, &log);
                 maybe_damage(world, victim, &log);
             }
             None => is_sound &= !world.quorum.replicas(partition).contains(&victim),
@@ -74,10 +77,22 @@ pub(super) fn tick(world: &mut World) {
     world.damage.is_outstanding &= !is_sound;
 }
 
-fn running_log(world: &World, id: BrokerId, partition: PartitionId) -> Option<Arc<Log>> {
+pub(super) fn running_log(world: &World, id: BrokerId, partition: PartitionId) -> Option<Arc<Log>> {
     let broker = world.broker(id);
     let process = broker.process.as_ref().filter(|_| broker.paused_until_us <= world.scheduler.now_us())?;
     Some(Arc::clone(&process.replicas.get(&partition)?.log))
+}
+
+/// The log of the broker `id`, if the broker `from` can ask for it.
+pub(super) fn reachable_log(
+    world: &World,
+    from: BrokerId,
+    id: BrokerId,
+    partition: PartitionId,
+) -> Option<Arc<Log>> {
+    let is_cut =
+        world.network.is_cut_between(Address::Broker(from), Address::Broker(id), world.scheduler.now_us());
+    running_log(world, id, partition).filter(|_| !is_cut)
 }
 
 /// Damages a sealed segment whose records are on all replicas. Sometimes the broker is killed too.
@@ -87,10 +102,7 @@ fn maybe_damage(world: &mut World, victim: BrokerId, log: &Log) {
     }
     let end = log.high_watermark().min(log.flushed_end_offset());
     let World { brokers, damage, .. } = &mut *world;
-    let Some(what) = brokers[World::index(victim)].disk.damage(log.partition(), end, &mut damage.chance)
-    else {
-        return;
-    };
+    let Some(what) = brokers[World::index(victim)].disk.damage(log, end, &mut damage.chance) else { return };
     world.damage.is_outstanding = true;
     world.note(|_| format!("damage on broker {victim}: {what}"));
     if world.damage.chance.per_mille(200) && !world.replacing_disk {
@@ -98,25 +110,25 @@ fn maybe_damage(world: &mut World, victim: BrokerId, log: &Log) {
     }
 }
 
-/// Does what the broker's repair task does, and scrubs once the faults are over. Returns whether the log is sound.
-fn repair(world: &World, victim: BrokerId, partition: PartitionId, log: &Log) -> bool {
+/// Scrubs the log once the faults are over. Returns `false` if that fails.
+fn scrub(world: &World, log: &Log) -> bool {
     let mut next = Some(Offset::ZERO).filter(|_| world.healing && world.damage.is_outstanding);
     while let Some(from) = next {
         let Ok(after) = log.scrub(from, Timestamp(i64::MAX), &mut ()) else { return false };
         next = after;
     }
+    true
+}
+
+/// Does what the broker's repair task does. Returns whether the log is sound.
+pub(super) fn repair(world: &World, victim: BrokerId, partition: PartitionId, log: &Log) -> bool {
     if log.has_suspects() && log.examine_suspects().is_err() {
         return false;
     }
     if !log.needs_repair() {
         return true;
     }
-    let from = Address::Broker(victim);
-    let now_us = world.scheduler.now_us();
-    let reach = |id: BrokerId| {
-        let is_cut = world.network.is_cut_between(from, Address::Broker(id), now_us);
-        running_log(world, id, partition).filter(|_| !is_cut)
-    };
+    let reach = |id| reachable_log(world, victim, id, partition);
     let others = world.quorum.replicas(partition).into_iter().filter(|id| *id != victim);
     // A failed repair is tried again; one that never succeeds keeps the run from healing.
     let _ =

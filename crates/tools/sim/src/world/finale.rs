@@ -2,7 +2,9 @@
 
 use klamm_types::{BrokerId, Offset, PartitionId};
 
-use super::{CONTROL_TICK_US, Happening, Report, World, values};
+use super::{CONTROL_TICK_US, Happening, Report, World};
+use crate::oracle::values;
+use crate::producer::Producer;
 
 /// How long a healed cluster may take until everything is as it should be.
 const HEALING_US: u64 = 120_000_000;
@@ -34,6 +36,7 @@ impl World {
         }
         self.scheduler.after(10_000, Happening::Read);
         super::damage::tick(self);
+        super::compaction::tick(self);
         self.scheduler.after(self.scenario.fault_interval_us, Happening::Fault);
     }
 
@@ -80,7 +83,7 @@ impl World {
     fn can_serve_all(&self) -> bool {
         let image = self.quorum.image(self.quorum.committed());
         let settled = self.quorum.committed() == self.quorum.entries() && self.all_unfenced();
-        let idle = self.producers.iter().all(|producer| producer.in_flight.is_none());
+        let idle = self.producers.iter().all(Producer::is_idle);
         let in_sync = image.topics.partitions().all(|(_, _, partition)| {
             partition.isr.len() == partition.replicas.len() && partition.leader.is_some()
         });
@@ -90,6 +93,7 @@ impl World {
             && in_sync
             && !self.damage.is_outstanding
             && logs_are_alike(self)
+            && super::compaction::is_settled(self)
     }
 }
 
@@ -116,6 +120,10 @@ fn logs_are_alike(world: &World) -> bool {
 
 fn check_logs(world: &mut World) {
     for partition in (0..world.scenario.partitions).map(PartitionId) {
+        if world.scenario.is_compacted {
+            check_compacted_logs(world, partition);
+            continue;
+        }
         let logs: Vec<_> = world
             .quorum
             .replicas(partition)
@@ -128,14 +136,25 @@ fn check_logs(world: &mut World) {
     }
 }
 
+/// The replicas have compacted differently, but each must serve all committed values.
+fn check_compacted_logs(world: &mut World, partition: PartitionId) {
+    let committed = world.oracle.committed.entry(partition).or_default();
+    for id in world.quorum.replicas(partition) {
+        let process = world.brokers[World::index(id)].process.as_ref().expect("every broker has restarted");
+        let hosted = &process.replicas[&partition];
+        committed.check(&hosted.log, &hosted.name()).expect("a healthy log reads");
+    }
+}
+
 fn describe(world: &World) -> String {
     let is_damaged = world.damage.is_outstanding;
     let are_alike = logs_are_alike(world);
+    let are_stable = super::compaction::is_settled(world);
     let image = world.quorum.image(world.quorum.committed());
     let partitions: Vec<_> = image.topics.partitions().map(|(_, id, p)| (id, p.clone())).collect();
     let up: Vec<_> = world.brokers.iter().map(|b| (b.id, b.process.is_some())).collect();
     let waiting = world.producers.iter().filter(|producer| producer.in_flight.is_some()).count();
     format!(
-        "partitions {partitions:?}, up {up:?}, {waiting} producers wait, damage is left: {is_damaged}, logs are alike: {are_alike}"
+        "partitions {partitions:?}, up {up:?}, {waiting} producers wait, damage is left: {is_damaged}, logs are alike: {are_alike}, stable: {are_stable}"
     )
 }
