@@ -1,5 +1,7 @@
 //! Configures the log: its output, format and levels.
 
+mod former_names;
+
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
@@ -14,8 +16,9 @@ use crate::settings::node_config::LogFormat;
 /// The name of the default level.
 const ROOT: &str = "root";
 /// The parts of a node that log, as they are offered to operators.
-const PARTS: [&str; 8] = [
+const PARTS: [&str; 9] = [
     "klamm_broker",
+    "klamm_broker_coordinators",
     "klamm_control",
     "klamm_controller",
     "klamm_kafka_api",
@@ -151,7 +154,11 @@ impl Levels {
 
     fn filter(&self) -> Targets {
         let own = self.own.iter().map(|(name, level)| (name.clone(), *level));
-        Targets::new().with_targets(own).with_default(self.root)
+        let moved = self.own.iter().flat_map(|(name, level)| {
+            former_names::present_names(name).map(move |present| (present, *level))
+        });
+        // Of two levels for one name, the later holds.
+        Targets::new().with_targets(moved.chain(own)).with_default(self.root)
     }
 }
 
@@ -233,6 +240,19 @@ mod tests {
         for part in ["openraft::raft", "openraft::raft::raft_inner", "openraft::storage::callback"] {
             assert!(!filter.would_enable(part, &Level::ERROR), "{part}");
         }
+    }
+
+    #[test]
+    fn a_level_follows_its_module() {
+        let text = "klamm_broker=warn,klamm_broker::fetcher=debug,klamm_broker::lifecycle::stream=debug,\
+            klamm_broker::silence=debug,klamm_broker::peers::silence=info";
+        let filter = Levels::read(text).unwrap().filter();
+        let debugs = |module| filter.would_enable(module, &tracing::Level::DEBUG);
+        assert!(debugs("klamm_broker::replication::fetcher::session"));
+        assert!(debugs("klamm_broker::controller::lifecycle::stream"));
+        assert!(!debugs("klamm_broker::controller::lifecycle"));
+        assert!(!debugs("klamm_broker::peers::silence"));
+        assert!(!filter.would_enable("klamm_broker_coordinators::groups::lag", &tracing::Level::INFO));
     }
 
     #[test]
