@@ -14,7 +14,7 @@ use klamm_broker::partition::Acks;
 use klamm_metadata::{ConfigResource, MetadataRecord, PartitionRegistration};
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::RpcError;
-use klamm_types::{BrokerId, Offset, PartitionId};
+use klamm_types::{BrokerId, Offset, PartitionId, SplitMix64};
 
 const IDS: [i32; 3] = [1, 2, 3];
 
@@ -142,11 +142,10 @@ async fn connections_that_break_anywhere_lose_and_repeat_nothing() {
     cluster.create_topic(&IDS, &[("min.insync.replicas", "3")]).await;
     let relay = cluster.wire.as_ref().unwrap().relay(1);
     let filler = "y".repeat(20_000);
-    let mut state: u64 = 42;
+    let mut random = SplitMix64::new(42);
     let mut acknowledged = Vec::new();
     for round in 0..40 {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        relay.cut_after(i64::try_from(state >> 33).unwrap() % 120_000);
+        relay.cut_after(i64::try_from(random.below(120_000)).unwrap());
         let values: Vec<_> = (0..4).map(|i| format!("{round}-{i}-{filler}")).collect();
         let partition = cluster.partition(1);
         let append = |value: &String| partition.append(batch(&[value]), &options(Acks::All));

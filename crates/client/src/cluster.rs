@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -38,6 +39,8 @@ struct Shared {
     slots: Mutex<HashMap<NodeAddress, Slot>>,
     /// The broker that responded last. The next request goes to it first.
     preferred: Mutex<Option<NodeAddress>>,
+    /// The calls of [`Cluster::ask_any`] in a row in which no broker responded.
+    failed_rounds: AtomicUsize,
     /// Held during a metadata request, so that concurrent callers share one request.
     refreshing: tokio::sync::Mutex<()>,
 }
@@ -66,6 +69,7 @@ impl Cluster {
             view: Mutex::default(),
             slots: Mutex::default(),
             preferred: Mutex::default(),
+            failed_rounds: AtomicUsize::new(0),
             refreshing: tokio::sync::Mutex::default(),
         };
         Self { shared: Arc::new(shared) }
@@ -116,6 +120,9 @@ impl Cluster {
 
     /// Sends a request to one broker after another until one responds. Tries each broker once.
     ///
+    /// TLS and a login take several round trips, which may never fit into `limit`. So while no broker responds, they
+    /// take turns: in each call, one gets the whole connect timeout for a new connection.
+    ///
     /// # Errors
     /// [`ClientError::NoBroker`] if no broker responds within `limit`. Errors other than connection errors are
     /// returned at once.
@@ -125,17 +132,22 @@ impl Cluster {
         limit: Duration,
     ) -> Result<R::Response, ClientError> {
         let mut last = ClientError::NoBootstrap;
-        for endpoint in self.candidates() {
-            let asked = match timeout(limit, self.connection(&endpoint)).await {
+        let candidates = self.candidates();
+        let failed_rounds = self.shared.failed_rounds.load(Ordering::Relaxed);
+        let turn = failed_rounds.checked_sub(1).and_then(|round| round.checked_rem(candidates.len()));
+        for (index, endpoint) in candidates.into_iter().enumerate() {
+            let opening = if turn == Some(index) { limit.max(self.options().connect_timeout) } else { limit };
+            let asked = match timeout(opening, self.connection(&endpoint)).await {
                 Ok(Ok(connection)) => connection.call_within(request, limit).await,
                 Ok(Err(error)) => Err(error),
                 Err(_) => {
-                    Err(ClientError::Timeout { endpoint: endpoint.clone(), api: R::KEY, timeout: limit })
+                    Err(ClientError::Timeout { endpoint: endpoint.clone(), api: R::KEY, timeout: opening })
                 }
             };
             match asked {
                 Ok(answer) => {
                     *self.shared.preferred.lock() = Some(endpoint);
+                    self.shared.failed_rounds.store(0, Ordering::Relaxed);
                     return Ok(answer);
                 }
                 Err(error) if error.is_unreachable() => last = error,
@@ -143,6 +155,7 @@ impl Cluster {
             }
             self.shared.preferred.lock().take_if(|preferred| *preferred == endpoint);
         }
+        self.shared.failed_rounds.fetch_add(1, Ordering::Relaxed);
         match last {
             ClientError::NoBootstrap => Err(last),
             last => Err(ClientError::NoBroker { last: Box::new(last) }),

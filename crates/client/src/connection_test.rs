@@ -85,6 +85,28 @@ async fn the_newest_common_version_is_used() {
 }
 
 #[tokio::test]
+async fn a_connection_that_takes_longer_than_the_metadata_timeout_opens_at_the_second_try() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = listener.local_addr().unwrap().to_string().parse().unwrap();
+    let metadata_timeout = Duration::from_millis(500);
+    let cluster = crate::Cluster::new(vec![endpoint], ClientOptions { metadata_timeout, ..quick() });
+    let error = cluster.metadata(Some(&[])).await.unwrap_err();
+    assert!(matches!(error, ClientError::NoBroker { .. }), "{error}");
+    let _abandoned = listener.accept().await.unwrap();
+
+    let (answer, _peer) = tokio::join!(cluster.metadata(Some(&[])), async {
+        let mut peer = Peer { stream: listener.accept().await.unwrap().0 };
+        // The delay of a long link.
+        tokio::time::sleep(metadata_timeout * 2).await;
+        peer.negotiate().await;
+        let (head, _) = peer.read().await;
+        peer.answer(&head, head.version, &named("far")).await;
+        peer
+    });
+    assert_eq!(answer.unwrap().cluster_id.as_deref(), Some("far"));
+}
+
+#[tokio::test]
 async fn an_api_that_is_not_served_is_refused_here() {
     let (connection, _peer) = pair().await;
     let rejected = connection.call(&ListOffsetsRequest::default()).await;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 
-use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
+use klamm_types::{Backoff, BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
 
 use crate::effect::{Effect, Effects, FetchBounds};
 use crate::event::{AppendRequest, FetchedRecords, FlushToken};
@@ -12,8 +12,12 @@ use crate::registration::{BrokerStates, Durability, LeaderRecovery, Registration
 
 /// The wait before attempt number `failures` + 1, in milliseconds: 5, 10, 20 ... 200.
 pub(crate) fn backoff_ms(failures: u32) -> i64 {
-    let doublings = failures.saturating_sub(1).min(6);
-    (5_i64 << doublings).min(200)
+    let mut backoff = Backoff::between_nodes();
+    // The pauses reach their limit well before the 16th.
+    for _ in 1..failures.min(16) {
+        backoff.next_pause();
+    }
+    i64::try_from(backoff.next_pause().as_millis()).unwrap_or(i64::MAX)
 }
 
 /// The time of a step, and the list that receives its effects.

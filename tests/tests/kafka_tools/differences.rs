@@ -13,7 +13,7 @@ pub(crate) struct Difference {
     pub(crate) why: &'static str,
 }
 
-const WORDS: &str = "codes are the same, words are ours";
+const WORDS: &str = "the error code is the same; only the text differs";
 
 /// All differences. Remove those that no longer occur.
 pub(crate) const DIFFERENCES: &[Difference] = &[

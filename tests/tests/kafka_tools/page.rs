@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::differences::DIFFERENCES;
 
 /// The part's heading, and what follows it.
-const HEADING: &str = "## What the tools print otherwise\n";
+const HEADING: &str = "## Differences in tool output\n";
 const NEXT_HEADING: &str = "\n## ";
 
 /// The page with that part as the table of differences makes it.
@@ -28,10 +28,9 @@ pub(crate) fn with_differences(page: &str) -> String {
 }
 
 const INTRODUCTION: &str = "
-Made from `tests/tests/kafka_tools/differences.rs` by a test that has Kafka's tools (4.4.0) do the steps of `steps.txt`
-beside it, and fails if what they print or the code that they end with differs from the recording of the same steps
-against Apache Kafka 4.4.0 (`kafka-4.4.0.txt`) in anything other than the rows below, or if a row does not occur. Ports, ids,
-times, sizes and speeds are not compared. `*` stands for anything; `! ` begins what goes to the error output.
+A test runs Kafka's tools (4.4.0) through `tests/tests/kafka_tools/steps.txt`, and compares their output and exit codes with
+a recording against Apache Kafka 4.4.0. These are all differences; the table is generated from `differences.rs` in that folder.
+Ports, ids, times, sizes and speeds are not compared. `*` stands for any text, and `! ` marks a line of standard error.
 
 | step | only against Kafka | only here | why |
 |---|---|---|---|

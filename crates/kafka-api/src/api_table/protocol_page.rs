@@ -36,7 +36,8 @@ with `tests/requests.txt`, and fails when they differ.
 
 - *each version*: `tests/tests/wire/every_version.rs` sends a live node a request in every version, and checks the
   response; Kafka's own serialisers read each request and each response and must write the same bytes.
-- *clients*: the versions that unmodified clients use, each in a test that checks the results.
+- *clients*: the versions that unmodified clients use, each in a test that checks the results. The tests of groups,
+  transactions and logins use such clients too, but do not record their requests.
 - *file*: the handler, below `crates/kafka-api/src/handlers`, with its own tests.
 
 To generate the page again, with the tools that those tests need:

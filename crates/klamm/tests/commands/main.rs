@@ -137,7 +137,7 @@ fn records_go_through_a_pipe_as_they_are() {
     assert!(cluster.done(&["topic", "consume", "to", "--from", "end"]).is_empty());
     let unconfirmed = cluster.with_input(&words("topic produce from --acks 0"), "a\n");
     assert!(
-        String::from_utf8_lossy(&unconfirmed.stderr).contains("1 records sent to from"),
+        String::from_utf8_lossy(&unconfirmed.stderr).contains("1 record sent to from"),
         "{unconfirmed:?}"
     );
 }
@@ -151,7 +151,7 @@ fn a_malformed_line_and_an_unknown_topic_are_explained() {
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{error}");
     assert!(error.contains("line 2 is no JSON object"), "{error}");
-    assert!(error.contains("1 records delivered"), "{error}");
+    assert!(error.contains("1 record delivered"), "{error}");
     assert_eq!(cluster.done(&words("topic consume orders")), "1\n");
     for line in [
         "topic consume nowhere",

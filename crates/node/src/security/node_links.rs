@@ -82,11 +82,26 @@ enum LinkError {
     NoCredentials,
     #[error("TLS handshake failed: {}; all nodes need the same secret in {SECRET_FILE}", describe(.0))]
     Secret(io::Error),
+    #[error("the TLS handshake was interrupted: {0}; one of the two nodes may be overloaded or stopping")]
+    Interrupted(io::Error),
     #[error(
         "{}; nodes need certificates that they trust on an SSL listener, and the same password on a SASL listener",
         describe(.0)
     )]
     Credentials(io::Error),
+}
+
+impl LinkError {
+    /// Another secret ends the handshake with an error of TLS. A connection that only ends says nothing about it.
+    fn from_secret_handshake(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::ConnectionReset
+            | io::ErrorKind::BrokenPipe
+            | io::ErrorKind::UnexpectedEof
+            | io::ErrorKind::TimedOut => Self::Interrupted(error),
+            _ => Self::Secret(error),
+        }
+    }
 }
 
 impl NodeLinks {
@@ -188,7 +203,7 @@ impl NodeLinks {
         let peer = socket.peer_addr().ok()?;
         let accepted = match (protocol, &self.secret, self.listeners.get(listener)) {
             (Protocol::NodeTls(LinkKind::ClusterSecret), Some(tls), _) => {
-                tls.accept(socket).await.map_err(LinkError::Secret)
+                tls.accept(socket).await.map_err(LinkError::from_secret_handshake)
             }
             (Protocol::NodeTls(LinkKind::ClusterSecret), None, _) => Err(LinkError::NoSecret),
             (Protocol::NodeTls(LinkKind::Listener), _, Some(ListenerLinks::Tls(tls))) => {

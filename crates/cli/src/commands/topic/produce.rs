@@ -210,7 +210,8 @@ pub(super) async fn run(args: &ProduceArgs, stdout: &mut impl Write) -> Result<E
     if args.format.format() == Format::Table {
         // Without acknowledgements it is unknown whether the broker has stored them.
         let fate = if args.acks == Acks::None { "sent" } else { "delivered" };
-        say(&format!("{} records {fate} to {topic}", sending.delivered));
+        let noun = if sending.delivered == 1 { "record" } else { "records" };
+        say(&format!("{} {noun} {fate} to {topic}", sending.delivered));
     }
     stopped.map_or(Ok(sending.exit), Err)
 }
