@@ -72,6 +72,8 @@ pub struct GroupConsumer {
     member: String,
     epoch: i32,
     owned: BTreeSet<TopicPartition>,
+    /// The subscribed topics that existed at the last heartbeat.
+    topics: HashMap<Uuid, TopicName>,
     /// The coordinator's last assignment. It may have topics that the metadata does not have yet.
     target: Option<Assignment>,
     next_heartbeat: Instant,
@@ -107,6 +109,7 @@ impl GroupConsumer {
             member: String::new(),
             epoch: JOIN_EPOCH,
             owned: BTreeSet::new(),
+            topics: HashMap::new(),
             target: None,
             next_heartbeat: now,
             unprocessed: BTreeMap::new(),
@@ -186,7 +189,7 @@ impl GroupConsumer {
     /// The offsets could not be committed within the operation timeout.
     pub async fn close(mut self) -> Result<(), ClientError> {
         let impatient = std::mem::replace(&mut self.admin, Admin::new(self.cluster.clone()));
-        let mut committed = self.commit().await;
+        let mut committed = self.refresh_and_commit().await;
         // The response with the current epoch is lost if a poll was cancelled.
         if committed.as_ref().is_err_and(is_outdated_member) && self.send_heartbeat().await.is_ok() {
             committed = self.commit().await;
@@ -211,9 +214,18 @@ impl GroupConsumer {
         let is_start =
             |at: &TopicPartition| !self.committed.contains_key(at) && self.consumer.position(at).is_some();
         if self.stall.is_none() && (Instant::now() >= self.next_commit || self.owned.iter().any(is_start)) {
-            self.commit().await?;
+            self.refresh_and_commit().await?;
         }
         Ok(())
+    }
+
+    /// Commits name their topics, so the offset of a deleted topic would apply to a new one of the same name.
+    async fn refresh_and_commit(&mut self) -> Result<(), ClientError> {
+        if !self.owned.is_empty() && self.subscription.member.commit_interval.is_some() {
+            // The commit retries if no broker responds, and reports the error.
+            let _ = self.refresh_topics().await;
+        }
+        self.commit().await
     }
 
     /// Commits, for each owned partition, the first offset that is not processed.
@@ -249,7 +261,7 @@ impl GroupConsumer {
             return Ok(());
         }
         match self.send_heartbeat().await {
-            Ok(ids) => self.reconcile(&ids).await,
+            Ok(()) => self.reconcile().await,
             Err(error) if is_outdated_member(&error) => {
                 // The coordinator has reassigned the partitions. Rejoin with the next poll.
                 self.give_up(&BTreeSet::new());
@@ -261,15 +273,15 @@ impl GroupConsumer {
         }
     }
 
-    /// Sends all fields each time, as KIP-848 demands after a lost response. Returns the topics by their ids.
-    async fn send_heartbeat(&mut self) -> Result<HashMap<Uuid, TopicName>, ClientError> {
-        let ids = self.topic_ids().await?;
+    /// Sends all fields each time, as KIP-848 demands after a lost response.
+    async fn send_heartbeat(&mut self) -> Result<(), ClientError> {
+        self.refresh_topics().await?;
         let options = &self.subscription.member;
         let request = ConsumerGroupHeartbeatRequest {
             rebalance_timeout_ms: i32::try_from(options.rebalance_timeout.as_millis()).unwrap_or(i32::MAX),
             subscribed_topic_names: Some(self.subscription.topics.iter().map(ToString::to_string).collect()),
             server_assignor: options.assignor.clone(),
-            topic_partitions: Some(owned_by_id(&self.owned, &ids)),
+            topic_partitions: Some(owned_by_id(&self.owned, &self.topics)),
             ..self.request()
         };
         let answer = self.admin.group_heartbeat(&request).await?;
@@ -280,14 +292,14 @@ impl GroupConsumer {
         let interval = u64::try_from(answer.heartbeat_interval_ms).unwrap_or(0);
         self.next_heartbeat = Instant::now() + Duration::from_millis(interval);
         self.target = answer.assignment.or(self.target.take());
-        Ok(ids)
+        Ok(())
     }
 
     /// Applies a new assignment, and schedules a heartbeat to confirm it at once.
-    async fn reconcile(&mut self, ids: &HashMap<Uuid, TopicName>) -> Result<(), ClientError> {
+    async fn reconcile(&mut self) -> Result<(), ClientError> {
         let topics = self.target.iter().flat_map(|target| &target.topic_partitions);
         let assigned: BTreeSet<_> = topics
-            .filter_map(|topic| Some((ids.get(&topic.topic_id)?, &topic.partitions)))
+            .filter_map(|topic| Some((self.topics.get(&topic.topic_id)?, &topic.partitions)))
             .flat_map(|(name, partitions)| {
                 partitions.iter().map(|number| TopicPartition::new(name.clone(), PartitionId(*number)))
             })
@@ -295,9 +307,6 @@ impl GroupConsumer {
         if assigned == self.owned {
             return Ok(());
         }
-        // A deleted topic has no offsets to commit.
-        let existing = self.owned.iter().filter(|at| ids.values().any(|name| *name == at.topic));
-        self.give_up(&existing.cloned().collect());
         if !self.owned.is_subset(&assigned) {
             self.commit().await?;
         }
@@ -324,8 +333,12 @@ impl GroupConsumer {
         self.owned.retain(|at| kept.contains(at));
     }
 
-    /// The existing subscribed topics by topic id.
-    async fn topic_ids(&self) -> Result<HashMap<Uuid, TopicName>, ClientError> {
+    /// Looks up the subscribed topics, and gives up the partitions of those that were deleted: they have no offsets to
+    /// commit, and a new topic of the same name is read from its own start position.
+    async fn refresh_topics(&mut self) -> Result<(), ClientError> {
+        let names: Vec<_> = self.subscription.topics.iter().map(ToString::to_string).collect();
+        // If no broker responds, the known ids apply.
+        let _ = self.cluster.metadata(Some(&names)).await;
         let mut ids = HashMap::new();
         for name in &self.subscription.topics {
             match self.cluster.topic(name.as_str()).await {
@@ -335,7 +348,11 @@ impl GroupConsumer {
                 Err(error) => return Err(error),
             }
         }
-        Ok(ids)
+        let lasting: BTreeSet<_> = self.topics.keys().filter_map(|id| ids.get(id)).collect();
+        let kept = self.owned.iter().filter(|at| lasting.contains(&at.topic)).cloned().collect();
+        self.give_up(&kept);
+        self.topics = ids;
+        Ok(())
     }
 }
 

@@ -60,8 +60,8 @@ struct Args {
     #[arg(long)]
     isolation_level: Option<String>,
     /// Output options: print.key, print.value, print.timestamp, print.offset, print.partition, print.headers,
-    /// print.epoch, key.separator, line.separator, headers.separator, null.literal, key.deserializer and
-    /// value.deserializer.
+    /// print.epoch, print.delivery, key.separator, line.separator, headers.separator, null.literal,
+    /// key.deserializer and value.deserializer.
     #[arg(long, alias = "property", value_parser = property)]
     formatter_property: Vec<(String, String)>,
     /// A file with output options; --formatter-property takes precedence.
@@ -138,6 +138,12 @@ impl StopSignals {
             _ = terminate.recv() => {}
         }
     }
+
+    /// A further signal, but not at once: `timeout` sends each signal twice, and the offsets must still be committed.
+    async fn insisted(&mut self) {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        self.next().await;
+    }
 }
 
 pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exit, Ended> {
@@ -176,7 +182,7 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
         // Leave the group however this ends, or its next member waits for the session timeout.
         let closed = tokio::select! {
             closed = reader.close() => closed.map_err(Ended::from),
-            () = stop.next() => Err(Ended::err("Stopped before the group's offsets were committed.")),
+            () = stop.insisted() => Err(Ended::err("Stopped before the group's offsets were committed.")),
         };
         ended.and(closed)
     })?;

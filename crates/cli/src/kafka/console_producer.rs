@@ -9,6 +9,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
 use klamm_client::{Admin, Cluster, Delivery, OwnedRecord, ProduceError, Producer};
 use klamm_types::TopicName;
+use regex_lite::Regex;
 
 use super::connect::{Connect, wait};
 use super::properties::{property, value, warn_of_unknown, with_file};
@@ -78,6 +79,8 @@ struct LineReader {
 struct HeaderForm {
     delimiter: String,
     separator: String,
+    /// The separator as a regular expression, as Kafka reads it. `None` for texts such as `|` that mean themselves.
+    pattern: Option<Regex>,
     key_separator: String,
 }
 
@@ -91,6 +94,10 @@ impl LineReader {
             headers: is_true("parse.headers").then(|| HeaderForm {
                 delimiter: or("headers.delimiter", "\t"),
                 separator: or("headers.separator", ","),
+                pattern: value(properties, "headers.separator")
+                    .filter(|text| text.len() > 1)
+                    .and_then(|text| Regex::new(text).ok())
+                    .filter(|pattern| !pattern.is_match("")),
                 key_separator: or("headers.key.separator", ":"),
             }),
             null: value(properties, "null.marker").map(str::to_owned),
@@ -106,9 +113,7 @@ impl LineReader {
         if let Some(form) = &self.headers {
             match split(rest, form.delimiter.as_bytes()) {
                 Some((written, after)) => {
-                    headers = form.read(written).map_err(|header| {
-                        format!("No header key separator found in pair '{header}' on line number {number}")
-                    })?;
+                    headers = form.read(written, self.null.as_deref(), number)?;
                     rest = after;
                 }
                 None if self.ignores_errors => {}
@@ -136,15 +141,31 @@ impl LineReader {
 }
 
 impl HeaderForm {
-    /// The first pair without a separator is the error.
-    fn read(&self, text: &[u8]) -> Result<Vec<(Bytes, Option<Bytes>)>, String> {
+    /// The null marker may stand for all headers or for the value of one.
+    fn read(
+        &self,
+        text: &[u8],
+        null: Option<&str>,
+        number: u64,
+    ) -> Result<Vec<(Bytes, Option<Bytes>)>, String> {
         let text = String::from_utf8_lossy(text);
-        let pairs = text.split(&self.separator).filter(|pair| !pair.is_empty());
-        let pair = |pair: &str| {
-            let (name, value) = pair.split_once(&self.key_separator).ok_or_else(|| pair.to_owned())?;
-            Ok((Bytes::from(name.to_owned()), Some(Bytes::from(value.to_owned()))))
+        let pairs: Vec<&str> = match &self.pattern {
+            _ if null == Some(&*text) => Vec::new(),
+            Some(pattern) => pattern.split(&text).collect(),
+            None => text.split(&self.separator).collect(),
         };
-        pairs.map(pair).collect()
+        let header = |pair: &str| {
+            let (name, value) = pair.split_once(&self.key_separator).ok_or_else(|| {
+                format!("No header key separator found in pair '{pair}' on line number {number}")
+            })?;
+            if null == Some(name) {
+                return Err(format!(
+                    "Header keys should not be equal to the null marker '{name}' as they can't be null"
+                ));
+            }
+            Ok((Bytes::from(name.to_owned()), (null != Some(value)).then(|| Bytes::from(value.to_owned()))))
+        };
+        pairs.into_iter().filter(|pair| !pair.is_empty()).map(header).collect()
     }
 }
 
@@ -285,5 +306,25 @@ mod tests {
         let headed = read(&["parse.headers=true", "parse.key=true"], "trace:1,empty:\tk\tv").unwrap();
         assert_eq!(headed.headers, [("trace".into(), Some("1".into())), ("empty".into(), Some("".into()))]);
         assert_eq!(headed.value.as_deref(), Some(&b"v"[..]));
+    }
+
+    #[test]
+    fn headers_may_be_null_and_separated_by_a_pattern() {
+        let headers = |separator: &str, line: &str| {
+            let separator = format!("headers.separator={separator}");
+            read(&["parse.headers=true", "null.marker=N", &separator], line).map(|record| record.headers)
+        };
+        for (separator, line) in [
+            (",", "a:1,b:N\tv"),
+            (r"\|", "a:1|b:N\tv"),
+            ("[;,] *", "a:1;  b:N\tv"),
+            ("|", "a:1|b:N\tv"),
+            ("||", "a:1||b:N\tv"),
+        ] {
+            let expected = [(Bytes::from("a"), Some(Bytes::from("1"))), (Bytes::from("b"), None)];
+            assert_eq!(headers(separator, line).unwrap(), expected, "{separator}");
+        }
+        assert!(headers(",", "N\tv").unwrap().is_empty());
+        assert!(headers(",", "N:1\tv").unwrap_err().contains("null marker"));
     }
 }

@@ -86,6 +86,27 @@ fn a_group_skips_no_record() {
 }
 
 #[test]
+fn a_member_reads_a_topic_that_is_created_again_from_its_start() {
+    let cluster = Cluster::start();
+    let fill = |values: &str| {
+        cluster.done(&words("topic create orders --partitions 1"));
+        cluster.done(&words(&format!("topic produce orders {values}")));
+    };
+    fill("--value a");
+    let member = cluster.console_consumer("--topic orders --group billing --from-beginning");
+    let (mut member, records) = cluster.background(member, "records");
+    wait_for("the first record", || records() == "a\n");
+    cluster.done(&words("topic delete orders --yes"));
+    fill("--value b --value c");
+    wait_for("the commit for the new topic", || cluster.committed("billing") == [2]);
+    assert!(records().ends_with("b\nc\n"), "{}", records());
+    // `timeout` sends its signal twice.
+    member.send_terminate().unwrap();
+    member.send_terminate().unwrap();
+    assert!(member.wait().unwrap().success());
+}
+
+#[test]
 fn each_property_applies_or_is_named() {
     let cluster = Cluster::start();
     cluster.done(&words("topic create orders"));

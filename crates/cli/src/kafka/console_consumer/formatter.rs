@@ -12,10 +12,11 @@ use crate::kafka::Ended;
 use crate::kafka::properties::{value, warn_of_unknown};
 
 /// The properties of the default formatter.
-const PROPERTIES: [&str; 13] = [
+const PROPERTIES: [&str; 14] = [
     "print.timestamp",
     "print.partition",
     "print.offset",
+    "print.delivery",
     "print.epoch",
     "print.headers",
     "print.key",
@@ -49,6 +50,11 @@ impl Formatter {
             Some("GroupMetadataMessageFormatter") => Self::Coordinator(RecordKind::GroupMetadata),
             Some("TransactionLogMessageFormatter") => Self::Coordinator(RecordKind::TransactionLog),
             Some("NoOpMessageFormatter") => Self::Nothing,
+            Some(name @ ("ShareGroupMessageFormatter" | "ShareGroupStateMessageFormatter")) => {
+                return Err(Ended::err(format!(
+                    "there is no formatter {name} here: Klamm has no share groups"
+                )));
+            }
             Some(name) => {
                 return Err(Ended::err(format!(
                     "there is no formatter {name} here; --help lists the others"
@@ -106,6 +112,7 @@ pub(super) struct Fields {
     timestamp: bool,
     partition: bool,
     offset: bool,
+    delivery: bool,
     epoch: bool,
     headers: bool,
     key: bool,
@@ -178,6 +185,7 @@ impl Fields {
             timestamp: is("print.timestamp", false),
             partition: is("print.partition", false),
             offset: is("print.offset", false),
+            delivery: is("print.delivery", false),
             epoch: is("print.epoch", false),
             headers: is("print.headers", false),
             key: is("print.key", false),
@@ -226,6 +234,11 @@ impl Fields {
         if self.offset {
             between(out)?;
             write!(out, "Offset:{}", record.offset)?;
+        }
+        if self.delivery {
+            between(out)?;
+            // Only records of share groups have a delivery count.
+            write!(out, "Delivery:NOT_PRESENT")?;
         }
         if self.epoch {
             between(out)?;
@@ -291,13 +304,31 @@ mod tests {
     }
 
     #[test]
+    fn each_formatter_of_kafka_exists_or_is_refused_with_the_reason() {
+        let refusal =
+            |name: &str| match Formatter::new(Some(&format!("org.apache.kafka.{name}MessageFormatter")), &[])
+            {
+                Err(Ended::Message { err, .. }) => Some(err),
+                _ => None,
+            };
+        for name in ["Default", "Logging", "NoOp", "Offsets", "GroupMetadata", "TransactionLog"] {
+            assert_eq!(refusal(name), None);
+        }
+        for name in ["ShareGroup", "ShareGroupState"] {
+            assert!(refusal(name).unwrap().ends_with("Klamm has no share groups"));
+        }
+        assert!(refusal("ConsumerGroup").unwrap().ends_with("--help lists the others"));
+    }
+
+    #[test]
     fn a_record_is_printed_as_properties_say() {
         assert_eq!(printed(&[], Some(b"v")), "v\n");
         assert_eq!(printed(&[], None), "null\n");
-        let all = ["timestamp", "partition", "offset", "epoch", "headers", "key"]
+        let all = ["timestamp", "partition", "offset", "delivery", "epoch", "headers", "key"]
             .map(|name| format!("print.{name}"));
         let all: Vec<_> = all.iter().map(|name| (name.as_str(), "true")).collect();
-        let expected = "CreateTime:3\tPartition:1\tOffset:2\tEpoch:NOT_PRESENT\th:1\tnull\tv\n";
+        let expected =
+            "CreateTime:3\tPartition:1\tOffset:2\tDelivery:NOT_PRESENT\tEpoch:NOT_PRESENT\th:1\tnull\tv\n";
         assert_eq!(printed(&all, Some(b"v")), expected);
         let long = [("value.deserializer", "org.apache.kafka.common.serialization.LongDeserializer")];
         assert_eq!(printed(&long, Some(&5_i64.to_be_bytes())), "5\n");
