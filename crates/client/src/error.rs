@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use klamm_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, FrameError};
 use klamm_record::BatchError;
+use klamm_security::tls::describe;
 use klamm_types::TopicPartition;
 
 use crate::NodeAddress;
@@ -76,10 +77,10 @@ impl ApiError {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
     /// The connection could not be opened.
-    #[error("cannot connect to {endpoint}: {source}")]
+    #[error("cannot connect to {endpoint}: {}", cause(.source))]
     Connect { endpoint: NodeAddress, source: Arc<io::Error> },
     /// The connection was closed before the response arrived. The request may or may not have been carried out.
-    #[error("the connection to {endpoint} ended: {source}")]
+    #[error("the connection to {endpoint} ended: {}", cause(.source))]
     Disconnected { endpoint: NodeAddress, source: Arc<io::Error> },
     /// The response did not arrive in time. The request may or may not have been carried out.
     #[error("{api} to {endpoint} was not answered within {} ms", .timeout.as_millis())]
@@ -93,7 +94,7 @@ pub enum ClientError {
     #[error("{endpoint} has no version of {api} that this client supports")]
     Unsupported { endpoint: NodeAddress, api: ApiKey },
     /// A frame with an invalid length. The connection is closed.
-    #[error("{endpoint} sent a malformed frame: {source}")]
+    #[error("{endpoint} sent a malformed frame, as a listener with TLS does to a client without: {source}")]
     Frame { endpoint: NodeAddress, source: FrameError },
     #[error("{endpoint} sent a malformed response to {api}: {source}")]
     Decode { endpoint: NodeAddress, api: ApiKey, source: DecodeError },
@@ -120,6 +121,11 @@ pub enum ClientError {
     /// The list of bootstrap servers is empty.
     #[error("no bootstrap server was given")]
     NoBootstrap,
+}
+
+/// The text of an I/O error, in plain words if it is one of TLS.
+fn cause(source: &io::Error) -> String {
+    describe(source)
 }
 
 impl ClientError {

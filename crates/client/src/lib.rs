@@ -44,7 +44,7 @@ pub use error::{ApiError, ClientError};
 pub use group_consumer::{GroupConsumer, MemberOptions, Subscription};
 pub use klamm_security::quota::{EntityType, QuotaEntity};
 pub use klamm_security::sasl::SaslMechanism;
-pub use klamm_security::tls::{HttpsTrust, Store, TlsError};
+pub use klamm_security::tls::{HttpsTrust, Store, TlsError, describe as describe_tls_error};
 pub use klamm_security::{
     AclBinding, AclEntry, ClientSecurity, Login, Operation, PatternType, Permission, ResourcePattern,
     ResourceType, Secret,

@@ -61,6 +61,9 @@ pub trait LinkCredentials: fmt::Debug + Send + Sync + 'static {
     /// The signature with which each end proves, after the handshake, that it knows a shared password. `None` if the
     /// certificates are proof enough.
     fn sign(&self, challenge: &[u8]) -> Option<Vec<u8>>;
+
+    /// Why a handshake with these credentials failed, in words for operators.
+    fn describe(&self, error: &io::Error) -> String;
 }
 
 /// One way to protect links.
@@ -105,7 +108,9 @@ impl LinkTls {
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
         socket.set_nodelay(true)?;
         socket.write_all(self.kind.preface()).await?;
-        let mut stream = TlsConnector::from(self.credentials.client()).connect(name, socket).await?;
+        let connected = TlsConnector::from(self.credentials.client()).connect(name, socket).await;
+        let mut stream =
+            connected.map_err(|error| io::Error::new(error.kind(), self.credentials.describe(&error)))?;
         let Handshake { proofs, .. } = self.finish(stream.get_ref().1)?;
         if let Some((own, of_called)) = proofs {
             stream.write_all(&own).await?;

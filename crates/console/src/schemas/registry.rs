@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use klamm_client::{HttpsTrust, Secret, Store, TlsError};
+use klamm_client::{HttpsTrust, Secret, Store, TlsError, describe_tls_error};
 use klamm_schema::SchemaId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -293,7 +293,7 @@ impl Registry {
         });
         let unreachable = |reason: String| RegistryError::Unreachable { url: url.clone(), reason };
         let answer = answer.await.map_err(|error| unreachable(error.to_string()))?;
-        let (status, text) = answer.map_err(|error| unreachable(error.to_string()))?;
+        let (status, text) = answer.map_err(|error| unreachable(describe_tls_error(&error)))?;
         if (200..300).contains(&status) {
             return serde_json::from_str(&text).map_err(|error| unreachable(error.to_string()));
         }

@@ -165,6 +165,8 @@ fn without_a_trust_store_the_authorities_of_the_system_apply() {
         command
     };
     done(&mut list("localhost", "authorities"));
-    rejected(&mut list("127.0.0.1", "authorities"), "invalid peer certificate");
-    rejected(&mut list("localhost", "strangers"), "invalid peer certificate");
+    rejected(&mut list("127.0.0.1", "authorities"), "the certificate is not valid for the host 127.0.0.1");
+    rejected(&mut list("localhost", "strangers"), "the certificate leads to no trusted authority");
+    let mut plain = with_file(&cluster, &format!("localhost:{tls}"), "kafka-topics.sh --list", "");
+    rejected(&mut plain, "a listener with TLS");
 }

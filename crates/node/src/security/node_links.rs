@@ -92,14 +92,14 @@ enum LinkError {
 }
 
 impl LinkError {
-    /// Another secret ends the handshake with an error of TLS. A connection that only ends says nothing about it.
-    fn from_secret_handshake(error: io::Error) -> Self {
+    /// Wrong credentials end the handshake with an error of TLS. A connection that only ends says nothing about them.
+    fn from_handshake(error: io::Error, refused: fn(io::Error) -> Self) -> Self {
         match error.kind() {
             io::ErrorKind::ConnectionReset
             | io::ErrorKind::BrokenPipe
             | io::ErrorKind::UnexpectedEof
             | io::ErrorKind::TimedOut => Self::Interrupted(error),
-            _ => Self::Secret(error),
+            _ => refused(error),
         }
     }
 }
@@ -203,12 +203,13 @@ impl NodeLinks {
         let peer = socket.peer_addr().ok()?;
         let accepted = match (protocol, &self.secret, self.listeners.get(listener)) {
             (Protocol::NodeTls(LinkKind::ClusterSecret), Some(tls), _) => {
-                tls.accept(socket).await.map_err(LinkError::from_secret_handshake)
+                tls.accept(socket).await.map_err(|error| LinkError::from_handshake(error, LinkError::Secret))
             }
             (Protocol::NodeTls(LinkKind::ClusterSecret), None, _) => Err(LinkError::NoSecret),
-            (Protocol::NodeTls(LinkKind::Listener), _, Some(ListenerLinks::Tls(tls))) => {
-                tls.accept(socket).await.map_err(LinkError::Credentials)
-            }
+            (Protocol::NodeTls(LinkKind::Listener), _, Some(ListenerLinks::Tls(tls))) => tls
+                .accept(socket)
+                .await
+                .map_err(|error| LinkError::from_handshake(error, LinkError::Credentials)),
             (Protocol::NodeTls(LinkKind::Listener), ..) => Err(LinkError::NoCredentials),
             (Protocol::Http2, _, Some(ListenerLinks::Plain)) => Ok(socket.into()),
             (Protocol::Http2 | Protocol::Kafka, ..) => Err(LinkError::PlainText),

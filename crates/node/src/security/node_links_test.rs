@@ -254,7 +254,7 @@ fn a_node_does_not_start_with_a_certificate_that_others_would_refuse() {
         (authority.issue_changed(for_servers), "without clientAuth"),
         (for_clients, "without serverAuth"),
         (expired, "expired"),
-        (Authority::new().issue_changed(|_| {}), "BadSignature"),
+        (Authority::new().issue_changed(|_| {}), "wrong signature"),
     ] {
         let error = read(own, &["ssl.client.auth=required"]).unwrap_err();
         assert!(
@@ -262,6 +262,24 @@ fn a_node_does_not_start_with_a_certificate_that_others_would_refuse() {
             "{error}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_caller_names_the_flaw_of_the_other_certificate() {
+    let authority = Authority::new();
+    let node = |id, host: &str| links(id, Mode::Off, "", &authority.stores("node", host, &[]));
+    let error = call(node(2, "127.0.0.1"), node(1, "other.example")).await.unwrap_err();
+    let flaw =
+        "cannot be reached: the certificate is not valid for the host 127.0.0.1, but for other.example";
+    assert!(error.to_string().starts_with(flaw), "{error}");
+}
+
+#[test]
+fn a_caller_that_hangs_up_is_not_blamed_for_its_credentials() {
+    let text =
+        |kind: io::ErrorKind| LinkError::from_handshake(kind.into(), LinkError::Credentials).to_string();
+    assert!(text(io::ErrorKind::ConnectionReset).starts_with("the TLS handshake was interrupted"));
+    assert!(text(io::ErrorKind::InvalidData).contains("nodes need certificates"));
 }
 
 const ID_REQUIRED: &str = "klamm.node.certificate.id=required";

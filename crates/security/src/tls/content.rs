@@ -29,6 +29,8 @@ pub enum StoreError {
         "has a key whose form or encryption is not supported; convert it with openssl pkcs8 -topk8 -v2 aes-256-cbc"
     )]
     KeyFormat,
+    #[error("is a single certificate in DER; convert it with openssl x509 -inform der")]
+    DerCertificate,
     #[error("is a PEM file, which has no password of its own: remove the store's password")]
     PemPassword,
 }

@@ -50,7 +50,7 @@ pub enum TlsError {
     TrustStore(#[source] StoreError),
     #[error("ssl.client.auth needs a trust store: set ssl.truststore.location")]
     NoTrustStore,
-    #[error("the private key cannot be used: {0}")]
+    #[error("the private key cannot be used: {}", describe(.0))]
     Key(#[source] rustls::Error),
     #[error("the private key does not belong to the certificate")]
     WrongKey,

@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::content::{Content, KeyEntry, StoreError};
 use super::settings::Store;
-use super::trust::Usage;
+use super::trust::{Usage, parse};
 use crate::secret::Secret;
 
 /// No key store has more bytes.
@@ -66,6 +66,7 @@ fn read(store: &Store, purpose: Purpose<'_>) -> Result<Content, StoreError> {
                     };
                     jks::read(&bytes, password, key_password)
                 }
+                [0x30, ..] if parse(&bytes).is_ok() => Err(StoreError::DerCertificate),
                 [0x30, ..] => pkcs12::read(&bytes, password),
                 _ if bytes.windows(10).any(|part| part == b"-----BEGIN") => match password {
                     Some(password) if !password.expose().is_empty() => Err(StoreError::PemPassword),

@@ -12,7 +12,7 @@ use klamm_kafka_api::ListenerSecurity;
 use klamm_security::Secret;
 use klamm_security::oauth::{ClaimRules, KeySet, KeySetError, TokenValidator};
 use klamm_security::sasl::SaslMechanism;
-use klamm_security::tls::{HttpsTrust, Store};
+use klamm_security::tls::{HttpsTrust, Store, describe};
 use tokio::time::Instant;
 use ureq::Agent;
 
@@ -37,7 +37,7 @@ enum KeySource {
 enum KeySourceError {
     #[error(transparent)]
     File(#[from] io::Error),
-    #[error(transparent)]
+    #[error("{}", describe(.0))]
     Download(#[from] ureq::Error),
     #[error("HTTP status {0}; redirects are not followed")]
     Status(u16),
@@ -237,7 +237,7 @@ mod tests {
             source.load(DOWNLOAD_TIMEOUT).map(drop).map_err(|error| error.to_string())
         };
         assert_eq!(download("200 OK", true), Ok(()));
-        assert!(download("200 OK", false).unwrap_err().contains("certificate"));
+        assert_eq!(download("200 OK", false).unwrap_err(), "the certificate leads to no trusted authority");
         assert!(download("302 Found", true).unwrap_err().contains("redirects"));
     }
 

@@ -8,7 +8,8 @@ use klamm_config::{Key, keys};
 use klamm_rpc::{LinkCredentials, LinkKind, LinkTls};
 use klamm_security::sasl::SaslMechanism;
 use klamm_security::tls::{
-    LinkPassword, NameRules, NodeTls, StoreWatch, TlsSettings, Usage, named_node, own_certificate, subject_of,
+    LinkPassword, NameRules, NodeTls, StoreWatch, TlsSettings, Usage, describe, named_node, own_certificate,
+    subject_of,
 };
 use klamm_security::{Principal, Secret};
 use klamm_types::BrokerId;
@@ -38,6 +39,10 @@ impl LinkCredentials for Issued {
 
     fn server(&self) -> Arc<ServerConfig> {
         self.tls.server.clone()
+    }
+
+    fn describe(&self, error: &io::Error) -> String {
+        describe(error)
     }
 
     fn server_name(&self) -> Option<&'static str> {
@@ -227,6 +232,10 @@ impl LinkCredentials for Stores {
 
     fn server(&self) -> Arc<ServerConfig> {
         self.current.read().server.clone()
+    }
+
+    fn describe(&self, error: &io::Error) -> String {
+        describe(error)
     }
 
     fn server_name(&self) -> Option<&'static str> {

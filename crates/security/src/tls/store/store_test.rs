@@ -30,6 +30,12 @@ fn serves(store: &Store) -> bool {
 }
 
 #[test]
+fn a_certificate_in_der_is_not_called_a_malformed_store() {
+    let dir = with_files("openssl x509 -in ca.pem -outform der -out ca.cer");
+    assert!(matches!(read_trusted(&file(dir.path(), "ca.cer", "")), Err(StoreError::DerCertificate)));
+}
+
+#[test]
 fn an_ec_key_needs_no_public_half() {
     for curve in ["P-256", "P-384", "P-521"] {
         let dir = tempfile::tempdir().unwrap();

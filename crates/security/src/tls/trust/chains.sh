@@ -124,8 +124,8 @@ below cert-sign accepts accepts "$CA" keyUsage=critical,keyCertSign
 expect client pinned root refuses 'no trusted authority'
 subject=/CN=root; certificate impostor impostor "$CA"
 certificate of-impostor impostor "$LEAF"
-expect client of-impostor root refuses BadSignature
-expect client 'of-impostor impostor' root refuses BadSignature
+expect client of-impostor root refuses 'wrong signature'
+expect client 'of-impostor impostor' root refuses 'wrong signature'
 expect client of-impostor 'root impostor' accepts accepts
 
 # Versions.
@@ -209,8 +209,8 @@ client_subject=/O=company/CN=a; below same-company accepts 'name constraint' "$C
 # Host names.
 subject=/CN=localhost; leaf server host-v1 accepts accepts
 subject=/CN=localhost; leaf server host-and-address accepts accepts subjectAltName=IP:127.0.0.1
-subject=/CN=localhost; leaf server other-host refuses 'not valid for name' subjectAltName=DNS:other.example
-leaf server no-name refuses 'not valid for name' "$LEAF"
+subject=/CN=localhost; leaf server other-host refuses 'not valid for the host' subjectAltName=DNS:other.example
+leaf server no-name refuses 'not valid for the host' "$LEAF"
 subject=/CN=localhost; certificate self-signed self-signed "$CA"
 expect server self-signed self-signed accepts accepts
 
@@ -240,7 +240,7 @@ expect client v1-of-middle 'root middle middle-list' accepts 'is revoked'
 expect client deep 'lower middle root middle-list' accepts 'is revoked'
 expect client deep 'deep lower middle root middle-list' accepts 'is revoked'
 certificate server-of-middle middle subjectAltName=DNS:localhost
-expect server 'server-of-middle middle' 'root middle-list' accepts Revoked
+expect server 'server-of-middle middle' 'root middle-list' accepts 'is revoked'
 subject=/CN=middle key=middle.key; certificate new-middle root "$CA"
 expect client deep 'root middle lower new-middle middle-list' accepts accepts
 
@@ -256,14 +256,15 @@ for hash in sha256 sha384 sha512; do
 done
 subject=/CN=root-P-521 key=P-521; certificate impostor-P-521 impostor-P-521 "$CA"
 certificate of-impostor-P-521 impostor-P-521 "$LEAF"
-expect client of-impostor-P-521 root-P-521 refuses BadSignature
+expect client of-impostor-P-521 root-P-521 refuses 'wrong signature'
 key=P-521; leaf server server-P-521 accepts accepts subjectAltName=DNS:localhost
 signed rsa:2048 '-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest' accepts accepts
 signed ed25519 '' accepts accepts
 signed rsa:2048 -md5 refuses 'signature that is not supported'
 signed rsa:2048 -sha1 accepts 'signature that is not supported'
+signed rsa:2048 -sha224 accepts 'signature that is not supported'
 signed ed448 '' accepts 'signature that is not supported'
-signed rsa:1024 -sha256 accepts BadSignature
+signed rsa:1024 -sha256 accepts 'below 2048 bits'
 for kind in rsa:2048 P-384 P-521 ed25519; do key=$kind; leaf client "key-$(echo $kind | tr -d :)" accepts accepts "$LEAF"; done
 
 # The comparison with Kafka includes the name of the user.

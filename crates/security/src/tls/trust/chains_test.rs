@@ -6,7 +6,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 
 use super::*;
 use crate::tls::tests::{connect, file, settings};
-use crate::tls::{TlsSettings, client_config, server_config};
+use crate::tls::{TlsSettings, client_config, describe, server_config};
 
 #[test]
 fn chains_are_accepted_or_refused_with_their_reason() {
@@ -32,7 +32,7 @@ fn chains_are_accepted_or_refused_with_their_reason() {
         for version in ["TLSv1.2", "TLSv1.3"] {
             let server = server_config(&TlsSettings { versions: vec![version.to_owned()], ..server.clone() });
             let outcome = connect(client.clone(), server.unwrap(), "localhost");
-            let outcome = outcome.map_or_else(|error| error.to_string(), |_| "accepts".to_owned());
+            let outcome = outcome.map_or_else(|error| describe(&error), |_| "accepts".to_owned());
             if !outcome.contains(klamm) {
                 wrong.push(format!("{case} with {version}: {outcome}"));
             }
