@@ -116,7 +116,8 @@ fn missing_only_copies(replicas: &ReplicaManager) -> impl Iterator<Item = Alarm>
 
 fn halted_follower(replica: &PartitionHandle) -> Option<Alarm> {
     let role = replica.role();
-    let leader = role.leader.filter(|_| role.is_halted)?;
+    // A damaged log may have wrong leader epochs, and the advice would then remove a sound copy.
+    let leader = role.leader.filter(|_| role.is_halted && replica.log().damage().is_empty())?;
     let partition = replica.partition();
     let message = format!(
         "broker {leader} leads {partition} and lacks committed records that this replica has; if its disk was \

@@ -263,6 +263,9 @@ impl PartitionHandle {
         if waits && state.config.durability == Durability::Flushed && !state.closed {
             self.shared.flush_queue.request(log);
         }
+        if log.take_rebuilt_epochs() {
+            self.run(&mut state, Event::EpochsRebuilt(log.leader_epochs()), &mut StepIo::default());
+        }
         self.adopt_log_start(&mut state);
         self.leave(state);
     }

@@ -51,6 +51,7 @@ pub struct Log {
     /// Held by compaction and by repair, which write files of the same names. Has the offset for which the last repair
     /// found no copy.
     pub(crate) rewriting: Mutex<Option<Offset>>,
+    pub(crate) has_rebuilt_epochs: AtomicBool,
     writer: Mutex<WriterState>,
 }
 
@@ -115,6 +116,8 @@ impl Log {
                 first_unstable: AtomicI64::new(unstable),
                 cleaned: AtomicI64::new(0),
                 cleaned_by_others: AtomicI64::new(0),
+                removed_end: AtomicI64::new(0),
+                unconfirmed_end: AtomicI64::new(state.log_end.0),
                 last_append: AtomicI64::new(state.active.created.0),
                 unflushed_since: (AtomicI64::new(i64::MAX), AtomicI64::new(i64::MAX)),
                 truncations: AtomicU64::new(0),
@@ -129,6 +132,7 @@ impl Log {
             flush,
             keeps_all: AtomicBool::new(false),
             rewriting: Mutex::default(),
+            has_rebuilt_epochs: AtomicBool::new(false),
             writer: Mutex::new(WriterState {
                 producers: state.producers,
                 active: state.active,

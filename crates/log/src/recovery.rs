@@ -24,7 +24,7 @@ use klamm_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 use crate::config::LogConfig;
 use crate::damage::segment_list::SegmentList;
-use crate::damage::{Repairer, restore_first_segment};
+use crate::damage::{FoundList, Repairer, restore_first_segment};
 use crate::disk::checkpoint::{
     LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, check_partition, read_topic_id, render_topic_id, write_epochs,
 };
@@ -180,22 +180,22 @@ impl Log {
             recovery_point: options.flush_point.offset().min(tail.log_end),
         });
         finish_opening(&log, list, replayed_from, is_new)?;
+        tail.foreign_batch.map_or(Ok(()), |offset| Repairer(&log).check_stored_epochs(offset))?;
         report.damage = log.damage();
         report.lacks_committed = options.high_watermark > tail.log_end;
         Ok((log, report))
     }
 }
 
-fn finish_opening(
-    log: &Log,
-    list: Option<SegmentList>,
-    replayed_from: Offset,
-    is_new: bool,
-) -> Result<(), LogError> {
+fn finish_opening(log: &Log, list: FoundList, replayed_from: Offset, is_new: bool) -> Result<(), LogError> {
     log.reset_cleaned_offset_past_end()?;
-    if let Some(list) = list {
-        log.flush.segment_list.lock().clone_from(&list);
-        Repairer(log).compare_with(&list)?;
+    match list {
+        FoundList::Sound(list) => {
+            log.flush.segment_list.lock().clone_from(&list);
+            Repairer(log).compare_with(&list)?;
+        }
+        FoundList::Lost => Repairer(log).examine_without_list()?,
+        FoundList::Absent => {}
     }
     log.note_replay(replayed_from);
     if is_new && log.log_end_offset() > log.log_start_offset() {
@@ -209,7 +209,7 @@ fn list_files(
     dir: &Arc<PartitionDir>,
     options: &OpenOptions,
     report: &mut RecoveryReport,
-) -> Result<(Listing, Option<SegmentList>), LogError> {
+) -> Result<(Listing, FoundList), LogError> {
     let mut listing = names::pass(dir, report)?;
     let list = match listing.has_segment_list.then(|| SegmentList::read(dir.fs(), &dir.path())) {
         // It is written again from the files.
@@ -219,8 +219,14 @@ fn list_files(
     listing.flushed_end =
         list.as_ref().map_or(Offset::ZERO, SegmentList::flushed_end).max(options.flush_point.offset());
     let first = listing.segments.first().map(|first| first.base_offset);
-    let restored =
-        restore_first_segment(dir, list.as_ref(), first, options.log_start_offset, listing.flushed_end)?;
+    let flushed = Offset(1)..=listing.flushed_end;
+    let has_rolled = listing.segments.iter().any(|segment| flushed.contains(&segment.base_offset));
+    let list = match list {
+        Some(list) => FoundList::Sound(list),
+        None if has_rolled && dir.log_dir.had_segment_lists() => FoundList::Lost,
+        None => FoundList::Absent,
+    };
+    let restored = restore_first_segment(dir, &list, first, options.log_start_offset, listing.flushed_end)?;
     if let Some(base_offset) = restored {
         listing.segments.insert(0, ListedSegment { base_offset, size: 0, indexed: true });
     }

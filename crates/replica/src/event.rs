@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 
-use klamm_types::{BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
+use klamm_types::{
+    BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, LeaderEpochCache, Offset, PartitionEpoch, Timestamp,
+};
 
 use crate::errors::FetchError;
 use crate::registration::{BrokerStates, Registration, ReplicaConfig};
@@ -236,6 +238,8 @@ pub enum Event {
         /// The new log end: the target, or the end of the last whole batch before it.
         log_end_offset: Offset,
     },
+    /// The log's stored leader epochs were wrong, and it has taken these from its batches.
+    EpochsRebuilt(LeaderEpochCache),
     /// Everything that the token covers is on disk.
     Flushed(FlushToken),
     /// A follower sent a fetch request.

@@ -277,6 +277,14 @@ impl Follower {
         self.maybe_fetch(partition, step);
     }
 
+    /// Wrong epochs may have made the leader's log look as if it lacked committed records.
+    pub(crate) fn on_epochs_rebuilt(&mut self, partition: &mut Partition, step: &mut Step<'_>) {
+        if self.fetch == FetchState::Halted {
+            self.fetch = FetchState::Ready;
+            self.maybe_fetch(partition, step);
+        }
+    }
+
     fn adopt_bounds(&mut self, records: &FetchedRecords, partition: &mut Partition, step: &mut Step<'_>) {
         self.leader_end_offset = records.leader_end_offset;
         self.leader_high_watermark.advance_to(records.high_watermark);

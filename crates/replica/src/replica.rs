@@ -4,7 +4,7 @@ mod view;
 
 use std::collections::BTreeSet;
 
-use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp};
+use klamm_types::{BrokerEpoch, BrokerId, LeaderEpochCache, Offset, Timestamp};
 
 use crate::effect::{Effect, Effects, FetchBounds};
 use crate::errors::{Alarm, AppendError, DeletionError, FetchError};
@@ -109,6 +109,7 @@ impl Replica {
             }
             Event::FollowerAppendDropped => self.on_follower_append_dropped(step),
             Event::Truncated { log_end_offset } => self.on_truncated(log_end_offset, step),
+            Event::EpochsRebuilt(epochs) => self.on_epochs_rebuilt(epochs, step),
             Event::Flushed(token) => self.on_flushed(token, step),
             Event::FollowerFetched { id, fetch } => self.on_follower_fetched(id, &fetch, step),
             Event::FollowerFlushed(fetch) => self.on_follower_flushed(&fetch, step),
@@ -131,6 +132,23 @@ impl Replica {
             Event::LogFailed => self.on_log_failed(step),
         }
         self.check_invariants(high_watermark);
+    }
+
+    fn on_epochs_rebuilt(&mut self, mut epochs: LeaderEpochCache, step: &mut Step<'_>) {
+        let log = &mut self.partition.log;
+        epochs.truncate_from_end(log.log_end_offset);
+        epochs.truncate_from_start(log.log_start_offset);
+        // A leader knows where its own epoch begins, also if that has no batches.
+        if let (Role::Leader(_), Some(own)) = (&self.role, log.epochs.latest()) {
+            epochs.truncate_from_end(own.start_offset);
+            if !epochs.assign(own.epoch, own.start_offset) {
+                return;
+            }
+        }
+        log.epochs = epochs;
+        if let Role::Follower(follower) = &mut self.role {
+            follower.on_epochs_rebuilt(&mut self.partition, step);
+        }
     }
 
     fn on_registration_changed(

@@ -264,6 +264,15 @@ fn committed_records_are_not_dropped_without_an_unclean_election() {
     assert_eq!(effects, [fetches(2, 3, fetch(6, 10, 4, 0, 6))], "the next epoch is another chance");
 }
 
+#[test]
+fn a_follower_that_wrong_epochs_have_halted_fetches_again_when_they_are_rebuilt() {
+    let mut solo = Solo::following(log(0, 10, 10, &[(1, 0)]));
+    let alarm = Alarm::CommittedTruncation { target: Offset(4), high_watermark: Offset(10) };
+    assert_eq!(solo.step(rejected(1, diverging(1, 4, 10))), [Effect::RaiseAlarm(alarm)]);
+    let effects = solo.step(Event::EpochsRebuilt(three_epochs().epochs().clone()));
+    assert_eq!(effects, [fetches(2, 2, fetch(5, 10, 4, 0, 10))]);
+}
+
 fn unclean(leader_epoch: i32, last_unclean_epoch: i32) -> Registration {
     let last_unclean_epoch = Some(LeaderEpoch(last_unclean_epoch));
     Registration { last_unclean_epoch, ..registration(2, &[2], leader_epoch, leader_epoch) }

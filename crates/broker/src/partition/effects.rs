@@ -75,7 +75,10 @@ impl PartitionHandle {
             if let Some(event) = next.take() {
                 let may_change_role = matches!(
                     event,
-                    Event::RegistrationChanged { .. } | Event::IsrProposalCompleted { .. } | Event::LogFailed
+                    Event::RegistrationChanged { .. }
+                        | Event::IsrProposalCompleted { .. }
+                        | Event::EpochsRebuilt(_)
+                        | Event::LogFailed
                 );
                 let isr_before = may_change_role.then(|| IsrBefore::of(&state.replica)).flatten();
                 state.replica.step(now, event, &mut state.effects);

@@ -306,9 +306,15 @@ impl<'a> Copier<'a> {
         if self.epochs.epoch_at(offset) == Some(header.leader_epoch()) {
             return true;
         }
-        let is_committed = self.source.is_in_sync(peer) && header.next_offset() <= self.log.high_watermark();
-        self.has_wrong_epochs |= is_committed;
-        is_committed
+        let high_watermark = self.log.high_watermark();
+        // Batches in place of a lost end continue committed ones, and no own batch follows that could contradict them.
+        let is_lost_end = |range: &DamagedRange| {
+            range.start <= high_watermark.min(offset) && range.end >= self.log.log_end_offset()
+        };
+        let decides = self.source.is_in_sync(peer)
+            && (header.next_offset() <= high_watermark || self.log.damage().last().is_some_and(is_lost_end));
+        self.has_wrong_epochs |= decides;
+        decides
     }
 
     /// Batches without records that cover `offsets`, one for each leader epoch. Consumers and followers skip them.

@@ -18,7 +18,7 @@ use crate::log::Log;
 use crate::read::offsets::DamagedRange;
 use crate::segment::index::{OffsetEntry, TimeEntry};
 use crate::segment::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
-use crate::segment::{MaxTimestamp, Segment, is_out_of_reach};
+use crate::segment::{MaxTimestamp, Segment, floor_segment, is_out_of_reach};
 
 /// The unit in which a disk fails to read.
 const PAGE: u64 = 4096;
@@ -52,6 +52,12 @@ impl Log {
     pub fn examine_suspects(&self) -> Result<(), CleaningError> {
         Repairer(self).examine_all_suspects(false)?;
         Ok(Repairer(self).store_segment_list()?)
+    }
+
+    /// Whether the leader epochs were rebuilt since the last call. A copy of them is wrong then.
+    #[must_use]
+    pub fn take_rebuilt_epochs(&self) -> bool {
+        self.has_rebuilt_epochs.swap(false, Ordering::AcqRel)
     }
 }
 
@@ -91,6 +97,20 @@ impl Repairer<'_> {
         // Repair gives a damaged segment a new index.
         if findings.damage.is_empty() && segment.sound_txns()?.is_none() {
             self.rebuild_txn_index(segment)?;
+        }
+        Ok(())
+    }
+
+    /// Rebuilds the leader epochs if several batches in a row contradict them, in the segment with `offset` or the one
+    /// before it.
+    pub(super) fn check_epochs_at(&self, offset: Offset) -> Result<(), CleaningError> {
+        let segments = self.segments();
+        let last = floor_segment(&segments, offset);
+        for segment in segments[..=last].iter().rev().take(2) {
+            let extent = self.extent_of(segment).ok_or(CleaningError::Changed)?;
+            if scan(segment, extent, &self.leader_epochs(), &mut ())?.has_wrong_epochs {
+                return self.rebuild_epochs();
+            }
         }
         Ok(())
     }
@@ -142,6 +162,7 @@ impl Repairer<'_> {
             epochs.assign(entry.epoch, entry.start_offset);
         }
         *self.epochs.write() = epochs;
+        self.has_rebuilt_epochs.store(true, Ordering::Release);
         self.flush.lock().epochs_changed = true;
         drop(writer);
         self.flush()?;

@@ -9,26 +9,37 @@ use super::{GapIndex, Repairer, TxnDigest};
 use crate::cleanup::compaction::CleaningError;
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::LogError;
+use crate::read::offsets::Offsets;
 use crate::segment::{Segment, floor_segment};
+
+/// The segment list of a log that is being opened.
+pub(crate) enum FoundList {
+    Sound(SegmentList),
+    /// The log must have had one, so other files may be lost with it.
+    Lost,
+    /// The log has needed none, or was written by Kafka or an older version.
+    Absent,
+}
 
 /// Creates an empty first segment if the real one is lost, so that the log start stays where it was
 /// (`lost-file-keeps-log-start`). Returns its base offset. `first` is the oldest segment on the disk; everything below
 /// `flushed_end` had been flushed.
 pub(crate) fn restore_first_segment(
     dir: &Arc<PartitionDir>,
-    list: Option<&SegmentList>,
+    list: &FoundList,
     first: Option<Offset>,
     log_start: Offset,
     flushed_end: Offset,
 ) -> Result<Option<Offset>, LogError> {
     let base = match (list, first) {
-        (Some(list), _) => {
+        (FoundList::Sound(list), _) => {
             let with_start = list.sealed.iter().map(|sealed| sealed.end).take_while(|end| *end <= log_start);
             with_start.last().unwrap_or(list.start)
         }
-        (None, None) => Offset::ZERO,
+        (FoundList::Lost, _) => log_start,
+        (FoundList::Absent, None) => Offset::ZERO,
         // Written by Kafka or an older version, which may have deleted segments without storing the log start.
-        (None, Some(_)) => return Ok(None),
+        (FoundList::Absent, Some(_)) => return Ok(None),
     };
     if base.max(log_start) >= first.map_or(flushed_end, |first| first.min(flushed_end)) {
         return Ok(None);
@@ -66,10 +77,29 @@ impl Repairer<'_> {
             overlapping.take_while(|next| next.base_offset() < range.end).for_each(|s| s.condition.suspect());
         }
         *self.incomplete_from.lock() = list.incomplete_from;
-        match self.examine_all_suspects(true) {
-            Err(CleaningError::Log(error)) => Err(error),
-            // Nothing else uses the log yet, so nothing can interrupt this.
-            _ => Ok(()),
-        }
+        Offsets::store(&self.offsets.removed_end, list.removed_end.min(self.log_end_offset()));
+        uninterrupted(self.examine_all_suspects(true))
+    }
+
+    /// Examines all segments, and rebuilds the transaction indexes: at once, or after the repair of any damage.
+    pub(crate) fn examine_without_list(&self) -> Result<(), LogError> {
+        let segments = self.segments();
+        segments.iter().for_each(|segment| segment.condition.suspect());
+        uninterrupted(self.examine_all_suspects(true))?;
+        *self.incomplete_from.lock() = Some(segments[0].base_offset());
+        self.complete_producers()
+    }
+
+    /// Finds out whether the stored leader epochs are wrong, since the flushed batch at `offset` contradicts them.
+    pub(crate) fn check_stored_epochs(&self, offset: Offset) -> Result<(), LogError> {
+        uninterrupted(self.check_epochs_at(offset))
+    }
+}
+
+/// Nothing else uses a log that is being opened, so only its disk can fail.
+fn uninterrupted(result: Result<(), CleaningError>) -> Result<(), LogError> {
+    match result {
+        Err(CleaningError::Log(error)) => Err(error),
+        _ => Ok(()),
     }
 }

@@ -194,11 +194,15 @@ impl Job<'_> {
             segment.remove_files()?;
         }
         result?;
+        let offsets = self.offsets();
+        self.log.set_damage_in(offsets.start, offsets.end, &[]);
+        if self.is_whole {
+            self.log.confirm_up_to_date();
+        }
+        // Only now, since the batches of damaged offsets are ignored.
         if copier.has_wrong_epochs {
             Repairer(self.log).rebuild_epochs()?;
         }
-        let offsets = self.offsets();
-        self.log.set_damage_in(offsets.start, offsets.end, &[]);
         done.segments += self.replaced.len();
         done.fetched_bytes += copier.fetched_bytes;
         done.lost.append(&mut copier.lost);

@@ -9,6 +9,7 @@
 //!   aborted 0 2 3735928559                a transaction index: base, number of entries, their checksum
 //!   damaged 100 120                       offsets that await repair
 //!   incomplete 90                         the producer state after this offset was replayed across damage
+//!   removed 800                           compaction has removed tombstones or markers below this offset
 //!   checksum 305419896
 //! ```
 //!
@@ -43,6 +44,7 @@ pub(crate) struct SegmentList {
     pub(crate) aborted: Vec<(Offset, TxnDigest)>,
     pub(crate) damage: Vec<DamagedRange>,
     pub(crate) incomplete_from: Option<Offset>,
+    pub(crate) removed_end: Offset,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -101,6 +103,7 @@ impl SegmentList {
                     list.damage.push(DamagedRange { start: Offset(start), end: Offset(end) });
                 }
                 ("incomplete", &[from]) => list.incomplete_from = Some(Offset(from)),
+                ("removed", &[end]) => list.removed_end = Offset(end),
                 // A later version may add kinds of lines.
                 _ => {}
             }
@@ -125,6 +128,9 @@ impl SegmentList {
         }
         if let Some(from) = self.incomplete_from {
             line(format_args!("incomplete {from}"));
+        }
+        if self.removed_end > Offset::ZERO {
+            line(format_args!("removed {}", self.removed_end));
         }
         format!("{text}checksum {}\n", crc32c::crc32c(text.as_bytes()))
     }
@@ -193,6 +199,7 @@ impl LogFlusher<'_> {
             start: segments[0].base_offset(),
             damage: self.damage(),
             incomplete_from: *self.incomplete_from.lock(),
+            removed_end: self.removed_end(),
             ..SegmentList::default()
         };
         for pair in segments.windows(2).take_while(|pair| pair[1].base_offset() <= durable_end) {
@@ -230,6 +237,7 @@ mod tests {
             aborted: vec![(Offset(5), TxnDigest { count: 2, checksum: u32::MAX })],
             damage: vec![DamagedRange { start: Offset(6), end: Offset(7) }],
             incomplete_from: Some(Offset(5)),
+            removed_end: Offset(8),
         };
         let text = list.render();
         assert_eq!(SegmentList::parse(&text).as_ref(), Some(&list));

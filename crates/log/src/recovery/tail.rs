@@ -32,8 +32,12 @@ impl EpochRun {
     /// Whether this is one flushed batch that contradicts the stored epochs. Then the batch is taken to be damaged,
     /// since no checksum covers its epoch; reads reject it.
     fn is_stray(&self, stored: Option<&LeaderEpochCache>, flush_point: Offset) -> bool {
+        self.batches == 1 && self.end <= flush_point && self.contradicts(stored)
+    }
+
+    fn contradicts(&self, stored: Option<&LeaderEpochCache>) -> bool {
         let stored = stored.and_then(|stored| stored.epoch_at(self.entry.start_offset));
-        self.batches == 1 && self.end <= flush_point && stored.is_some_and(|epoch| epoch != self.entry.epoch)
+        stored.is_some_and(|epoch| epoch != self.entry.epoch)
     }
 }
 
@@ -45,6 +49,8 @@ pub(super) struct Tail {
     pub(super) log_end: Offset,
     /// The leader epochs of the batches that were walked, in order.
     pub(super) epochs: Vec<EpochRun>,
+    /// The first batch below the flush point that contradicts the stored leader epochs.
+    pub(super) foreign_batch: Option<Offset>,
     /// Segments whose files may have unsynced bytes.
     pub(super) touched: Vec<Arc<Segment>>,
     /// The base offset of the segment whose aborted transactions must be found again, including those below the flush
@@ -89,8 +95,10 @@ pub(super) fn pass(
     let active = ActiveSegment::load(active_segment, options.now)?;
     active_segment.set_max_timestamp(active.max_timestamp);
     let Walk { expected: log_end, mut epochs, touched, txns_lost_from, .. } = walk;
+    let foreign = epochs.iter().find(|run| run.contradicts(stored_epochs.as_ref()));
+    let foreign_batch = foreign.map(|run| run.entry.start_offset).filter(|start| *start < flush_point);
     epochs.retain(|run| !run.is_stray(stored_epochs.as_ref(), flush_point));
-    Ok(Tail { segments: kept, active, log_end, epochs, touched, txns_lost_from })
+    Ok(Tail { segments: kept, active, log_end, epochs, foreign_batch, touched, txns_lost_from })
 }
 
 /// Disks write and lose no less than this at a time.

@@ -132,6 +132,8 @@ impl<'a> LogWriter<'a> {
         self.publish_segments(vec![Segment::create(&self.dir, offset)]);
         self.forget_bound_position();
         self.damage.write().clear();
+        Offsets::store(&self.offsets.removed_end, Offset::ZERO);
+        self.confirm_up_to_date();
         *self.incomplete_from.lock() = None;
         // A crash may leave the old segments, and nothing before them is lost then.
         self.flusher().sync_segment_list(segments[0].base_offset())?;
@@ -219,7 +221,9 @@ impl<'a> LogWriter<'a> {
 
     fn lower_offsets(&self, end: Offset) {
         let Offsets { high_watermark, log_end, flushed_end, recovery_point, .. } = &self.offsets;
-        for published in [recovery_point, flushed_end, high_watermark, log_end] {
+        let Offsets { removed_end, unconfirmed_end, .. } = &self.offsets;
+        for published in [recovery_point, flushed_end, high_watermark, log_end, removed_end, unconfirmed_end]
+        {
             Offsets::store(published, Offsets::load(published).min(end));
         }
     }

@@ -3,6 +3,7 @@
 mod absences;
 mod gaps;
 mod replicas;
+mod restored;
 
 use std::collections::BTreeMap;
 use std::path::Path;

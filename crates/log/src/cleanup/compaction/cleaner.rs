@@ -143,6 +143,7 @@ impl Cleaner {
             filter,
             last_horizon: None,
             first_retained: None,
+            removed_end: Offset::ZERO,
         };
         // A pass for tombstones alone may end before the dirty part.
         let mut done = CleanerStats { end: end.max(pass.start), ..CleanerStats::default() };
@@ -157,6 +158,7 @@ impl Cleaner {
             done.bytes_before += bytes_before;
             done.bytes_after += new.as_ref().map_or(bytes_before, |new| new.size());
             if let Some(new) = new {
+                pass.log.note_removed(rules.removed_end);
                 let swapped = pass.log.swap_segments(old, &new, pass.truncations, pass.now);
                 if let Err(CleaningError::Changed) = swapped {
                     // The segment is not part of the log yet, so nothing else refers to its files.

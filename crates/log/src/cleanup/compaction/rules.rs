@@ -72,6 +72,8 @@ pub(super) struct CleaningRules<'a> {
     pub(super) last_horizon: Option<Timestamp>,
     /// The first tombstone or marker that stays only because of `removable_end`.
     pub(super) first_retained: Option<Offset>,
+    /// The end of the last batch whose tombstones or marker are removed.
+    pub(super) removed_end: Offset,
 }
 
 impl CleaningRules<'_> {
@@ -125,6 +127,9 @@ impl CleaningRules<'_> {
         let old_horizon = horizon_of(batch);
         let is_expired = old_horizon.is_some_and(|horizon| horizon <= self.now);
         let is_retained = is_expired && batch.last_offset() >= self.removable_end;
+        if is_expired && !is_retained {
+            self.removed_end = batch.next_offset();
+        }
         let mut newest = NewestRecords {
             map: self.map,
             end: self.end,
@@ -174,7 +179,10 @@ impl CleaningRules<'_> {
                 self.first_retained.get_or_insert(batch.last_offset());
                 Ok(BatchOutcome::Kept)
             }
-            Some(horizon) if horizon <= self.now => Ok(BatchOutcome::Removed),
+            Some(horizon) if horizon <= self.now => {
+                self.removed_end = batch.next_offset();
+                Ok(BatchOutcome::Removed)
+            }
             Some(horizon) => {
                 self.last_horizon = self.last_horizon.max(Some(horizon));
                 Ok(BatchOutcome::Kept)
