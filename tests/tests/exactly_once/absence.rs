@@ -1,6 +1,8 @@
 //! Replicas of a compacted topic that are away for much longer than `delete.retention.ms`, and then lead.
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::process::Command;
 use std::time::Duration;
 
 use klamm_client::{Admin, ConsumedRecord, Isolation, NewTopic};
@@ -28,6 +30,41 @@ async fn a_replica_that_was_away_serves_no_deleted_or_aborted_records() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_are_away_in_turn_while_their_topic_is_compacted() {
     run(2, 4).await;
+}
+
+#[ignore = "takes half a minute"]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_restored_from_before_a_removed_tombstone_serves_no_deleted_record() {
+    let mut history = History::start(3).await;
+    for _ in 0..3 {
+        history.transaction(1, true).await;
+    }
+    let data = history.cluster.home(1).join("data");
+    let last_week = history.cluster.path().join("last-week");
+    history.cluster.node(1).terminate(PATIENCE).await.unwrap();
+    assert!(Command::new("cp").arg("-a").arg(&data).arg(&last_week).status().unwrap().success());
+    history.cluster.node(1).restart().unwrap();
+    history.cluster.wait_ready().await.unwrap();
+    history.delete_older_keys().await;
+    for leader in [3, 2] {
+        history.check_leader(BrokerId(leader)).await;
+        history.until_tombstones_are_gone().await;
+    }
+    history.cluster.node(1).terminate(PATIENCE).await.unwrap();
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&last_week, &data).unwrap();
+    history.cluster.node(1).restart().unwrap();
+    history.cluster.wait_ready().await.unwrap();
+    let node = history.cluster.node(1);
+    let found = wait_for("the old log is found", PATIENCE, async || {
+        if node.log_end(usize::MAX).contains("that this log never had") {
+            Ok(())
+        } else {
+            Err(node.log_end(10))
+        }
+    });
+    found.await.unwrap();
+    history.check_leader(BrokerId(1)).await;
 }
 
 async fn run(seed: u64, absences: usize) {

@@ -58,3 +58,50 @@ impl IsrBefore {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use klamm_replica::{BrokerState, Effects, Event, LeaderRecovery, LogPosition, ReplicaConfig};
+    use klamm_types::{BrokerEpoch, LeaderEpoch, PartitionEpoch, Timestamp};
+
+    use super::*;
+
+    const ACTIVE: BrokerState = BrokerState { epoch: BrokerEpoch(1), fenced: false, shutting_down: false };
+
+    /// The reason that the leader 1 gives for broker 2, which is in `state` and no longer in sync.
+    fn reason_for(state: Option<BrokerState>, replicas: &[i32], is_proposed: bool) -> &'static str {
+        let registration = Registration {
+            replicas: replicas.iter().copied().map(BrokerId).collect(),
+            leader: Some(BrokerId(1)),
+            in_sync_replicas: [BrokerId(1)].into(),
+            leader_epoch: LeaderEpoch(1),
+            partition_epoch: PartitionEpoch(1),
+            recovery: LeaderRecovery::Recovered,
+            last_unclean_epoch: None,
+        };
+        let brokers =
+            [(BrokerId(1), ACTIVE)].into_iter().chain(state.map(|state| (BrokerId(2), state))).collect();
+        let mut replica =
+            Replica::new(BrokerId(1), ACTIVE.epoch, ReplicaConfig::default(), LogPosition::empty());
+        let event = Event::RegistrationChanged { config: None, registration: registration.clone(), brokers };
+        replica.step(Timestamp(0), event, &mut Effects::new());
+        let members = [BrokerId(1), BrokerId(2)].into();
+        let before = IsrBefore { members, proposed: is_proposed.then(|| vec![BrokerId(1)]) };
+        before.reason(BrokerId(2), &registration, &replica)
+    }
+
+    #[test]
+    fn each_way_out_of_an_in_sync_set_has_its_reason() {
+        for (state, replicas, is_proposed, expected) in [
+            (Some(ACTIVE), &[1][..], false, "is no longer a replica"),
+            (None, &[1, 2][..], false, "was unregistered"),
+            (Some(BrokerState { shutting_down: true, ..ACTIVE }), &[1, 2][..], false, "is shutting down"),
+            (Some(BrokerState { fenced: true, ..ACTIVE }), &[1, 2][..], true, "is fenced"),
+            (Some(ACTIVE), &[1, 2][..], true, "has not caught up"),
+            (Some(ACTIVE), &[1, 2][..], false, "was removed by the controller"),
+        ] {
+            let reason = reason_for(state, replicas, is_proposed);
+            assert!(reason.starts_with(expected), "{reason}, not {expected}");
+        }
+    }
+}

@@ -100,7 +100,11 @@ async fn partition_directories_that_were_removed_restored_or_copied_cost_no_reco
     let data = scene.cluster.home(1).join("data");
     let last_week = scene.cluster.path().join("last-week");
     scene.write_until(50).await;
+    // The later records are of a leader epoch that the copy does not have.
+    scene.stop(1).await;
     copy(&data.join("orders-1"), &last_week);
+    scene.cluster.node(1).restart().unwrap();
+    scene.until_health(2, "healthy: cluster").await;
     scene.write_until(300).await;
     let single = NewTopic { assignment: vec![vec![broker(1)]], ..NewTopic::named("single") };
     scene.cluster.admin().create_topics(&[single], false).await.unwrap();

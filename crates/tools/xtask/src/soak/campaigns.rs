@@ -113,7 +113,10 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "absences",
         what: "replicas that are away while their topic is compacted; a growing transaction log",
         minutes: 5,
-        work: with_nodes(&["exactly_once"], &["away_in_turn", "grows_with_the_coordinators"]),
+        work: with_nodes(
+            &["exactly_once"],
+            &["away_in_turn", "before_a_removed_tombstone", "grows_with_the_coordinators"],
+        ),
     },
     Campaign {
         name: "quiet-log",
