@@ -34,6 +34,8 @@ struct Tally {
 #[derive(Clone, Copy)]
 struct Search {
     effort: Effort,
+    /// The power fails at one of this many instants.
+    instant_one_in: u64,
     /// In one of this many states, the recovery is crashed at every instant, too.
     nested_one_in: u64,
     /// In one of this many states, the recovered log is used again and crashed a second time.
@@ -41,10 +43,12 @@ struct Search {
 }
 
 impl Search {
-    const FULL: Self = Self { effort: Effort::FULL, nested_one_in: 150, second_life_one_in: 150 };
-    const SHORT: Self = Self { effort: Effort::SHORT, nested_one_in: 300, second_life_one_in: 300 };
+    const FULL: Self =
+        Self { effort: Effort::FULL, instant_one_in: 1, nested_one_in: 150, second_life_one_in: 150 };
+    const SHORT: Self =
+        Self { effort: Effort::SHORT, instant_one_in: 5, nested_one_in: 300, second_life_one_in: 300 };
 
-    /// Crashes a workload at every instant of its journal.
+    /// Crashes a workload at the instants of its journal.
     fn enumerate(&self, name: &str, steps: &[Step], seed: u64, tally: &mut Tally) {
         let fs = MemoryFs::new();
         fs.record();
@@ -54,8 +58,12 @@ impl Search {
         }
         let timeline = run.timeline();
         let mut random = SplitMix64::new(seed);
+        let mut instants = SplitMix64::new(!seed);
         let mut points = fs.crash_points();
         while let Some(point) = points.next() {
+            if !instants.one_in(self.instant_one_in) {
+                continue;
+            }
             let expected = timeline.expectation(point.position());
             if let Err((broken, plan)) = self.crash_at(point, &expected, &mut random, tally) {
                 panic!("{broken}\n  workload {name}, seed {seed}, {plan}, {}", timeline.story(point));
@@ -301,7 +309,8 @@ fn crash_enumeration_short() {
 /// The mutant of the journal needs only this part.
 #[test]
 fn crashes_with_a_journal_lose_and_resurrect_nothing() {
-    let search = Search { effort: Effort::SAMPLE, nested_one_in: 1_000, second_life_one_in: 1_000 };
+    let search =
+        Search { effort: Effort::SAMPLE, instant_one_in: 1, nested_one_in: 1_000, second_life_one_in: 1_000 };
     search.enumerate("journaled", &journaled(), 2, &mut Tally::default());
 }
 
