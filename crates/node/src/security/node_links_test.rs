@@ -211,6 +211,32 @@ async fn a_trusted_client_cannot_issue_the_certificate_of_a_node() {
     assert!(!connects(&node, &forged).await);
 }
 
+#[tokio::test]
+async fn a_revoked_certificate_has_no_link_in_either_direction() {
+    let authority = Authority::new();
+    let list = rcgen::CertificateRevocationListParams {
+        this_update: rcgen::date_time_ymd(2020, 1, 1),
+        next_update: rcgen::date_time_ymd(2999, 1, 1),
+        crl_number: 1_u64.into(),
+        issuing_distribution_point: None,
+        revoked_certs: vec![rcgen::RevokedCertParams {
+            serial_number: 7_u64.into(),
+            revocation_time: rcgen::date_time_ymd(2020, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        }],
+        key_identifier_method: rcgen::KeyIdMethod::Sha256,
+    };
+    let list = list.signed_by(&authority.0).unwrap().pem().unwrap();
+    let with_list = format!("ssl.truststore.certificates={}{list}", authority.0.pem());
+    let node = authority.stores_of(&[], &[&with_list]);
+    for (serial, is_valid) in [(7_u64, false), (8, true)] {
+        let issued = authority.issue_changed(|params| params.serial_number = Some(serial.into()));
+        let other = authority.stores_with(issued, &[]);
+        assert_eq!([connects(&other, &node).await, connects(&node, &other).await], [is_valid; 2], "{serial}");
+    }
+}
+
 fn for_servers(params: &mut CertificateParams) {
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
 }

@@ -131,6 +131,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["exactly_once"], &["flink_copies_exactly_once", "spark_reads_exactly_once"]),
     },
     Campaign {
+        name: "transactional-ids",
+        what: "a million transactional ids cost a node at most 200 MB",
+        minutes: 5,
+        work: with_nodes(&["exactly_once"], &["a_million_transactional_ids"]),
+    },
+    Campaign {
         name: "silent-nodes",
         what: "200 pauses and 250 cuts",
         minutes: 30,
