@@ -180,7 +180,10 @@ impl Log {
             recovery_point: options.flush_point.offset().min(tail.log_end),
         });
         finish_opening(&log, list, replayed_from, is_new)?;
-        tail.foreign_batch.map_or(Ok(()), |offset| Repairer(&log).check_stored_epochs(offset))?;
+        // A last batch that is newer than the stored epochs was reported as damage.
+        if let Some(offset) = tail.foreign_batch.or(report.damage.last().map(|range| range.start)) {
+            Repairer(&log).check_stored_epochs(offset)?;
+        }
         report.damage = log.damage();
         report.lacks_committed = options.high_watermark > tail.log_end;
         Ok((log, report))

@@ -151,7 +151,8 @@ fn check_batch(
     }
 }
 
-/// Whether a batch has the leader epoch that `epochs` have for its offset, if they have one.
+/// Whether a batch has the leader epoch that `epochs` have for its offsets, if they have one.
 pub(super) fn has_epoch_of(header: &BatchHeader, epochs: &LeaderEpochCache) -> bool {
-    epochs.epoch_at(header.base_offset()).is_none_or(|epoch| epoch == header.leader_epoch())
+    let agrees = |offset| epochs.epoch_at(offset).is_none_or(|epoch| epoch == header.leader_epoch());
+    agrees(header.base_offset()) && agrees(header.last_offset())
 }

@@ -303,7 +303,8 @@ impl<'a> Copier<'a> {
     fn is_of_own_history(&mut self, replica: Replica, header: &BatchHeader) -> bool {
         let Replica::Peer(peer) = replica else { return true };
         let offset = header.base_offset().max(self.log.log_start_offset());
-        if self.epochs.epoch_at(offset) == Some(header.leader_epoch()) {
+        let agrees = |offset| self.epochs.epoch_at(offset) == Some(header.leader_epoch());
+        if agrees(offset) && agrees(header.last_offset().max(offset)) {
             return true;
         }
         let high_watermark = self.log.high_watermark();
