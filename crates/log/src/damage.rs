@@ -29,6 +29,7 @@ pub use copy::{RangeRead, RepairSource};
 pub(crate) use gaps::{GapCheck, GapIndex};
 pub use markers::StableOffsets;
 pub(crate) use opening::{FoundList, restore_first_segment};
+pub use outdated::Freshness;
 pub use repair::{RepairError, Repaired};
 pub use scrub::{SCRUB_POSITION_FILE, ScrubPosition};
 pub(crate) use transactions::TxnDigest;
@@ -113,6 +114,12 @@ impl LogReader {
         !self.damage.read().is_empty()
             || self.incomplete_from.lock().is_some()
             || self.segments.read().iter().any(|segment| segment.condition.needs_rewrite())
+    }
+
+    /// Whether the leader epochs were rebuilt since the last call. A copy of them is wrong then.
+    #[must_use]
+    pub fn take_rebuilt_epochs(&self) -> bool {
+        self.has_rebuilt_epochs.swap(false, Ordering::AcqRel)
     }
 
     /// Whether any offset of `start..end` is damaged.

@@ -39,7 +39,8 @@ pub use cleanup::compaction::{
 };
 pub use config::*;
 pub use damage::{
-    RangeRead, RepairError, RepairSource, Repaired, SCRUB_POSITION_FILE, ScrubPosition, StableOffsets,
+    Freshness, RangeRead, RepairError, RepairSource, Repaired, SCRUB_POSITION_FILE, ScrubPosition,
+    StableOffsets,
 };
 pub use disk::file_cache::FileCache;
 pub use disk::log_dir::{CLEANED_FILE, FailureListener, LOG_START_FILE, LogDir, RECOVERY_POINT_FILE};

@@ -51,7 +51,6 @@ pub struct Log {
     /// Held by compaction and by repair, which write files of the same names. Has the offset for which the last repair
     /// found no copy.
     pub(crate) rewriting: Mutex<Option<Offset>>,
-    pub(crate) has_rebuilt_epochs: AtomicBool,
     writer: Mutex<WriterState>,
 }
 
@@ -123,6 +122,7 @@ impl Log {
                 truncations: AtomicU64::new(0),
             },
             epochs: RwLock::new(state.epochs),
+            has_rebuilt_epochs: AtomicBool::new(false),
             bound: Mutex::default(),
             damage: RwLock::new(state.damage),
             incomplete_from: Mutex::default(),
@@ -132,7 +132,6 @@ impl Log {
             flush,
             keeps_all: AtomicBool::new(false),
             rewriting: Mutex::default(),
-            has_rebuilt_epochs: AtomicBool::new(false),
             writer: Mutex::new(WriterState {
                 producers: state.producers,
                 active: state.active,

@@ -53,12 +53,6 @@ impl Log {
         Repairer(self).examine_all_suspects(false)?;
         Ok(Repairer(self).store_segment_list()?)
     }
-
-    /// Whether the leader epochs were rebuilt since the last call. A copy of them is wrong then.
-    #[must_use]
-    pub fn take_rebuilt_epochs(&self) -> bool {
-        self.has_rebuilt_epochs.swap(false, Ordering::AcqRel)
-    }
 }
 
 impl Repairer<'_> {

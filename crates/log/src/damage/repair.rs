@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use klamm_types::{Offset, Timestamp};
 
-use super::Repairer;
 use super::copy::{Copier, RangeRead, RepairSource};
+use super::{Freshness, Repairer};
 use crate::cleanup::compaction::CleaningError;
 use crate::cleanup::retention::into_log_error;
 use crate::disk::log_dir::OffsetKind;
@@ -197,7 +197,7 @@ impl Job<'_> {
         let offsets = self.offsets();
         self.log.set_damage_in(offsets.start, offsets.end, &[]);
         if self.is_whole {
-            self.log.confirm_up_to_date();
+            Freshness(self.log).confirm_up_to_date();
         }
         // Only now, since the batches of damaged offsets are ignored.
         if copier.has_wrong_epochs {

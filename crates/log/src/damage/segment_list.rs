@@ -27,7 +27,7 @@ use super::{Repairer, TxnDigest};
 use crate::disk::fs::{LogFs, put_file, read_file};
 use crate::error::{Describe as _, LogError, StorageError};
 use crate::flush::LogFlusher;
-use crate::read::offsets::DamagedRange;
+use crate::read::offsets::{DamagedRange, Offsets};
 use crate::segment::MaxTimestamp;
 
 /// The name of the file in a partition's directory.
@@ -199,7 +199,7 @@ impl LogFlusher<'_> {
             start: segments[0].base_offset(),
             damage: self.damage(),
             incomplete_from: *self.incomplete_from.lock(),
-            removed_end: self.removed_end(),
+            removed_end: Offsets::load(&self.offsets.removed_end),
             ..SegmentList::default()
         };
         for pair in segments.windows(2).take_while(|pair| pair[1].base_offset() <= durable_end) {

@@ -1,7 +1,7 @@
 //! The read-only view of a log. No reader ever takes the writer's lock.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use klamm_types::{EpochEndOffset, LeaderEpoch, LeaderEpochCache, Offset, TopicId, TopicPartition};
 use parking_lot::{Mutex, RwLock};
@@ -23,6 +23,7 @@ pub struct LogReader {
     pub(crate) segments: RwLock<Arc<[Arc<Segment>]>>,
     pub(crate) offsets: Offsets,
     pub(crate) epochs: RwLock<LeaderEpochCache>,
+    pub(crate) has_rebuilt_epochs: AtomicBool,
     pub(crate) bound: Mutex<BoundPositions>,
     /// Ranges that are known to be damaged, by offset.
     pub(crate) damage: RwLock<Vec<DamagedRange>>,

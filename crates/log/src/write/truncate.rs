@@ -133,7 +133,7 @@ impl<'a> LogWriter<'a> {
         self.forget_bound_position();
         self.damage.write().clear();
         Offsets::store(&self.offsets.removed_end, Offset::ZERO);
-        self.confirm_up_to_date();
+        Offsets::store(&self.offsets.unconfirmed_end, Offset::ZERO);
         *self.incomplete_from.lock() = None;
         // A crash may leave the old segments, and nothing before them is lost then.
         self.flusher().sync_segment_list(segments[0].base_offset())?;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use klamm_log::StableOffsets;
+use klamm_log::{Freshness, StableOffsets};
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{Deadline, TrafficClass};
@@ -64,7 +64,7 @@ pub(crate) async fn follow_other_replicas(replicas: Arc<ReplicaManager>, peers: 
             log.config().cleanup_policy.compact
                 && (log.cleaned_offset() > log.log_start_offset()
                     || log.last_stable_offset() < log.high_watermark()
-                    || log.unconfirmed_end().is_some())
+                    || Freshness(log).unconfirmed_end().is_some())
         });
         reports = collect_reports(&replicas, &peers, &partitions).await;
         let mut held_back = BTreeMap::new();
@@ -150,16 +150,16 @@ async fn check_markers(replicas: &ReplicaManager, reports: &Reports) {
 /// Has a log repaired that ended, at its start, before a tombstone or marker that another replica has removed.
 async fn check_outdated(replica: &PartitionHandle, removed_ends: &[Option<Offset>]) {
     let log = replica.log();
-    let Some(own_end) = log.unconfirmed_end() else { return };
+    let Some(own_end) = Freshness(log).unconfirmed_end() else { return };
     let removed_end = removed_ends.iter().flatten().copied().max().unwrap_or(Offset::ZERO);
     if removed_end <= own_end {
         if removed_ends.iter().all(Option::is_some) {
-            log.confirm_up_to_date();
+            Freshness(log).confirm_up_to_date();
         }
     } else if !log.needs_repair() {
         let replica = replica.clone();
         let check = tokio::task::spawn_blocking(move || {
-            if let Some(offsets) = replica.log().check_outdated(removed_end) {
+            if let Some(offsets) = Freshness(replica.log()).check_outdated(removed_end) {
                 tracing::warn!(
                     partition = %replica.partition(), %offsets,
                     "other replicas have removed tombstones or markers that this log never had; copying it again"
@@ -222,9 +222,9 @@ pub(crate) fn cleaned_offsets(
         let log = replica.as_ref().map(PartitionHandle::log);
         let stable = log.and_then(|log| log.stable_offsets()).unwrap_or_default();
         // What the others remove because of this response must not make the log look outdated.
-        let cleaned_max = log.and_then(|log| log.unconfirmed_end()).unwrap_or(Offset(i64::MAX));
+        let cleaned_max = log.and_then(|log| Freshness(log).unconfirmed_end()).unwrap_or(Offset(i64::MAX));
         response.offsets.push(log.map_or(0, |log| log.cleaned_offset().min(cleaned_max).0));
-        response.removed_ends.push(log.map_or(0, |log| log.removed_end().0));
+        response.removed_ends.push(log.map_or(0, |log| Freshness(log).removed_end().0));
         response.stable.push(pb::StableOffsets {
             log_start_offset: stable.log_start_offset.0,
             last_stable_offset: stable.last_stable_offset.0,

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use klamm_log::fs::{LogFs, read_file, write_file};
-use klamm_log::{Cleaner, CleanupPolicy, DamagedRange, LogConfig};
+use klamm_log::{Cleaner, CleanupPolicy, DamagedRange, Freshness, LogConfig};
 use klamm_types::{Offset, SplitMix64};
 
 use super::replicas::{
@@ -123,12 +123,12 @@ fn a_compacted_log_from_before_a_removed_tombstone_is_copied_again() {
     let leader = Replica::with_batches(&batches, &config);
     leader.log.set_cleaned_by_others(Offset(30));
     for pass in 0..2 {
-        assert_eq!(leader.log.removed_end(), Offset::ZERO);
+        assert_eq!(Freshness(&leader.log).removed_end(), Offset::ZERO);
         Cleaner::new(1 << 16, 0.9).clean(&leader.log, NOW.plus_millis(pass), &mut ()).unwrap();
     }
     leader.close();
     let leader = leader.restarted(|_| ());
-    let removed_end = leader.log.removed_end();
+    let removed_end = Freshness(&leader.log).removed_end();
     assert_eq!(removed_end, Offset(21));
 
     let started_with = |count: usize| {
@@ -138,14 +138,14 @@ fn a_compacted_log_from_before_a_removed_tombstone_is_copied_again() {
         follow(&replica, &leader, Offset(30));
         replica
     };
-    assert_eq!(started_with(0).log.check_outdated(removed_end), None, "it is a new copy");
-    assert_eq!(started_with(21).log.check_outdated(removed_end), None, "it has the tombstone");
+    assert_eq!(Freshness(&started_with(0).log).check_outdated(removed_end), None, "it is a new copy");
+    assert_eq!(Freshness(&started_with(21).log).check_outdated(removed_end), None, "it has the tombstone");
     let restored = started_with(20);
     assert!(all_records(&restored.log).unwrap().contains_key(&1), "the deleted value is back");
     let outdated = DamagedRange { start: Offset::ZERO, end: Offset(20) };
-    assert_eq!(restored.log.check_outdated(removed_end), Some(outdated));
+    assert_eq!(Freshness(&restored.log).check_outdated(removed_end), Some(outdated));
     assert!(all_records(&restored.log).is_err());
     restored.repair(&mut Peers::new([&leader])).unwrap();
     assert_eq!(all_records(&restored.log).unwrap(), all_records(&leader.log).unwrap());
-    assert_eq!(restored.log.check_outdated(removed_end), None);
+    assert_eq!(Freshness(&restored.log).check_outdated(removed_end), None);
 }
