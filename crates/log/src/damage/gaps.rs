@@ -131,7 +131,7 @@ impl<'a> GapCheck<'a> {
         }
         let disagrees = match self.entry_at(batch.position)? {
             Some(entry) => !self.segment.is_at(entry, &batch.header),
-            None => self.end.0 == batch.position && batch.header.base_offset() > self.end.1,
+            None => self.end.0 == batch.position && batch.header.base_offset() != self.end.1,
         };
         if disagrees {
             return self.segment.confirm_gap_index();
