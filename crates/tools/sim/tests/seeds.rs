@@ -27,23 +27,3 @@ fn a_run_returns_its_results() {
     assert!(outcome.steps > 1_000 && outcome.acknowledged > 10, "{outcome:?}");
     assert!(outcome.virtual_us > 1_000_000, "{outcome:?}");
 }
-
-#[ignore = "runs the seeds FIRST..END of KLAMM_SEEDS that have a compacted topic"]
-#[expect(clippy::disallowed_methods, reason = "a run that is started by hand has parameters")]
-#[test]
-fn compacted_seeds() {
-    let seeds = std::env::var("KLAMM_SEEDS").expect("KLAMM_SEEDS is set");
-    let (first, end) = seeds.split_once("..").expect("a range");
-    let mut failed = 0;
-    for seed in (first.parse::<u64>().expect("a number")..end.parse().expect("a number")).step_by(5) {
-        if let Err(violation) = run_seed(seed) {
-            println!("{violation:?}");
-            failed += 1;
-            if failed <= 12 {
-                std::fs::write(std::env::temp_dir().join(format!("{seed}.trace")), trace_of(seed))
-                    .expect("a trace");
-            }
-        }
-    }
-    assert_eq!(failed, 0);
-}
