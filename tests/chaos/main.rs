@@ -122,7 +122,7 @@ async fn clients_lose_nothing_in_a_rolling_upgrade() {
     run(Server::Klamm(cluster), &tools, plan).await;
 }
 
-#[ignore = "takes a quarter of an hour"]
+#[ignore = "takes up to twenty minutes"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_leaders_serve_the_same_after_every_kind_of_fault() {
     let test = "all_leaders_serve_the_same_after_every_kind_of_fault";

@@ -31,7 +31,7 @@ use crate::scheduler::Scheduler;
 pub(crate) use slow_disks::Syncs;
 
 /// One seed in so many has a compacted topic.
-const COMPACTED_EVERY: u64 = 5;
+const COMPACTED_EVERY: u64 = 10;
 const HEARTBEAT_US: u64 = 200_000;
 const CONTROL_TICK_US: u64 = 100_000;
 

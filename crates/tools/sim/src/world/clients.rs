@@ -21,7 +21,7 @@ impl World {
         if producer.attempt != attempt || (self.healing && producer.is_idle()) {
             return;
         }
-        self.continue_transaction(number);
+        continue_transaction(self, number);
         let producer = &mut self.producers[number];
         producer.attempt += 1;
         let batch = producer.batch(count, now);
@@ -35,23 +35,6 @@ impl World {
         let message = Message::Produce { producer: number, attempt, partition, batch };
         self.send(Address::Producer(number), Address::Broker(to), message);
         self.scheduler.after(PRODUCE_TIMEOUT_US, Happening::Produce { producer: number, attempt });
-    }
-
-    /// Gives a transactional producer its next batch or marker, unless one is in flight.
-    fn continue_transaction(&mut self, number: usize) {
-        let now = self.scheduler.now();
-        let producer = &mut self.producers[number];
-        let (Some(transactions), None) = (&mut producer.transactions, &producer.in_flight) else { return };
-        let batch = if transactions.is_open() && (self.healing || self.chance.per_mille(400)) {
-            let is_aborted = self.chance.per_mille(300);
-            let result = if is_aborted { TransactionResult::Abort } else { TransactionResult::Commit };
-            let (marker, committed) = transactions.end(number, result, now);
-            self.oracle.committed.entry(producer.partition).or_default().add(committed);
-            marker
-        } else {
-            transactions.write(number, now, &mut self.chance)
-        };
-        producer.in_flight = Some(InFlight { values: Vec::new(), batch });
     }
 
     pub(super) fn produced(
@@ -138,4 +121,21 @@ impl World {
         }
         self.read_to[at] = self.read_to[at].max(next);
     }
+}
+
+/// Gives a transactional producer its next batch or marker, unless one is in flight.
+fn continue_transaction(world: &mut World, number: usize) {
+    let now = world.scheduler.now();
+    let producer = &mut world.producers[number];
+    let (Some(transactions), None) = (&mut producer.transactions, &producer.in_flight) else { return };
+    let batch = if transactions.is_open() && (world.healing || world.chance.per_mille(400)) {
+        let is_aborted = world.chance.per_mille(300);
+        let result = if is_aborted { TransactionResult::Abort } else { TransactionResult::Commit };
+        let (marker, committed) = transactions.end(number, result, now);
+        world.oracle.committed.entry(producer.partition).or_default().add(committed);
+        marker
+    } else {
+        transactions.write(number, now, &mut world.chance)
+    };
+    producer.in_flight = Some(InFlight { values: Vec::new(), batch });
 }

@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn a_cleaner_that_does_not_wait_for_absent_replicas_is_caught() {
         let mut worlds =
-            (0..400).map(|seed| World::new(seed, false)).filter(|world| world.scenario.is_compacted);
+            (0..1_000).map(|seed| World::new(seed, false)).filter(|world| world.scenario.is_compacted);
         assert!(worlds.any(|mut world| {
             world.compaction.waits_for_absent_replicas = false;
             let panic = catch_unwind(AssertUnwindSafe(|| world.run())).err();

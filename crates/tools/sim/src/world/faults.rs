@@ -33,10 +33,10 @@ impl World {
             self.scheduler.after(delay, Happening::Unresponsive { broker: id, reporter });
         }
         match fault {
-            Fault::Kill => self.kill_and_restart(id, false),
-            Fault::PowerCut => self.kill_and_restart(id, true),
+            Fault::Kill => self.kill(id, false),
+            Fault::PowerCut => self.kill(id, true),
             Fault::PowerCutOfAll => {
-                (1..=self.scenario.brokers).for_each(|id| self.kill_and_restart(BrokerId(id), true));
+                (1..=self.scenario.brokers).for_each(|id| self.kill(BrokerId(id), true));
             }
             Fault::CleanRestart => {
                 if let Some(process) = &mut self.broker_mut(id).process {
@@ -94,10 +94,6 @@ impl World {
         }
         let down = self.chance.range(20_000, 3_000_000);
         self.scheduler.after(down, Happening::Start { broker: id });
-    }
-
-    fn kill_and_restart(&mut self, id: BrokerId, power: bool) {
-        self.kill(id, power);
     }
 
     /// Whether replication has not refilled a lost disk yet. Until then its records have one copy fewer, and another

@@ -78,7 +78,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
         name: "mixed-faults",
         what: "every kind of fault in one cluster, with transactions in a compacted topic",
-        minutes: 15,
+        minutes: 20,
         work: with_nodes(&["chaos"], &["after_every_kind_of_fault"]),
     },
     Campaign {
