@@ -46,7 +46,14 @@ fn tls_cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> 
 
 fn describe_refusal(refusal: &CertificateError) -> Option<String> {
     let flaw = match refusal {
-        CertificateError::Other(flaw) => return Some(flaw.to_string()),
+        // The library's own errors come from HTTPS with the public authorities, which has the verifier of rustls.
+        CertificateError::Other(flaw) => match flaw.0.downcast_ref::<webpki::Error>() {
+            Some(webpki::Error::CaUsedAsEndEntity) => {
+                "is self-signed or an authority's, and is not trusted".to_owned()
+            }
+            Some(error) => format!("cannot be verified: {error}"),
+            None => return Some(flaw.to_string()),
+        },
         CertificateError::ExpiredContext { not_after, .. } => format!("expired on {}", date(*not_after)),
         CertificateError::NotValidYetContext { not_before, .. } => {
             format!("is not valid yet, but from {}", date(*not_before))

@@ -237,7 +237,10 @@ mod tests {
             source.load(DOWNLOAD_TIMEOUT).map(drop).map_err(|error| error.to_string())
         };
         assert_eq!(download("200 OK", true), Ok(()));
-        assert_eq!(download("200 OK", false).unwrap_err(), "the certificate leads to no trusted authority");
+        assert_eq!(
+            download("200 OK", false).unwrap_err(),
+            "the certificate is self-signed or an authority's, and is not trusted"
+        );
         assert!(download("302 Found", true).unwrap_err().contains("redirects"));
     }
 
