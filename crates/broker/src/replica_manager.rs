@@ -45,7 +45,7 @@ pub struct ReplicaManager {
     timers: PartitionTimers,
     hosted: RwLock<HashMap<Key, Hosted, foldhash::fast::FixedState>>,
     removed: RemovedLogs,
-    requested_scrubs: RequestedScrubs,
+    pub(crate) requested_scrubs: RequestedScrubs,
     image: ArcSwap<MetadataImage>,
     /// The current broker epoch, which new replicas get.
     broker_epoch: AtomicI64,
@@ -206,10 +206,6 @@ impl ReplicaManager {
 
     pub(crate) fn removed_logs(&self) -> &RemovedLogs {
         &self.removed
-    }
-
-    pub(crate) fn requested_scrubs(&self) -> &RequestedScrubs {
-        &self.requested_scrubs
     }
 
     pub fn node_id(&self) -> BrokerId {

@@ -108,7 +108,7 @@ impl HostedPartitions for ReplicaManager {
     }
 
     fn request_scrub(&self, topic: TopicId, partition: PartitionId, epoch: LeaderEpoch) -> bool {
-        self.requested_scrubs().request((topic, partition), epoch)
+        self.requested_scrubs.request((topic, partition), epoch)
     }
 
     fn broker_epoch(&self) -> BrokerEpoch {

@@ -54,7 +54,7 @@ impl RequestedScrubs {
 
 /// Serves the requests for the logs in `dir`.
 pub(super) async fn scrub_on_request(shared: Arc<Shared>, dir: Arc<LogDir>) {
-    let requests = shared.replicas.requested_scrubs();
+    let requests = &shared.replicas.requested_scrubs;
     while shared.tick().await && dir.check().is_ok() {
         let image = shared.replicas.image();
         requests.0.lock().retain(|key, _| image.topics.partition(key.0, key.1).is_some());
