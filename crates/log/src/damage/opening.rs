@@ -72,6 +72,12 @@ impl Repairer<'_> {
         for segment in segments.iter().filter(|segment| segment.base_offset() >= list.flushed_end()) {
             segment.expect_txns(digest_of(segment.base_offset()))?;
         }
+        // The list names every segment that was sealed below the recovery point, unless it is an old copy.
+        for pair in segments.windows(2).filter(|pair| pair[0].base_offset() >= list.flushed_end()) {
+            if pair[1].base_offset() < self.recovery_point() {
+                pair[0].condition.suspect();
+            }
+        }
         for range in list.damage.iter().filter(|range| range.start < self.log_end_offset()) {
             let overlapping = segments[floor_segment(&segments, range.start)..].iter();
             overlapping.take_while(|next| next.base_offset() < range.end).for_each(|s| s.condition.suspect());

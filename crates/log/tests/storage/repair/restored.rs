@@ -110,6 +110,23 @@ fn a_directory_from_before_later_leader_epochs_gets_their_records_and_epochs() {
 }
 
 #[test]
+fn old_files_among_the_newer_ones_of_a_compacted_log_hide_no_record() {
+    let batches: Vec<_> =
+        (0..30).map(|offset| keyed(offset, 0, &format!("key{offset:02}"), Some("value"))).collect();
+    let config = LogConfig { cleanup_policy: CleanupPolicy { compact: true, delete: false }, ..config(400) };
+    let old = Replica::with_batches(&batches[..11], &config);
+    old.close();
+    let sound = Replica::with_batches(&batches, &config);
+    sound.close();
+    let replica = sound.restarted(|fs| {
+        for path in files(&old.fs, DIR) {
+            write_file(fs, &path, &read_file(&old.fs, &path, 1 << 20).unwrap()).unwrap();
+        }
+    });
+    assert_recovers(&replica, &sound, "mixed");
+}
+
+#[test]
 fn a_compacted_log_from_before_a_removed_tombstone_is_copied_again() {
     let batches: Vec<_> = (0..30)
         .map(|offset| match offset {
