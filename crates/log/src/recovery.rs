@@ -152,15 +152,7 @@ impl Log {
         }
         // Sync the removal: a snapshot of lost batches must not reappear after new batches were written at these
         // offsets.
-        let names_changed = report.removed_files > 0 || snapshots_removed;
-        let changed = epochs_changed || names_changed || !tail.touched.is_empty();
-        for segment in &tail.touched {
-            segment.spill_indexes()?;
-            segment.sync(true)?;
-        }
-        if changed {
-            dir.sync()?;
-        }
+        sync_changes(&dir, &tail.touched, epochs_changed || report.removed_files > 0 || snapshots_removed)?;
         let high_watermark = options.high_watermark.clamp(log_start, tail.log_end);
         producers.on_high_watermark(high_watermark);
         let log = Self::assemble(RecoveredState {
@@ -188,6 +180,18 @@ impl Log {
         report.lacks_committed = options.high_watermark > tail.log_end;
         Ok((log, report))
     }
+}
+
+/// Makes the `touched` segments durable, and the names in the directory if anything has changed.
+fn sync_changes(dir: &PartitionDir, touched: &[Arc<Segment>], names_changed: bool) -> Result<(), LogError> {
+    for segment in touched {
+        segment.spill_indexes()?;
+        segment.sync(true)?;
+    }
+    if names_changed || !touched.is_empty() {
+        dir.sync()?;
+    }
+    Ok(())
 }
 
 fn finish_opening(log: &Log, list: FoundList, replayed_from: Offset, is_new: bool) -> Result<(), LogError> {

@@ -9,7 +9,6 @@ use klamm_log::{
     FileCache, FileKind, FlushPoint, Log, LogConfig, LogDir, LogError, OpenOptions, ProducerLimits,
 };
 use klamm_metadata::DirectoryId;
-use klamm_record::Batches;
 use klamm_types::{Offset, PartitionId, Timestamp, TopicId, TopicName, TopicPartition};
 
 use crate::chance::Chance;
@@ -91,24 +90,11 @@ impl Disk {
         let (how, done) = match chance.range(0, 3) {
             0 => ("removed", self.fs.remove_file(&path)),
             1 => ("cut", self.fs.open(&path, OpenMode::Write).and_then(|file| file.set_len(position))),
-            // No checksum covers a base offset, so a batch of a compacted log could move within its gaps unnoticed.
-            _ if log.config().cleanup_policy.compact && self.may_be_base_offset(&path, position) => {
-                return None;
-            }
             _ => ("flipped", self.fs.flip(&path, position, 1 << chance.range(0, 7))),
         };
         done.expect("a working disk can be damaged");
         self.was_damaged = true;
         Some(format!("{} {how} at byte {position}", path.display()))
-    }
-
-    fn may_be_base_offset(&self, segment: &Path, position: u64) -> bool {
-        let mut bytes = vec![0; usize::try_from(position).expect("a segment is small")];
-        let read = self.fs.open(segment, OpenMode::Write).and_then(|file| file.read_at(&mut bytes, 0));
-        read.expect("a working disk can be read");
-        let mut batches = Batches::new(&bytes);
-        while let Some(Ok(_)) = batches.next() {}
-        bytes.len() - batches.position() < size_of::<i64>()
     }
 
     pub(crate) fn is_failing(&self) -> bool {

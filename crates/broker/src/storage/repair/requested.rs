@@ -70,7 +70,7 @@ pub(super) async fn scrub_on_request(shared: Arc<Shared>, dir: Arc<LogDir>) {
                 // Otherwise the scrub is aborted only because an operator has turned it off.
                 Ok(Ok(()) | Err(CleaningError::Aborted)) => requests.complete(key, request),
                 Ok(Err(error)) => {
-                    tracing::warn!(partition = %partition.partition(), %error, "cannot scrub log")
+                    tracing::warn!(partition = %partition.partition(), %error, "cannot scrub log");
                 }
                 Err(error) => tracing::error!(%error, "the scrub panicked"),
             }
