@@ -17,5 +17,4 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install
-      - run: cargo install --locked cargo-deny@0.19.0
-      - run: cargo deny check
+      - run: cargo xtask advisories

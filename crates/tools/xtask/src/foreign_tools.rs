@@ -17,6 +17,16 @@ pub(crate) fn python(workspace: &Workspace, packages: &[&str]) -> anyhow::Result
     Ok(directory.join("bin"))
 }
 
+/// The program of a crate from the registry.
+pub(crate) fn rust(workspace: &Workspace, name: &str, version: &str) -> anyhow::Result<PathBuf> {
+    let directory = workspace.target.join("tools").join(format!("{name}-{version}"));
+    fill_once(&directory, |into| {
+        let mut install = command::cargo(&workspace.root);
+        command::run(install.args(["install", "--locked", name, "--version", version, "--root"]).arg(into))
+    })?;
+    Ok(directory.join("bin").join(name))
+}
+
 /// The root of a tree with the files of `packages`, in the versions of this machine's Debian.
 pub(crate) fn debian(workspace: &Workspace, packages: &[&str]) -> anyhow::Result<PathBuf> {
     let directory = workspace.target.join("tools").join(packages.join("+"));

@@ -2,13 +2,14 @@
 //!
 //! **For:** the one test command (`ci`), the long campaigns (`soak`), the rules that no compiler checks (`tidy`), the
 //! check that the tests catch known bugs (`mutants`), the comparison with Kafka (`bench`), the package (`dist`), the
-//! builds for other systems (`cross`), the test of what is shipped (`deploy-test`),
+//! builds for other systems (`cross`), the test of what is shipped (`deploy-test`), known faults of dependencies (`advisories`),
 //! and the commands that change sources (`fix`, `codegen`).
 //!
 //! **Not for:** anything a user runs. It depends on no product crate, only on `klamm-codegen`.
 //!
 //! **Called by:** developers and `.ci/run`. **Calls:** cargo, git, and what cargo built.
 
+mod advisories;
 mod bench;
 mod ci;
 mod codegen;
@@ -51,6 +52,8 @@ enum Verb {
     Ci(ci::Options),
     /// Runs the long campaigns that have not passed on these sources, and prints one table
     Soak(soak::Options),
+    /// Looks for security advisories and yanked crates among the dependencies; needs the internet
+    Advisories,
     /// Applies clippy's automatic fixes, then formats
     Fix,
     /// Builds a tarball, a Debian package and their checksums in `target/dist`
@@ -81,6 +84,7 @@ fn main() -> ExitCode {
 fn run(verb: Verb) -> anyhow::Result<()> {
     let workspace = Workspace::load()?;
     match verb {
+        Verb::Advisories => advisories::run(&workspace),
         Verb::Bench(options) => bench::run(&workspace, &options),
         Verb::Ci(options) => ci::run(&workspace, &options),
         Verb::Cross(options) => cross::run(&workspace, &options),
