@@ -128,6 +128,8 @@ fn set_aside(log_dir: &LogDir) -> Result<String, LogError> {
     let name = names.find(|name| taken.iter().all(|entry| entry.name != *name)).unwrap_or_default();
     fs.rename(&parent.join(partition().to_string()), &parent.join(&name)).map_err(failed)?;
     fs.sync_dir(parent).map_err(failed)?;
+    // The store may have failed before it read them, and only a point that was read is removed.
+    log_dir.load_recovery_points()?;
     log_dir.store_recovery_points([(partition(), None)])?;
     Ok(name)
 }
