@@ -1,5 +1,5 @@
 //! `cargo xtask cross`: builds the program for ARM on a Debian machine with x86-64, and runs the build for Linux in an
-//! emulator. Zig compiles the C code and links, so no SDK of Apple is needed.
+//! emulator. Zig compiles the C code and links. For macOS the link needs CoreFoundation, from Apple's SDK.
 
 use std::env;
 use std::path::{Path, PathBuf};
