@@ -16,7 +16,12 @@ pub(crate) const MUTANT: &str = "KLAMM_MUTANT";
 
 /// The cargo that runs this program, in the workspace's root.
 pub(crate) fn cargo(root: &Path) -> Command {
-    let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")));
+    like_cargo(env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")), root)
+}
+
+/// A program that runs cargo, with the directory and the variables of [`cargo`].
+pub(crate) fn like_cargo(program: impl Into<OsString>, root: &Path) -> Command {
+    let mut command = Command::new(program.into());
     command.current_dir(root).env_remove(MUTANT);
     // `cargo xtask` describes the package xtask in these. The build script of `ring` reads them, so with them cargo would
     // compile it and all that depends on it again.

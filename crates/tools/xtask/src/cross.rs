@@ -1,5 +1,5 @@
 //! `cargo xtask cross`: builds the program for ARM on a Debian machine with x86-64, and runs the build for Linux in an
-//! emulator. Zig compiles the C code and links. For macOS the link needs CoreFoundation, from Apple's SDK.
+//! emulator. Zig compiles the C code and links.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::process::Command;
 
 use clap::{Args, ValueEnum};
 
-use crate::command::{self, cargo};
+use crate::command;
 use crate::foreign_tools;
 use crate::workspace::Workspace;
 
@@ -47,10 +47,13 @@ fn build(workspace: &Workspace, target: &str, libc_suffix: &str) -> anyhow::Resu
     command::run(Command::new("rustup").current_dir(&workspace.root).args(["target", "add", target]))?;
     let tools = foreign_tools::python(workspace, &ZIG)?;
     let path = env::var_os("PATH").unwrap_or_default();
-    let mut zigbuild = cargo(&workspace.root);
+    let mut zigbuild = command::like_cargo(tools.join("cargo-zigbuild"), &workspace.root);
     zigbuild.env("PATH", env::join_paths([tools].into_iter().chain(env::split_paths(&path)))?);
-    zigbuild.args(["zigbuild", "--locked", "--package", "klamm", "--target"]);
-    command::run(zigbuild.arg(format!("{target}{libc_suffix}")))?;
+    zigbuild.args(["rustc", "--locked", "--package", "klamm", "--bin", "klamm", "--target"]);
+    zigbuild.arg(format!("{target}{libc_suffix}"));
+    // Zig describes only the C library of macOS.
+    let frameworks = workspace.root.join("crates/tools/xtask/src/cross");
+    command::run(zigbuild.args(["--", "-L"]).arg(format!("framework={}", frameworks.display())))?;
     Ok(workspace.target.join(target).join("debug/klamm"))
 }
 
