@@ -340,38 +340,6 @@ async fn a_log_that_no_record_has_deleted_is_set_aside() {
     assert_eq!(strays(&cluster), 2, "a record deletes");
 }
 
-/// Compaction waits only for assigned replicas, so the old log may have keys that were deleted meanwhile.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_compacted_replica_that_has_missed_its_removal_starts_empty() {
-    for (policy, is_down, kept) in [("compact", true, 0), ("compact", false, 0), ("delete", true, 1)] {
-        let mut cluster = Cluster::of(&[1, 2]).await;
-        cluster.create_topic(&[1, 2], &[]).await;
-        cluster.append(1, Acks::All, &["a"]).await.unwrap();
-        cluster.set("cleanup.policy", policy).await;
-        if is_down {
-            cluster.shut_down(2).await;
-        }
-        // Without a leader it cannot copy the record again. One step stands for the removal and the new assignment.
-        let add_again = |partition: &mut PartitionRegistration| {
-            partition.leader = None;
-            partition.leader_epoch = partition.leader_epoch.next().unwrap();
-            partition.isr = vec![BrokerId(1)];
-            partition.adding = vec![BrokerId(2)];
-        };
-        cluster.change(add_again).await;
-        if is_down {
-            cluster.start(2).await;
-        }
-        assert_eq!(cluster.partition(2).log().log_end_offset(), Offset(kept), "{policy}, down: {is_down}");
-        cluster.elect(1, &[1]).await;
-        cluster.until_committed(&[2], 1).await;
-        cluster.register_again(2).await;
-        let entries = klamm_log::fs::LogFs::list(&cluster.disks[&2], "/data".as_ref()).unwrap();
-        let strays = entries.iter().filter(|entry| entry.name.ends_with("-stray")).count();
-        assert_eq!(strays, usize::from(kept == 0), "a copy that is under way goes on");
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_a_topic_deletes_its_log_and_fails_pending_requests() {
     let mut cluster = Cluster::of(&[1, 2]).await;

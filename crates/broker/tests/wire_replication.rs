@@ -9,12 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{Cluster, TOPIC, batch, options, until};
-use klamm_broker::FetcherConfig;
 use klamm_broker::partition::Acks;
+use klamm_broker::{Clock, FetcherConfig};
+use klamm_log::Cleaner;
 use klamm_metadata::{ConfigResource, MetadataRecord, PartitionRegistration};
 use klamm_pb::replication::v1 as pb;
+use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_rpc::RpcError;
-use klamm_types::{BrokerId, Offset, PartitionId, SplitMix64};
+use klamm_types::{BrokerEpoch, BrokerId, Offset, PartitionId, SplitMix64};
 
 const IDS: [i32; 3] = [1, 2, 3];
 
@@ -259,6 +261,62 @@ async fn a_replica_that_lost_its_disk_refills_from_the_middle_of_a_batch() {
     cluster.until_committed(&IDS, 16).await;
     assert_eq!(cluster.partition(3).bounds().log_start_offset, Offset(7));
     assert_eq!(cluster.read_all(3), cluster.read_all(1));
+}
+
+async fn put(cluster: &Cluster, key: &str, value: Option<&str>) {
+    let mut builder = BatchBuilder::new(Compression::NONE);
+    let record = NewRecord::new(Clock::start().wall(), Some(key.as_bytes()), value.map(str::as_bytes));
+    builder.append(&record).unwrap();
+    let bytes = bytes::Bytes::from(builder.build().unwrap());
+    cluster.partition(1).append(bytes, &options(Acks::All)).done().await.unwrap();
+}
+
+/// Makes broker 1 the leader and only in-sync replica of `replicas`.
+async fn assign(cluster: &Cluster, replicas: &[i32]) {
+    let change = |partition: &mut PartitionRegistration| {
+        partition.replicas = replicas.iter().copied().map(BrokerId).collect();
+        partition.isr = vec![BrokerId(1)];
+        partition.leader = None;
+        partition.leader_epoch = partition.leader_epoch.next().unwrap();
+    };
+    cluster.change(change).await;
+    cluster.elect(1, &[1]).await;
+}
+
+/// Compaction waits only for assigned replicas, so the old log has a key that was deleted meanwhile.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_compacted_replica_that_has_missed_its_removal_is_copied_again() {
+    for is_down in [true, false] {
+        let mut cluster = Cluster::wired(&[1, 2], FetcherConfig::default()).await;
+        let settings =
+            [("cleanup.policy", "compact"), ("delete.retention.ms", "0"), ("min.insync.replicas", "1")];
+        cluster.create_topic(&[1, 2], &settings).await;
+        put(&cluster, "a", Some("deleted")).await;
+        match is_down {
+            true => cluster.shut_down(2).await,
+            // It applies no metadata from before its registration.
+            false => cluster.nodes[&2].manager.begin_incarnation(BrokerEpoch(i64::MAX)).await,
+        }
+        assign(&cluster, &[1]).await;
+        put(&cluster, "a", None).await;
+        put(&cluster, "b", Some("kept")).await;
+        let log = Arc::clone(cluster.partition(1).log());
+        let next_month = Clock::start().wall().plus_millis(30 * 86_400_000);
+        log.seal_expired_segment(next_month).unwrap();
+        log.set_cleaned_by_others(Offset(i64::MAX));
+        for pass in 0..2 {
+            Cleaner::new(1 << 16, 0.9).clean(&log, next_month.plus_millis(pass), &mut ()).unwrap();
+        }
+        assign(&cluster, &[1, 2]).await;
+        match is_down {
+            true => cluster.start(2).await,
+            false => cluster.register_again(2).await,
+        };
+        cluster.until_committed(&[2], 3).await;
+        assert_eq!(cluster.read_all(2), ["kept"], "down: {is_down}");
+        let removed_end = klamm_log::Freshness(cluster.partition(2).log()).removed_end();
+        assert_eq!(removed_end, Offset(2), "as a leader it must find old copies too");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -197,7 +197,8 @@ impl LogFlusher<'_> {
         }
         if let (true, Some(id)) = (work.created, self.topic_id) {
             let path = self.dir.file(PARTITION_METADATA_FILE);
-            let text = render_topic_id(id, self.dir.partition.partition);
+            let has_list = self.flush.segment_list.lock().is_expected;
+            let text = render_topic_id(id, self.dir.partition.partition, has_list);
             put_file(self.dir.fs(), &path, text.as_bytes()).describe("replace", &path)?;
         }
         let mut postponed = Vec::new();

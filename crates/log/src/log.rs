@@ -116,7 +116,7 @@ impl Log {
                 cleaned: AtomicI64::new(0),
                 cleaned_by_others: AtomicI64::new(0),
                 removed_end: AtomicI64::new(0),
-                unconfirmed_end: AtomicI64::new(state.log_end.0),
+                outdated_end: AtomicI64::new(0),
                 last_append: AtomicI64::new(state.active.created.0),
                 unflushed_since: (AtomicI64::new(i64::MAX), AtomicI64::new(i64::MAX)),
                 truncations: AtomicU64::new(0),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use klamm_types::{Offset, Timestamp};
 
-use crate::damage::Checked;
+use crate::damage::{Checked, Freshness};
 use crate::disk::fs::{LogFile, read_up_to_at};
 use crate::error::{Describe as _, ReadError};
 use crate::read::reader::{BoundPosition, BoundPositions, LogReader};
@@ -116,6 +116,16 @@ impl LogReader {
         bytes_max: usize,
         isolation: FetchIsolation,
     ) -> Result<ReadOutcome, ReadError> {
+        Freshness(self).check_read(offset)?;
+        self.read_even_if_outdated(offset, bytes_max, isolation)
+    }
+
+    fn read_even_if_outdated(
+        &self,
+        offset: Offset,
+        bytes_max: usize,
+        isolation: FetchIsolation,
+    ) -> Result<ReadOutcome, ReadError> {
         self.dir.log_dir.check()?;
         // Read the bounds first, and only once (KAFKA-9807). Segments only grow, so they then contain all records
         // below.
@@ -140,7 +150,7 @@ impl LogReader {
             Err(ReadError::Corrupt { .. } | ReadError::Storage(_))
                 if self.bound_generation() != generation =>
             {
-                return self.read(offset, bytes_max, isolation);
+                return self.read_even_if_outdated(offset, bytes_max, isolation);
             }
             slice => slice?,
         };
@@ -171,13 +181,14 @@ impl LogReader {
         offset < active_base.max(self.recovery_point())
     }
 
-    /// Like [`read`](Self::read) up to the log end, but the tail is checked too.
+    /// Like [`read`](Self::read) up to the log end, but the tail is checked too. For repairs, which use an old copy
+    /// where there is no other.
     pub(crate) fn read_checked(
         &self,
         offset: Offset,
         bytes_max: usize,
     ) -> Result<Option<LogSlice>, ReadError> {
-        let read = self.read(offset, bytes_max, FetchIsolation::LogEnd)?;
+        let read = self.read_even_if_outdated(offset, bytes_max, FetchIsolation::LogEnd)?;
         let Some(mut slice) = read.slice else { return Ok(None) };
         if slice.checked.is_none()
             && let Some(first) = slice.segment.locate(offset, slice.segment.size())?

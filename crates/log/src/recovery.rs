@@ -23,10 +23,11 @@ use std::sync::Arc;
 use klamm_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 use crate::config::LogConfig;
-use crate::damage::segment_list::SegmentList;
-use crate::damage::{FoundList, Repairer, restore_first_segment};
+use crate::damage::segment_list::{SegmentList, StoredList};
+use crate::damage::{FoundList, Freshness, Repairer, restore_first_segment};
 use crate::disk::checkpoint::{
-    LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, check_partition, read_topic_id, render_topic_id, write_epochs,
+    LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, check_partition, expects_segment_list, read_topic_id,
+    render_topic_id, write_epochs,
 };
 use crate::disk::fs::write_file;
 use crate::disk::log_dir::LogDir;
@@ -122,7 +123,8 @@ impl Log {
         let is_new = options.flush_point.offset() == Offset::ZERO;
         let topic_id = identify(&dir, options.topic_id, is_new)?;
         let mut report = RecoveryReport::default();
-        let (listing, list) = list_files(&dir, &options, &mut report)?;
+        let is_list_expected = expects_segment_list(dir.fs(), &dir.file(PARTITION_METADATA_FILE))?;
+        let (listing, list) = list_files(&dir, &options, is_list_expected, &mut report)?;
         let tail = tail::pass(&dir, &options, &listing, &mut report)?;
         let log_start = options.log_start_offset.clamp(tail.segments[0].base_offset(), tail.log_end);
         if log_start < options.log_start_offset {
@@ -171,6 +173,7 @@ impl Log {
             log_end: tail.log_end,
             recovery_point: options.flush_point.offset().min(tail.log_end),
         });
+        *log.flush.segment_list.lock() = StoredList { content: None, is_expected: is_list_expected };
         finish_opening(&log, list, replayed_from, is_new)?;
         // A last batch that is newer than the stored epochs was reported as damage.
         if let Some(offset) = tail.foreign_batch.or(report.damage.last().map(|range| range.start)) {
@@ -196,14 +199,17 @@ fn sync_changes(dir: &PartitionDir, touched: &[Arc<Segment>], names_changed: boo
 
 fn finish_opening(log: &Log, list: FoundList, replayed_from: Offset, is_new: bool) -> Result<(), LogError> {
     log.reset_cleaned_offset_past_end()?;
+    let mut listed_end = Offset::ZERO;
     match list {
         FoundList::Sound(list) => {
-            log.flush.segment_list.lock().clone_from(&list);
+            listed_end = list.flushed_end();
+            log.flush.segment_list.lock().content = Some(list.clone());
             Repairer(log).compare_with(&list)?;
         }
         FoundList::Lost => Repairer(log).examine_without_list()?,
         FoundList::Absent => {}
     }
+    Freshness(log).compare_with_cleaner(listed_end);
     log.note_replay(replayed_from);
     if is_new && log.log_end_offset() > log.log_start_offset() {
         log.flush()?;
@@ -215,6 +221,7 @@ fn finish_opening(log: &Log, list: FoundList, replayed_from: Offset, is_new: boo
 fn list_files(
     dir: &Arc<PartitionDir>,
     options: &OpenOptions,
+    is_list_expected: bool,
     report: &mut RecoveryReport,
 ) -> Result<(Listing, FoundList), LogError> {
     let mut listing = names::pass(dir, report)?;
@@ -226,14 +233,17 @@ fn list_files(
     listing.flushed_end =
         list.as_ref().map_or(Offset::ZERO, SegmentList::flushed_end).max(options.flush_point.offset());
     let first = listing.segments.first().map(|first| first.base_offset);
-    let flushed = Offset(1)..=listing.flushed_end;
-    let has_rolled = listing.segments.iter().any(|segment| flushed.contains(&segment.base_offset));
     let list = match list {
         Some(list) => FoundList::Sound(list),
-        None if has_rolled && dir.log_dir.had_segment_lists() => FoundList::Lost,
+        None if is_list_expected => FoundList::Lost,
         None => FoundList::Absent,
     };
-    let restored = restore_first_segment(dir, &list, first, options.log_start_offset, listing.flushed_end)?;
+    let flushed_end = match (&list, options.flush_point, first) {
+        // Without recovery points, every gap before a segment is damage.
+        (FoundList::Lost, FlushPoint::Lost, Some(first)) => first,
+        _ => listing.flushed_end,
+    };
+    let restored = restore_first_segment(dir, &list, first, options.log_start_offset, flushed_end)?;
     if let Some(base_offset) = restored {
         listing.segments.insert(0, ListedSegment { base_offset, size: 0, indexed: true });
     }
@@ -258,7 +268,7 @@ fn identify(dir: &PartitionDir, wanted: Option<TopicId>, is_new: bool) -> Result
             reason: format!("it belongs to topic {found}, not {wanted}"),
         }),
         (Some(wanted), None) => {
-            let text = render_topic_id(wanted, dir.partition.partition);
+            let text = render_topic_id(wanted, dir.partition.partition, false);
             write_file(dir.fs(), &metadata, text.as_bytes()).describe("write", &metadata)?;
             Ok(Some(wanted))
         }

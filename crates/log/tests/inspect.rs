@@ -203,7 +203,9 @@ fn a_text_file_that_does_not_read_is_found() {
     let paths = in_dir.map(|name| Path::new(DIR).join(name)).into_iter();
     for path in paths.chain(in_partition.map(|name| Path::new(PARTITION).join(name))) {
         let sound = read_file(&fs, &path, 1 << 20).unwrap();
-        for damaged in [&sound[..sound.len() / 2], b"", b"0\n1\n\xff\n", b"version: 0\ntopic_id: x\n"] {
+        for damaged in
+            [&sound[..(sound.len() / 2).min(30)], b"", b"0\n1\n\xff\n", b"version: 0\ntopic_id: x\n"]
+        {
             replace(&fs, &path, damaged);
             let report = check(&fs);
             let found: Vec<_> = errors(&report).into_iter().filter(|found| found.path == path).collect();
@@ -350,6 +352,9 @@ fn what_is_missing_or_left_over_is_noted() {
     assert!(codes(&check(&fs)).contains(&"offsets_lost") && !check(&fs).is_sound());
     // Kafka keeps no list, and its compaction leaves such gaps.
     fs.remove_file(&Path::new(PARTITION).join("segment-list")).unwrap();
+    let metadata = Path::new(PARTITION).join("partition.metadata");
+    let text = String::from_utf8(read_file(&fs, &metadata, 1 << 20).unwrap()).unwrap();
+    replace(&fs, &metadata, text.lines().take(2).collect::<Vec<_>>().join("\n").as_bytes());
     for name in ["00000000000000000000.log.deleted", "00000000000000000009.log.cleaned", "notes.txt"] {
         replace(&fs, &Path::new(PARTITION).join(name), b"x");
     }

@@ -146,6 +146,11 @@ impl Hash for FetchedRecords {
 pub enum FetchResponse {
     /// Records; none if there were none in time.
     Records(FetchedRecords),
+    /// The leader's records cannot continue this log: see [`CompactedLog::check`](crate::CompactedLog::check).
+    Outdated {
+        /// The leader's first offset.
+        log_start_offset: Offset,
+    },
     /// The leader returned an error.
     Rejected(FetchError),
     /// No response: the connection was lost, or the request timed out.

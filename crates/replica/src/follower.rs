@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   Ready ──Fetch──▶ Outstanding ──Records──▶ (append, start a flush) ──▶ Ready
-//!     ▲                  │ Diverging, out of range ──▶ (truncate) ──▶ Ready
+//!     ▲                  │ Diverging, out of range, outdated ──▶ (truncate) ──▶ Ready
 //!     │                  │ Unreachable, NotLeader, Unknown…, Log… ──▶ BackingOff ──time or metadata──▶ Ready
 //!     │                  │ Fenced ──▶ AwaitingMetadata
 //!     │                  └ would drop committed records ──▶ Halted
@@ -207,6 +207,11 @@ impl Follower {
         self.fetch = FetchState::Ready;
         match answer {
             FetchResponse::Records(records) => self.on_records(id, records, partition, step),
+            FetchResponse::Outdated { log_start_offset } => {
+                let offset = log_start_offset.max(partition.log.log_start_offset);
+                partition.operation = Some(LogOperation::Discard(offset));
+                step.push(Effect::TruncateFullyAndStartAt { offset });
+            }
             FetchResponse::Rejected(rejection) => self.on_rejected(rejection, partition, step),
             FetchResponse::Unreachable => self.back_off(step),
         }

@@ -9,7 +9,7 @@ use crate::registration::Durability;
 use crate::replica::{Replica, Role};
 
 impl Replica {
-    /// Checks the state after a step that began with `old_high_watermark`.
+    /// Checks the state after a step that began with `old_high_watermark`, or that discards the log down to there.
     ///
     /// # Panics
     /// If an invariant is broken.

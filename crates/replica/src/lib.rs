@@ -48,4 +48,4 @@ pub use leader::{CONFIRMED_LEASE_MS, Confirmation, Fetched, FollowerProgress, Wi
 pub use log_position::{LogPosition, LogPositionError};
 pub use registration::{BrokerState, BrokerStates, Durability, LeaderRecovery, Registration, ReplicaConfig};
 pub use replica::Replica;
-pub use truncation::truncation_target;
+pub use truncation::{CompactedLog, RemovalCheck, truncation_target};

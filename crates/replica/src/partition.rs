@@ -39,6 +39,8 @@ pub(crate) enum LogOperation {
     AppendAsFollower(FetchedRecords),
     Truncate(Offset),
     Restart(Offset),
+    /// A restart that drops an outdated log, with its committed records.
+    Discard(Offset),
 }
 
 /// Generates ids for fetches and proposals. The number itself does not affect behaviour, so it is not hashed.

@@ -84,7 +84,10 @@ impl Replica {
     /// If an invariant of the protocol is violated, or the caller violates the order that [`Event`] requires.
     /// Continuing could lose acknowledged records.
     pub fn step(&mut self, now: Timestamp, event: Event, effects: &mut Effects) {
-        let high_watermark = self.partition.log.high_watermark;
+        let high_watermark_min = match self.partition.operation {
+            Some(LogOperation::Discard(offset)) => offset.min(self.partition.log.high_watermark),
+            _ => self.partition.log.high_watermark,
+        };
         let step = &mut Step { now, effects };
         match event {
             Event::RegistrationChanged { config, registration, brokers } => {
@@ -131,7 +134,7 @@ impl Replica {
             },
             Event::LogFailed => self.on_log_failed(step),
         }
-        self.check_invariants(high_watermark);
+        self.check_invariants(high_watermark_min);
     }
 
     fn on_epochs_rebuilt(&mut self, mut epochs: LeaderEpochCache, step: &mut Step<'_>) {
@@ -339,7 +342,7 @@ impl Replica {
                 assert!(log_end_offset <= target, "truncated to {log_end_offset}, not to {target}");
                 log.truncate_to(log_end_offset);
             }
-            Some(LogOperation::Restart(offset)) => {
+            Some(LogOperation::Restart(offset) | LogOperation::Discard(offset)) => {
                 assert_eq!(log_end_offset, offset, "the log restarts at another offset");
                 log.restart_at(offset);
             }

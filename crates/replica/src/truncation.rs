@@ -1,4 +1,5 @@
-//! Finds where a follower's log diverges from its leader's: one pure function over two epoch histories.
+//! Finds what a follower must drop: the end of its log where that diverges from its leader's, or all of it if it has
+//! missed a tombstone or a marker.
 
 use klamm_types::{EpochEndOffset, LeaderEpochCache, Offset, mutant};
 
@@ -28,6 +29,44 @@ pub fn truncation_target(
     if own.epoch == leader.epoch { Some(own.end_offset.min(leader.end_offset)) } else { Some(own.end_offset) }
 }
 
+/// The offsets of a follower's log that show whether it has missed what compaction has removed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CompactedLog {
+    pub log_start_offset: Offset,
+    pub log_end_offset: Offset,
+    /// Below this offset, the log has no record that awaits a removed tombstone or marker.
+    pub removed_end: Offset,
+}
+
+/// The result of [`CompactedLog::check`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RemovalCheck {
+    /// The log may take the leader's records, and then has at least this `removed_end`.
+    Continue { removed_end: Offset },
+    /// It must start anew: [`FetchResponse::Outdated`](crate::FetchResponse::Outdated).
+    Outdated,
+}
+
+impl CompactedLog {
+    /// Compares the log with a leader that has removed tombstones or markers up to `removed_end`.
+    ///
+    /// Compaction waits for the replicas that it knows of. A log that was restored from an old copy, or was not assigned
+    /// for a while, may end before such a tombstone and have the value that it has deleted. A new copy ends before it
+    /// too, but has taken over the leader's `removed_end` with its first records.
+    #[must_use]
+    pub fn check(self, removed_end: Offset, high_watermark: Offset) -> RemovalCheck {
+        let is_empty = self.log_start_offset == self.log_end_offset;
+        if is_empty || removed_end <= self.log_end_offset.max(self.removed_end) {
+            RemovalCheck::Continue { removed_end }
+        } else if self.log_end_offset < high_watermark {
+            RemovalCheck::Outdated
+        } else {
+            // It may be in sync, so it keeps its log. The next response is checked again.
+            RemovalCheck::Continue { removed_end: self.removed_end }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -40,6 +79,26 @@ mod tests {
         }
         let leader = EpochEndOffset { epoch: LeaderEpoch(leader.0), end_offset: Offset(leader.1) };
         truncation_target(&cache, Offset(log_end), leader).map(|offset| offset.0)
+    }
+
+    #[test]
+    fn only_a_log_that_has_missed_a_removal_and_is_not_in_sync_is_outdated() {
+        let goes_on = |end| RemovalCheck::Continue { removed_end: Offset(end) };
+        for (what, start, end, removed, high_watermark, expected) in [
+            ("an empty log", 5, 5, 0, 30, goes_on(21)),
+            ("a new copy", 0, 10, 21, 30, goes_on(21)),
+            ("it has the tombstone", 0, 21, 0, 30, goes_on(21)),
+            ("an old copy", 0, 20, 0, 30, RemovalCheck::Outdated),
+            ("a copy that began before the removal", 0, 10, 15, 30, RemovalCheck::Outdated),
+            ("it has all committed records", 0, 20, 3, 20, goes_on(3)),
+        ] {
+            let log = CompactedLog {
+                log_start_offset: Offset(start),
+                log_end_offset: Offset(end),
+                removed_end: Offset(removed),
+            };
+            assert_eq!(log.check(Offset(21), Offset(high_watermark)), expected, "{what}");
+        }
     }
 
     #[test]

@@ -327,6 +327,15 @@ fn a_log_that_ends_where_the_leaders_starts_is_dropped_if_the_leader_cannot_vouc
 }
 
 #[test]
+fn an_outdated_log_is_copied_again() {
+    let mut solo = Solo::following(three_epochs());
+    let effects = solo.step(answered(1, FetchResponse::Outdated { log_start_offset: Offset(1) }));
+    assert_eq!(effects, [Effect::TruncateFullyAndStartAt { offset: Offset(1) }]);
+    let effects = solo.step(truncated(1));
+    assert_eq!(effects[1..], [Effect::LowerHighWatermark(Offset(1)), fetches(2, 2, fetch(5, 1, -1, 1, 1))]);
+}
+
+#[test]
 fn a_log_past_the_leaders_end_is_cut() {
     let mut solo = Solo::following(three_epochs());
     assert_eq!(solo.step(rejected(1, out_of_range(0, 8))), [Effect::TruncateTo { offset: Offset(8) }]);

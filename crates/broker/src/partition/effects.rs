@@ -1,7 +1,9 @@
 //! Carrying out what the replica decided.
 
 use bytes::Bytes;
-use klamm_log::{AppendError as LogAppendError, AppendInfo, AppendOrigin, LogError, PreparedAppend};
+use klamm_log::{
+    AppendError as LogAppendError, AppendInfo, AppendOrigin, Freshness, LogError, PreparedAppend,
+};
 use klamm_replica::{
     Acknowledged, Acks, Alarm, AppendError, AppendId, DeletionError, DeletionId, Effect, Event, FetchBounds,
     FetchError,
@@ -34,6 +36,8 @@ pub(super) struct StepIo {
     fetched: Bytes,
     /// The offset of their first batch.
     fetched_base: Option<Offset>,
+    /// The end of the removed tombstones and markers, which the log takes over with these records.
+    removed_end: Offset,
     /// The response to a follower's fetch.
     pub(super) follower: Option<Result<FetchBounds, FetchError>>,
 }
@@ -60,8 +64,8 @@ impl StepIo {
     }
 
     /// Records of a leader, and where the first batch of them starts.
-    pub(super) fn following(fetched: Bytes, fetched_base: Option<Offset>) -> Self {
-        Self { fetched, fetched_base, ..Self::default() }
+    pub(super) fn following(fetched: Bytes, fetched_base: Option<Offset>, removed_end: Offset) -> Self {
+        Self { fetched, fetched_base, removed_end, ..Self::default() }
     }
 }
 
@@ -200,6 +204,7 @@ impl PartitionHandle {
         }
         match appended {
             Ok(info) => {
+                Freshness(log).note_removed(io.removed_end);
                 self.context.metrics.replication_bytes_in.add(records.len() as u64);
                 Event::AppendedAsFollower { log_end_offset: info.last_offset.next() }
             }

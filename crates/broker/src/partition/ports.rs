@@ -48,6 +48,8 @@ pub enum FetchOutcome {
         log_start_offset: Offset,
         /// The leader's log end, if it sends one.
         log_end_offset: Option<Offset>,
+        /// The end of the last tombstone or marker that the leader had removed when it had read the records.
+        removed_end: Offset,
     },
     /// The leader returned an error.
     Rejected(FetchError),

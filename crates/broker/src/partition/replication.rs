@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use klamm_log::{FetchIsolation, LogSlice, ReadError};
+use klamm_log::{FetchIsolation, Freshness, LogSlice, ReadError};
 use klamm_record::{BatchError, Batches};
 use klamm_replica::{
-    Event, FetchBounds, FetchError, FetchId, FetchResponse, FetchedRecords, FollowerFetch, FollowerFetchId,
-    IsrResponse, ProposalId,
+    CompactedLog, Event, FetchBounds, FetchError, FetchId, FetchResponse, FetchedRecords, FollowerFetch,
+    FollowerFetchId, IsrResponse, ProposalId, RemovalCheck,
 };
 use klamm_types::{BrokerId, EpochEntry, Offset};
 
@@ -68,6 +68,15 @@ impl PartitionHandle {
     pub fn on_fetch_answer(&self, id: FetchId, outcome: FetchOutcome) {
         match &outcome {
             FetchOutcome::Records { records, .. } if records.is_empty() => complete_fetch(self, id, outcome),
+            FetchOutcome::Records { removed_end, high_watermark, .. }
+                if compacted(self).check(*removed_end, *high_watermark) == RemovalCheck::Outdated =>
+            {
+                // Emptying the log waits for the disk. Its result is a new fetch.
+                let partition = self.clone();
+                drop(tokio::task::spawn_blocking(move || {
+                    lock::write_fetched(&partition, move |this| complete_fetch(this, id, outcome));
+                }));
+            }
             FetchOutcome::Unreachable => complete_fetch(self, id, outcome),
             _ => lock::write_fetched(self, move |this| complete_fetch(this, id, outcome)),
         }
@@ -75,14 +84,26 @@ impl PartitionHandle {
 
     /// Checks a response before the lock is taken. Damaged records count as a missing response.
     fn fetch_answer(&self, outcome: FetchOutcome) -> (FetchResponse, StepIo) {
-        let (mut records, high_watermark, log_start_offset, leader_end_offset) = match outcome {
+        let (mut records, high_watermark, log_start_offset, leader_end_offset, removed_end) = match outcome {
             FetchOutcome::Rejected(rejection) => {
                 return (FetchResponse::Rejected(rejection), StepIo::default());
             }
             FetchOutcome::Unreachable => return (FetchResponse::Unreachable, StepIo::default()),
-            FetchOutcome::Records { records, high_watermark, log_start_offset, log_end_offset } => {
-                (records, high_watermark, log_start_offset, log_end_offset)
-            }
+            FetchOutcome::Records {
+                records,
+                high_watermark,
+                log_start_offset,
+                log_end_offset,
+                removed_end,
+            } => (records, high_watermark, log_start_offset, log_end_offset, removed_end),
+        };
+        let RemovalCheck::Continue { removed_end } = compacted(self).check(removed_end, high_watermark)
+        else {
+            tracing::warn!(
+                partition = %self.partition, %removed_end,
+                "the leader has removed tombstones or markers that this log never had; copying it again"
+            );
+            return (FetchResponse::Outdated { log_start_offset }, StepIo::default());
         };
         let mut surveyed = match survey(&records) {
             Ok(surveyed) => surveyed,
@@ -108,7 +129,7 @@ impl PartitionHandle {
             log_start_offset,
             leader_end_offset,
         };
-        (FetchResponse::Records(described), StepIo::following(records, fetched_base))
+        (FetchResponse::Records(described), StepIo::following(records, fetched_base, removed_end))
     }
 
     /// A proposal of this leader was answered.
@@ -127,6 +148,15 @@ pub(crate) fn set_unreachable(partition: &PartitionHandle, unreachable: &BTreeSe
             this.run(state, Event::ReachabilityChanged { unreachable }, &mut StepIo::default());
         }
     });
+}
+
+fn compacted(partition: &PartitionHandle) -> CompactedLog {
+    let log = partition.log();
+    CompactedLog {
+        log_start_offset: log.log_start_offset(),
+        log_end_offset: log.log_end_offset(),
+        removed_end: Freshness(log).removed_end(),
+    }
 }
 
 /// A summary of a leader's records.

@@ -85,9 +85,6 @@ impl ReplicaManager {
             let may_have_log = is_first || change.old.as_ref().is_some_and(had_replica);
             let may_create = !may_have_log || self.dirs.is_complete();
             let config = Self::log_config(image, &change.name, &defaults);
-            if config.cleanup_policy.compact {
-                restart_if_added_again(self, change, delta.skips_records());
-            }
             self.host(change, config, may_create);
             touched.insert((change.topic, change.partition));
         }
@@ -317,43 +314,6 @@ impl ReplicaManager {
         };
         let config = self.replica_config(&partition.log().config());
         partition.on_image(config, registration(new), broker_states(key, new, image));
-    }
-}
-
-/// Sets the log of a compacted partition aside if this broker may have missed the removal of its replica. Meanwhile
-/// compaction did not wait for it, so the log may have records whose tombstones and markers no leader has.
-///
-/// A reassignment cannot complete without the replica, so it is still being added. After a start, its log cannot be
-/// told from a copy that the same reassignment has begun.
-fn restart_if_added_again(manager: &ReplicaManager, change: &ReplicaChange, skips_records: bool) {
-    let node = manager.config.node_id;
-    let key = (change.topic, change.partition);
-    let new = &change.new;
-    let was_in_sync = [&new.isr, &new.elr, &new.last_known_elr].iter().any(|set| set.contains(&node));
-    if !new.adding.contains(&node) || was_in_sync {
-        return;
-    }
-    let may_have_missed_removal = match &change.old {
-        None => !matches!(manager.hosted.read().get(&key), Some(Hosted::Online(_))),
-        Some(old) if old.adding.contains(&node) => skips_records && old.leader_epoch != new.leader_epoch,
-        Some(old) => old.replicas.contains(&node),
-    };
-    let partition = TopicPartition::new(change.name.clone(), change.partition);
-    let has_records = |log: Arc<Log>| log.topic_id() == Some(change.topic) && log.size_bytes() > 0;
-    if !may_have_missed_removal || !manager.logs().get(&partition).is_some_and(has_records) {
-        return;
-    }
-    let hosted = manager.hosted.write().remove(&key);
-    if let Some(Hosted::Online(replica)) = hosted {
-        replica.close(None);
-    }
-    match manager.logs().set_aside(&partition) {
-        Ok(place) => tracing::warn!(
-            %partition,
-            kept = %place.display(),
-            "log renamed to -stray: compaction may not have waited for it, so the partition is copied again; remove the directory once the reassignment is complete"
-        ),
-        Err(error) => tracing::error!(%partition, %error, "cannot rename stray log"),
     }
 }
 

@@ -58,7 +58,7 @@ fn extend_checksum(checksum: u32, entry: OffsetEntry) -> u32 {
 
 impl Segment {
     /// The checksum of the offset index, if the segment has gaps and the index is known to have them all.
-    pub(super) fn gap_checksum(&self) -> Option<u32> {
+    pub(crate) fn gap_checksum(&self) -> Option<u32> {
         self.condition.gap_index.lock().filter(|index| index.has_gap).map(|index| index.checksum)
     }
 

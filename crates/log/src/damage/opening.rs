@@ -84,6 +84,7 @@ impl Repairer<'_> {
         }
         *self.incomplete_from.lock() = list.incomplete_from;
         Offsets::store(&self.offsets.removed_end, list.removed_end.min(self.log_end_offset()));
+        Offsets::store(&self.offsets.outdated_end, list.outdated_end);
         uninterrupted(self.examine_all_suspects(true))
     }
 

@@ -1,52 +1,59 @@
-//! Finds a compacted log that was restored from an old copy.
+//! Keeps the deleted values in an old copy of a compacted log from readers.
 //!
-//! Compaction removes a tombstone or a marker once every replica has compacted its log past it. A log that is restored
-//! afterwards has the deleted value or the open transaction again, and no leader sends it what is missing. So each log
-//! remembers the end of what it has removed, and a log that ended below that at its start is copied again.
+//! Compaction removes a tombstone or a marker once every assigned replica has compacted its log past it. An old copy
+//! has the deleted value or the open transaction, and no leader sends it what is missing.
+//!
+//! - If the log ends where the copy did, its replica finds out from the leader's [`Freshness::removed_end`].
+//! - If only the partition's directory is old, the log ends at its recovery point, and what it lacks is damage. The
+//!   records before that damage cannot be read until the log is copied again.
 
 use std::sync::atomic::Ordering;
 
 use klamm_types::Offset;
 
-use crate::log::Log;
+use crate::disk::log_dir::OffsetKind;
+use crate::error::ReadError;
 use crate::read::offsets::{DamagedRange, Offsets};
+use crate::read::reader::LogReader;
 
-/// What a log has removed, and whether it has everything that other replicas have removed.
+/// Which tombstones and markers a log lacks, and whether it is an old copy.
 #[derive(Clone, Copy, Debug)]
-pub struct Freshness<'a>(pub &'a Log);
+pub struct Freshness<'a>(pub &'a LogReader);
 
 impl Freshness<'_> {
-    /// The end of the last tombstone or marker that compaction has removed from this log.
+    /// The end of the last tombstone or marker that compaction has removed, here or on a leader that this log follows.
     #[must_use]
     pub fn removed_end(self) -> Offset {
         Offsets::load(&self.0.offsets.removed_end)
     }
 
-    pub(crate) fn note_removed(self, end: Offset) {
+    /// Raises [`removed_end`](Self::removed_end).
+    pub fn note_removed(self, end: Offset) {
         self.0.offsets.removed_end.fetch_max(end.0, Ordering::AcqRel);
     }
 
-    /// The end of the records that the log had at its start, while they may be outdated.
-    #[must_use]
-    pub fn unconfirmed_end(self) -> Option<Offset> {
-        Some(Offsets::load(&self.0.offsets.unconfirmed_end)).filter(|end| *end > self.0.log_start_offset())
+    /// Finds out, at the start, whether the files are older than the last pass of the cleaner. They are if it has passed
+    /// damaged offsets, and `listed_end`, the end of the sealed segments in the segment list.
+    pub(crate) fn compare_with_cleaner(self, listed_end: Offset) {
+        let log = self.0;
+        let cleaned = log.dir.log_dir.offset_in(OffsetKind::Cleaned, log.partition());
+        if listed_end < cleaned && log.is_damaged_in(Offset::ZERO, cleaned) {
+            log.offsets.outdated_end.fetch_max(cleaned.0, Ordering::AcqRel);
+        }
     }
 
-    /// Reports that no other replica has removed anything after [`unconfirmed_end`](Self::unconfirmed_end).
-    pub fn confirm_up_to_date(self) {
-        Offsets::store(&self.0.offsets.unconfirmed_end, Offset::ZERO);
+    /// Fails if a record at `offset` may have been deleted by a tombstone that no replica has any more.
+    pub(crate) fn check_read(self, offset: Offset) -> Result<(), ReadError> {
+        let end = Offsets::load(&self.0.offsets.outdated_end);
+        if offset >= end {
+            return Ok(());
+        }
+        let may_hide_tombstone = |range: &DamagedRange| offset < range.start && range.start < end;
+        let found = self.0.damage.read().iter().copied().find(may_hide_tombstone);
+        found.map_or(Ok(()), |range| Err(ReadError::Damaged { offset, range }))
     }
 
-    /// Compares the log with the [`removed_end`](Self::removed_end) of another replica. If it has missed a
-    /// tombstone or a marker, its old records count as damaged, so that [`repair`](Log::repair) copies the log again.
-    /// Returns their offsets.
-    #[must_use]
-    pub fn check_outdated(self, removed_end: Offset) -> Option<DamagedRange> {
-        let _writer = self.0.writer();
-        let end = self.unconfirmed_end().filter(|end| *end < removed_end)?;
-        let range = DamagedRange { start: self.0.log_start_offset(), end };
-        self.0.set_damage_in(range.start, end, &[range]);
-        self.0.note_replay(range.start);
-        Some(range)
+    pub(super) fn on_copied_again(self) {
+        Offsets::store(&self.0.offsets.outdated_end, Offset::ZERO);
     }
 }

@@ -197,7 +197,7 @@ impl Job<'_> {
         let offsets = self.offsets();
         self.log.set_damage_in(offsets.start, offsets.end, &[]);
         if self.is_whole {
-            Freshness(self.log).confirm_up_to_date();
+            Freshness(self.log).on_copied_again();
         }
         // Only now, since the batches of damaged offsets are ignored.
         if copier.has_wrong_epochs {

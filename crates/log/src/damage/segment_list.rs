@@ -10,11 +10,14 @@
 //!   damaged 100 120                       offsets that await repair
 //!   incomplete 90                         the producer state after this offset was replayed across damage
 //!   removed 800                           compaction has removed tombstones or markers below this offset
+//!   outdated 700                          the files are older than a compaction up to this offset
 //!   checksum 305419896
 //! ```
 //!
 //! The list is written after the segments that it adds are durable, and before those that it drops are removed or
 //! truncated. Every other difference from the files only causes them to be examined, so the list may lag.
+//!
+//! Once the first list is durable, `partition.metadata` says that there is one, so that its loss is noticed too.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -24,7 +27,8 @@ use std::path::Path;
 use klamm_types::{Offset, Timestamp};
 
 use super::{Repairer, TxnDigest};
-use crate::disk::fs::{LogFs, put_file, read_file};
+use crate::disk::checkpoint::{PARTITION_METADATA_FILE, render_topic_id};
+use crate::disk::fs::{LogFs, OpenMode, put_file, read_file};
 use crate::error::{Describe as _, LogError, StorageError};
 use crate::flush::LogFlusher;
 use crate::read::offsets::{DamagedRange, Offsets};
@@ -45,6 +49,26 @@ pub(crate) struct SegmentList {
     pub(crate) damage: Vec<DamagedRange>,
     pub(crate) incomplete_from: Option<Offset>,
     pub(crate) removed_end: Offset,
+    pub(crate) outdated_end: Offset,
+}
+
+/// The state of the file.
+#[derive(Debug, Default)]
+pub(crate) struct StoredList {
+    /// `None` if there is no valid file.
+    pub(crate) content: Option<SegmentList>,
+    /// Whether `partition.metadata` says that there is one.
+    pub(crate) is_expected: bool,
+}
+
+impl StoredList {
+    fn is_current(&self, list: &SegmentList) -> bool {
+        match &self.content {
+            Some(content) => content == list,
+            // Most logs of a large node have one segment and need no file.
+            None => !self.is_expected && *list == SegmentList::default(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -104,6 +128,7 @@ impl SegmentList {
                 }
                 ("incomplete", &[from]) => list.incomplete_from = Some(Offset(from)),
                 ("removed", &[end]) => list.removed_end = Offset(end),
+                ("outdated", &[end]) => list.outdated_end = Offset(end),
                 // A later version may add kinds of lines.
                 _ => {}
             }
@@ -131,6 +156,9 @@ impl SegmentList {
         }
         if self.removed_end > Offset::ZERO {
             line(format_args!("removed {}", self.removed_end));
+        }
+        if self.outdated_end > Offset::ZERO {
+            line(format_args!("outdated {}", self.outdated_end));
         }
         format!("{text}checksum {}\n", crc32c::crc32c(text.as_bytes()))
     }
@@ -169,26 +197,61 @@ impl LogFlusher<'_> {
         let list = self
             .current_list(flushed_end)
             .map(|list| SegmentList { start: list.start.max(start_min), ..list });
-        // Most logs of a large node have one segment and need no file.
-        if list.as_ref().is_ok_and(|list| *list == *stored) {
-            return Ok(false);
+        if list.as_ref().is_ok_and(|list| stored.is_current(list)) {
+            return self.expect_list(&mut stored);
         }
         let put = |list: SegmentList| {
             put_file(self.dir.fs(), &path, list.render().as_bytes()).describe("replace", &path).map(|()| list)
         };
         match list.and_then(put) {
-            Ok(list) => *stored = list,
+            Ok(list) => {
+                stored.content = Some(list);
+                self.expect_list(&mut stored)?;
+            }
             // Retention must work on a full disk, and the old list would report its deletions as losses.
             Err(error) if error.is_full() => {
+                self.expect_no_list(&mut stored)?;
                 match self.dir.fs().remove_file(&path) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     removed => self.dir.log_dir.fail_on_error(removed.describe("remove", &path))?,
                 }
-                *stored = SegmentList::default();
+                stored.content = None;
             }
             Err(error) => return Err(self.dir.log_dir.fail(error)),
         }
         Ok(true)
+    }
+
+    /// Notes in `partition.metadata` that there is a list, if there is one. Returns whether that file has changed.
+    fn expect_list(&self, stored: &mut StoredList) -> Result<bool, StorageError> {
+        let is_due = stored.content.is_some() && !stored.is_expected;
+        let Some(id) = self.topic_id.filter(|_| is_due) else { return Ok(false) };
+        self.dir.sync()?;
+        let path = self.dir.file(PARTITION_METADATA_FILE);
+        let text = render_topic_id(id, self.dir.partition.partition, true);
+        stored.is_expected =
+            self.unless_full(put_file(self.dir.fs(), &path, text.as_bytes()).describe("replace", &path))?;
+        Ok(stored.is_expected)
+    }
+
+    /// Durably cuts that note off, which needs no space.
+    fn expect_no_list(&self, stored: &mut StoredList) -> Result<(), StorageError> {
+        let Some(id) = self.topic_id.filter(|_| stored.is_expected) else { return Ok(()) };
+        let path = self.dir.file(PARTITION_METADATA_FILE);
+        let len = render_topic_id(id, self.dir.partition.partition, false).len() as u64;
+        let file = self.dir.fs().open(&path, OpenMode::Write);
+        let cut = file.and_then(|file| file.set_len(len).and_then(|()| file.sync_data()));
+        stored.is_expected = !self.unless_full(cut.describe("truncate", &path))?;
+        Ok(())
+    }
+
+    /// Whether a write has succeeded. A full disk is no error, and any other ends the directory's service.
+    fn unless_full(&self, written: Result<(), StorageError>) -> Result<bool, StorageError> {
+        match written {
+            Ok(()) => Ok(true),
+            Err(error) if error.is_full() => Ok(false),
+            Err(error) => Err(self.dir.log_dir.fail(error)),
+        }
     }
 
     fn current_list(&self, flushed_end: Offset) -> Result<SegmentList, StorageError> {
@@ -200,6 +263,7 @@ impl LogFlusher<'_> {
             damage: self.damage(),
             incomplete_from: *self.incomplete_from.lock(),
             removed_end: Offsets::load(&self.offsets.removed_end),
+            outdated_end: Offsets::load(&self.offsets.outdated_end),
             ..SegmentList::default()
         };
         for pair in segments.windows(2).take_while(|pair| pair[1].base_offset() <= durable_end) {
@@ -238,6 +302,7 @@ mod tests {
             damage: vec![DamagedRange { start: Offset(6), end: Offset(7) }],
             incomplete_from: Some(Offset(5)),
             removed_end: Offset(8),
+            outdated_end: Offset(9),
         };
         let text = list.render();
         assert_eq!(SegmentList::parse(&text).as_ref(), Some(&list));

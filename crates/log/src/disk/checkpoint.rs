@@ -10,7 +10,7 @@
 //! | `directory-siblings` | log directory | the ids of all log directories of the broker; not in Kafka |
 //! | `leader-epoch-checkpoint` | partition | the leader epochs and their first offsets |
 //! | `segment-list` | partition | the segments that the log must have; not in Kafka |
-//! | `partition.metadata` | partition | the topic's id |
+//! | `partition.metadata` | partition | the topic's id, and whether there is a `segment-list` |
 //!
 //! Each file is replaced as a whole: after a crash it has either the old or the new content.
 
@@ -27,5 +27,5 @@ pub use epochs::{LEADER_EPOCH_FILE, read_epochs, write_epochs};
 pub use meta_properties::MetaProperties;
 pub use offsets::OffsetCheckpoint;
 pub use partition_metadata::{PARTITION_METADATA_FILE, read_topic_id};
-pub(crate) use partition_metadata::{check_partition, render_topic_id};
+pub(crate) use partition_metadata::{check_partition, expects_segment_list, render_topic_id};
 pub(crate) use siblings::Siblings;

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use crate::damage::segment_list::SegmentList;
+use crate::damage::segment_list::StoredList;
 use crate::error::StorageError;
 use crate::flush::journal::Journal;
 use crate::segment::Segment;
@@ -73,8 +73,8 @@ pub(crate) struct FlushState {
     /// `None` from the start or a truncation until the next flush. Changes only under `running`.
     pub(crate) tail: Mutex<Option<FlushedTail>>,
     pub(crate) journal: OnceLock<Arc<Journal>>,
-    /// The content of the file `segment-list`; the default if there is none. Changes only under `running`.
-    pub(crate) segment_list: Mutex<SegmentList>,
+    /// The file `segment-list`. Changes only under `running`.
+    pub(crate) segment_list: Mutex<StoredList>,
     /// The newest leader epoch in the file; -1 if there is none. Changes only under `running`.
     stored_epoch: AtomicI32,
     /// [`REQUESTED`] and [`IN_FLUSHER`].

@@ -138,6 +138,9 @@ pub enum Problem {
     /// A segment is missing or too short, according to the partition's `segment-list`.
     #[error("offsets {start}..{end} are missing: a segment was lost or shortened")]
     OffsetsLost { start: Offset, end: Offset },
+    /// `partition.metadata` says that there is a `segment-list`.
+    #[error("segment-list is missing")]
+    SegmentListLost,
     /// An index file ends within an entry.
     #[error("the file ends within an entry: {bytes} bytes are left over")]
     IndexSize {
@@ -293,6 +296,7 @@ impl Problem {
             Self::OffsetGaps { .. } => "offset_gaps",
             Self::SegmentGap { .. } => "segment_gap",
             Self::OffsetsLost { .. } => "offsets_lost",
+            Self::SegmentListLost => "segment_list_lost",
             Self::IndexSize { .. } => "index_size",
             Self::IndexEntryInvalid => "index_entry_invalid",
             Self::IndexOrder => "index_order",
@@ -335,6 +339,9 @@ impl Problem {
                 "it lies past the recovery point: recovery cuts the log off here at the next start"
             }
             Self::NoBatch { .. } | Self::Checksum { .. } | Self::OffsetsLost { .. } => BATCHES_LOST,
+            Self::SegmentListLost => {
+                "other files may be lost with it: the broker reads the whole log at its start"
+            }
             Self::Records { .. }
             | Self::RecordOffsetOrder { .. }
             | Self::Control { .. }

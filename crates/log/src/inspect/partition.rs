@@ -14,7 +14,7 @@ use super::segment_check::{self, SegmentToCheck};
 use super::settled::Settled;
 use super::state::{StateFile, read_state};
 use crate::damage::segment_list::{SEGMENT_LIST_FILE, SealedSegment, SegmentList};
-use crate::disk::checkpoint::{LEADER_EPOCH_FILE, PARTITION_METADATA_FILE};
+use crate::disk::checkpoint::{LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, expects_segment_list};
 use crate::disk::fs::{DirEntry, LogFs};
 use crate::disk::names::{FileKind, segment_file_name};
 use crate::error::Describe as _;
@@ -74,7 +74,7 @@ pub(super) fn check(fs: &dyn LogFs, dir: &Path, checkpointed: &Checkpointed, rep
         state.epochs_from = checkpointed.log_start_offset.unwrap_or(Offset::ZERO);
     }
     let list = report.segment_list(fs, dir);
-    let expected = ExpectedSegments { list: &list, lengths: &files.lengths };
+    let expected = ExpectedSegments { list: list.as_ref(), lengths: &files.lengths };
     let log_start = checkpointed.log_start_offset.unwrap_or(Offset::ZERO);
     let mut reached = Offset::ZERO;
     for segment in &segments {
@@ -83,7 +83,8 @@ pub(super) fn check(fs: &dyn LogFs, dir: &Path, checkpointed: &Checkpointed, rep
         reached = state.expected;
     }
     let log_end_offset = state.expected;
-    expected.check_gap(dir, log_end_offset.max(log_start)..list.flushed_end(), report);
+    let listed_end = list.as_ref().map_or(Offset::ZERO, SegmentList::flushed_end);
+    expected.check_gap(dir, log_end_offset.max(log_start)..listed_end, report);
     check_epochs_end(dir, &state, log_end_offset, report);
     for offset in &files.snapshots {
         let path = dir.join(segment_file_name(*offset, FileKind::Snapshot));
@@ -101,17 +102,25 @@ pub(super) fn check(fs: &dyn LogFs, dir: &Path, checkpointed: &Checkpointed, rep
 
 /// The segments that a partition should have, and the lengths of those that it has.
 struct ExpectedSegments<'a> {
-    list: &'a SegmentList,
+    /// `None` if it is lost.
+    list: Option<&'a SegmentList>,
     lengths: &'a BTreeMap<Offset, u64>,
 }
 
 impl ExpectedSegments<'_> {
     /// Reports `gap`, which no segment has, if a listed segment there is missing or has another size, or if the broker
-    /// has found damage there. Other gaps are those of Kafka's compaction.
+    /// has found damage there. Other gaps are those of Kafka's compaction, unless the list is lost.
     fn check_gap(&self, dir: &Path, gap: Range<Offset>, report: &mut VerifyReport) {
+        let Some(list) = self.list else {
+            if !gap.is_empty() {
+                let problem = Problem::OffsetsLost { start: gap.start, end: gap.end };
+                report.error(Place::of(dir).offset(gap.start), problem);
+            }
+            return;
+        };
         let differs = |listed: &&SealedSegment| self.lengths.get(&listed.base_offset) != Some(&listed.size);
-        let changed = self.list.sealed.iter().filter(differs).map(|listed| listed.base_offset..listed.end);
-        let known = self.list.damage.iter().map(|range| range.start..range.end);
+        let changed = list.sealed.iter().filter(differs).map(|listed| listed.base_offset..listed.end);
+        let known = list.damage.iter().map(|range| range.start..range.end);
         let mut lost = changed.chain(known).map(|range| range.start.max(gap.start)..range.end.min(gap.end));
         if let Some(Range { start, .. }) = lost.find(|range| !range.is_empty()) {
             report.error(Place::of(dir).offset(start), Problem::OffsetsLost { start, end: gap.end });
@@ -275,13 +284,17 @@ fn check_offsets(dir: &Path, checkpointed: &Checkpointed, log_end_offset: Offset
 }
 
 impl VerifyReport {
-    /// The segment list of the partition in `dir`; empty if it has none, or an invalid one.
-    fn segment_list(&mut self, fs: &dyn LogFs, dir: &Path) -> SegmentList {
-        let read = SegmentList::read(fs, dir).unwrap_or_else(|error| {
-            self.unreadable(&dir.join(SEGMENT_LIST_FILE), error);
-            None
-        });
-        read.unwrap_or_default()
+    /// The segment list of the partition in `dir`; `None` if it is lost, and empty if the partition keeps none.
+    fn segment_list(&mut self, fs: &dyn LogFs, dir: &Path) -> Option<SegmentList> {
+        // An unreadable file is reported with the topic's id.
+        let is_expected = expects_segment_list(fs, &dir.join(PARTITION_METADATA_FILE)).unwrap_or(false);
+        match SegmentList::read(fs, dir) {
+            Ok(Some(list)) => return Some(list),
+            Ok(None) if is_expected => self.error(Place::of(dir), Problem::SegmentListLost),
+            Ok(None) => {}
+            Err(error) => self.unreadable(&dir.join(SEGMENT_LIST_FILE), error),
+        }
+        (!is_expected).then(SegmentList::default)
     }
 
     /// Reads a small file of a log directory. Reports it if it is invalid.

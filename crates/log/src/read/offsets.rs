@@ -19,10 +19,10 @@ pub(crate) struct Offsets {
     pub(crate) cleaned: AtomicI64,
     /// Every other replica has compacted its log up to here. It falls to 0 while that is not known of one of them.
     pub(crate) cleaned_by_others: AtomicI64,
-    /// The end of the last tombstone or marker that compaction has removed.
+    /// The end of the last tombstone or marker that compaction has removed, here or on a leader.
     pub(crate) removed_end: AtomicI64,
-    /// The log end at the start; 0 once the log is known not to be that of an old copy.
-    pub(crate) unconfirmed_end: AtomicI64,
+    /// The files are of an old copy, and the lost ones were compacted up to here; 0 if they are not.
+    pub(crate) outdated_end: AtomicI64,
     /// When something was last appended, in milliseconds of wall-clock time.
     pub(crate) last_append: AtomicI64,
     /// The offset and the time of the first append after the last flush. `flush.ms` counts from then.

@@ -133,7 +133,7 @@ impl<'a> LogWriter<'a> {
         self.forget_bound_position();
         self.damage.write().clear();
         Offsets::store(&self.offsets.removed_end, Offset::ZERO);
-        Offsets::store(&self.offsets.unconfirmed_end, Offset::ZERO);
+        Offsets::store(&self.offsets.outdated_end, Offset::ZERO);
         *self.incomplete_from.lock() = None;
         // A crash may leave the old segments, and nothing before them is lost then.
         self.flusher().sync_segment_list(segments[0].base_offset())?;
@@ -221,9 +221,8 @@ impl<'a> LogWriter<'a> {
 
     fn lower_offsets(&self, end: Offset) {
         let Offsets { high_watermark, log_end, flushed_end, recovery_point, .. } = &self.offsets;
-        let Offsets { removed_end, unconfirmed_end, .. } = &self.offsets;
-        for published in [recovery_point, flushed_end, high_watermark, log_end, removed_end, unconfirmed_end]
-        {
+        let Offsets { removed_end, outdated_end, .. } = &self.offsets;
+        for published in [recovery_point, flushed_end, high_watermark, log_end, removed_end, outdated_end] {
             Offsets::store(published, Offsets::load(published).min(end));
         }
     }

@@ -81,8 +81,8 @@ impl Scenario {
         }
     }
 
-    /// The same with a compacted topic. Its partitions do not move: compaction does not wait for a replica that is removed
-    /// and added again while it is away.
+    /// The same with a compacted topic. Its partitions do not move: a replica that is removed and added again while it is
+    /// away must start anew, and simulated fetches lack the `removed_end` from which it finds that out.
     pub(crate) fn compacted(self) -> Self {
         Self { is_compacted: true, weights: FaultWeights { reassign: 0, ..self.weights }, ..self }
     }

@@ -399,8 +399,14 @@ impl SessionTask {
     }
 
     fn on_records(&self, fetch_id: u64, records: pb::FetchedRecords) -> Result<(), WireError> {
-        let pb::FetchedRecords { batches, high_watermark, log_start_offset, log_end_offset, continues } =
-            records;
+        let pb::FetchedRecords {
+            batches,
+            high_watermark,
+            log_start_offset,
+            log_end_offset,
+            continues,
+            removed_end,
+        } = records;
         let received = self.session.state().fetches.receive(fetch_id, batches, continues)?;
         if let Received::Whole(fetch, batches) = received {
             if self.context.is_throttled(&fetch.partition) {
@@ -411,6 +417,7 @@ impl SessionTask {
                 high_watermark: Offset(high_watermark),
                 log_start_offset: Offset(log_start_offset),
                 log_end_offset: log_end_offset.map(Offset),
+                removed_end: Offset(removed_end),
             };
             fetch.partition.on_fetch_answer(fetch.id, outcome);
         }

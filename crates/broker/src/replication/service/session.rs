@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::{HashMap, HashMapExt as _};
+use klamm_log::Freshness;
 use klamm_pb::replication::v1 as pb;
 use klamm_record::Batches;
 use klamm_replica::{FetchBounds, FetchError, FollowerFetch};
 use klamm_rpc::TrafficClass;
-use klamm_types::BrokerId;
+use klamm_types::{BrokerId, Offset};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
@@ -95,6 +96,7 @@ struct RemainingBatch {
     fetch_id: u64,
     batch: Bytes,
     bounds: FetchBounds,
+    removed_end: Offset,
 }
 
 /// One stream of one follower.
@@ -283,7 +285,7 @@ impl FollowerSession {
             let Some(pending) = followed.fetch.filter(|_| !followed.queued) else { continue };
             match followed.partition.check_follower_fetch(&pending.fetch) {
                 Ok(bounds) if readiness(&bounds, &pending.fetch) == FetchReadiness::Bounds => {
-                    self.finish(key, records(pending.id, Bytes::new(), &bounds, false));
+                    self.finish(key, records(pending.id, Bytes::new(), &bounds, Offset::ZERO, false));
                 }
                 checked => self.on_checked(key, checked),
             }
@@ -373,13 +375,17 @@ impl FollowerSession {
         let read = self.reader.read(&followed.partition, &fetch, bytes_max);
         match read {
             Ok(Some((bounds, batches))) => {
+                // After the read: compaction raises it before it replaces a segment.
+                let removed_end = Freshness(followed.partition.log()).removed_end();
                 let bytes = batches.len();
                 if self.context.is_throttled(&followed.partition, self.follower) {
                     self.context.throttle.take(bytes);
                 }
                 let answer = match batches.len() > MESSAGE_BYTES && Batches::new(&batches).nth(1).is_none() {
-                    true => self.next_part(RemainingBatch { fetch_id: id, batch: batches, bounds }),
-                    false => records(id, batches, &bounds, false),
+                    true => {
+                        self.next_part(RemainingBatch { fetch_id: id, batch: batches, bounds, removed_end })
+                    }
+                    false => records(id, batches, &bounds, removed_end, false),
                 };
                 self.finish(key, answer);
                 bytes
@@ -400,7 +406,7 @@ impl FollowerSession {
     fn next_part(&mut self, mut rest: RemainingBatch) -> pb::PartitionResponse {
         let part = rest.batch.split_to(MESSAGE_BYTES.min(rest.batch.len()));
         let continues = !rest.batch.is_empty();
-        let answer = records(rest.fetch_id, part, &rest.bounds, continues);
+        let answer = records(rest.fetch_id, part, &rest.bounds, rest.removed_end, continues);
         if continues {
             self.rest = Some(rest);
         }
@@ -430,13 +436,20 @@ fn readiness(bounds: &FetchBounds, fetch: &FollowerFetch) -> FetchReadiness {
     FetchReadiness::Nothing
 }
 
-fn records(fetch_id: u64, batches: Bytes, bounds: &FetchBounds, continues: bool) -> pb::PartitionResponse {
+fn records(
+    fetch_id: u64,
+    batches: Bytes,
+    bounds: &FetchBounds,
+    removed_end: Offset,
+    continues: bool,
+) -> pb::PartitionResponse {
     let records = pb::FetchedRecords {
         batches,
         high_watermark: bounds.high_watermark.0,
         log_start_offset: bounds.log_start_offset.0,
         log_end_offset: Some(bounds.log_end_offset.0),
         continues,
+        removed_end: removed_end.0,
     };
     pb::PartitionResponse { fetch_id, outcome: Some(pb::partition_response::Outcome::Records(records)) }
 }

@@ -7,7 +7,6 @@
 //!
 //! A replica that is copied from the start can still miss a marker: one leader has the batches of a transaction, and the
 //! next has removed them with their marker. So the replicas also compare their last stable offsets.
-//! And one that was restored from an old copy has missed what the others have removed since, so they report that too.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use klamm_log::{Freshness, StableOffsets};
+use klamm_log::StableOffsets;
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{Deadline, TrafficClass};
@@ -32,16 +31,11 @@ use crate::replication::service::HostedPartitions;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The limits of the time between two rounds, which is otherwise `log.cleaner.backoff.ms`.
 const PAUSE_MS: (u64, u64) = (super::BACKOFF_MIN_MS, 15_000);
-/// The pause before each of the first rounds is at most this, so that a restored log is found before it leads.
-const FIRST_PAUSE_MS: u64 = 1000;
-const FIRST_ROUNDS: u64 = 15;
 
 /// What another replica has reported.
 #[derive(Clone, Copy, Debug)]
 struct Report {
     cleaned: Offset,
-    /// `None` if it has no sound replica in service.
-    removed_end: Option<Offset>,
     /// With the leader epoch in which that replica was in sync; `None` if it was not.
     stable: Option<(LeaderEpoch, StableOffsets)>,
 }
@@ -51,9 +45,8 @@ type Reports = HashMap<(BrokerId, PartitionKey), Report>;
 /// Keeps each compacted log informed of how far its other replicas are compacted. Never completes.
 pub(crate) async fn follow_other_replicas(replicas: Arc<ReplicaManager>, peers: BrokerPeers) {
     let mut reports = Reports::new();
-    for round in 0..u64::MAX {
-        let pause_ms_max = if round < FIRST_ROUNDS { FIRST_PAUSE_MS } else { PAUSE_MS.1 };
-        let pause_ms = replicas.cleaner_config().backoff_ms.max(PAUSE_MS.0).min(pause_ms_max);
+    loop {
+        let pause_ms = replicas.cleaner_config().backoff_ms.clamp(PAUSE_MS.0, PAUSE_MS.1);
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         // After the pause, since a busy follower never has the high watermark that its leader has just reported.
         check_markers(&replicas, &reports).await;
@@ -63,8 +56,7 @@ pub(crate) async fn follow_other_replicas(replicas: Arc<ReplicaManager>, peers: 
             let log = partition.log();
             log.config().cleanup_policy.compact
                 && (log.cleaned_offset() > log.log_start_offset()
-                    || log.last_stable_offset() < log.high_watermark()
-                    || Freshness(log).unconfirmed_end().is_some())
+                    || log.last_stable_offset() < log.high_watermark())
         });
         reports = collect_reports(&replicas, &peers, &partitions).await;
         let mut held_back = BTreeMap::new();
@@ -72,9 +64,6 @@ pub(crate) async fn follow_other_replicas(replicas: Arc<ReplicaManager>, peers: 
             // Look the replicas up again: one that was added meanwhile has not responded.
             let Some(others) = other_replicas(&replicas, partition) else { continue };
             let key = PartitionKey::of(partition);
-            let removed_ends: Vec<_> =
-                others.iter().map(|broker| reports.get(&(*broker, key))?.removed_end).collect();
-            check_outdated(partition, &removed_ends).await;
             let retained = replicas.log_cleaner().first_retained(partition.partition());
             let mut lowest = Offset(i64::MAX);
             for broker in others {
@@ -114,9 +103,7 @@ async fn collect_reports(
                 last_stable_offset: Offset(stable.last_stable_offset),
                 high_watermark: Offset(stable.high_watermark),
             });
-            let is_sound = stable.is_some_and(|stable| stable.high_watermark > Offset::ZERO);
-            let removed_end = is_sound.then(|| Offset(response.removed_ends.get(i).copied().unwrap_or(0)));
-            let report = Report { cleaned: Offset(*cleaned), removed_end, stable: epoch.zip(stable) };
+            let report = Report { cleaned: Offset(*cleaned), stable: epoch.zip(stable) };
             reports.insert((*broker, *key), report);
         }
     }
@@ -143,31 +130,6 @@ async fn check_markers(replicas: &ReplicaManager, reports: &Reports) {
         });
         if let Err(error) = check.await {
             tracing::error!(%error, "the check of a log's markers panicked");
-        }
-    }
-}
-
-/// Has a log repaired that ended, at its start, before a tombstone or marker that another replica has removed.
-async fn check_outdated(replica: &PartitionHandle, removed_ends: &[Option<Offset>]) {
-    let log = replica.log();
-    let Some(own_end) = Freshness(log).unconfirmed_end() else { return };
-    let removed_end = removed_ends.iter().flatten().copied().max().unwrap_or(Offset::ZERO);
-    if removed_end <= own_end {
-        if removed_ends.iter().all(Option::is_some) {
-            Freshness(log).confirm_up_to_date();
-        }
-    } else if !log.needs_repair() {
-        let replica = replica.clone();
-        let check = tokio::task::spawn_blocking(move || {
-            if let Some(offsets) = Freshness(replica.log()).check_outdated(removed_end) {
-                tracing::warn!(
-                    partition = %replica.partition(), %offsets,
-                    "other replicas have removed tombstones or markers that this log never had; copying it again"
-                );
-            }
-        });
-        if let Err(error) = check.await {
-            tracing::error!(%error, "the check of a log's age panicked");
         }
     }
 }
@@ -221,10 +183,7 @@ pub(crate) fn cleaned_offsets(
         let replica = hosted.hosted(TopicId(topic), PartitionId(asked.partition));
         let log = replica.as_ref().map(PartitionHandle::log);
         let stable = log.and_then(|log| log.stable_offsets()).unwrap_or_default();
-        // What the others remove because of this response must not make the log look outdated.
-        let cleaned_max = log.and_then(|log| Freshness(log).unconfirmed_end()).unwrap_or(Offset(i64::MAX));
-        response.offsets.push(log.map_or(0, |log| log.cleaned_offset().min(cleaned_max).0));
-        response.removed_ends.push(log.map_or(0, |log| Freshness(log).removed_end().0));
+        response.offsets.push(log.map_or(0, |log| log.cleaned_offset().0));
         response.stable.push(pb::StableOffsets {
             log_start_offset: stable.log_start_offset.0,
             last_stable_offset: stable.last_stable_offset.0,

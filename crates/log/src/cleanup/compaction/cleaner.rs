@@ -266,7 +266,7 @@ struct Rewrite<'a, 'l, 'r> {
 }
 
 impl<'l> Rewrite<'_, 'l, '_> {
-    /// The segment that replaces `old`; `None` if that is a single segment without changes.
+    /// The segment that replaces `old`; `None` if that is a single segment without changes, whose index has all its gaps.
     fn run(
         &mut self,
         old: &[Arc<Segment>],
@@ -294,14 +294,18 @@ impl<'l> Rewrite<'_, 'l, '_> {
         for (i, segment) in old.iter().enumerate() {
             let file = segment.open_log()?;
             let mut reader = BatchReader::new(segment, file.as_ref(), 0, self.buffer);
+            let may_lack_entries = segment.gap_checksum().is_none();
+            let mut end = segment.base_offset();
             while let Some((batch, is_last)) = reader.next(throttle)? {
+                let lacks_entry = may_lack_entries && batch.base_offset() > end;
+                end = batch.next_offset();
                 self.replaced.clear();
                 let is_last = is_last && i + 1 == old.len();
                 let fate = self.rules.apply(&batch, is_last, self.replaced).map_err(|error| match error {
                     RecompressError::Read(error) => self.pass.corrupt(segment, batch.base_offset(), error),
                     RecompressError::Write(error) => CleaningError::Build(error),
                 })?;
-                if fate != BatchOutcome::Kept && new.is_none() {
+                if (fate != BatchOutcome::Kept || lacks_entry) && new.is_none() {
                     // The first change in a single segment: copy everything before it.
                     let mut begun = NewSegment::create(self.pass.log, segment.base_offset(), self.pass.now);
                     let copied = begun.copy(segment, batch.base_offset(), throttle);

@@ -20,17 +20,12 @@ pub struct OffsetCheckpoint(pub BTreeMap<TopicPartition, Offset>);
 impl OffsetCheckpoint {
     /// Reads `path`; empty if there is no such file.
     pub fn read(fs: &dyn LogFs, path: &Path) -> Result<Self, LogError> {
-        Self::read_checked(fs, path).map(|(read, _)| read)
-    }
-
-    /// Like [`read`](Self::read), and returns whether the file has a checksum.
-    pub(crate) fn read_checked(fs: &dyn LogFs, path: &Path) -> Result<(Self, bool), LogError> {
         let rows = table::read(fs, path, parse_row)?.unwrap_or_default().into_iter();
         let (checksums, rows): (Vec<_>, Vec<_>) =
             rows.partition(|(tp, _)| tp.partition == CHECKSUM_PARTITION);
         let read = Self(rows.into_iter().collect());
         match checksums.iter().all(|(_, checksum)| checksum.0 == i64::from(read.checksum())) {
-            true => Ok((read, !checksums.is_empty())),
+            true => Ok(read),
             false => {
                 Err(LogError::Damaged { path: path.to_owned(), reason: "its checksum is wrong".to_owned() })
             }

@@ -1,4 +1,4 @@
-//! `partition.metadata`: the topic id of a partition's directory, and the partition's index.
+//! `partition.metadata`: the topic id of a partition's directory, the partition's index, and whether it has a segment list.
 
 use std::path::Path;
 
@@ -10,6 +10,9 @@ use crate::error::LogError;
 
 /// The name of the file in a partition's directory.
 pub const PARTITION_METADATA_FILE: &str = "partition.metadata";
+
+/// The last line, if the partition has a segment list.
+const SEGMENT_LIST_LINE: &str = "segment_list: true\n";
 
 /// Reads `path`; `None` if there is no such file.
 pub fn read_topic_id(fs: &dyn LogFs, path: &Path) -> Result<Option<TopicId>, LogError> {
@@ -56,8 +59,17 @@ pub(crate) fn check_partition(fs: &dyn LogFs, path: &Path, partition: PartitionI
     }
 }
 
+/// Whether the file at `path` says that the partition has a segment list. Kafka and older versions keep none.
+pub(crate) fn expects_segment_list(fs: &dyn LogFs, path: &Path) -> Result<bool, LogError> {
+    match read_text(fs, path) {
+        Err(LogError::Damaged { .. }) => Ok(false),
+        read => Ok(read?.is_some_and(|text| text.ends_with(SEGMENT_LIST_LINE))),
+    }
+}
+
 /// The content of the file. Kafka reads only the first two lines (`PartitionMetadataReadBuffer`).
-pub(crate) fn render_topic_id(id: TopicId, partition: PartitionId) -> String {
+pub(crate) fn render_topic_id(id: TopicId, partition: PartitionId, has_segment_list: bool) -> String {
     let checksum = crc32c::crc32c(id.to_string().as_bytes());
-    format!("version: 0\ntopic_id: {id}\npartition: {partition}\nchecksum: {checksum}\n")
+    let last_line = if has_segment_list { SEGMENT_LIST_LINE } else { "" };
+    format!("version: 0\ntopic_id: {id}\npartition: {partition}\nchecksum: {checksum}\n{last_line}")
 }

@@ -1,7 +1,5 @@
 //! The checkpoints of a log directory, which hold one offset for each of its partitions.
 
-use std::sync::atomic::Ordering;
-
 use klamm_types::{Offset, TopicPartition};
 use parking_lot::MutexGuard;
 
@@ -71,20 +69,10 @@ impl LogDir {
         // Decisions will be based on this content, so make it durable: a power cut must not restore an older file.
         self.fail_on_error(self.fs.sync_dir(&self.path).describe("sync", &self.path))?;
         let mut stored = self.lock_offsets(kind);
-        let (read, is_checked) =
-            OffsetCheckpoint::read_checked(self.fs.as_ref(), &self.path.join(kind.file()))?;
-        if kind == OffsetKind::RecoveryPoint {
-            self.had_segment_lists.store(is_checked, Ordering::Release);
-        }
+        let read = OffsetCheckpoint::read(self.fs.as_ref(), &self.path.join(kind.file()))?;
         // An empty one may as well be no file.
         *stored = Stored { offsets: read.clone(), is_sound: !read.0.is_empty() };
         Ok(read)
-    }
-
-    /// Whether the last process on this directory kept segment lists. Kafka and older versions do not, and they write
-    /// recovery points without a checksum.
-    pub(crate) fn had_segment_lists(&self) -> bool {
-        self.had_segment_lists.load(Ordering::Acquire)
     }
 
     /// The offset of `partition` in a checkpoint as last read or written; zero if there is none.

@@ -5,7 +5,9 @@ use klamm_log::{Cleaner, CleanupPolicy, FetchIsolation, LogConfig};
 use klamm_record::Batches;
 use klamm_types::Offset;
 
-use super::replicas::{NOW, Peers, Records, Replica, all_records, config, consume, segments};
+use super::replicas::{
+    NOW, Peers, Records, Replica, all_records, as_older_version, config, consume, segments,
+};
 use super::{follow, keyed};
 
 /// The offsets whose records no later one replaces: alone, in pairs, and at both ends of segments.
@@ -84,6 +86,25 @@ fn a_batch_that_moves_within_a_gap_is_never_served_and_is_repaired() {
             }
         }
     }
+}
+
+#[test]
+fn compaction_indexes_the_gaps_of_an_older_version() {
+    let clean = |replica: &Replica| {
+        Cleaner::new(1 << 16, 0.9).clean(&replica.log, NOW, &mut ()).unwrap().unwrap();
+        replica.close();
+    };
+    // This pass merges the segments, so the next has no other reason to rewrite them.
+    let merged = compacted().restarted(|_| ());
+    clean(&merged);
+    let upgraded = merged.restarted(as_older_version);
+    assert!(!upgraded.log.needs_repair());
+    clean(&upgraded);
+    let replica = upgraded.restarted(|_| ());
+    let (segment, position) = kept_batches(&replica)[3];
+    replica.fs.flip(&segments(&replica.fs)[segment], position + 7, 2).unwrap();
+    replica.scrub();
+    assert!(!replica.log.damage().is_empty());
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klamm_log::fs::{LogFs, MemoryFs, OpenMode, write_all_at};
+use klamm_log::fs::{LogFs, MemoryFs, OpenMode, write_all_at, write_file};
 use klamm_log::{
     AppendOrigin, DamagedRange, FetchIsolation, FileKind, Log, LogConfig, LogManager, ManagerOptions,
     RangeRead, ReadError, RepairError, RepairSource, Repaired,
@@ -193,6 +193,13 @@ pub(super) fn files(fs: &MemoryFs, dir: &str) -> Vec<PathBuf> {
         |name: &str| ["partition.metadata", "meta.properties", ".kafka_cleanshutdown"].contains(&name);
     let files = entries.filter(|entry| entry.stat.len > 0 && !is_identity(&entry.name));
     files.map(|entry| Path::new(dir).join(entry.name)).collect()
+}
+
+/// Removes what a version without segment lists has not written.
+pub(super) fn as_older_version(fs: &MemoryFs) {
+    fs.remove_file(&Path::new(DIR).join("segment-list")).unwrap();
+    let text = format!("version: 0\ntopic_id: {}", TopicId([7; 16]));
+    write_file(fs, &Path::new(DIR).join("partition.metadata"), text.as_bytes()).unwrap();
 }
 
 /// Damages a file in a random way, which it returns.

@@ -2,14 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use klamm_log::fs::{LogFs, read_file, write_file};
-use klamm_log::{Cleaner, CleanupPolicy, DamagedRange, Freshness, LogConfig};
+use klamm_log::fs::{LogFs, MemoryFs, read_file, write_file};
+use klamm_log::inspect::verify;
+use klamm_log::{Cleaner, CleanupPolicy, FetchIsolation, Freshness, LogConfig};
 use klamm_types::{Offset, SplitMix64};
 
 use super::replicas::{
     DIR, NOW, Peers, Records, Replica, all_records, base_of, config, consume, files, history, segments,
 };
-use super::{follow, keyed, three};
+use super::{keyed, three};
 
 const EPOCHS: &str = "/data/orders-3/leader-epoch-checkpoint";
 const LIST: &str = "/data/orders-3/segment-list";
@@ -28,6 +29,46 @@ fn assert_recovers(replica: &Replica, sound: &Replica, case: &str) {
     assert!(!replica.log.needs_repair(), "{case}: {:?}", replica.log.damage());
     assert!(all_records(&replica.log).unwrap() == expected, "{case}");
     assert_eq!(replica.log.leader_epochs(), sound.log.leader_epochs(), "{case}");
+}
+
+/// Replaces the files of the partition by those of `old`.
+fn restore(fs: &MemoryFs, old: &Replica) {
+    files(fs, DIR).iter().for_each(|path| fs.remove_file(path).unwrap());
+    for path in files(&old.fs, DIR) {
+        write_file(fs, &path, &read_file(&old.fs, &path, 1 << 20).unwrap()).unwrap();
+    }
+}
+
+/// The codes of the findings of `log verify`.
+fn findings(fs: &MemoryFs) -> Vec<&'static str> {
+    verify(fs, Path::new(DIR)).unwrap().findings.iter().map(|finding| finding.problem.code()).collect()
+}
+
+#[test]
+fn a_lost_segment_list_is_noticed_in_a_log_that_has_never_rolled() {
+    let sound = Replica::with_batches(&history(&mut SplitMix64::new(8)), &config(1 << 20));
+    sound.close();
+    let replica = sound.restarted(|fs| {
+        fs.remove_file(Path::new(LIST)).unwrap();
+        assert_eq!(findings(fs), ["segment_list_lost"]);
+        fs.remove_file(&segments(fs)[0].with_extension("txnindex")).unwrap();
+    });
+    assert_recovers(&replica, &sound, "one segment");
+    replica.close();
+    assert!(findings(&replica.fs).is_empty(), "{:?}", findings(&replica.fs));
+}
+
+#[test]
+fn a_first_segment_that_is_lost_with_the_segment_list_and_the_recovery_points_is_found() {
+    let [sound, peer, _] = three(&mut SplitMix64::new(8), false);
+    let replica = sound.restarted(|fs| {
+        for lost in [Path::new(LIST), Path::new("/data/recovery-point-offset-checkpoint"), &segments(fs)[0]] {
+            fs.remove_file(lost).unwrap();
+        }
+        assert!(findings(fs).contains(&"offsets_lost"), "{:?}", findings(fs));
+    });
+    assert_eq!(replica.log.log_start_offset(), Offset::ZERO);
+    assert_recovers(&replica, &peer, "no recovery points");
 }
 
 #[test]
@@ -97,12 +138,7 @@ fn a_directory_from_before_later_leader_epochs_gets_their_records_and_epochs() {
         stopped.log.append_as_follower(batch, NOW).unwrap();
     }
     stopped.close();
-    let replica = stopped.restarted(|fs| {
-        files(fs, DIR).iter().for_each(|path| fs.remove_file(path).unwrap());
-        for path in files(&old.fs, DIR) {
-            write_file(fs, &path, &read_file(&old.fs, &path, 1 << 20).unwrap()).unwrap();
-        }
-    });
+    let replica = stopped.restarted(|fs| restore(fs, &old));
     replica.repair(&mut Peers::new([&sound])).unwrap();
     assert!(replica.log.take_rebuilt_epochs());
     assert_eq!(replica.log.leader_epochs(), sound.log.leader_epochs());
@@ -127,7 +163,7 @@ fn old_files_among_the_newer_ones_of_a_compacted_log_hide_no_record() {
 }
 
 #[test]
-fn a_compacted_log_from_before_a_removed_tombstone_is_copied_again() {
+fn a_compacted_directory_from_before_a_removed_tombstone_is_copied_again() {
     let batches: Vec<_> = (0..30)
         .map(|offset| match offset {
             1 => keyed(offset, 0, "deleted", Some("value")),
@@ -145,24 +181,18 @@ fn a_compacted_log_from_before_a_removed_tombstone_is_copied_again() {
     }
     leader.close();
     let leader = leader.restarted(|_| ());
-    let removed_end = Freshness(&leader.log).removed_end();
-    assert_eq!(removed_end, Offset(21));
+    assert_eq!(Freshness(&leader.log).removed_end(), Offset(21));
 
-    let started_with = |count: usize| {
-        let copy = Replica::with_batches(&batches[..count], &config);
-        copy.close();
-        let replica = copy.restarted(|_| ());
-        follow(&replica, &leader, Offset(30));
-        replica
-    };
-    assert_eq!(Freshness(&started_with(0).log).check_outdated(removed_end), None, "it is a new copy");
-    assert_eq!(Freshness(&started_with(21).log).check_outdated(removed_end), None, "it has the tombstone");
-    let restored = started_with(20);
-    assert!(all_records(&restored.log).unwrap().contains_key(&1), "the deleted value is back");
-    let outdated = DamagedRange { start: Offset::ZERO, end: Offset(20) };
-    assert_eq!(Freshness(&restored.log).check_outdated(removed_end), Some(outdated));
-    assert!(all_records(&restored.log).is_err());
-    restored.repair(&mut Peers::new([&leader])).unwrap();
-    assert_eq!(all_records(&restored.log).unwrap(), all_records(&leader.log).unwrap());
-    assert_eq!(Freshness(&restored.log).check_outdated(removed_end), None);
+    let old = Replica::with_batches(&batches[..20], &config);
+    old.close();
+    let restored = leader.restarted(|fs| restore(fs, &old));
+    restored.close();
+    let restored_and_restarted = restored.restarted(|_| ());
+    for replica in [&restored, &restored_and_restarted] {
+        for isolation in [FetchIsolation::HighWatermark, FetchIsolation::LogEnd] {
+            assert!(replica.log.read(Offset(1), 1, isolation).is_err(), "the deleted value is served");
+        }
+    }
+    restored_and_restarted.repair(&mut Peers::new([&leader])).unwrap();
+    assert_eq!(all_records(&restored_and_restarted.log).unwrap(), all_records(&leader.log).unwrap());
 }
