@@ -51,7 +51,7 @@ pub use partitions::invariants::{check_image, check_partition};
 pub use partitions::offline_replicas::{OfflineReplica, OfflineReport, OfflineReportError};
 pub use partitions::placement::{Placement, PlacementError, ReplicaPlacer, UsableBroker};
 pub use partitions::reassignment::{Reassignment, ReassignmentError};
-pub use partitions::recovery::{LogReport, LogReports, LostLog, LostLogs, Recovered};
+pub use partitions::recovery::{LogReport, LogReports, LostLog, LostLogs, Recovered, RecoveryKind};
 pub use partitions::replication_control::ReplicationControl;
 pub use partitions::settings::{
     DEFAULT_WRITE_CACHING, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE, WRITE_CACHING,

@@ -2,6 +2,7 @@
 
 pub(crate) mod alter_partition;
 pub(crate) mod balancer;
+mod comparison;
 pub(crate) mod election;
 pub(crate) mod invariants;
 pub(crate) mod offline_replicas;

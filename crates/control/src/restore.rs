@@ -37,12 +37,14 @@ pub enum Adoption {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RestoreError {
     /// Adopting it could truncate everything that the cluster has acknowledged since the restore.
-    #[error("{serving} of {brokers} brokers already serve another history of the metadata")]
-    AnotherHistory { serving: usize, brokers: usize },
-    /// Adopting it could truncate what this leader has acknowledged since the restore.
     #[error(
-        "broker {leader} and its in-sync followers already serve another history of the metadata, and may have \
-         acknowledged records in it"
+        "{serving} of {brokers} brokers already serve another history of the metadata; stop them and try again"
+    )]
+    AnotherHistory { serving: usize, brokers: usize },
+    /// Adopting it could truncate what this leader has acknowledged since the restore, even if it has ended.
+    #[error(
+        "broker {leader} and its in-sync followers were started to serve another history of the metadata, and may \
+         have acknowledged records in it"
     )]
     AnotherLeader { leader: BrokerId },
     #[error("broker {broker} last ran a version that cannot use restored metadata")]
@@ -82,7 +84,8 @@ impl<'a> RestoreControl<'a> {
         if image.features.level(METADATA_VERSION) < HISTORY_LEVEL {
             return None;
         }
-        let mut records = vec![MetadataRecord::TimelineStarted(next_timeline(&[image], randomness))];
+        let timeline = Timeline { started_at: Some(self.next_offset), ..next_timeline(&[image], randomness) };
+        let mut records = vec![MetadataRecord::TimelineStarted(timeline)];
         if image.producer_ids.newest().is_some() || image.topics.topic_count() > 0 {
             records.extend(skip_producer_ids(image.producer_ids.end(), randomness));
         }
@@ -133,15 +136,25 @@ impl<'a> RestoreControl<'a> {
         if serving * 2 > brokers {
             return Err(RestoreError::AnotherHistory { serving, brokers });
         }
+        // A broker epoch is the offset of a registration, so this outlasts the broker's process and this controller's.
+        let diverged_at = self.image.history.diverged_at(&offered.history);
+        let has_run = |broker: &BrokerId| {
+            let registered = cluster.broker(*broker).zip(diverged_at);
+            is_heard(*broker) || registered.is_some_and(|(known, diverged_at)| known.epoch.0 > diverged_at.0)
+        };
         for located in ReplicationControl::new(self.image, config).partitions() {
             let ours = located.registration;
-            let theirs = offered.topics.partition(located.topic.id, located.partition);
-            let Some((leader, theirs)) = ours.leader.zip(theirs) else { continue };
-            let can_commit = ours.isr.len() >= ours.effective_min_isr(located.min_isr)
-                && ours.isr.iter().all(|member| is_heard(*member));
+            let Some(theirs) = offered.topics.partition(located.topic.id, located.partition) else {
+                continue;
+            };
+            // A commit needs an ISR of running brokers that is at its minimum. From then on, these sets have no others.
+            let members = [&ours.isr[..], &ours.elr[..], &ours.last_known_elr[..]].concat();
+            let Some(leader) = ours.leader.or(members.first().copied()) else { continue };
+            let may_have_committed =
+                members.len() >= ours.effective_min_isr(located.min_isr) && members.iter().all(has_run);
             // One of these may be elected after the adoption, without the records that were committed here.
             let mut candidates = theirs.isr.iter().chain(&theirs.elr).chain(&theirs.last_known_elr);
-            if can_commit && candidates.any(|candidate| !ours.isr.contains(candidate)) {
+            if may_have_committed && candidates.any(|candidate| !members.contains(candidate)) {
                 return Err(RestoreError::AnotherLeader { leader });
             }
         }

@@ -29,6 +29,9 @@ const VERSION_1: u32 = 1;
 /// `metadata.version` 2 on.
 const VERSION_2: u32 = 2;
 
+/// For partitions with an unverified ELR, or a change of it. `control` allows that from `metadata.version` 8 on.
+const VERSION_3: u32 = 3;
+
 /// Why bytes cannot be decoded as metadata records.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub enum RecordError {
@@ -152,12 +155,20 @@ fn to_envelope(record: &MetadataRecord) -> pb::RecordEnvelope {
 
 /// The lowest version that can represent `record`.
 fn version_of(record: &MetadataRecord) -> u32 {
-    let last_unclean_epoch = match record {
-        MetadataRecord::PartitionCreated { registration, .. } => registration.last_unclean_epoch,
-        MetadataRecord::PartitionChanged(change) => change.last_unclean_epoch,
-        _ => None,
+    let (last_unclean_epoch, has_unverified) = match record {
+        MetadataRecord::PartitionCreated { registration, .. } => {
+            (registration.last_unclean_epoch, !registration.unverified_elr.is_empty())
+        }
+        MetadataRecord::PartitionChanged(change) => {
+            (change.last_unclean_epoch, change.unverified_elr.is_some())
+        }
+        _ => (None, false),
     };
-    if last_unclean_epoch.is_some() { VERSION_2 } else { VERSION_1 }
+    match last_unclean_epoch {
+        _ if has_unverified => VERSION_3,
+        Some(_) => VERSION_2,
+        None => VERSION_1,
+    }
 }
 
 fn from_envelope(envelope: pb::RecordEnvelope) -> Result<MetadataRecord, RecordError> {
@@ -166,13 +177,15 @@ fn from_envelope(envelope: pb::RecordEnvelope) -> Result<MetadataRecord, RecordE
     let record_type = T::try_from(number).map_err(|_| RecordError::UnknownType { record_type: number })?;
     let version = envelope.version;
     let newest =
-        if matches!(record_type, T::PartitionCreated | T::PartitionChanged) { VERSION_2 } else { VERSION_1 };
+        if matches!(record_type, T::PartitionCreated | T::PartitionChanged) { VERSION_3 } else { VERSION_1 };
     if !(VERSION_1..=newest).contains(&version) {
         return Err(RecordError::UnknownVersion { record_type: number, version });
     }
     let record = from_payload(record_type, envelope.payload)?;
-    if version_of(&record) > version {
-        return Err(RecordError::BadField { field: "last_unclean_epoch", value: i64::from(version) });
+    let needed = version_of(&record);
+    if needed > version {
+        let field = if needed == VERSION_3 { "unverified_elr" } else { "last_unclean_epoch" };
+        return Err(RecordError::BadField { field, value: i64::from(version) });
     }
     Ok(record)
 }
@@ -340,6 +353,7 @@ fn to_partition(topic: TopicId, partition: PartitionId, r: &PartitionRegistratio
         replicas: to_ids(&r.replicas),
         isr: to_ids(&r.isr),
         elr: to_ids(&r.elr),
+        unverified_elr: to_ids(&r.unverified_elr),
         last_known_elr: to_ids(&r.last_known_elr),
         adding: to_ids(&r.adding),
         removing: to_ids(&r.removing),
@@ -356,6 +370,7 @@ fn from_partition(message: pb::PartitionCreated) -> Result<MetadataRecord, Recor
         replicas: from_ids(message.replicas),
         isr: from_ids(message.isr),
         elr: from_ids(message.elr),
+        unverified_elr: from_ids(message.unverified_elr),
         last_known_elr: from_ids(message.last_known_elr),
         adding: from_ids(message.adding),
         removing: from_ids(message.removing),
@@ -381,6 +396,7 @@ fn to_partition_changed(change: &PartitionChanged) -> pb::PartitionChanged {
         replicas: ids(&change.replicas),
         isr: ids(&change.isr),
         elr: ids(&change.elr),
+        unverified_elr: ids(&change.unverified_elr),
         last_known_elr: ids(&change.last_known_elr),
         adding: ids(&change.adding),
         removing: ids(&change.removing),
@@ -400,6 +416,7 @@ fn from_partition_changed(message: pb::PartitionChanged) -> Result<PartitionChan
         replicas: ids(message.replicas),
         isr: ids(message.isr),
         elr: ids(message.elr),
+        unverified_elr: ids(message.unverified_elr),
         last_known_elr: ids(message.last_known_elr),
         adding: ids(message.adding),
         removing: ids(message.removing),

@@ -83,6 +83,7 @@ fn partition() -> impl Strategy<Value = PartitionRegistration> {
                 leader: isr.first().copied().filter(|_| led),
                 isr,
                 elr: part(|(set, _)| *set == 1),
+                unverified_elr: part(|kind| *kind == (1, 2)),
                 last_known_elr: part(|(set, _)| *set == 2),
                 adding: part(|(_, set)| *set == 0),
                 removing: part(|(_, set)| *set == 1),
@@ -101,7 +102,7 @@ fn partition_changed() -> impl Strategy<Value = PartitionChanged> {
     (
         (topic(), 0..i32::MAX),
         (set(), set(), set()),
-        (set(), set(), set()),
+        (set(), set(), set(), set()),
         (leader, any::<i32>(), any::<i32>()),
         (prop::option::of(recovery()), prop::option::of(any::<i32>())),
     )
@@ -109,7 +110,7 @@ fn partition_changed() -> impl Strategy<Value = PartitionChanged> {
             |(
                 (topic, partition),
                 (replicas, isr, elr),
-                (lost, adding, removing),
+                (unverified_elr, lost, adding, removing),
                 (leader, le, pe),
                 (recovery, unclean),
             )| {
@@ -119,6 +120,7 @@ fn partition_changed() -> impl Strategy<Value = PartitionChanged> {
                     replicas,
                     isr,
                     elr,
+                    unverified_elr,
                     last_known_elr: lost,
                     adding,
                     removing,
@@ -240,7 +242,7 @@ fn unknown_types_and_versions_are_refused() {
         );
     }
     for (record_type, versions) in
-        [(4, [0, 2, u32::MAX]), (11, [0, 2, u32::MAX]), (6, [0, 3, u32::MAX]), (7, [0, 3, u32::MAX])]
+        [(4, [0, 2, u32::MAX]), (11, [0, 2, u32::MAX]), (6, [0, 4, u32::MAX]), (7, [0, 4, u32::MAX])]
     {
         for version in versions {
             let expected = RecordError::UnknownVersion { record_type, version };
@@ -353,6 +355,24 @@ fn encoded_unclean_elections_stay_as_they_are() {
     );
 }
 
+/// The field that version 3 adds to partitions.
+#[test]
+fn encoded_unverified_replicas_stay_as_they_are() {
+    let topic = TopicId([1; 16]);
+    let mut eligible = PartitionRegistration::new(vec![BrokerId(1), BrokerId(2)], vec![BrokerId(1)]);
+    eligible.elr = vec![BrokerId(2)];
+    let registration = PartitionRegistration { unverified_elr: vec![BrokerId(2)], ..eligible.clone() };
+    let change = PartitionChanged::between(topic, PartitionId(0), &eligible, &registration);
+    assert_bytes(
+        "08061003 1a23 0a1001010101010101010101010101010101 1a020102 220101 2a0102 4801 6001 720102",
+        &MetadataRecord::PartitionCreated { topic, partition: PartitionId(0), registration },
+    );
+    assert_bytes(
+        "08071003 1a17 0a1001010101010101010101010101010101 72030a0102",
+        &MetadataRecord::PartitionChanged(change),
+    );
+}
+
 /// Partitions of one topic that follow one another are under one id.
 #[test]
 fn encoded_offline_replicas_stay_as_they_are() {
@@ -443,11 +463,12 @@ fn encoded_timelines_and_restored_images_stay_as_they_are() {
         sequence: 1,
         records: 2,
         edits: 3,
+        started_at: Some(Offset(6)),
         restored_at: Some(Offset(4)),
         replaced_quorum: Some(QuorumId([4; 16])),
     };
     assert_bytes(
-        "08131001 1a2c 0a1005050505050505050505050505050505 1001 1802 2003 2804 321004040404040404040404040404040404",
+        "08131001 1a2e 0a1005050505050505050505050505050505 1001 1802 2003 2804 321004040404040404040404040404040404 3806",
         &MetadataRecord::TimelineStarted(timeline),
     );
     let image = crate::MetadataImage { quorum_id: Some(QuorumId([4; 16])), ..crate::MetadataImage::empty() };

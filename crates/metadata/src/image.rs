@@ -15,7 +15,7 @@ pub use configs::ConfigurationsImage;
 pub use features::{
     FeaturesImage, GROUP_VERSION, HISTORY_LEVEL, METADATA_VERSION, METADATA_VERSION_LEVELS,
     OFFLINE_REPLICAS_LEVEL, QUORUM_ID_LEVEL, SECURITY_LEVEL, TRANSACTION_VERSION, UNCLEAN_EPOCH_LEVEL,
-    supported_features,
+    UNVERIFIED_ELR_LEVEL, supported_features,
 };
 pub use history::{HistoryImage, HistoryPosition, Timeline};
 use klamm_types::{Offset, QuorumId};

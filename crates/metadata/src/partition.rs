@@ -16,6 +16,7 @@ pub enum LeaderRecovery {
 /// Invariants (`docs/internals/invariants.md`), checked by [`check`](Self::check):
 /// - `replicas` is not empty and names no broker twice; the other sets are duplicate-free parts of it;
 /// - `valid-replica-sets`: ISR and ELR are disjoint, and neither meets the last known ELR;
+/// - the unverified ELR is a part of the ELR;
 /// - a leader is in the ISR, and a partition without ISR has no leader;
 /// - epochs are not negative.
 ///
@@ -29,6 +30,9 @@ pub struct PartitionRegistration {
     pub isr: Vec<BrokerId>,
     /// Replicas outside the ISR that nevertheless hold everything committed (KIP-966).
     pub elr: Vec<BrokerId>,
+    /// Members of the ELR that have restarted after a crash since they were last in the ISR. Damage to the end of
+    /// their logs would look like a torn write, so they lead only after a comparison with the other replicas.
+    pub unverified_elr: Vec<BrokerId>,
     /// Replicas that were in one of the two above when the ISR fell below the minimum, and may have lost something.
     pub last_known_elr: Vec<BrokerId>,
     /// Replicas that a reassignment adds.
@@ -81,6 +85,8 @@ pub enum PartitionError {
         /// The other's.
         second: &'static str,
     },
+    #[error("broker {broker} is in the unverified elr but not in the elr")]
+    UnverifiedNotEligible { broker: BrokerId },
     #[error("leader {leader} is not in the isr")]
     LeaderNotInSync { leader: BrokerId },
     /// The epoch of the last unclean election is negative or after the current one.
@@ -100,6 +106,7 @@ impl PartitionRegistration {
             replicas,
             isr,
             elr: Vec::new(),
+            unverified_elr: Vec::new(),
             last_known_elr: Vec::new(),
             adding: Vec::new(),
             removing: Vec::new(),
@@ -126,6 +133,12 @@ impl PartitionRegistration {
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.leader.is_none() && self.isr.is_empty() && self.elr.is_empty()
+    }
+
+    /// Whether brokers report their logs of the partition, so that the controller can choose its leader.
+    #[must_use]
+    pub fn needs_log_reports(&self) -> bool {
+        self.is_lost() || (self.isr.is_empty() && !self.unverified_elr.is_empty())
     }
 
     /// Whether the partition has had no leader since its metadata was restored. Only a restore sets the epoch of an
@@ -159,6 +172,7 @@ impl PartitionRegistration {
             ("last known elr", &self.last_known_elr),
             ("adding", &self.adding),
             ("removing", &self.removing),
+            ("unverified elr", &self.unverified_elr),
         ];
         for (set, members) in sets {
             self.check_set(set, members)?;
@@ -168,6 +182,9 @@ impl PartitionRegistration {
             if let Some(&broker) = a.iter().find(|broker| b.contains(broker)) {
                 return Err(PartitionError::Overlap { broker, first, second });
             }
+        }
+        if let Some(&broker) = self.unverified_elr.iter().find(|broker| !self.elr.contains(broker)) {
+            return Err(PartitionError::UnverifiedNotEligible { broker });
         }
         if let Some(leader) = self.leader.filter(|leader| !self.isr.contains(leader)) {
             return Err(PartitionError::LeaderNotInSync { leader });

@@ -125,6 +125,8 @@ pub struct PartitionChanged {
     pub isr: Option<Vec<BrokerId>>,
     /// See [`PartitionRegistration::elr`].
     pub elr: Option<Vec<BrokerId>>,
+    /// See [`PartitionRegistration::unverified_elr`].
+    pub unverified_elr: Option<Vec<BrokerId>>,
     /// See [`PartitionRegistration::last_known_elr`].
     pub last_known_elr: Option<Vec<BrokerId>>,
     /// See [`PartitionRegistration::adding`].
@@ -159,6 +161,7 @@ impl PartitionChanged {
             replicas: changed(&old.replicas, &new.replicas),
             isr: changed(&old.isr, &new.isr),
             elr: changed(&old.elr, &new.elr),
+            unverified_elr: changed(&old.unverified_elr, &new.unverified_elr),
             last_known_elr: changed(&old.last_known_elr, &new.last_known_elr),
             adding: changed(&old.adding, &new.adding),
             removing: changed(&old.removing, &new.removing),
@@ -180,6 +183,7 @@ impl PartitionChanged {
             replicas: merged(&self.replicas, &old.replicas),
             isr: merged(&self.isr, &old.isr),
             elr: merged(&self.elr, &old.elr),
+            unverified_elr: merged(&self.unverified_elr, &old.unverified_elr),
             last_known_elr: merged(&self.last_known_elr, &old.last_known_elr),
             adding: merged(&self.adding, &old.adding),
             removing: merged(&self.removing, &old.removing),

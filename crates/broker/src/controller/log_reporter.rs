@@ -1,5 +1,5 @@
-//! Reports to the controller the ends of this broker's logs of partitions that lost all their complete replicas, so
-//! that the replica with the longest log can be elected (KIP-966).
+//! Reports to the controller the ends of this broker's logs of partitions whose complete replicas are lost or have
+//! crashed, so that the replica with the longest log can be elected (KIP-966).
 //!
 //! The report is repeated every few seconds until there is a leader, because the controller may have changed, or
 //! another broker whose report is needed may have registered again.
@@ -40,15 +40,18 @@ impl LogReporter {
     }
 
     async fn report(&self) {
-        let (mut said, mut said_at) = ((BrokerEpoch::NONE, Vec::new()), Instant::now());
+        let (mut said, mut said_at) = ((BrokerEpoch::NONE, Vec::new(), Vec::new()), Instant::now());
         loop {
             self.replicas.leaderless_changed().await;
             let image = self.replicas.image();
-            let now = (self.replicas.broker_epoch(), self.replicas.lost_logs(&image));
+            // The controller decides only on a report, and only those of active brokers count.
+            let active = image.cluster.brokers().filter(|broker| broker.is_active());
+            let active: Vec<_> = active.map(|broker| broker.epoch).collect();
+            let now = (self.replicas.broker_epoch(), self.replicas.lost_logs(&image), active);
             if now == said && said_at.elapsed() < SAY_AGAIN {
                 continue;
             }
-            if now.1.len() != said.1.len() {
+            if now.1.len() != said.1.len() && !now.1.is_empty() {
                 info!(
                     partitions = now.1.len(),
                     "partitions lost all in-sync replicas; reporting the ends of their logs"

@@ -56,7 +56,7 @@ pub enum FeedError {
     },
     /// The quorum has lost metadata that this node has, and does not take it back.
     #[error(
-        "the controllers have lost metadata that this broker has, and refuse it: {reason}. To keep this broker's records and lose those written since, stop the other brokers and start this one first. To keep theirs, empty this broker's log directories"
+        "the controllers have lost metadata that this broker has, and refuse it: {reason}. To keep the records that were written since, empty this broker's log directories. To keep this broker's instead, empty the controllers and the brokers that served them, and run `klamm quorum recover --from` with this broker's metadata-image"
     )]
     RestoreRefused { reason: String },
     /// The quorum of this node's controller is lost.

@@ -57,6 +57,10 @@ impl ReplicaManager {
         } else {
             self.catch_up(&image);
         }
+        // An election may be waiting for the reports of this broker.
+        if delta.changed_brokers().next().is_some() {
+            self.leaderless_changed.notify_one();
+        }
     }
 
     /// Applies `image` completely, if it is from after the current registration.

@@ -5,10 +5,13 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1 as pb;
-use klamm_types::{LeaderEpoch, PartitionId, TopicId};
+use klamm_types::{LeaderEpoch, LeaderEpochCache, PartitionId, TopicId};
 
 use super::{Hosted, ReplicaManager};
 use crate::alarms::{Alarm, AlarmCode};
+
+/// The most leader epochs in the report of a log.
+const RECENT_EPOCHS_MAX: usize = 8;
 
 /// An offline replica that the controller does not know to be offline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -94,20 +97,27 @@ impl ReplicaManager {
         self.leaderless_changed.notified().await;
     }
 
-    /// The local log ends of the partitions that have lost all their complete replicas according to `image`.
+    /// The local log ends of the partitions whose logs decide which replica leads, according to `image`.
     pub(crate) fn lost_logs(&self, image: &MetadataImage) -> Vec<pb::LostLog> {
         let hosted = self.hosted.read();
         let lost = hosted.iter().filter_map(|(&(topic, partition), replica)| {
             let Hosted::Online(handle) = replica else { return None };
-            let known = image.topics.partition(topic, partition)?;
+            let known = image.topics.partition(topic, partition).filter(|known| known.needs_log_reports())?;
+            let log = handle.log();
             // The log may still grow until the replica knows that there is no leader.
             let knows = handle.role().leader_epoch == known.leader_epoch;
-            (known.is_lost() && knows && !replica.is_offline()).then(|| pb::LostLog {
+            // A replica that was catching up would become eligible with committed records that are not on its disk.
+            let is_durable = known.is_lost()
+                || known.elr.contains(&self.config.node_id)
+                || log.config().write_caching
+                || log.flushed_end_offset() >= log.log_end_offset();
+            (knows && is_durable && !replica.is_offline()).then(|| pb::LostLog {
                 topic_id: Bytes::copy_from_slice(&topic.0),
                 partition_id: partition.0,
                 leader_epoch: known.leader_epoch.0,
-                last_epoch: handle.log().latest_epoch().unwrap_or(LeaderEpoch::NONE).0,
-                log_end_offset: handle.log().log_end_offset().0,
+                last_epoch: log.latest_epoch().unwrap_or(LeaderEpoch::NONE).0,
+                log_end_offset: log.log_end_offset().0,
+                recent_epochs: recent_epochs(&log.leader_epochs()),
             })
         });
         lost.collect()
@@ -141,4 +151,9 @@ impl ReplicaManager {
         let hosted = self.hosted.read();
         hosted.values().filter(|replica| replica.is_offline()).count()
     }
+}
+
+fn recent_epochs(epochs: &LeaderEpochCache) -> Vec<pb::EpochStart> {
+    let recent = epochs.entries().iter().skip(epochs.entries().len().saturating_sub(RECENT_EPOCHS_MAX));
+    recent.map(|entry| pb::EpochStart { epoch: entry.epoch.0, start_offset: entry.start_offset.0 }).collect()
 }

@@ -191,7 +191,7 @@ impl<'a> ClusterControl<'a> {
                 RecoveryVerdict::CrashedDurable if previous.incarnation == request.incarnation => {
                     Loss::Nothing
                 }
-                RecoveryVerdict::CrashedDurable => Loss::Cached,
+                RecoveryVerdict::CrashedDurable => Loss::Tail,
                 RecoveryVerdict::Lossy => Loss::Anything,
             };
             let newcomers = liveness.newcomers(self.now);

@@ -9,7 +9,7 @@ use klamm_metadata::{METADATA_VERSION, MetadataRecord, OFFLINE_REPLICAS_LEVEL, R
 use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionId, TopicId};
 
 use crate::decision::draft::Draft;
-use crate::partitions::replication_control::Located;
+use crate::partitions::replication_control::{Located, Loss};
 use crate::{ControlResult, HasErrorCode, ReplicationControl};
 
 /// A broker's report of replicas that it cannot serve.
@@ -90,7 +90,7 @@ impl ReplicationControl<'_> {
         for replica in replicas.iter().collect::<BTreeSet<_>>() {
             let Some(located) = self.locate_replica(broker, replica) else { continue };
             if located.registration.isr.contains(&broker) {
-                let record = self.without_member(located, broker, false, newcomers);
+                let record = self.without_member(located, broker, Loss::Nothing, newcomers);
                 record.into_iter().for_each(|record| draft.push(record));
             }
             marked.insert((replica.topic, replica.partition));
@@ -127,7 +127,7 @@ impl ReplicationControl<'_> {
                 && located.registration.isr.len()
                     > located.registration.effective_min_isr(located.min_isr) =>
             {
-                self.without_member(located, broker, false, newcomers)
+                self.without_member(located, broker, Loss::Nothing, newcomers)
             }
             _ => None,
         }

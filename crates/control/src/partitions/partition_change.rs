@@ -14,6 +14,8 @@ pub(crate) enum Election {
     Preferred,
     /// Like `Clean`, but elects an incomplete replica if there is no other.
     Unclean,
+    /// Elects this replica, which has all committed records according to a comparison of the logs.
+    Compared(BrokerId),
 }
 
 /// Computes one change of one partition: completes a reassignment if possible, elects a leader, updates the eligible
@@ -38,6 +40,8 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     pub(crate) election: Election,
     /// A broker that may have lost acknowledged records.
     pub(crate) lossy: Option<BrokerId>,
+    /// A broker that has restarted after a crash. If it stays eligible, it is unverified.
+    pub(crate) crashed: Option<BrokerId>,
     /// A proposal was accepted: write the record and increase the partition epoch even if nothing else changes. The
     /// leader recognises the result of its proposal by the epoch alone.
     pub(crate) always: bool,
@@ -101,6 +105,11 @@ impl PartitionChangeBuilder<'_> {
         if mutant!("last-replica-stays-in-isr") && self.target.isr.is_empty() {
             self.target.isr.clone_from(&self.old.isr);
         }
+        if let Election::Compared(leader) = self.election {
+            self.target.leader = Some(leader);
+            self.target.isr = vec![leader];
+            return false;
+        }
         let preferred = self.target.preferred_leader();
         if self.election == Election::Preferred && preferred.is_some_and(|broker| self.is_electable(broker)) {
             self.target.leader = preferred;
@@ -133,12 +142,19 @@ impl PartitionChangeBuilder<'_> {
         !self.offline.contains(&broker)
     }
 
-    /// If the ISR is empty, a member of the ELR may lead, and becomes the ISR.
+    /// If the ISR is empty, a member of the ELR may lead, and becomes the ISR. An unverified one waits for the
+    /// comparison of the logs, unless even an incomplete replica may lead.
     fn elect_eligible_replica(&mut self) {
-        let eligible = self.eligible_replicas();
-        let leader = eligible.into_iter().find(|broker| self.may_be_elected(*broker));
+        let mut eligible = self.eligible_replicas();
+        eligible.retain(|broker| self.may_be_elected(*broker));
+        let verified = eligible.iter().find(|broker| !self.is_unverified(**broker));
+        let leader = verified.or(eligible.first().filter(|_| self.election == Election::Unclean)).copied();
         self.target.leader = leader;
         self.target.isr.extend(leader);
+    }
+
+    fn is_unverified(&self, broker: BrokerId) -> bool {
+        self.old.unverified_elr.contains(&broker) || self.crashed == Some(broker)
     }
 
     /// The replicas that have all committed records: members of the ISR or the ELR that have lost nothing. In replica
@@ -168,6 +184,7 @@ impl PartitionChangeBuilder<'_> {
         self.target.leader = Some(leader);
         self.target.isr = vec![leader];
         self.target.elr.clear();
+        self.target.unverified_elr.clear();
         self.target.last_known_elr.clear();
         self.target.recovery = LeaderRecovery::Recovering;
     }
@@ -177,6 +194,7 @@ impl PartitionChangeBuilder<'_> {
         let forget = self.forget_elr && !self.target.isr.is_empty();
         if full || forget {
             self.target.elr.clear();
+            self.target.unverified_elr.clear();
             self.target.last_known_elr.clear();
             return;
         }
@@ -190,6 +208,8 @@ impl PartitionChangeBuilder<'_> {
             remembered(broker) && !self.target.isr.contains(broker) && !elr.contains(broker)
         };
         self.target.last_known_elr = self.target.replicas.iter().copied().filter(lost).collect();
+        self.target.unverified_elr =
+            elr.iter().copied().filter(|broker| self.is_unverified(*broker)).collect();
         self.target.elr = elr;
     }
 

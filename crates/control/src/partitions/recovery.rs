@@ -6,14 +6,18 @@
 //!
 //! Acknowledged records may be lost. Kafka elects the last known leader without checking its log, which may be empty
 //! while another replica still has nearly everything.
+//!
+//! The same reports decide which replica leads if the eligible ones have crashed (`comparison`).
 
 use std::collections::BTreeMap;
 
 use klamm_metadata::{MetadataRecord, PartitionRegistration};
 use klamm_types::{
-    BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicPartition,
+    BrokerEpoch, BrokerId, LeaderEpoch, LeaderEpochCache, Offset, PartitionId, Timestamp, TopicId,
+    TopicPartition,
 };
 
+use crate::partitions::comparison::ComparedLogs;
 use crate::partitions::election::ElectionError;
 use crate::partitions::partition_change::Election;
 use crate::partitions::replication_control::{LeaderEligibility, Located};
@@ -35,8 +39,8 @@ pub struct LogReport {
     pub log_end_offset: Offset,
 }
 
-/// The reports about the logs of lost partitions. They are only kept in memory, since brokers repeat them until there
-/// is a leader.
+/// The reports about the logs of partitions without a leader. They are only kept in memory, since brokers repeat them
+/// until there is one.
 #[derive(Clone, Default, Debug)]
 pub struct LogReports(BTreeMap<(TopicId, PartitionId), PartitionLogReports>);
 
@@ -47,20 +51,21 @@ struct PartitionLogReports {
     /// When the first report arrived.
     since: Timestamp,
     by_broker: BTreeMap<BrokerId, LogReport>,
+    compared: ComparedLogs,
 }
 
-/// A broker's report about its logs of lost partitions.
+/// A broker's report about its logs of partitions that [need reports](PartitionRegistration::needs_log_reports).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LostLogs {
     pub broker: BrokerId,
     pub epoch: BrokerEpoch,
-    /// Entries are ignored if the broker has no replica of the partition, if the partition is not lost, or if they are
-    /// of another leader epoch.
+    /// Entries are ignored if the broker has no replica of the partition, if the partition needs no reports, or if they
+    /// are of another leader epoch.
     pub logs: Vec<LostLog>,
 }
 
-/// How far the broker's log of a lost partition reaches.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// How far the broker's log of such a partition reaches.
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LostLog {
     pub topic: TopicId,
     pub partition: PartitionId,
@@ -69,6 +74,8 @@ pub struct LostLog {
     /// The newest leader epoch in the log; [`LeaderEpoch::NONE`] if it has none.
     pub last_epoch: LeaderEpoch,
     pub log_end_offset: Offset,
+    /// The end of the log's history of leader epochs. Empty if the broker is too old to report it.
+    pub recent_epochs: LeaderEpochCache,
 }
 
 /// A partition that has a leader again.
@@ -78,8 +85,20 @@ pub struct Recovered {
     /// The new leader. Its log now defines the partition's content.
     pub leader: BrokerId,
     pub log_end_offset: Offset,
-    /// Whether it had no leader because its metadata was restored, and not because replicas were lost.
-    pub is_restored: bool,
+    pub kind: RecoveryKind,
+}
+
+/// Why the logs had to decide which replica leads.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RecoveryKind {
+    /// All complete replicas were lost.
+    Lost,
+    /// The metadata was restored.
+    Restored,
+    /// The eligible replicas had crashed, and enough logs were compared.
+    Compared,
+    /// The eligible replicas had crashed, and others did not report in time.
+    TimedOut,
 }
 
 impl ReplicationControl<'_> {
@@ -100,40 +119,59 @@ impl ReplicationControl<'_> {
             let (found, current) = (broker_epoch, known.epoch);
             return Err(LifecycleError::StaleEpoch { broker, found, current });
         }
-        let lost = |topic, partition| {
-            self.locate_id(topic, partition).filter(|located| located.registration.is_lost())
+        let waiting = |topic, partition| {
+            self.locate_id(topic, partition).filter(|located| located.registration.needs_log_reports())
         };
         reports.0.retain(|(topic, partition), received| {
-            lost(*topic, *partition)
+            waiting(*topic, *partition)
                 .is_some_and(|located| located.registration.leader_epoch == received.leader_epoch)
         });
         let (mut records, mut recovered) = (Vec::new(), BTreeMap::new());
         for log in &lost_logs.logs {
             let key = (log.topic, log.partition);
-            let Some(located) = lost(log.topic, log.partition) else { continue };
+            let Some(located) = waiting(log.topic, log.partition) else { continue };
             if recovered.contains_key(&key) || !is_valid_report(log, broker, located.registration) {
                 continue;
             }
             let LostLog { leader_epoch, last_epoch, log_end_offset, .. } = *log;
-            let new = || PartitionLogReports { leader_epoch, since: now, by_broker: BTreeMap::new() };
-            let partition_reports = reports.0.entry(key).or_insert_with(new);
+            let received = reports.0.entry(key).or_insert_with(|| PartitionLogReports {
+                leader_epoch,
+                since: now,
+                by_broker: BTreeMap::new(),
+                compared: ComparedLogs::default(),
+            });
             let report = LogReport { leader_epoch, broker_epoch, last_epoch, log_end_offset };
-            partition_reports.by_broker.insert(broker, report);
-            let name = TopicPartition::new(located.topic.name.clone(), log.partition);
-            let is_restored = located.registration.is_restored_without_leader();
-            let wait_ms = if is_restored { MEMBERS_WAIT_MS } else { OTHER_REPLICAS_WAIT_MS };
-            let wait_for_all = now.millis_since(partition_reports.since) < wait_ms;
-            // An error means that reports are missing. The next one will try again.
-            let Ok(result) = self.recover_partition(&name, &partition_reports.by_broker, wait_for_all) else {
-                continue;
+            received.by_broker.insert(broker, report);
+            received.compared.insert(broker, report, log.recent_epochs.clone(), now);
+            let partition = TopicPartition::new(located.topic.name.clone(), log.partition);
+            let elected = match located.registration.is_lost() {
+                true => self.elect_for_lost(&partition, located, received, now),
+                false => self.elect_compared(located, &received.compared, now),
             };
+            // Reports are missing. The next one will try again.
+            let Some((result, kind)) = elected else { continue };
             let (entries, leader) = result.into_entries();
             records.extend(entries.into_iter().flatten());
             let log_end_offset =
-                partition_reports.by_broker.get(&leader).map_or(Offset::ZERO, |report| report.log_end_offset);
-            recovered.insert(key, Recovered { partition: name, leader, log_end_offset, is_restored });
+                received.by_broker.get(&leader).map_or(Offset::ZERO, |report| report.log_end_offset);
+            recovered.insert(key, Recovered { partition, leader, log_end_offset, kind });
         }
         Ok(ControlResult::stepwise(records, recovered.into_values().collect()))
+    }
+
+    fn elect_for_lost(
+        &self,
+        name: &TopicPartition,
+        located: Located<'_>,
+        received: &PartitionLogReports,
+        now: Timestamp,
+    ) -> Option<(ControlResult<BrokerId>, RecoveryKind)> {
+        let (kind, wait_ms) = match located.registration.is_restored_without_leader() {
+            true => (RecoveryKind::Restored, MEMBERS_WAIT_MS),
+            false => (RecoveryKind::Lost, OTHER_REPLICAS_WAIT_MS),
+        };
+        let wait_for_all = now.millis_since(received.since) < wait_ms;
+        Some((self.recover_partition(name, &received.by_broker, wait_for_all).ok()?, kind))
     }
 
     /// Elects the replica with the longest log of the newest epoch, and returns its broker. Needs the reports of all
@@ -194,7 +232,7 @@ impl ReplicationControl<'_> {
     }
 
     /// Whether the broker is registered, active or not, and has not reported its replica as offline.
-    fn is_registered_replica(&self, broker: BrokerId, located: Located<'_>) -> bool {
+    pub(super) fn is_registered_replica(&self, broker: BrokerId, located: Located<'_>) -> bool {
         let offline = self.image.offline.contains(broker, located.topic.id, located.partition);
         !offline && self.image.cluster.broker(broker).is_some()
     }
@@ -212,12 +250,13 @@ impl ReplicationControl<'_> {
         located: Located<'_>,
         reports: &BTreeMap<BrokerId, LogReport>,
     ) -> Option<LogReport> {
-        let active = self.is_active_replica(broker, located);
-        let known = self.image.cluster.broker(broker)?.epoch;
-        let is_current = |report: &LogReport| {
-            report.broker_epoch == known && report.leader_epoch == located.registration.leader_epoch
-        };
-        reports.get(&broker).copied().filter(|report| active && is_current(report))
+        reports.get(&broker).copied().filter(|report| self.is_current(broker, located, report))
+    }
+
+    pub(super) fn is_current(&self, broker: BrokerId, located: Located<'_>, report: &LogReport) -> bool {
+        self.is_active_replica(broker, located)
+            && self.image.cluster.broker(broker).is_some_and(|known| known.epoch == report.broker_epoch)
+            && report.leader_epoch == located.registration.leader_epoch
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use klamm_metadata::{
     METADATA_VERSION, MetadataImage, MetadataRecord, PartitionRegistration, TopicImage, UNCLEAN_EPOCH_LEVEL,
+    UNVERIFIED_ELR_LEVEL,
 };
 use klamm_types::{BrokerId, PartitionId, TopicId};
 
@@ -41,9 +42,10 @@ pub(crate) struct LeaderEligibility<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Loss {
     Nothing,
-    /// Unflushed records, which topics with `write.caching` had acknowledged. The replica stays eligible if no other
-    /// one is complete: with that setting, losing the last records is better than having no leader.
-    Cached,
+    /// The end of its logs, in a crash. It stays eligible, but is unverified. Topics with `write.caching` had
+    /// acknowledged unflushed records, so there it stays only if no other replica is complete: with that setting, losing
+    /// the last records is better than having no leader.
+    Tail,
     Anything,
 }
 
@@ -89,6 +91,7 @@ impl<'a> ReplicationControl<'a> {
             min_isr,
             election: if unclean { Election::Unclean } else { Election::Clean },
             lossy: None,
+            crashed: None,
             always: false,
             remembers_unclean: self.image.features.level(METADATA_VERSION) >= UNCLEAN_EPOCH_LEVEL,
             forget_elr: false,
@@ -111,31 +114,22 @@ impl<'a> ReplicationControl<'a> {
         let image = draft.image().clone();
         let control = ReplicationControl::new(&image, config);
         for located in control.partitions() {
-            let lossy = match loss {
-                Loss::Nothing => false,
-                Loss::Cached => {
-                    let complete = located.registration.isr.iter().chain(&located.registration.elr);
-                    write_caching(&image, config, &located.topic.name)
-                        && complete.copied().any(|other| other != broker)
-                }
-                Loss::Anything => true,
-            };
             let in_isr = located.registration.isr.contains(&broker);
-            let untrusted = lossy && located.registration.elr.contains(&broker);
+            let untrusted = loss != Loss::Nothing && located.registration.elr.contains(&broker);
             if !in_isr && !untrusted {
                 continue;
             }
-            let record = control.without_member(located, broker, lossy, newcomers);
+            let record = control.without_member(located, broker, loss, newcomers);
             record.into_iter().for_each(|record| draft.push(record));
         }
     }
 
-    /// Removes `broker` from one ISR and, if it is `lossy`, from the ELR, and elects a new leader; `newcomers` last.
+    /// Removes `broker` from one ISR and, depending on `loss`, from the ELR, and elects a new leader; `newcomers` last.
     pub(crate) fn without_member(
         self,
         located: Located<'_>,
         broker: BrokerId,
-        lossy: bool,
+        loss: Loss,
         newcomers: &[BrokerId],
     ) -> Option<MetadataRecord> {
         let may_lead = |other| other != broker && self.image.cluster.is_active(other);
@@ -143,7 +137,19 @@ impl<'a> ReplicationControl<'a> {
         let mut builder =
             self.builder(located, &LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay });
         builder.target.isr.retain(|member| *member != broker);
-        builder.lossy = lossy.then_some(broker);
+        let old = located.registration;
+        let is_lossy = match loss {
+            Loss::Nothing => false,
+            Loss::Tail => {
+                write_caching(self.image, self.config, &located.topic.name)
+                    && old.isr.iter().chain(&old.elr).any(|other| *other != broker)
+            }
+            Loss::Anything => true,
+        };
+        let can_compare =
+            old.replicas.len() > 1 && self.image.features.level(METADATA_VERSION) >= UNVERIFIED_ELR_LEVEL;
+        builder.lossy = is_lossy.then_some(broker);
+        builder.crashed = (loss == Loss::Tail && can_compare).then_some(broker);
         builder.newcomers = newcomers;
         builder.build()
     }

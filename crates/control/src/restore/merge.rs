@@ -136,6 +136,7 @@ impl<'a> Merge<'a> {
             leader: None,
             isr: Vec::new(),
             elr: Vec::new(),
+            unverified_elr: Vec::new(),
             last_known_elr: if members.is_empty() { assignment.replicas.clone() } else { members },
             leader_epoch,
             partition_epoch: PartitionEpoch(jump(both().map(|known| known.partition_epoch.0).max())),

@@ -170,8 +170,16 @@ impl Reports {
     ) -> Result<Vec<Recovered>, LifecycleError> {
         let topic = cluster.image.topics.topic_by_name(&name("t")).expect("it exists").id;
         let (last_epoch, log_end_offset) = (LeaderEpoch(0), Offset(end));
-        let log = LostLog { topic, partition: PartitionId(0), leader_epoch, last_epoch, log_end_offset };
-        let unknown = LostLog { partition: PartitionId(9), ..log };
+        let recent_epochs = LeaderEpochCache::new();
+        let log = LostLog {
+            topic,
+            partition: PartitionId(0),
+            leader_epoch,
+            last_epoch,
+            log_end_offset,
+            recent_epochs,
+        };
+        let unknown = LostLog { partition: PartitionId(9), ..log.clone() };
         let lost_logs = LostLogs { broker: b(id), epoch, logs: vec![unknown, log] };
         let result = cluster.replication().logs_reported(&mut self.0, &lost_logs, cluster.now)?;
         Ok(cluster.commit(result))
@@ -183,7 +191,7 @@ fn recovered(leader: i32, end: i64) -> Vec<Recovered> {
         partition: topic_partition("t", 0),
         leader: b(leader),
         log_end_offset: Offset(end),
-        is_restored: false,
+        kind: RecoveryKind::Lost,
     }]
 }
 

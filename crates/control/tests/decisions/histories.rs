@@ -339,7 +339,7 @@ proptest! {
     #[test]
     fn every_history_keeps_the_invariants(steps in prop::collection::vec(step(), 1..150)) {
         let mut history = History { cluster: Cluster::new(BROKERS - 1), balancer: LeaderBalancer::new() };
-        history.cluster.set_level(OFFLINE_REPLICAS_LEVEL);
+        history.cluster.set_level(UNVERIFIED_ELR_LEVEL);
         for step in steps {
             history.take(step);
         }

@@ -4,6 +4,7 @@
 
 mod alter_partition;
 mod brokers;
+mod comparison;
 mod configs;
 mod context;
 mod elections;

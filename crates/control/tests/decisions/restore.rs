@@ -175,8 +175,27 @@ fn a_history_in_which_one_broker_can_acknowledge_records_is_not_replaced() {
         assert_eq!(offer(&mut cluster, &lost), expected, "min.insync.replicas={min_isr}");
         if expected.is_err() {
             cluster.fence(3);
-            assert_eq!(offer(&mut cluster, &lost), adopted);
+            assert_eq!(offer(&mut cluster, &lost), refused, "it has ended, but still has the records");
         }
+    }
+}
+
+#[test]
+fn a_history_stays_after_its_brokers_and_its_controller_have_restarted() {
+    for (started, expected) in [
+        (&[2, 3][..], Err(RestoreError::AnotherLeader { leader: b(2) })),
+        (&[3][..], Ok(Adoption::Adopted { leaderless: 1 })),
+    ] {
+        let mut cluster = cluster();
+        cluster.die(1);
+        let copy = cluster.image.clone();
+        cluster.start(1);
+        cluster.set_isr("t", &[1, 2, 3]);
+        let lost = restore(&mut cluster, &copy);
+        started.iter().for_each(|id| cluster.start(*id));
+        (2..=3).for_each(|id| cluster.fence(id));
+        take_over(&mut cluster);
+        assert_eq!(offer(&mut cluster, &lost), expected, "{started:?}");
     }
 }
 

@@ -9,13 +9,16 @@ use bytes::Bytes;
 use futures_util::{FutureExt as _, Stream};
 use klamm_control::{
     ClusterControl, ControlResult, Evidence, HeartbeatRequest, HeartbeatResponse, LifecycleError, LostLog,
-    LostLogs, OfflineReplica, OfflineReport, Recovered, RecoveryVerdict, RegisterRequest, ReplicationControl,
+    LostLogs, OfflineReplica, OfflineReport, Recovered, RecoveryKind, RecoveryVerdict, RegisterRequest,
+    ReplicationControl,
 };
 use klamm_metadata::{DirectoryId, IncarnationId, RecordError, endpoint_from_pb, feature_from_pb};
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::stubs::controller::v1::broker_lifecycle_server::BrokerLifecycle;
 use klamm_rpc::{LinkPeer, RejectionLog};
-use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
+use klamm_types::{
+    BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, LeaderEpochCache, Offset, PartitionId, TopicId,
+};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -157,24 +160,33 @@ impl BrokerLifecycle for LifecycleService {
         });
         let result = match decided.await? {
             (offset, Ok(recovered)) => {
-                for Recovered { partition, leader, log_end_offset, is_restored } in recovered {
-                    if is_restored {
-                        tracing::info!(
-                            %partition, %leader, %log_end_offset,
-                            "elected the replica with the longest log after the metadata was restored"
-                        );
-                        continue;
-                    }
-                    tracing::warn!(
-                        %partition, %leader, %log_end_offset,
-                        "unclean recovery: all in-sync and eligible replicas were lost; elected the replica with the longest log, records may be missing"
-                    );
-                }
+                recovered.iter().for_each(log_recovered);
                 R::Applied(pb::Applied { offset: offset.0 })
             }
             (_, Err(error)) => R::Refusal(to_request_error(&error)),
         };
         Ok(Response::new(pb::ReportLogsResponse { result: Some(result) }))
+    }
+}
+
+fn log_recovered(Recovered { partition, leader, log_end_offset, kind }: &Recovered) {
+    match kind {
+        RecoveryKind::Lost => tracing::warn!(
+            %partition, %leader, %log_end_offset,
+            "unclean recovery: all in-sync and eligible replicas were lost; elected the replica with the longest log, records may be missing"
+        ),
+        RecoveryKind::Restored => tracing::info!(
+            %partition, %leader, %log_end_offset,
+            "elected the replica with the longest log after the metadata was restored"
+        ),
+        RecoveryKind::Compared => tracing::info!(
+            %partition, %leader, %log_end_offset,
+            "elected the replica with the longest log after a crash"
+        ),
+        RecoveryKind::TimedOut => tracing::warn!(
+            %partition, %leader, %log_end_offset,
+            "elected a leader after a crash without comparing all logs: other replicas did not return in time"
+        ),
     }
 }
 
@@ -360,13 +372,20 @@ fn lost_logs_from_pb(broker: BrokerId, message: pb::ReportLogsRequest) -> Result
     if message.logs.len() > REPLICAS_MAX {
         return Err(Status::invalid_argument("too many logs"));
     }
+    let entry = |start: &pb::EpochStart| EpochEntry {
+        epoch: LeaderEpoch(start.epoch),
+        start_offset: Offset(start.start_offset),
+    };
     let log = |log: pb::LostLog| -> Result<_, Status> {
+        let recent_epochs = LeaderEpochCache::from_entries(log.recent_epochs.iter().map(entry).collect())
+            .map_err(|_| Status::invalid_argument("leader epochs are out of order"))?;
         Ok(LostLog {
             topic: TopicId(identity("topic_id", &log.topic_id)?),
             partition: PartitionId(log.partition_id),
             leader_epoch: LeaderEpoch(log.leader_epoch),
             last_epoch: LeaderEpoch(log.last_epoch),
             log_end_offset: Offset(log.log_end_offset),
+            recent_epochs,
         })
     };
     let logs = message.logs.into_iter().map(log).collect::<Result<_, _>>()?;

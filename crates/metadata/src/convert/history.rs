@@ -12,6 +12,7 @@ pub(super) fn to_timeline(timeline: &Timeline) -> pb::TimelineStarted {
         sequence: timeline.sequence,
         records: timeline.records,
         edits: timeline.edits,
+        started_at: timeline.started_at.map(|offset| offset.0),
         restored_at: timeline.restored_at.map(|offset| offset.0),
         replaced_quorum_id: timeline.replaced_quorum.map(|quorum| to_bytes(quorum.0)).unwrap_or_default(),
     }
@@ -25,6 +26,7 @@ pub(super) fn from_timeline(message: &pb::TimelineStarted) -> Result<MetadataRec
         sequence: message.sequence,
         records: message.records,
         edits: message.edits,
+        started_at: message.started_at.map(Offset),
         restored_at: message.restored_at.map(Offset),
         replaced_quorum: replaced.map(QuorumId),
     }))

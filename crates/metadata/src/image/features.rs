@@ -39,6 +39,10 @@ pub const SECURITY_LEVEL: u16 = 5;
 /// The level of `metadata.version` from which an image has a [history](crate::HistoryImage), and can be restored.
 pub const HISTORY_LEVEL: u16 = 8;
 
+/// The level of `metadata.version` from which a partition has an
+/// [unverified ELR](crate::PartitionRegistration::unverified_elr).
+pub const UNVERIFIED_ELR_LEVEL: u16 = 8;
+
 /// The features that this binary supports, for its registration, ordered by name.
 #[must_use]
 pub fn supported_features() -> Vec<FeatureRange> {

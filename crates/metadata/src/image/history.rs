@@ -24,6 +24,8 @@ pub struct Timeline {
     pub records: u64,
     /// How many of these are edits: changes of topics, assignments or settings.
     pub edits: u64,
+    /// The offset at which an active controller began it; `None` if it began with a restored image.
+    pub started_at: Option<Offset>,
     /// The offset of the restored image with which it began, if any.
     pub restored_at: Option<Offset>,
     /// The lost quorum that this one replaced with that image, if any.
@@ -75,6 +77,17 @@ impl HistoryImage {
             Some(known) => known.records >= position.records,
             None => self.timelines().next().is_some_and(|oldest| position.sequence < oldest.sequence),
         })
+    }
+
+    /// The offset of the first timeline that `other` lacks. The records from there on are only in this history.
+    #[must_use]
+    pub fn diverged_at(&self, other: &Self) -> Option<Offset> {
+        let start = |&Timeline { id, sequence, .. }: &Timeline| HistoryPosition {
+            timeline: id,
+            sequence,
+            records: 0,
+        };
+        self.timelines().find(|timeline| !other.includes(Some(start(timeline))))?.started_at
     }
 
     /// The offset of the newest restored image. Entries before it may differ from those that a broker has applied.

@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use klamm_log::fs::{CrashPlan, Fate, FaultKind, FaultRule, LogFs as _, MemoryFs, OpenMode, Operation};
+use klamm_log::fs::{
+    CrashPlan, Fate, FaultKind, FaultRule, LogFs as _, MemoryFs, OpenMode, Operation, read_file,
+};
 use klamm_log::{
     FileCache, FileKind, FlushPoint, Log, LogConfig, LogDir, LogError, OpenOptions, ProducerLimits,
 };
 use klamm_metadata::DirectoryId;
+use klamm_record::Batches;
 use klamm_types::{Offset, PartitionId, Timestamp, TopicId, TopicName, TopicPartition};
 
 use crate::chance::Chance;
@@ -95,6 +98,31 @@ impl Disk {
         done.expect("a working disk can be damaged");
         self.was_damaged = true;
         Some(format!("{} {how} at byte {position}", path.display()))
+    }
+
+    /// Cuts the last segment of a stopped broker's log short, above its stored recovery point and high watermark, where
+    /// recovery cannot tell that from a torn write. Returns what it did.
+    pub(crate) fn shorten_tail(&self, partition: PartitionId, chance: &mut Chance) -> Option<String> {
+        let name = topic_partition(partition);
+        let dir = Path::new(DIR).join(name.to_string());
+        let is_segment =
+            |name: &String| FileKind::parse_name(name).is_some_and(|(_, kind)| kind == FileKind::Log);
+        let last = self.fs.list(&dir).ok()?.into_iter().map(|entry| entry.name).filter(is_segment).max()?;
+        let path = dir.join(last);
+        let bytes = read_file(&self.fs, &path, 1 << 30).ok()?;
+        let recovery_point = self.open().1.get(&name).copied();
+        let promised =
+            recovery_point.max(self.high_watermarks.get(&partition).copied()).unwrap_or(Offset::ZERO);
+        let batches = Batches::new(&bytes).map_while(Result::ok);
+        let kept = batches.take_while(|batch| batch.header().base_offset() < promised);
+        let kept: usize = kept.map(|batch| batch.header().size()).sum();
+        if kept >= bytes.len() {
+            return None;
+        }
+        let position = chance.range(kept as u64, bytes.len() as u64 - 1);
+        let file = self.fs.open(&path, OpenMode::Write).expect("a working disk opens its files");
+        file.set_len(position).and_then(|()| file.sync_data()).expect("a working disk can be damaged");
+        Some(format!("{} cut at byte {position} of {}", path.display(), bytes.len()))
     }
 
     pub(crate) fn is_failing(&self) -> bool {

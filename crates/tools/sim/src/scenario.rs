@@ -154,7 +154,7 @@ pub(crate) enum Fault {
     Kill,
     /// The power of a broker fails; what is not on disk survives in part or not at all.
     PowerCut,
-    /// The power of all brokers fails.
+    /// The power of all brokers fails. One of them may also lose flushed records at the ends of its logs.
     PowerCutOfAll,
     /// A broker shuts down in a controlled way and comes back.
     CleanRestart,

@@ -9,6 +9,7 @@ mod finale;
 mod peers;
 mod restore;
 mod slow_disks;
+mod tails;
 
 use std::fmt::Write as _;
 
@@ -71,10 +72,11 @@ pub(crate) struct World {
     oracle: Oracle,
     /// The next offset to read, by partition.
     read_to: Vec<Offset>,
-    /// A disk was lost and is not full again.
+    /// A disk was lost, or the ends of its logs, and it is not full again.
     replacing_disk: bool,
     damage: damage::Damage,
     compaction: compaction::Compaction,
+    tails: tails::Tails,
     /// No more faults, no new batches.
     healing: bool,
     steps: u64,
@@ -116,6 +118,7 @@ impl World {
         let mut world = Self {
             damage,
             compaction: compaction::Compaction::new(),
+            tails: tails::Tails::new(&chance),
             scenario,
             chance,
             scheduler,

@@ -1,6 +1,6 @@
 //! Files are damaged or lost. The commands are those of `docs/operate/damaged-files.md`, as printed there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
@@ -357,6 +357,44 @@ async fn records_that_only_a_damaged_journal_had_come_from_the_other_replicas() 
     until_logged(&mut cluster, 3, "the journal was damaged").await;
     until_internal_logs_are_equal(&cluster).await;
     health_with(&cluster, "").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_whose_end_looks_torn_after_a_crash_of_all_does_not_lead_alone() {
+    let spec = three().with("replica.high.watermark.checkpoint.interval.ms", "3600000");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    fill(&cluster, &[1, 2, 3]).await;
+    cluster.node(3).kill().unwrap();
+    until_serving(&cluster, &[1, 2]).await;
+    cluster.node(1).send_kill().unwrap();
+    cluster.node(2).kill().unwrap();
+    cluster.node(1).kill().unwrap();
+    // The last record is too large for the journal.
+    let last = segment(&cluster, 1, 12);
+    fs::write(&last, &fs::read(&last).unwrap()[..end_of_batches(&last, 1) + 100]).unwrap();
+    for id in [1, 3] {
+        cluster.node(id).restart().unwrap();
+    }
+    until_serving(&cluster, &[1, 3]).await;
+    cluster.node(2).restart().unwrap();
+    health_with(&cluster, "").await;
+    assert_records(&cluster, 0..RECORDS).await;
+}
+
+/// Waits until exactly these brokers are not fenced.
+async fn until_serving(cluster: &Cluster, ids: &[u16]) {
+    let admin = cluster.admin();
+    let serving = wait_for("the other broker is fenced", 60 * SECOND, async || {
+        let brokers = admin.describe_cluster().await.map_err(|error| error.to_string())?.brokers;
+        let serving: BTreeSet<_> =
+            brokers.iter().filter(|node| !node.is_fenced).map(|node| node.id).collect();
+        if serving.into_iter().eq(ids.iter().copied().map(broker)) {
+            Ok(())
+        } else {
+            Err(format!("{brokers:?}"))
+        }
+    });
+    serving.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -104,6 +104,38 @@ fn a_controller_that_is_rolled_back_loses_no_record() {
 }
 
 #[test]
+fn a_copy_in_which_records_were_acknowledged_refuses_newer_brokers_after_a_restart() {
+    const OLD: [usize; 3] = [1, 3, 4];
+    let mut nodes = Nodes::start(&[1], &[2, 3, 4]);
+    nodes.create("orders");
+    nodes.kill(&[2]);
+    nodes.write("orders");
+    nodes.kill(&OLD);
+    OLD.iter().for_each(|id| drop(nodes.on(*id, r#"cp -a "$DATA" "$COPY""#)));
+    nodes.up(&[1, 2, 3, 4]);
+    nodes.wait_until_healthy();
+    nodes.write("orders");
+    nodes.kill(&[1, 2, 3, 4]);
+
+    OLD.iter().for_each(|id| drop(nodes.on(*id, r#"rm -r "$DATA"; mv "$COPY" "$DATA""#)));
+    nodes.up(&OLD);
+    [3, 4].into_iter().for_each(|id| nodes.wait_until_ready(id));
+    nodes.on(1, "klamm topic produce orders --partition 0 --value since");
+    nodes.kill(&OLD);
+    nodes.up(&[1, 2]);
+    assert!(nodes.wait_for_failure(2).contains("serve another history"));
+
+    // The operator chooses the records of broker 2.
+    nodes.kill(&[1]);
+    OLD.iter().for_each(|id| fs::remove_dir_all(nodes.data(*id)).unwrap());
+    fs::copy(nodes.data(2).join("metadata-image"), nodes.home(1).join("metadata.backup")).unwrap();
+    nodes.on(1, blocks(REPLACING)[1]);
+    nodes.up(&[1, 2, 3, 4]);
+    nodes.wait_until_healthy();
+    nodes.verify();
+}
+
+#[test]
 fn a_quorum_of_controllers_is_replaced_under_running_brokers() {
     let mut nodes = Nodes::start(&[1, 2, 3], &[4, 5]);
     nodes.create("orders");

@@ -35,9 +35,7 @@ impl World {
         match fault {
             Fault::Kill => self.kill(id, false),
             Fault::PowerCut => self.kill(id, true),
-            Fault::PowerCutOfAll => {
-                (1..=self.scenario.brokers).for_each(|id| self.kill(BrokerId(id), true));
-            }
+            Fault::PowerCutOfAll => super::tails::cut_power_of_all(self, id),
             Fault::CleanRestart => {
                 if let Some(process) = &mut self.broker_mut(id).process {
                     process.wants_shutdown = process.epoch.is_some();

@@ -49,21 +49,28 @@ pub(super) fn feeds(world: &World, id: BrokerId, entries: usize) -> bool {
     world.quorum.includes(&world.broker(id).stored) && restored_at.is_none_or(|at| at.0 < entries as i64)
 }
 
-/// Reports the ends of a broker's logs of partitions without a possible leader.
+/// Reports the ends of a broker's logs of partitions whose logs decide which replica leads.
 pub(super) fn report_logs(world: &mut World, id: BrokerId) {
     let broker = world.broker(id);
     let Some(process) = broker.process.as_ref().filter(|process| !process.disk_failed) else { return };
     let Some(epoch) = process.epoch else { return };
     let is_applied = broker.stored.provenance.last_offset.0 + 1 == process.applied as i64;
-    let lost = broker.stored.topics.partitions().filter(|(.., partition)| is_applied && partition.is_lost());
+    let lost = broker
+        .stored
+        .topics
+        .partitions()
+        .filter(|(.., partition)| is_applied && partition.needs_log_reports());
     let logs = lost.filter_map(|(topic, partition, known)| {
         let log = &process.replicas.get(&partition)?.log;
-        Some(LostLog {
+        let is_durable =
+            known.is_lost() || known.elr.contains(&id) || log.flushed_end_offset() >= log.log_end_offset();
+        is_durable.then(|| LostLog {
             topic: topic.id,
             partition,
             leader_epoch: known.leader_epoch,
             last_epoch: log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
             log_end_offset: log.log_end_offset(),
+            recent_epochs: log.leader_epochs(),
         })
     });
     let logs = LostLogs { broker: id, epoch, logs: logs.collect() };

@@ -216,6 +216,7 @@ fn registration() -> PartitionRegistration {
         replicas: vec![BrokerId(1)],
         isr: vec![BrokerId(1)],
         elr: Vec::new(),
+        unverified_elr: Vec::new(),
         last_known_elr: Vec::new(),
         adding: Vec::new(),
         removing: Vec::new(),
