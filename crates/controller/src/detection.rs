@@ -32,6 +32,11 @@ impl DeadLeader {
         self.term_after.store(0, Ordering::Release);
     }
 
+    /// Whether this node takes its leader for dead, whatever the other voters think.
+    pub(crate) fn is_suspected(&self) -> bool {
+        self.term_after.load(Ordering::Acquire) > 0
+    }
+
     /// Whether the leader before `term` is known to be dead.
     pub(crate) fn is_before(&self, term: u64) -> bool {
         let term_after = self.term_after.load(Ordering::Acquire);

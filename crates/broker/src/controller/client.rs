@@ -116,13 +116,13 @@ impl ControllerClient {
 impl ControllerClient {
     /// The controller to ask now, and a channel to it. Callers open long-lived streams themselves.
     pub(crate) fn target(&self) -> Result<(NodeAddress, Channel), RpcError> {
-        self.target_other_than(None)
+        self.target_other_than(&[])
     }
 
-    /// Like [`target`](Self::target), but not `avoided` if there is another controller.
+    /// Like [`target`](Self::target), but none of `avoided` if there is another controller.
     pub(crate) fn target_other_than(
         &self,
-        avoided: Option<&NodeAddress>,
+        avoided: &[NodeAddress],
     ) -> Result<(NodeAddress, Channel), RpcError> {
         let address = self.lock().target_other_than(avoided).clone();
         let channel = self.channel(&address)?;

@@ -9,6 +9,7 @@ use klamm_pb::metadata::v1 as pb;
 use klamm_rpc::stubs::metadata::v1::metadata_feed_client::MetadataFeedClient;
 use klamm_rpc::{Deadline, KnownQuorum, LogLimiter, NodeAddress, RpcError, TrafficClass};
 use klamm_types::{Backoff, Offset};
+use tokio::time::Instant;
 use tonic::Streaming;
 use tonic::transport::Channel;
 use tracing::{debug, error, info, warn};
@@ -22,6 +23,8 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a stream may be silent before it is closed. A live controller with contact to the quorum sends a message
 /// twice a second.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// How long other controllers are preferred to one that could not serve the feed.
+const AVOIDED_FOR: Duration = Duration::from_secs(3);
 /// The maximum size of an event in bytes; a larger entry is sent alone.
 const EVENT_BYTES_MAX: u32 = 4 << 20;
 /// The minimum time between two log lines about the followed controller. It can change in quick succession while
@@ -135,9 +138,11 @@ impl MetadataLoader {
         let mut backoff = client.backoff();
         // Any controller serves the feed. A broker that is cut off from the active one must learn from another that it is
         // fenced, although that one sends the broker's heartbeats back to the active one.
-        let mut unreachable = None;
+        let mut failures: Vec<(Instant, NodeAddress)> = Vec::new();
         loop {
-            let (address, channel) = match client.target_other_than(unreachable.take().as_ref()) {
+            failures.retain(|(at, _)| at.elapsed() < AVOIDED_FOR);
+            let avoided: Vec<_> = failures.iter().map(|(_, address)| address.clone()).collect();
+            let (address, channel) = match client.target_other_than(&avoided) {
                 Ok(target) => target,
                 Err(error) => {
                     debug!(%error, "no controller to follow");
@@ -179,10 +184,11 @@ impl MetadataLoader {
                         error,
                         RpcError::Unreachable { .. } | RpcError::Lost { .. } | RpcError::TimedOut
                     );
-                    unreachable = is_cut.then_some(address);
+                    failures.extend(is_cut.then(|| (Instant::now(), address)));
                 }
                 Ended::Moved => {
                     debug!(controller = %address, %applied, "metadata feed moves to the active controller");
+                    failures.clear();
                     continue;
                 }
             }

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use super::restore::position_of;
-use super::{LastContact, ServiceDependencies};
+use super::{DeadLeader, LastContact, ServiceDependencies};
 use crate::controller::status::ControllerStatus;
 use crate::raft::{Entry, EntryPayload, LogReader, Raft, SnapshotStore, WatchReceiver as _};
 
@@ -72,6 +72,7 @@ impl MetadataFeed for FeedService {
                 raft: dependencies.raft.clone(),
                 status: dependencies.status.clone(),
                 contact: Arc::clone(&dependencies.contact),
+                dead_leader: Arc::clone(&dependencies.dead_leader),
                 lease: dependencies.lease,
             },
             events,
@@ -89,6 +90,7 @@ struct QuorumContact {
     raft: Raft,
     status: watch::Receiver<ControllerStatus>,
     contact: Arc<LastContact>,
+    dead_leader: Arc<DeadLeader>,
     lease: Duration,
 }
 
@@ -106,7 +108,8 @@ impl QuorumContact {
         let metrics = self.raft.metrics();
         let acked = metrics.borrow_watched().last_quorum_acked;
         let acked = acked.is_some_and(|acked| acked.elapsed() <= self.lease);
-        acked || self.contact.is_within(self.lease)
+        // A leader that has lost its link to this node goes on with the others, and fences the broker beside it.
+        acked || (self.contact.is_within(self.lease) && !self.dead_leader.is_suspected())
     }
 }
 

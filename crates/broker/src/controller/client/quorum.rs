@@ -29,10 +29,11 @@ impl Quorum {
         &self.nodes[self.target]
     }
 
-    /// The controller to ask, or the next one if that is `avoided`.
-    pub(super) fn target_other_than(&self, avoided: Option<&NodeAddress>) -> &NodeAddress {
-        let skipped = usize::from(Some(self.target()) == avoided);
-        &self.nodes[(self.target + skipped) % self.nodes.len()]
+    /// The controller to ask, or the next one that is not among `avoided`. If all are, the one that was added longest ago.
+    pub(super) fn target_other_than(&self, avoided: &[NodeAddress]) -> &NodeAddress {
+        let in_turn = self.nodes.iter().cycle().skip(self.target).take(self.nodes.len());
+        let best = in_turn.min_by_key(|node| avoided.iter().rposition(|other| other == *node));
+        best.unwrap_or_else(|| self.target())
     }
 
     pub(super) fn nodes(&self) -> &[NodeAddress] {
@@ -93,8 +94,10 @@ mod tests {
     fn a_hint_does_not_lead_back_to_an_avoided_controller() {
         let mut quorum = Quorum::new(vec![node(1), node(2), node(3)]);
         quorum.on_failure(&node(1), Some(&hint(3)));
-        assert_eq!(quorum.target_other_than(Some(&node(3))), &node(1));
-        assert_eq!(quorum.target_other_than(Some(&node(2))), &node(3));
+        assert_eq!(quorum.target_other_than(&[node(3)]), &node(1));
+        assert_eq!(quorum.target_other_than(&[node(2)]), &node(3));
+        assert_eq!(quorum.target_other_than(&[node(3), node(1)]), &node(2));
+        assert_eq!(quorum.target_other_than(&[node(3), node(1), node(2), node(3)]), &node(1));
     }
 
     #[test]
