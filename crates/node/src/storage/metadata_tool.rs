@@ -36,7 +36,7 @@ pub enum MetadataToolError {
     Node(#[from] NodeError),
     #[error("cannot {verb} {}: {source}", path.display())]
     File { verb: &'static str, path: PathBuf, source: io::Error },
-    #[error("this node has no metadata; back up a broker that has run, or a stopped controller")]
+    #[error("this node has no metadata; back up a broker that has run this version, or a stopped controller")]
     NothingToBackUp,
     #[error(
         "this node has no metadata; give --from a backup, or the file metadata-image from a broker's log.dirs"
