@@ -137,6 +137,9 @@ pub enum ProducerError {
     /// The batch has a sequence of a transaction that has ended. Its producer needs a new epoch (`UNKNOWN_PRODUCER_ID`).
     #[error("producer {producer_id} sent sequence {sequence}, which it has used in an earlier transaction")]
     SequenceReused { producer_id: ProducerId, sequence: i32 },
+    /// The producer's last batches may be among damaged records. It can retry until the repair (`KAFKA_STORAGE_ERROR`).
+    #[error("the last batches of producer {producer_id} are not known until damaged records are repaired")]
+    HiddenByDamage { producer_id: ProducerId },
     /// A record outside a transaction came while the producer has one open (`INVALID_TXN_STATE`).
     #[error(
         "producer {producer_id} has a transaction open since offset {since} and sent a batch outside of it"
@@ -167,6 +170,7 @@ impl ProducerError {
             Self::OutOfOrderSequence { sequence, expected, .. } => comes_after(sequence, expected),
             Self::Fenced { .. }
             | Self::SequenceReused { .. }
+            | Self::HiddenByDamage { .. }
             | Self::TransactionOpen { .. }
             | Self::TransactionNotOpen { .. }
             | Self::CoordinatorFenced { .. } => false,

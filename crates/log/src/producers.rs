@@ -80,6 +80,22 @@ impl Producers {
         self.entries.is_empty()
     }
 
+    /// Checks that the producer has written after `damage_end`, or begins a new sequence. Otherwise damage may hide batches
+    /// of which this one is the retry or the successor.
+    pub(crate) fn check_known_after(
+        &self,
+        batch: &BatchHeader,
+        damage_end: Offset,
+    ) -> Result<(), ProducerError> {
+        let producer_id = batch.producer_id();
+        let last = self.entries.get(&producer_id).and_then(|entry| entry.batches().last());
+        let is_known = last.is_some_and(|last| last.last_offset >= damage_end);
+        if is_known || !batch.has_producer_id() || batch.base_sequence() == 0 {
+            return Ok(());
+        }
+        Err(ProducerError::HiddenByDamage { producer_id })
+    }
+
     /// Checks a client's batch before it is appended. A batch without a producer id always passes. An unknown
     /// producer must start with `first_sequence`, or may start with any if that is `None` (KIP-360).
     pub(crate) fn check(

@@ -235,6 +235,9 @@ impl LogWriter<'_> {
             } else if !origin.is_client() {
                 self.state.producers.check_epoch(batch.header())?;
             } else {
+                if let Some(damage_end) = self.unreplayed_end() {
+                    self.state.producers.check_known_after(batch.header(), damage_end)?;
+                }
                 if let AppendOrigin::Transaction(_) = origin {
                     self.state.producers.check_not_reused(batch.header())?;
                 }

@@ -12,12 +12,13 @@ use klamm_log::checkpoint::read_topic_id;
 use klamm_log::fs::{CrashPlan, FaultKind, FaultRule, LogFs, MemoryFs, Operation, read_file, write_file};
 use klamm_log::inspect::{Problem, Severity, verify};
 use klamm_log::{
-    AppendOrigin, Cleaner, CleanupPolicy, DamagedRange, FetchIsolation, LogConfig, ProducerLimits, ReadError,
-    RepairError,
+    AppendError, AppendOrigin, Cleaner, CleanupPolicy, DamagedRange, FetchIsolation, LogConfig,
+    ProducerError, ProducerLimits, ReadError, RepairError,
 };
 use klamm_record::{BatchBuilder, Compression, EndTxnMarker, NewRecord, TransactionResult};
 use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId, SplitMix64, Timestamp};
 
+use crate::batches::{DataBatch, Writer};
 use replicas::{
     DIR, NOW, Peers, Records, Replica, all_records, base_of, config, consume, damage, files, history,
     segments,
@@ -174,6 +175,34 @@ fn lost_segments_are_found_at_every_start_and_raise_no_log_start() {
         assert!(errors(&replica.fs).is_empty(), "{lost:?}: {:?}", errors(&replica.fs));
         assert!(replica.log.segment_count() >= count, "the copies are of the usual size");
     }
+}
+
+#[test]
+fn a_producer_whose_batches_are_hidden_by_damage_waits_for_the_repair() {
+    let batch = |id, sequence, offset| {
+        let producer = Some(Writer { id, epoch: 0, sequence, transactional: false });
+        let batch = DataBatch { records: 1, value_len: 600, timestamp: NOW.0, producer };
+        batch.build_at(offset, 0, &mut SplitMix64::new(1))
+    };
+    let sound = Replica::with_batches(&[batch(1, 0, 0), batch(1, 1, 1), batch(2, 0, 2)], &config(1024));
+    let replica = sound.restarted(|fs| {
+        fs.remove_file(&segments(fs)[1]).unwrap();
+        let snapshots =
+            files(fs, DIR).into_iter().filter(|path| path.extension() == Some("snapshot".as_ref()));
+        snapshots.for_each(|path| fs.remove_file(&path).unwrap());
+    });
+    let append = |id, sequence| {
+        replica.log.append_as_leader(&batch(id, sequence, 0), LeaderEpoch(0), AppendOrigin::Client, NOW)
+    };
+    for sequence in [1, 2] {
+        let refused = append(1, sequence).unwrap_err();
+        assert!(matches!(refused, AppendError::Producer(ProducerError::HiddenByDamage { .. })), "{refused}");
+    }
+    append(2, 1).unwrap();
+    append(3, 0).unwrap();
+    replica.repair(&mut Peers::new([&sound])).unwrap();
+    assert_eq!(append(1, 1).unwrap().first_offset, Offset(1), "the retry is a duplicate");
+    assert_eq!(append(1, 2).unwrap().first_offset, Offset(5));
 }
 
 #[test]

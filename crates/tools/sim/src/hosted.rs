@@ -275,7 +275,10 @@ impl Hosted {
                 self.fail(now, out);
             }
             // A delayed batch or marker of an earlier transaction. If it were the newest, its producer would never finish.
-            Err(AppendError::Producer(ProducerError::Fenced { .. })) => {
+            // Or a batch that must wait for a repair.
+            Err(AppendError::Producer(
+                ProducerError::Fenced { .. } | ProducerError::HiddenByDamage { .. },
+            )) => {
                 self.answer_append(id, ProduceOutcome::Retriable, out);
                 self.feed(now, Event::AppendDropped { id }, out);
             }

@@ -57,6 +57,7 @@ fn producer_code(error: &ProducerError) -> ErrorCode {
         ProducerError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
         // After this error clients abort and take a new epoch (KIP-360); after OUT_OF_ORDER_SEQUENCE_NUMBER librdkafka ends.
         ProducerError::SequenceReused { .. } => ErrorCode::UnknownProducerId,
+        ProducerError::HiddenByDamage { .. } => ErrorCode::KafkaStorageError,
         ProducerError::TransactionOpen { .. } | ProducerError::TransactionNotOpen { .. } => {
             ErrorCode::InvalidTxnState
         }
