@@ -142,13 +142,6 @@ impl LogReader {
         *damage = ranges;
     }
 
-    /// The offset before which the producer state may lack batches, if it was replayed across damage.
-    pub(crate) fn unreplayed_end(&self) -> Option<Offset> {
-        (*self.incomplete_from.lock())?;
-        // Between a repair and the new replay, the place of the damage is no longer known.
-        Some(self.damage.read().last().map_or(Offset(i64::MAX), |range| range.end))
-    }
-
     /// Notes that the producer state was replayed from `from` on. It is incomplete if there is damage after that.
     pub(crate) fn note_replay(&self, from: Offset) {
         if self.is_damaged_in(from, self.log_end_offset()) {

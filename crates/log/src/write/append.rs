@@ -235,7 +235,9 @@ impl LogWriter<'_> {
             } else if !origin.is_client() {
                 self.state.producers.check_epoch(batch.header())?;
             } else {
-                if let Some(damage_end) = self.unreplayed_end() {
+                if self.incomplete_from.lock().is_some() {
+                    // Between a repair and the new replay, the place of the damage is no longer known.
+                    let damage_end = self.damage.read().last().map_or(Offset(i64::MAX), |range| range.end);
                     self.state.producers.check_known_after(batch.header(), damage_end)?;
                 }
                 if let AppendOrigin::Transaction(_) = origin {
