@@ -132,6 +132,26 @@ fn a_leader_epoch_that_jumps_neither_hides_batches_nor_refuses_appends() {
 }
 
 #[test]
+fn after_the_recovery_point_a_batch_whose_offset_or_epoch_jumps_is_cut_with_the_tail() {
+    for byte in [5, 13] {
+        let (disk, size) = twenty();
+        let (log, _) = disk.open();
+        for _ in 0..10 {
+            append(&log, batch(1)).unwrap();
+        }
+        let disk = disk.copy();
+        disk.flip(FIRST_LOG, size * 25 + byte, 1);
+        let (log, report) = disk.open();
+        assert_eq!(
+            (log.log_end_offset(), log.latest_epoch()),
+            (Offset(25), Some(LeaderEpoch(1))),
+            "byte {byte}"
+        );
+        assert!(report.cut_may_have_been_flushed);
+    }
+}
+
+#[test]
 fn a_batch_within_a_record_is_not_taken_for_one_of_the_log() {
     let written = Disk::new(LogConfig::default());
     let (log, _) = written.open();

@@ -345,6 +345,10 @@ impl Follower {
         step: &mut Step<'_>,
     ) {
         let mine = partition.log.log_end_offset;
+        // No leader has had such an epoch. No checksum covers it, and in the last batch nothing contradicts damage to it.
+        let unknown =
+            partition.log.epochs.entries().iter().find(|entry| entry.epoch > partition.leader_epoch());
+        let unknown_from = unknown.map(|entry| entry.start_offset).filter(|start| *start < mine);
         if leader_start > leader_end {
             self.on_invalid_response(partition, step);
         } else if mine <= leader_start && partition.log.log_start_offset < leader_start {
@@ -353,6 +357,8 @@ impl Follower {
             step.push(Effect::TruncateFullyAndStartAt { offset: leader_start });
         } else if mine > leader_end {
             self.truncate(leader_end, partition, step);
+        } else if let Some(start) = unknown_from {
+            self.truncate(start, partition, step);
         } else {
             // The leader's log range has changed and includes the offset now.
             self.back_off(step);

@@ -353,6 +353,12 @@ fn an_offset_that_came_into_range_is_asked_for_again() {
 }
 
 #[test]
+fn records_of_an_epoch_that_no_leader_has_had_are_fetched_again() {
+    let mut solo = Solo::following(log(0, 2, 10, &[(1, 0), (129, 9)]));
+    assert_eq!(solo.step(rejected(1, out_of_range(0, 20))), [Effect::TruncateTo { offset: Offset(9) }]);
+}
+
+#[test]
 fn a_refusal_that_time_heals_backs_off() {
     for rejection in [
         FetchError::UnknownLeaderEpoch { current: LeaderEpoch(4) },

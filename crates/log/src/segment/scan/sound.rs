@@ -271,11 +271,16 @@ impl<'f> SoundScanner<'f> {
     /// The offset or epoch of a complete batch decreases: either this batch or the previous one is wrong.
     fn on_contradiction(&mut self, batch: Scanned) -> io::Result<()> {
         if let Some(held) = self.held
-            && self.is_promised(self.fit.expected)
             && self.is_wrong(&held, &batch)?
         {
-            self.report(&held);
-            self.held = Some(batch);
+            if self.is_promised(self.fit.expected) {
+                self.report(&held);
+                self.held = Some(batch);
+            } else {
+                self.held = None;
+                self.ready.push_back(Sound::Torn { position: held.position, followed: true });
+                self.is_done = true;
+            }
             return Ok(());
         }
         self.settle();
