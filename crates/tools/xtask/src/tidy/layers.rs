@@ -37,6 +37,7 @@ const BROKER: &str = "klamm-broker";
 const BROKER_COORDINATORS: &str = "klamm-broker-coordinators";
 const CONTROLLER: &str = "klamm-controller";
 const KAFKA_API: &str = "klamm-kafka-api";
+const REGISTRY: &str = "klamm-registry";
 const NODE: &str = "klamm-node";
 const CLI: &str = "klamm-cli";
 const CONSOLE: &str = "klamm-console";
@@ -47,7 +48,7 @@ const CODEGEN: &str = "klamm-codegen";
 const XTASK: &str = "xtask";
 
 /// All crates of the workspace.
-const TABLE: [Row; 29] = [
+const TABLE: [Row; 30] = [
     row(TYPES, 0, &[]),
     row(RECORD, 0, &[TYPES]),
     row(PB, 0, &[]),
@@ -70,6 +71,7 @@ const TABLE: [Row; 29] = [
     row(CLIENT, 4, &[SECURITY, TYPES, RECORD, PROTOCOL]),
     row(CONTROLLER, 5, &[TYPES, RECORD, METADATA, CONTROL, LOG, RPC, PB]),
     row(BROKER, 5, &[OS, TYPES, RECORD, CONFIG, METADATA, REPLICA, LOG, SECURITY, RPC, PB]),
+    row(REGISTRY, 5, &[TYPES, SCHEMA, PROTOCOL, CLIENT]),
     row(
         BROKER_COORDINATORS,
         6,
@@ -115,15 +117,16 @@ const TABLE: [Row; 29] = [
             BROKER_COORDINATORS,
             CONTROLLER,
             KAFKA_API,
+            REGISTRY,
         ],
     ),
     // `log dump` and `log verify` read the files of a stopped node, which no public API can show.
-    row(CLI, 8, &[OS, CONFIG, TYPES, RECORD, PROTOCOL, SECURITY, CLIENT, LOG]),
-    row(CONSOLE, 8, &[TYPES, SCHEMA, PROTOCOL, CLIENT]),
+    row(CLI, 8, &[OS, CONFIG, TYPES, RECORD, PROTOCOL, SECURITY, CLIENT, LOG, SCHEMA, REGISTRY]),
+    row(CONSOLE, 8, &[TYPES, SCHEMA, PROTOCOL, CLIENT, REGISTRY]),
     row(TESTS, 8, &[TYPES, RECORD, PROTOCOL, CLIENT]),
     // A tool that measures the program from outside; nothing uses it.
     row(BENCH, 9, &[TYPES, RECORD, PROTOCOL, CLIENT, TESTS]),
-    row(KLAMM, 9, &[OS, NODE, CLI, CONSOLE]),
+    row(KLAMM, 9, &[OS, NODE, CLI, CONSOLE, REGISTRY]),
     // A tool: it sees no product crate but the basic types, and of those only tests see it.
     row(CODEGEN, 0, &[TYPES]),
     row(XTASK, 9, &[CODEGEN]),
