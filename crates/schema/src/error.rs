@@ -1,5 +1,85 @@
 //! Errors of schemas, and of the data that they describe.
 
+use std::fmt;
+
+/// A place in a text. Lines and columns count from 1; columns count characters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    pub line: usize,
+    pub column: usize,
+}
+
+impl Position {
+    pub(crate) const START: Self = Self { line: 1, column: 1 };
+
+    /// The position of the byte `offset` of `text`.
+    pub(crate) fn at(text: &str, offset: usize) -> Self {
+        Self::START.after(&text.as_bytes()[..offset.min(text.len())])
+    }
+
+    /// The position that follows `bytes` of UTF-8, if they begin here.
+    pub(crate) fn after(mut self, bytes: &[u8]) -> Self {
+        for byte in bytes {
+            match byte {
+                b'\n' => self = Self { line: self.line + 1, column: 1 },
+                0x80..0xc0 => {}
+                _ => self.column += 1,
+            }
+        }
+        self
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}, column {}", self.line, self.column)
+    }
+}
+
+/// Why a text is not accepted as a schema.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InvalidSchema {
+    pub message: String,
+    pub position: Option<Position>,
+    /// The text, or the texts of its references, exceed the limit on size.
+    pub is_too_large: bool,
+}
+
+impl InvalidSchema {
+    pub(crate) fn new(message: impl Into<String>) -> Self {
+        Self { message: message.into(), position: None, is_too_large: false }
+    }
+
+    pub(crate) fn at(position: Position, message: impl Into<String>) -> Self {
+        Self { position: Some(position), ..Self::new(message) }
+    }
+
+    pub(crate) fn too_large(message: impl Into<String>) -> Self {
+        Self { is_too_large: true, ..Self::new(message) }
+    }
+
+    /// Moves the position into the message, since it is not a position in the text that the caller has.
+    pub(crate) fn in_reference(self, name: &str) -> Self {
+        Self { message: format!("in the reference {name}: {self}"), position: None, ..self }
+    }
+}
+
+impl fmt::Display for InvalidSchema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(position) = self.position {
+            write!(f, "{position}: ")?;
+        }
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for InvalidSchema {}
+
+/// Why JSON text is not a value of a schema. Names the field.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct EncodeError(pub String);
+
 /// Why a schema cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SchemaError {

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use crate::error::SchemaError;
 
 /// The language of a schema.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SchemaFormat {
     Avro,
     Protobuf,
@@ -13,6 +13,15 @@ pub enum SchemaFormat {
 }
 
 impl SchemaFormat {
+    /// The `schemaType` of a registry.
+    pub fn schema_type(self) -> &'static str {
+        match self {
+            Self::Avro => "AVRO",
+            Self::Protobuf => "PROTOBUF",
+            Self::Json => "JSON",
+        }
+    }
+
     /// The name in lower case, for display.
     pub fn name(self) -> &'static str {
         match self {

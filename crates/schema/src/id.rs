@@ -19,6 +19,14 @@ impl fmt::Display for SchemaId {
 }
 
 impl SchemaId {
+    /// The bytes that precede the data in a key or value: the inverse of [`Self::split`].
+    pub fn prefix(self) -> Vec<u8> {
+        match self {
+            Self::Number(id) => [&[0][..], &id.to_be_bytes()].concat(),
+            Self::Guid(guid) => [&[1][..], &guid].concat(),
+        }
+    }
+
     /// The wire format of schema registries: 0 and a number, or 1 and a GUID. Returns what follows as well.
     pub fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
         match bytes {

@@ -1,0 +1,124 @@
+//! A parsed schema of any format.
+
+use crate::avro::AvroSchema;
+use crate::compatibility::{Incompatibility, Policy};
+use crate::decoder::References;
+use crate::error::{EncodeError, InvalidSchema};
+use crate::format::SchemaFormat;
+use crate::limits::{REFERENCED_BYTES_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX};
+
+/// A valid schema, with all that it uses from its references.
+#[derive(Debug)]
+pub struct Schema(Parsed);
+
+#[derive(Debug)]
+enum Parsed {
+    Avro(AvroSchema),
+}
+
+impl Schema {
+    /// Accepts a byte-order mark and CRLF.
+    pub fn parse(format: SchemaFormat, text: &str, references: &References) -> Result<Self, InvalidSchema> {
+        check_sizes(text, references)?;
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        Ok(Self(match format {
+            SchemaFormat::Avro => Parsed::Avro(AvroSchema::parse(text, references)?),
+            SchemaFormat::Protobuf => return Err(InvalidSchema::new("Protobuf is not supported")),
+            SchemaFormat::Json => return Err(InvalidSchema::new("JSON Schema is not supported")),
+        }))
+    }
+
+    /// Parses a schema that a registry already holds. Registries have accepted Avro schemas with invalid names and
+    /// defaults, and the subjects of such schemas must still get new versions.
+    pub fn parse_stored(
+        format: SchemaFormat,
+        text: &str,
+        references: &References,
+    ) -> Result<Self, InvalidSchema> {
+        if format != SchemaFormat::Avro {
+            return Self::parse(format, text, references);
+        }
+        check_sizes(text, references)?;
+        Ok(Self(Parsed::Avro(AvroSchema::parse_stored(text, references)?)))
+    }
+
+    pub fn format(&self) -> SchemaFormat {
+        match &self.0 {
+            Parsed::Avro(_) => SchemaFormat::Avro,
+        }
+    }
+
+    /// The text that a registry stores. It is equal for schemas that differ only in what never counts, such as
+    /// white space.
+    pub fn text(&self) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.text(),
+        }
+    }
+
+    /// The text that a registry stores with `normalize`.
+    pub fn normalized(&self) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.normalized(),
+        }
+    }
+
+    /// Indented text, for people and for diffs.
+    pub fn pretty(&self) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.pretty(),
+        }
+    }
+
+    /// The text for `format=serialized`, which only Protobuf has.
+    pub fn serialized(&self) -> Option<String> {
+        match &self.0 {
+            Parsed::Avro(_) => None,
+        }
+    }
+
+    /// Empty if this schema reads all data of `writer`.
+    pub fn problems_reading(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
+        let _ = policy;
+        match (&self.0, &writer.0) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.problems_reading(writer),
+            _ => vec![Incompatibility {
+                kind: "SCHEMA_TYPE_CHANGED",
+                path: String::new(),
+                description: format!(
+                    "the reader's schema has the type {}, the writer's has {}",
+                    self.format().schema_type(),
+                    writer.format().schema_type()
+                ),
+            }],
+        }
+    }
+
+    /// Turns JSON, as [`crate::Decoder`] prints it, into the bytes that follow the schema id. For Protobuf these
+    /// are the indexes and the data of the message with the name `message`, or of the first message.
+    pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, EncodeError> {
+        let _ = message;
+        match &self.0 {
+            Parsed::Avro(schema) => schema.encode(json),
+        }
+    }
+}
+
+fn check_sizes(text: &str, references: &References) -> Result<(), InvalidSchema> {
+    let size = text.len();
+    if size > SCHEMA_BYTES_MAX {
+        let message = format!("the schema has {size} bytes; the limit is {SCHEMA_BYTES_MAX}");
+        return Err(InvalidSchema::too_large(message));
+    }
+    let count = references.len();
+    if count > REFERENCES_MAX {
+        let message = format!("the schema uses {count} references; the limit is {REFERENCES_MAX}");
+        return Err(InvalidSchema::new(message));
+    }
+    let size: usize = references.values().map(String::len).sum();
+    if size > REFERENCED_BYTES_MAX {
+        let message = format!("the references have {size} bytes; the limit is {REFERENCED_BYTES_MAX}");
+        return Err(InvalidSchema::too_large(message));
+    }
+    Ok(())
+}
