@@ -29,6 +29,11 @@ impl HttpsTrust {
         Ok(Self(Some(client_config(store, None, None, true)?)))
     }
 
+    /// Trusts what a Kafka client with this configuration trusts, and shows the same certificate.
+    pub fn from_client_config(config: Arc<ClientConfig>) -> Self {
+        Self(Some(config))
+    }
+
     pub fn agent(&self, config: ConfigBuilder<AgentScope>) -> Agent {
         let Some(tls) = self.0.clone() else {
             let public = TlsConfig::builder()
