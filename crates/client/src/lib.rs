@@ -42,9 +42,12 @@ pub use connection::{Connection, PendingResponse};
 pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, Position, Reset, Stall};
 pub use error::{ApiError, ClientError};
 pub use group_consumer::{GroupConsumer, MemberOptions, Subscription};
-pub use klamm_security::quota::{EntityType, QuotaEntity};
+pub use klamm_security::audit;
+pub use klamm_security::quota::{EntityType, QuotaEntity, QuotaWindow, TokenBucket};
 pub use klamm_security::sasl::SaslMechanism;
-pub use klamm_security::tls::{HttpsTrust, Store, TlsError, describe as describe_tls_error};
+pub use klamm_security::tls::{
+    HttpsTrust, NameRules, ServerTls, Store, TlsError, describe as describe_tls_error, subject_of,
+};
 pub use klamm_security::{
     AclBinding, AclEntry, ClientSecurity, Login, Operation, PatternType, Permission, ResourcePattern,
     ResourceType, Secret,
