@@ -1,0 +1,107 @@
+//! A running registry: its threads, its listener, and what it shows to monitoring.
+
+mod connections;
+mod metrics;
+mod requests;
+
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use klamm_client::audit::AuditLog;
+use klamm_client::{ClientOptions, ClientSecurity, NameRules, NodeAddress, ServerTls};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::access::{Logins, Users};
+use crate::store::Store;
+pub use metrics::{Monitor, Sample, SampleKind};
+use requests::Service;
+
+/// Two, so that schemas are served while a long list is encoded.
+const THREADS: usize = 2;
+/// Threads that parse and compare schemas, or check passwords.
+const BLOCKING_THREADS_MAX: usize = 16;
+
+/// Where a registry keeps its schemas, and how it protects them.
+#[derive(Clone)]
+pub struct RegistryOptions {
+    pub bootstrap: Vec<NodeAddress>,
+    /// How the registry itself connects to the brokers.
+    pub security: ClientSecurity,
+    pub topic: String,
+    pub tls: Option<RegistryTls>,
+    /// `None` if everyone may do everything.
+    pub users: Option<Arc<dyn Users>>,
+    pub audit: Option<AuditLog>,
+}
+
+impl fmt::Debug for RegistryOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RegistryOptions").field("topic", &self.topic).finish_non_exhaustive()
+    }
+}
+
+impl RegistryOptions {
+    /// The topic that Confluent's registry and Karapace use by default.
+    pub const TOPIC: &'static str = "_schemas";
+
+    /// Without TLS and logins, for a cluster that has neither.
+    #[must_use]
+    pub fn open(bootstrap: Vec<NodeAddress>) -> Self {
+        let security = ClientSecurity::default();
+        Self { bootstrap, security, topic: Self::TOPIC.to_owned(), tls: None, users: None, audit: None }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct RegistryTls {
+    pub server: Arc<ServerTls>,
+    /// From the subject of a client's certificate to its name.
+    pub names: NameRules,
+}
+
+/// Serves on threads of its own until it is dropped, so that a large schema delays no other part of the process.
+#[derive(Debug)]
+pub struct RegistryServer {
+    runtime: Option<Runtime>,
+    monitor: Monitor,
+}
+
+impl RegistryServer {
+    /// Serves the connections of `sockets`. The cluster need not run yet.
+    ///
+    /// # Errors
+    /// If no thread can be started, or a socket is not usable.
+    pub fn start(sockets: Vec<TcpListener>, options: RegistryOptions) -> io::Result<Self> {
+        let RegistryOptions { bootstrap, security, topic, tls, users, audit } = options;
+        let mut builder = Builder::new_multi_thread();
+        builder.worker_threads(THREADS).max_blocking_threads(BLOCKING_THREADS_MAX);
+        let runtime = builder.thread_name("klamm-registry").enable_all().build()?;
+        let handle = runtime.handle().clone();
+        let _entered = handle.enter();
+        let client = ClientOptions { client_id: crate::CLIENT_ID.to_owned(), security, ..ClientOptions::default() };
+        let monitor = Monitor::new(Store::open(bootstrap, client, topic));
+        let service = Arc::new(Service::new(monitor.clone(), Logins::new(users, audit)));
+        let server = Self { runtime: Some(runtime), monitor };
+        for socket in sockets {
+            socket.set_nonblocking(true)?;
+            let socket = tokio::net::TcpListener::from_std(socket)?;
+            handle.spawn(connections::accept(socket, tls.clone(), Arc::clone(&service)));
+        }
+        Ok(server)
+    }
+
+    #[must_use]
+    pub fn monitor(&self) -> Monitor {
+        self.monitor.clone()
+    }
+}
+
+impl Drop for RegistryServer {
+    /// Does not wait, so that async code may drop it. A change that is cut off is appended completely or not at all.
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! The registry's state on one node: a copy of the topic in memory, and changes that are appended to the topic.
+//!
+//! Every node may write. It decides on its copy, and appends on the condition that the topic still ends where the copy
+//! does. If another node was first, it reads that node's records and decides again. See
+//! `docs/internals/decisions/0022-every-registry-writes.md`.
+
+mod batch;
+mod error;
+mod partition;
+mod reader;
+mod replica;
+mod topic;
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use klamm_client::{ClientOptions, NodeAddress};
+use parking_lot::RwLockReadGuard;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::state::{Decision, Record, RegistryError, State};
+pub(crate) use batch::wall_clock;
+use error::{STORE_FAILED, TIMED_OUT};
+use partition::Partition;
+use reader::Reader;
+use replica::{LogEnd, Replica};
+
+/// How long a read waits for the end of the topic. That covers the election of another leader.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a change may take, and how long a request waits for the topic to be loaded.
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause before an append or the creation of the topic is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// Clones share one state.
+#[derive(Clone)]
+pub(crate) struct Store(Arc<Shared>);
+
+struct Shared {
+    partition: Arc<Partition>,
+    replica: Arc<Replica>,
+    reader: Reader,
+    /// Held during a change. It has the id of the topic whose settings were checked.
+    writing: tokio::sync::Mutex<Option<klamm_protocol::Uuid>>,
+    conflicts: AtomicU64,
+}
+
+/// What a store has done so far.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoreStatus {
+    /// The offset after the last record that was read.
+    pub offset: i64,
+    pub skipped_records: u64,
+    /// Changes that were decided again, because another node had written first.
+    pub conflicts: u64,
+    /// Whether the topic is loaded, and can be read.
+    pub is_current: bool,
+}
+
+impl Store {
+    /// Starts to read `topic`, on the current runtime. The cluster need not run yet.
+    pub(crate) fn open(bootstrap: Vec<NodeAddress>, options: ClientOptions, topic: String) -> Self {
+        let partition = Arc::new(Partition::new(bootstrap, options, topic));
+        let replica = Arc::new(Replica::default());
+        let reader = Reader::start(Arc::clone(&partition), Arc::clone(&replica));
+        let writing = tokio::sync::Mutex::default();
+        Self(Arc::new(Shared { partition, replica, reader, writing, conflicts: AtomicU64::new(0) }))
+    }
+
+    /// The state as far as this node has read. No record is applied while the guard lives, so a second call must not
+    /// be made meanwhile.
+    pub(crate) fn read(&self) -> impl Deref<Target = State> + '_ {
+        RwLockReadGuard::map(self.0.replica.read(), |copy| &copy.state)
+    }
+
+    /// The id of the Kafka cluster, once a broker has responded.
+    pub(crate) fn cluster_id(&self) -> Option<String> {
+        self.0.partition.cluster_id()
+    }
+
+    pub(crate) fn status(&self) -> StoreStatus {
+        let copy = self.0.replica.read();
+        StoreStatus {
+            offset: copy.end.offset,
+            skipped_records: copy.skipped_records,
+            conflicts: self.0.conflicts.load(Ordering::Relaxed),
+            is_current: self.0.replica.is_loaded() && self.0.reader.failing_for() < CATCH_UP_TIMEOUT,
+        }
+    }
+
+    /// Waits until the whole topic has been read once. Before that, the state lacks schemas.
+    pub(crate) async fn loaded(&self) -> Result<(), RegistryError> {
+        if self.0.replica.is_loaded() {
+            return Ok(());
+        }
+        self.0.reader.catch_up(Instant::now() + OPERATION_TIMEOUT).await
+    }
+
+    /// Applies all records that were acknowledged before this call. Fails at once during a longer outage.
+    pub(crate) async fn catch_up(&self) -> Result<(), RegistryError> {
+        let patience = CATCH_UP_TIMEOUT.saturating_sub(self.0.reader.failing_for());
+        self.0.reader.catch_up(Instant::now() + patience).await
+    }
+
+    /// Makes a change, and returns once its records are committed and applied here. `decide` runs on a thread that
+    /// may block, and runs again if another node has written first.
+    pub(crate) async fn write<T: Send + 'static>(
+        &self,
+        decide: impl Fn(&State) -> Result<Decision<T>, RegistryError> + Send + Sync + 'static,
+    ) -> Result<T, RegistryError> {
+        let deadline = Instant::now() + OPERATION_TIMEOUT;
+        let decide = Arc::new(decide);
+        let mut checked = timeout_at(deadline, self.0.writing.lock()).await.map_err(|_| timed_out())?;
+        self.0.reader.catch_up(deadline).await?;
+        loop {
+            let decide = Arc::clone(&decide);
+            let replica = Arc::clone(&self.0.replica);
+            let deciding = tokio::task::spawn_blocking(move || {
+                let copy = replica.read();
+                decide(&copy.state).map(|decision| (decision, copy.end.clone()))
+            });
+            let (decision, end) = deciding.await.map_err(|error| RegistryError::new(500, error))??;
+            if decision.records.is_empty() {
+                return Ok(decision.outcome);
+            }
+            let appending = Box::pin(self.append(&end, &decision.records, &mut checked, deadline));
+            if timeout_at(deadline, appending).await.map_err(|_| timed_out())?? {
+                return Ok(decision.outcome);
+            }
+            if Instant::now() >= deadline {
+                return Err(timed_out());
+            }
+        }
+    }
+
+    /// Appends `records` if the topic still ends at `end`, and reads to its end. Returns whether they were appended.
+    async fn append(
+        &self,
+        end: &LogEnd,
+        records: &[Record],
+        checked: &mut Option<klamm_protocol::Uuid>,
+        deadline: Instant,
+    ) -> Result<bool, RegistryError> {
+        let Shared { partition, replica, reader, conflicts, .. } = &*self.0;
+        let Some(mut leader) = end.leader.clone() else {
+            partition.unless_retryable(topic::create(partition).await)?;
+            sleep(RETRY_PAUSE).await;
+            return reader.catch_up(deadline).await.map(|()| false);
+        };
+        if *checked != Some(leader.topic_id) {
+            let checking = partition.while_leading(&leader, topic::check(partition, &leader)).await;
+            if partition.unless_retryable(checking)?.is_none() {
+                sleep(RETRY_PAUSE).await;
+                return reader.catch_up(deadline).await.map(|()| false);
+            }
+            *checked = Some(leader.topic_id);
+        }
+        let batch = batch::encode(end.offset, records).map_err(|error| partition.explain(&error.into()))?;
+        while replica.watch(end, records.len()) {
+            let appending = partition.while_leading(&leader, partition.append(&leader, batch.clone())).await;
+            if let Some(offset) = partition.unless_retryable(appending)?.flatten()
+                && offset != end.offset
+            {
+                tracing::error!(expected = end.offset, offset, "another kind of registry writes to the topic");
+                return Err(RegistryError::new(STORE_FAILED, "Another kind of registry writes to the topic"));
+            }
+            // The response does not say whose batch is in the log, since all writers are one producer.
+            reader.catch_up(deadline).await?;
+            let now = replica.read().end.clone();
+            if let Some(current) = now.leader.clone().filter(|_| now.is_at(end)) {
+                leader = current;
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+        let is_appended = replica.take_watched(end) == records;
+        conflicts.fetch_add(u64::from(!is_appended), Ordering::Relaxed);
+        Ok(is_appended)
+    }
+}
+
+fn timed_out() -> RegistryError {
+    RegistryError::new(TIMED_OUT, "Operation timed out; the change may still take effect")
+}

@@ -1,0 +1,53 @@
+//! Batches that a broker appends only at the offset for which they were made.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use klamm_record::{BatchBuilder, BuildError, Compression, NewRecord};
+use klamm_types::{ProducerEpoch, ProducerId, Timestamp};
+
+use crate::state::Record;
+
+/// Clusters assign producer ids from 0 upwards, and never get this far.
+const FIRST_PRODUCER_ID: i64 = 1 << 62;
+/// The offsets that share a producer id. Epochs end at 32,767.
+const OFFSETS_PER_PRODUCER: i64 = 1 << 14;
+
+/// The producer of the batch at `offset`. Registries of different versions share a topic, so this must never change.
+///
+/// Each batch has the sequence number 0, which a broker accepts once for each epoch, and never for an epoch below the
+/// newest. So it appends only the first of all batches that were made for one offset.
+fn producer_at(offset: i64) -> (ProducerId, ProducerEpoch) {
+    let epoch = i16::try_from(offset % OFFSETS_PER_PRODUCER).unwrap_or_default();
+    (ProducerId(FIRST_PRODUCER_ID + offset / OFFSETS_PER_PRODUCER), ProducerEpoch(epoch))
+}
+
+/// The batch with `records`, for a topic that ends at `offset`.
+pub(super) fn encode(offset: i64, records: &[Record]) -> Result<Bytes, BuildError> {
+    let (producer, epoch) = producer_at(offset);
+    let mut builder = BatchBuilder::new(Compression::None).producer(producer, epoch, 0);
+    let now = wall_clock();
+    for record in records {
+        builder.append(&NewRecord::new(now, Some(&record.key), record.value.as_deref()))?;
+    }
+    builder.build().map(Bytes::from)
+}
+
+#[expect(clippy::disallowed_methods, reason = "the one place that reads the wall clock for the registry")]
+pub(crate) fn wall_clock() -> Timestamp {
+    let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    Timestamp(i64::try_from(millis).unwrap_or(i64::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_offset_has_its_own_producer_and_epoch() {
+        let first = 4_611_686_018_427_387_904;
+        for (offset, id, epoch) in [(0, first, 0), (16_383, first, 16_383), (16_385, first + 1, 1)] {
+            assert_eq!(producer_at(offset), (ProducerId(id), ProducerEpoch(epoch)));
+        }
+    }
+}

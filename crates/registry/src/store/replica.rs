@@ -1,0 +1,133 @@
+//! The copy of the topic in memory.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use klamm_protocol::Uuid;
+use klamm_record::{BatchError, Batches};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+
+use super::partition::Leader;
+use crate::state::{Record, State};
+
+/// The size of a batch after decompression.
+const BATCH_BYTES_MAX: u64 = 256 << 20;
+/// Further records that are skipped are only counted.
+const SKIPPED_LOGGED_MAX: u64 = 100;
+
+/// How far the topic has been read.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LogEnd {
+    pub offset: i64,
+    /// The leader that was read last; `None` if there is no topic.
+    pub leader: Option<Leader>,
+}
+
+impl LogEnd {
+    pub(super) fn topic_id(&self) -> Option<Uuid> {
+        self.leader.as_ref().map(|leader| leader.topic_id)
+    }
+
+    pub(super) fn is_at(&self, other: &Self) -> bool {
+        self.offset == other.offset && self.topic_id() == other.topic_id()
+    }
+}
+
+/// The state, and the records that it results from.
+#[derive(Default)]
+pub(super) struct Contents {
+    pub state: State,
+    pub end: LogEnd,
+    pub skipped_records: u64,
+}
+
+/// The offsets at which this node tries to write, and the records that were read there.
+#[derive(Default)]
+struct Watched {
+    offsets: Range<i64>,
+    records: Vec<Record>,
+}
+
+#[derive(Default)]
+pub(super) struct Replica {
+    contents: RwLock<Contents>,
+    /// Locked after `contents`.
+    watched: Mutex<Watched>,
+    is_loaded: AtomicBool,
+}
+
+impl Replica {
+    pub(super) fn read(&self) -> RwLockReadGuard<'_, Contents> {
+        self.contents.read()
+    }
+
+    /// Whether the topic has been read to its end since the last [`Self::clear`].
+    pub(super) fn is_loaded(&self) -> bool {
+        self.is_loaded.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_loaded(&self) {
+        self.is_loaded.store(true, Ordering::Release);
+    }
+
+    /// Forgets all records, so that the topic is read from its start.
+    pub(super) fn clear(&self) {
+        self.is_loaded.store(false, Ordering::Release);
+        *self.contents.write() = Contents::default();
+        *self.watched.lock() = Watched::default();
+    }
+
+    pub(super) fn set_end(&self, end: LogEnd) {
+        self.contents.write().end = end;
+    }
+
+    /// Keeps the next `count` records for [`Self::take_watched`]. Returns `false` if the copy no longer ends at `end`.
+    pub(super) fn watch(&self, end: &LogEnd, count: usize) -> bool {
+        let contents = self.contents.read();
+        let is_unchanged = contents.end.is_at(end);
+        if is_unchanged {
+            let offsets = end.offset..end.offset.saturating_add_unsigned(count as u64);
+            *self.watched.lock() = Watched { offsets, records: Vec::new() };
+        }
+        is_unchanged
+    }
+
+    /// The records that were read at `end` since [`Self::watch`].
+    pub(super) fn take_watched(&self, end: &LogEnd) -> Vec<Record> {
+        let watched = std::mem::take(&mut *self.watched.lock());
+        if watched.offsets.start == end.offset { watched.records } else { Vec::new() }
+    }
+
+    /// Applies the batches of a fetch response, which blocks. Readers see all records of a batch or none.
+    pub(super) fn apply(&self, batches: &[u8]) -> Result<(), BatchError> {
+        for (index, batch) in Batches::new(batches).enumerate() {
+            let batch = match batch {
+                // The size limit of a response may cut its last batch.
+                Err(BatchError::Truncated { .. }) if index > 0 => break,
+                batch => batch?,
+            };
+            batch.verify_crc()?;
+            let mut records = batch.records(BATCH_BYTES_MAX)?;
+            let mut contents = self.contents.write();
+            let mut watched = self.watched.lock();
+            while let Some(record) = records.next_record()? {
+                let offset = record.offset.0;
+                if offset < contents.end.offset || batch.attributes().is_control() {
+                    continue;
+                }
+                let key = record.key.unwrap_or_default();
+                if watched.offsets.contains(&offset) {
+                    watched.records.push(Record { key: key.to_vec(), value: record.value.map(<[u8]>::to_vec) });
+                }
+                if let Err(reason) = contents.state.apply(key, record.value) {
+                    contents.skipped_records += 1;
+                    if contents.skipped_records <= SKIPPED_LOGGED_MAX {
+                        tracing::warn!(offset, %reason, "schema registry skipped a record of its topic");
+                    }
+                }
+            }
+            contents.end.offset = contents.end.offset.max(batch.next_offset().0);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,50 @@
+//! The settings of the topic.
+
+use klamm_client::{Admin, ConfigResource, NewTopic};
+use klamm_protocol::ErrorCode;
+
+use super::error::StoreError;
+use super::partition::{Leader, Partition};
+
+const REPLICAS_MAX: usize = 3;
+/// Room for the largest request, and for the records that delete a large subject.
+const BATCH_BYTES_MAX: usize = 16 << 20;
+
+/// Creates the topic, unless another node has been faster.
+pub(super) async fn create(partition: &Partition) -> Result<(), StoreError> {
+    let admin = Admin::new(partition.cluster(None));
+    // Brokers that are down count, or the topic would keep too few replicas after they return.
+    let replicas = admin.describe_cluster().await?.brokers.len().clamp(1, REPLICAS_MAX);
+    let configs = [
+        ("cleanup.policy", "compact".to_owned()),
+        ("max.message.bytes", BATCH_BYTES_MAX.to_string()),
+        ("min.insync.replicas", replicas.div_ceil(2).to_string()),
+        ("unclean.leader.election.enable", "false".to_owned()),
+    ];
+    let topic = NewTopic {
+        name: partition.topic().to_owned(),
+        partitions: Some(1),
+        replication_factor: i16::try_from(replicas).ok(),
+        assignment: Vec::new(),
+        configs: configs.map(|(name, value)| (name.to_owned(), value)).into(),
+    };
+    for (topic, result) in admin.create_topics(&[topic], false).await? {
+        match result {
+            Ok(_) => tracing::info!(topic, replicas, "created the topic of the schema registry"),
+            Err(error) if error.code == ErrorCode::TopicAlreadyExists => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a topic whose old records are deleted, such as one that a client has created by asking for it.
+pub(super) async fn check(partition: &Partition, leader: &Leader) -> Result<(), StoreError> {
+    let admin = Admin::new(partition.cluster(Some(&leader.address)));
+    let entries = match admin.describe_configs(&ConfigResource::Topic(partition.topic().to_owned())).await {
+        Err(error) if error.is_denied() => return Ok(()),
+        entries => entries?,
+    };
+    let policy = entries.into_iter().find(|entry| entry.name == "cleanup.policy").and_then(|entry| entry.value);
+    policy.filter(|policy| policy.contains("delete")).map_or(Ok(()), |policy| Err(StoreError::NotCompacted(policy)))
+}
