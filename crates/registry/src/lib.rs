@@ -1,3 +1,10 @@
 //! The schema registry.
 
+mod access;
 mod state;
+mod store;
+
+pub use access::{BoxFuture, BrokerUsers, Credentials, LISTENER_NAME, LoginError, Permission, User, Users};
+
+/// The `client.id` of the registry's connections to brokers.
+const CLIENT_ID: &str = "klamm-registry";

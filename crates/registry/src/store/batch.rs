@@ -25,7 +25,7 @@ fn producer_at(offset: i64) -> (ProducerId, ProducerEpoch) {
 /// The batch with `records`, for a topic that ends at `offset`.
 pub(super) fn encode(offset: i64, records: &[Record]) -> Result<Bytes, BuildError> {
     let (producer, epoch) = producer_at(offset);
-    let mut builder = BatchBuilder::new(Compression::None).producer(producer, epoch, 0);
+    let mut builder = BatchBuilder::new(Compression::NONE).producer(producer, epoch, 0);
     let now = wall_clock();
     for record in records {
         builder.append(&NewRecord::new(now, Some(&record.key), record.value.as_deref()))?;

@@ -280,8 +280,14 @@ impl TopicsResponse<'_> {
             error_code: code.code(),
             name: Some(name.to_owned()),
             is_internal: is_internal(name),
+            // As in Kafka, a client learns what it may do with a topic before that exists.
+            topic_authorized_operations: self.authorized_operations(),
             ..MetadataResponseTopic::default()
         }
+    }
+
+    const fn authorized_operations(&self) -> i32 {
+        if self.operations { TOPIC_OPERATIONS } else { OPERATIONS_NOT_ASKED }
     }
 
     fn topic(&self, topic: &TopicImage) -> MetadataResponseTopic {
@@ -292,11 +298,7 @@ impl TopicsResponse<'_> {
             topic_id: topic.id.into(),
             is_internal: is_internal(topic.name.as_str()),
             partitions: partitions.collect(),
-            topic_authorized_operations: if self.operations {
-                TOPIC_OPERATIONS
-            } else {
-                OPERATIONS_NOT_ASKED
-            },
+            topic_authorized_operations: self.authorized_operations(),
         }
     }
 
