@@ -88,9 +88,7 @@ pub enum SchemaError {
     #[error(transparent)]
     Avro(#[from] apache_avro::Error),
     #[error(transparent)]
-    Protobuf(#[from] protox::Error),
-    #[error("the schema has no messages")]
-    NoMessages,
+    Invalid(#[from] InvalidSchema),
 }
 
 /// Why data does not fit its schema.

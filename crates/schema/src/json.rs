@@ -199,7 +199,8 @@ fn check_nesting(text: &str) -> Result<(), InvalidSchema> {
 
 /// `text` begins at `start`. `serde_json` counts columns in bytes, and appends the position to its message.
 fn syntax_error(error: &serde_json::Error, text: &str, start: Position) -> InvalidSchema {
-    let line_start: usize = text.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
+    let line_start: usize =
+        text.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
     let offset = if error.is_eof() { text.len() } else { (line_start + error.column()).saturating_sub(1) };
     let message = error.to_string();
     let message = message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message);
@@ -262,7 +263,8 @@ impl<'a> Reader<'a> {
     /// Fails for half of a surrogate pair, which the check of the syntax lets pass.
     fn string(&mut self) -> Result<String, InvalidSchema> {
         let mut strings = serde_json::Deserializer::from_str(self.rest).into_iter::<String>();
-        let string = strings.next().transpose().map_err(|error| syntax_error(&error, self.rest, self.position))?;
+        let string =
+            strings.next().transpose().map_err(|error| syntax_error(&error, self.rest, self.position))?;
         self.take(strings.byte_offset());
         Ok(string.unwrap_or_default())
     }

@@ -10,3 +10,9 @@ pub const REFERENCES_MAX: usize = 1_000;
 pub const REFERENCED_BYTES_MAX: usize = 8 << 20;
 /// The pairs of types that one compatibility check compares.
 pub const COMPARISONS_MAX: usize = 200_000;
+/// The levels of braces in a Protobuf schema, with the values of its options. Its parser ends messages at 31.
+pub const PROTOBUF_NESTING_MAX: usize = 48;
+/// The full name of a Protobuf package, message, enum or service.
+pub const PROTOBUF_NAME_BYTES_MAX: usize = 512;
+/// The reserved ranges and extension ranges of one Protobuf message or enum.
+pub const PROTOBUF_RANGES_MAX: usize = 1_000;

@@ -6,6 +6,7 @@ use crate::decoder::References;
 use crate::error::{EncodeError, InvalidSchema};
 use crate::format::SchemaFormat;
 use crate::limits::{REFERENCED_BYTES_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX};
+use crate::protobuf::ProtobufSchema;
 
 /// A valid schema, with all that it uses from its references.
 #[derive(Debug)]
@@ -14,16 +15,17 @@ pub struct Schema(Parsed);
 #[derive(Debug)]
 enum Parsed {
     Avro(AvroSchema),
+    Protobuf(ProtobufSchema),
 }
 
 impl Schema {
-    /// Accepts a byte-order mark and CRLF.
+    /// Accepts a byte-order mark and CRLF, and for Protobuf also a `FileDescriptorProto` in base64.
     pub fn parse(format: SchemaFormat, text: &str, references: &References) -> Result<Self, InvalidSchema> {
         check_sizes(text, references)?;
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         Ok(Self(match format {
             SchemaFormat::Avro => Parsed::Avro(AvroSchema::parse(text, references)?),
-            SchemaFormat::Protobuf => return Err(InvalidSchema::new("Protobuf is not supported")),
+            SchemaFormat::Protobuf => Parsed::Protobuf(ProtobufSchema::parse(text, references)?),
             SchemaFormat::Json => return Err(InvalidSchema::new("JSON Schema is not supported")),
         }))
     }
@@ -45,6 +47,7 @@ impl Schema {
     pub fn format(&self) -> SchemaFormat {
         match &self.0 {
             Parsed::Avro(_) => SchemaFormat::Avro,
+            Parsed::Protobuf(_) => SchemaFormat::Protobuf,
         }
     }
 
@@ -53,6 +56,7 @@ impl Schema {
     pub fn text(&self) -> String {
         match &self.0 {
             Parsed::Avro(schema) => schema.text(),
+            Parsed::Protobuf(schema) => schema.text(),
         }
     }
 
@@ -60,6 +64,7 @@ impl Schema {
     pub fn normalized(&self) -> String {
         match &self.0 {
             Parsed::Avro(schema) => schema.normalized(),
+            Parsed::Protobuf(schema) => schema.normalized(),
         }
     }
 
@@ -67,6 +72,7 @@ impl Schema {
     pub fn pretty(&self) -> String {
         match &self.0 {
             Parsed::Avro(schema) => schema.pretty(),
+            Parsed::Protobuf(schema) => schema.text(),
         }
     }
 
@@ -74,6 +80,7 @@ impl Schema {
     pub fn serialized(&self) -> Option<String> {
         match &self.0 {
             Parsed::Avro(_) => None,
+            Parsed::Protobuf(schema) => Some(schema.serialized()),
         }
     }
 
@@ -82,6 +89,7 @@ impl Schema {
         let _ = policy;
         match (&self.0, &writer.0) {
             (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.problems_reading(writer),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.problems_reading(writer),
             _ => vec![Incompatibility {
                 kind: "SCHEMA_TYPE_CHANGED",
                 path: String::new(),
@@ -97,9 +105,9 @@ impl Schema {
     /// Turns JSON, as [`crate::Decoder`] prints it, into the bytes that follow the schema id. For Protobuf these
     /// are the indexes and the data of the message with the name `message`, or of the first message.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, EncodeError> {
-        let _ = message;
         match &self.0 {
             Parsed::Avro(schema) => schema.encode(json),
+            Parsed::Protobuf(schema) => schema.encode(json, message),
         }
     }
 }

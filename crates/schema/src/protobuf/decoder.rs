@@ -1,45 +1,10 @@
 //! Protobuf messages as JSON text.
 
-use std::collections::BTreeMap;
+use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions, Value};
 
-use prost_reflect::{
-    DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions, Value,
-};
-use protox::Compiler;
-use protox::file::{ChainFileResolver, File, FileResolver, GoogleFileResolver};
-
+use super::load::load;
 use crate::decoder::References;
 use crate::error::{DecodeError, SchemaError};
-
-/// The name that the schema itself has among its files.
-const ROOT: &str = "klamm-schema.proto";
-
-/// Imports that registries know without a reference, as far as Kafka Connect's converters use them.
-const BUILT_IN: [(&str, &str); 4] = [
-    (
-        "confluent/meta.proto",
-        r#"package confluent; import "google/protobuf/descriptor.proto";
-           message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
-           extend google.protobuf.FileOptions { Meta file_meta = 1088; }
-           extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
-           extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
-           extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
-           extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }"#,
-    ),
-    (
-        "confluent/type/decimal.proto",
-        "package confluent.type; message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }",
-    ),
-    (
-        "google/type/date.proto",
-        "package google.type; message Date { int32 year = 1; int32 month = 2; int32 day = 3; }",
-    ),
-    (
-        "google/type/timeofday.proto",
-        "package google.type; \
-         message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }",
-    ),
-];
 
 /// Reads messages of one schema.
 #[derive(Debug)]
@@ -47,30 +12,9 @@ pub(crate) struct ProtobufDecoder {
     file: FileDescriptor,
 }
 
-/// The files that a registry has for a schema.
-struct Files(BTreeMap<String, String>);
-
-impl FileResolver for Files {
-    fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        let source = self.0.get(name).ok_or_else(|| protox::Error::file_not_found(name))?;
-        File::from_source(name, source)
-    }
-}
-
 impl ProtobufDecoder {
     pub(crate) fn new(schema: &str, references: &References) -> Result<Self, SchemaError> {
-        let built_in = BUILT_IN.map(|(name, text)| (name.to_owned(), format!("syntax = \"proto3\"; {text}")));
-        let mut files = BTreeMap::from(built_in);
-        files.extend(references.clone());
-        files.insert(ROOT.to_owned(), schema.to_owned());
-        let mut resolver = ChainFileResolver::new();
-        resolver.add(Files(files));
-        resolver.add(GoogleFileResolver::new());
-        let mut compiler = Compiler::with_file_resolver(resolver);
-        compiler.include_imports(true).open_file(ROOT)?;
-        let pool: DescriptorPool = compiler.descriptor_pool();
-        let file = pool.get_file_by_name(ROOT).ok_or(SchemaError::NoMessages)?;
-        Ok(Self { file })
+        Ok(Self { file: load(schema, references)? })
     }
 
     /// `indexes` begins with the path to the message's type; `data` follows it, or is separate.
@@ -98,7 +42,11 @@ impl ProtobufDecoder {
     fn message(&self, path: &[usize]) -> Option<MessageDescriptor> {
         let (first, inner) = path.split_first()?;
         let outer = self.file.messages().nth(*first)?;
-        inner.iter().try_fold(outer, |message, index| message.child_messages().nth(*index))
+        inner.iter().try_fold(outer, |message, index| {
+            // Python's serializer counts the entry types of maps, JavaScript's does not. No record is an entry.
+            let counted = message.child_messages().nth(*index).filter(|child| !child.is_map_entry());
+            counted.or_else(|| message.child_messages().filter(|child| !child.is_map_entry()).nth(*index))
+        })
     }
 }
 

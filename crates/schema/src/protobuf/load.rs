@@ -1,0 +1,233 @@
+//! Turns a schema and its imports into descriptors.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use prost_reflect::prost::Message;
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::prost_types::source_code_info::Location;
+use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, ReflectMessage, Value};
+use protox::file::File;
+
+use super::built_in::{self, CONFLUENT_META};
+use super::print::{Style, print};
+use super::scan::scan;
+use super::shape::{check_file, check_serialized, tag};
+use crate::decoder::References;
+use crate::error::{InvalidSchema, Position};
+use crate::limits::REFERENCES_MAX;
+
+/// The name of the schema among its files, as in Confluent's registry.
+const ROOT: &str = "default";
+
+/// Errors quote tokens, which may be as long as the schema.
+const MESSAGE_CHARACTERS_MAX: usize = 400;
+
+pub(super) fn load(text: &str, references: &References) -> Result<FileDescriptor, InvalidSchema> {
+    if text.trim().is_empty() {
+        return Err(InvalidSchema::at(Position::START, "the schema is empty"));
+    }
+    let root = Source::read(ROOT, text)?;
+    let mut pool = load_imports(&root, references)?;
+    if root.serialized.is_none() {
+        return root.add_to(&mut pool);
+    }
+    // A registry stores the text. Parsing it refuses a descriptor that no text can express.
+    let text = print(&root.add_to(&mut pool.clone())?, Style::Plain);
+    Source::parse(ROOT, &text)
+        .and_then(|root| root.add_to(&mut pool))
+        .map_err(|error| InvalidSchema::new(format!("the descriptor is not valid: {}", error.message)))
+}
+
+/// Returns a pool of all that `root` imports, directly or indirectly.
+fn load_imports(root: &Source, references: &References) -> Result<DescriptorPool, InvalidSchema> {
+    let mut pool = DescriptorPool::new();
+    let mut public_paths = BTreeMap::new();
+    // The imports that wait for their own, each with the number of those that are loaded.
+    let mut stack: Vec<(Source, usize)> = Vec::new();
+    let mut loaded_by_root = 0;
+    loop {
+        let (source, loaded) = match stack.last_mut() {
+            Some((source, loaded)) => (&*source, loaded),
+            None => (root, &mut loaded_by_root),
+        };
+        let index = *loaded;
+        *loaded += 1;
+        let Some(name) = source.descriptor.dependency.get(index).cloned() else {
+            let Some((source, _)) = stack.pop() else { return Ok(pool) };
+            count_public_paths(&source, &mut public_paths)?;
+            source.add_to(&mut pool)?;
+            continue;
+        };
+        let refuse = |source: &Source, problem: &str| {
+            let path = [tag::FILE_IMPORT, i32::try_from(index).unwrap_or(i32::MAX)];
+            source.error(&path, &format!("the import {name:?} {problem}"))
+        };
+        if source.descriptor.dependency[..index].contains(&name) {
+            return Err(refuse(source, "is listed twice"));
+        }
+        if pool.get_file_by_name(&name).is_some() {
+            continue;
+        }
+        let source = stack.last().map_or(root, |(source, _)| source);
+        if name == ROOT || stack.iter().any(|(waiting, _)| waiting.descriptor.name() == name) {
+            return Err(refuse(source, "is part of a cycle"));
+        }
+        let import = Source::find(&name, references).map_err(|error| error.in_reference(&name))?;
+        stack.push((import.ok_or_else(|| refuse(source, "is neither a reference nor built in"))?, 0));
+    }
+}
+
+/// The pool follows every path of public imports, and their number can double with each file.
+fn count_public_paths(source: &Source, counts: &mut BTreeMap<String, usize>) -> Result<(), InvalidSchema> {
+    let file = &source.descriptor;
+    let names =
+        file.public_dependency.iter().filter_map(|index| file.dependency.get(usize::try_from(*index).ok()?));
+    let count = 1 + names.filter_map(|name| counts.get(name)).sum::<usize>();
+    if count > REFERENCES_MAX {
+        return Err(source.error(&[], &format!("more than {REFERENCES_MAX} public imports are passed on")));
+    }
+    counts.insert(file.name().to_owned(), count);
+    Ok(())
+}
+
+/// A file whose names are not resolved yet.
+#[derive(Default)]
+struct Source {
+    descriptor: FileDescriptorProto,
+    /// The descriptor with its custom options, if the file came serialized.
+    serialized: Option<Vec<u8>>,
+    text: String,
+    /// Kept from the pool, which would search them once for each of any number of errors.
+    locations: Vec<Location>,
+}
+
+impl Source {
+    fn find(name: &str, references: &References) -> Result<Option<Self>, InvalidSchema> {
+        if let Some(text) = references.get(name) {
+            return Self::read(name, text).map(Some);
+        }
+        if let Some(text) = built_in::text(name) {
+            return Self::parse(name, &text).map(Some);
+        }
+        Ok(built_in::well_known(name).map(|descriptor| Self { descriptor, ..Self::default() }))
+    }
+
+    fn read(name: &str, text: &str) -> Result<Self, InvalidSchema> {
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        // A descriptor begins with its name, its package, an import, a message or an enum.
+        match BASE64_STANDARD.decode(text.trim()) {
+            Ok(bytes) if matches!(bytes.first(), Some(0x0a | 0x12 | 0x1a | 0x22 | 0x2a)) => {
+                Self::decode(name, &bytes).map_err(|message| InvalidSchema::new(shortened(&message)))
+            }
+            _ => Self::parse(name, text),
+        }
+    }
+
+    fn decode(name: &str, bytes: &[u8]) -> Result<Self, String> {
+        let damaged = |error| format!("the base64 text is not a FileDescriptorProto: {error}");
+        let mut descriptor = FileDescriptorProto::decode(bytes).map_err(damaged)?;
+        check_file(&descriptor).map_err(|flaw| flaw.message)?;
+        descriptor.name = Some(name.to_owned());
+        let mut whole = DynamicMessage::decode(descriptor.descriptor(), bytes).map_err(damaged)?;
+        whole.set_field_by_name("name", Value::String(name.to_owned()));
+        whole.clear_field_by_name("source_code_info");
+        check_serialized(&whole)?;
+        Ok(Self { descriptor, serialized: Some(whole.encode_to_vec()), ..Self::default() })
+    }
+
+    fn parse(name: &str, text: &str) -> Result<Self, InvalidSchema> {
+        let blanked = scan(text)?;
+        let file = File::from_source(name, &blanked).map_err(|error| syntax_error(name, text, &error))?;
+        let mut descriptor = FileDescriptorProto::from(file);
+        // Confluent's registry knows its own options without the import.
+        if blanked.contains("(confluent.")
+            && ["file", "message", "field", "enum", "enum_value"]
+                .iter()
+                .any(|element| blanked.contains(&format!("(confluent.{element}_meta)")))
+            && descriptor.package() != "confluent"
+            && !descriptor.dependency.iter().any(|import| import.ends_with(CONFLUENT_META))
+        {
+            descriptor.dependency.push(CONFLUENT_META.to_owned());
+        }
+        let locations = descriptor.source_code_info.take().unwrap_or_default().location;
+        let source = Self { descriptor, serialized: None, text: text.to_owned(), locations };
+        check_file(&source.descriptor).map_err(|flaw| source.own_error(&flaw.path, &flaw.message))?;
+        Ok(source)
+    }
+
+    fn add_to(&self, pool: &mut DescriptorPool) -> Result<FileDescriptor, InvalidSchema> {
+        let added = match &self.serialized {
+            Some(bytes) => pool.decode_file_descriptor_proto(bytes.as_slice()),
+            None => pool.add_file_descriptor_proto(self.descriptor.clone()),
+        };
+        added.map_err(|error| self.error(error.path().unwrap_or_default(), &error.to_string()))?;
+        let file = pool.get_file_by_name(self.descriptor.name()).expect("the file has just been added");
+        if file.name() == ROOT {
+            self.check_extension_numbers(&file)?;
+        }
+        Ok(file)
+    }
+
+    /// The pool accepts two extensions with one number, and then panics when it reads one as the other.
+    fn check_extension_numbers(&self, file: &FileDescriptor) -> Result<(), InvalidSchema> {
+        let mut taken = BTreeSet::new();
+        for extension in file.parent_pool().all_extensions() {
+            let extended = extension.containing_message();
+            let number = extension.number();
+            if !taken.insert((extended.full_name().to_owned(), number)) {
+                let path = if extension.parent_file() == *file { extension.path() } else { &[] };
+                let message = format!("two extensions of {} have the number {number}", extended.full_name());
+                return Err(self.error(path, &message));
+            }
+        }
+        Ok(())
+    }
+
+    /// An error for the caller, who has only the text of the schema itself.
+    fn error(&self, path: &[i32], message: &str) -> InvalidSchema {
+        let error = self.own_error(path, message);
+        let name = self.descriptor.name();
+        if name == ROOT { error } else { error.in_reference(name) }
+    }
+
+    /// An error at the element with the descriptor path `path`, or at the nearest one around it.
+    fn own_error(&self, path: &[i32], message: &str) -> InvalidSchema {
+        let around = self.locations.iter().filter(|location| path.starts_with(&location.path));
+        let position = around.max_by_key(|location| location.path.len()).and_then(|location| {
+            let number = |index: usize| usize::try_from(*location.span.get(index)?).ok();
+            Some(position(&self.text, number(0)?, number(1)?))
+        });
+        InvalidSchema { position, ..InvalidSchema::new(shortened(message)) }
+    }
+}
+
+/// `protox` gives a position only in its `Debug` text, `NAME:LINE:COLUMN: MESSAGE`, and none for the end of a file.
+fn syntax_error(name: &str, text: &str, error: &protox::Error) -> InvalidSchema {
+    let debug = format!("{error:?}");
+    let mut parts = debug.strip_prefix(name).unwrap_or_default().split(':').skip(1);
+    let mut number = || parts.next()?.parse::<usize>().ok()?.checked_sub(1);
+    let position = match (number(), number()) {
+        (Some(line), Some(byte)) => position(text, line, byte),
+        _ => Position::at(text, text.trim_end().len()),
+    };
+    let message = error.to_string();
+    if message.ends_with("found 'edition'") {
+        return InvalidSchema::at(position, "editions are not supported; use proto2 or proto3");
+    }
+    InvalidSchema::at(position, shortened(&message))
+}
+
+/// `line` and `byte` count from 0.
+fn position(text: &str, line: usize, byte: usize) -> Position {
+    let line_start: usize = text.split_inclusive('\n').take(line).map(str::len).sum();
+    Position::at(text, line_start + byte)
+}
+
+fn shortened(message: &str) -> String {
+    match message.char_indices().nth(MESSAGE_CHARACTERS_MAX) {
+        Some((end, _)) => format!("{}...", &message[..end]),
+        None => message.to_owned(),
+    }
+}

@@ -1,0 +1,84 @@
+//! Protobuf schemas. Texts and serialized descriptors both become descriptors, and all else works on those.
+
+mod built_in;
+mod compare;
+mod decoder;
+mod encode;
+mod load;
+mod print;
+mod scan;
+mod shape;
+#[cfg(test)]
+mod tests;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use prost_reflect::{FieldDescriptor, FileDescriptor, OneofDescriptor};
+
+pub(crate) use self::decoder::ProtobufDecoder;
+use self::print::Style;
+use crate::compatibility::Incompatibility;
+use crate::decoder::References;
+use crate::error::{EncodeError, InvalidSchema};
+use crate::limits::SCHEMA_BYTES_MAX;
+
+/// A `.proto` file with its imports.
+#[derive(Debug)]
+pub(crate) struct ProtobufSchema {
+    file: FileDescriptor,
+    text: String,
+    normalized: String,
+}
+
+impl ProtobufSchema {
+    /// `text` and each reference is a `.proto` file, or a `FileDescriptorProto` in base64.
+    pub(crate) fn parse(text: &str, references: &References) -> Result<Self, InvalidSchema> {
+        let file = load::load(text, references)?;
+        let text = print::print(&file, Style::Plain);
+        let normalized = print::print(&file, Style::Normalized);
+        // A registry stores one of these texts, and must be able to parse it again.
+        let size = text.len().max(normalized.len());
+        if size > SCHEMA_BYTES_MAX {
+            let message = format!("the printed schema has {size} bytes; the limit is {SCHEMA_BYTES_MAX}");
+            return Err(InvalidSchema::too_large(message));
+        }
+        Ok(Self { file, text, normalized })
+    }
+
+    /// Indented and without comments.
+    pub(crate) fn text(&self) -> String {
+        self.text.clone()
+    }
+
+    pub(crate) fn normalized(&self) -> String {
+        self.normalized.clone()
+    }
+
+    /// The `FileDescriptorProto` in base64.
+    pub(crate) fn serialized(&self) -> String {
+        BASE64_STANDARD.encode(self.file.encode_to_vec())
+    }
+
+    pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<Incompatibility> {
+        compare::problems(&self.file, &writer.file)
+    }
+
+    pub(crate) fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, EncodeError> {
+        encode::encode(&self.file, json, message)
+    }
+}
+
+/// The full name of `name` in the package or message `scope`.
+fn qualified(scope: &str, name: &str) -> String {
+    if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
+}
+
+/// The rest of `full_name` after the package or message `scope`.
+fn relative<'a>(scope: &str, full_name: &'a str) -> Option<&'a str> {
+    if scope.is_empty() { Some(full_name) } else { full_name.strip_prefix(scope)?.strip_prefix('.') }
+}
+
+/// The field's oneof, unless that only stands for the label `optional` of proto3.
+fn declared_oneof(field: &FieldDescriptor) -> Option<OneofDescriptor> {
+    field.containing_oneof().filter(|_| !field.field_descriptor_proto().proto3_optional())
+}
