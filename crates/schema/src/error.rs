@@ -86,6 +86,8 @@ pub enum SchemaError {
     #[error("schemas of the type {name} are not known")]
     UnknownFormat { name: String },
     #[error(transparent)]
+    Invalid(#[from] InvalidSchema),
+    #[error(transparent)]
     Avro(#[from] apache_avro::Error),
     #[error(transparent)]
     Invalid(#[from] InvalidSchema),

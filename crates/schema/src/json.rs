@@ -175,7 +175,7 @@ fn write_string(text: &mut String, string: &str) {
     text.push('"');
 }
 
-fn check_nesting(text: &str) -> Result<(), InvalidSchema> {
+pub(crate) fn check_nesting(text: &str) -> Result<(), InvalidSchema> {
     let bytes = text.as_bytes();
     let mut depth = 0_usize;
     let mut is_in_string = false;

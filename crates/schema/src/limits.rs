@@ -4,6 +4,8 @@
 pub const SCHEMA_BYTES_MAX: usize = 1 << 20;
 /// The levels of brackets in a text. An optional Avro record inside another takes four.
 pub const NESTING_MAX: usize = 128;
+/// The size of the name of an Avro type with its namespace, which is repeated in every name inside it.
+pub const NAME_BYTES_MAX: usize = 512;
 /// The schemas that one schema uses, directly or indirectly.
 pub const REFERENCES_MAX: usize = 1_000;
 /// The size of the texts of all these schemas together.

@@ -7,133 +7,148 @@ use apache_avro::Schema as Avro;
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::types::Value;
 use num_bigint::BigInt;
+use serde_json::json;
 
+use super::logical::{Decimal, Logical};
+use super::model::{Body, Model, Type};
+use super::parser::{self, Checks};
 use crate::decoder::References;
-use crate::error::{DecodeError, SchemaError};
+use crate::error::{DecodeError, InvalidSchema, SchemaError};
+use crate::limits::NESTING_MAX;
 
 /// The memory for one decoded value. A few bytes can declare an array of millions of items.
 const DECODED_BYTES_MAX: usize = 64 << 20;
-/// Decimals with a larger scale are written with an exponent.
-const PLAIN_SCALE_MAX: usize = 100;
 
 /// Reads values of one schema.
 #[derive(Debug)]
 pub(crate) struct AvroDecoder {
-    schema: Avro,
-    references: Vec<Avro>,
+    model: Model,
+    structure: Avro,
 }
 
 impl AvroDecoder {
     pub(crate) fn new(schema: &str, references: &References) -> Result<Self, SchemaError> {
         apache_avro::util::max_allocation_bytes(DECODED_BYTES_MAX);
-        let others = references.values().map(String::as_str);
-        let (schema, references) = Avro::parse_str_with_list(schema, others)?;
-        Ok(Self { schema, references })
+        let model = parser::parse(schema, references, Checks::Structure)?;
+        let structure = structure(&model, &model.root, &mut vec![false; model.definitions.len()], 0)?;
+        Ok(Self { structure: Avro::parse(structure)?, model })
     }
 
     pub(crate) fn decode(&self, mut data: &[u8]) -> Result<String, DecodeError> {
-        let schemata = self.references.iter().chain([&self.schema]).collect();
-        let reader = GenericDatumReader::builder(&self.schema).writer_schemata(schemata)?.build()?;
-        let value = reader.read_value(&mut data)?;
+        let value = GenericDatumReader::builder(&self.structure).build()?.read_value(&mut data)?;
         if !data.is_empty() {
             return Err(DecodeError::TrailingBytes { count: data.len() });
         }
-        let mut text =
-            JsonText { names: Names::new(self.references.iter().chain([&self.schema])), text: String::new() };
-        text.value(&value, &self.schema);
+        let mut text = JsonText { model: &self.model, text: String::new() };
+        text.value(&value, &self.model.root);
         Ok(text.text)
     }
 }
 
-/// The named types of a schema: where one is used again, the schema only has its name.
-struct Names<'a>(BTreeMap<String, &'a Avro>);
-
-impl<'a> Names<'a> {
-    fn new(schemas: impl Iterator<Item = &'a Avro>) -> Self {
-        let mut names = Self(BTreeMap::new());
-        schemas.for_each(|schema| names.add(schema));
-        names
+/// A schema with the same binary encoding that `apache-avro` accepts: numbers for names, and no properties.
+fn structure(
+    model: &Model,
+    of: &Type,
+    is_defined: &mut [bool],
+    depth: usize,
+) -> Result<serde_json::Value, InvalidSchema> {
+    if depth > NESTING_MAX {
+        return Err(InvalidSchema::new(format!("the types are nested more than {NESTING_MAX} levels deep")));
     }
-
-    fn add(&mut self, schema: &'a Avro) {
-        match schema {
-            Avro::Record(record) => {
-                self.0.insert(record.name.to_string(), schema);
-                record.fields.iter().for_each(|field| self.add(&field.schema));
+    let is_known = matches!(of, Type::Named(index) if std::mem::replace(&mut is_defined[*index], true));
+    let mut inner = |of| structure(model, of, is_defined, depth + 1);
+    // `json!` would copy the inner types at every level.
+    let with = |mut outer: serde_json::Value, key: &str, inner| {
+        outer[key] = inner;
+        outer
+    };
+    Ok(match of {
+        Type::Primitive(primitive, _) => primitive.name().into(),
+        Type::Array(items, _) => with(json!({"type": "array"}), "items", inner(items)?),
+        Type::Map(values, _) => with(json!({"type": "map"}), "values", inner(values)?),
+        Type::Union(branches) => branches.iter().map(inner).collect::<Result<_, _>>()?,
+        Type::Named(index) if is_known => format!("t{index}").into(),
+        Type::Named(index) => {
+            let body = &model.definitions[*index].body;
+            let named = json!({"type": body.keyword(), "name": format!("t{index}")});
+            match body {
+                Body::Record(record) => {
+                    let mut fields = Vec::new();
+                    for (at, field) in record.fields.iter().enumerate() {
+                        fields.push(with(json!({"name": format!("f{at}")}), "type", inner(&field.of)?));
+                    }
+                    with(named, "fields", fields.into())
+                }
+                Body::Enum(body) => {
+                    with(named, "symbols", (0..body.symbols.len()).map(|at| format!("s{at}")).collect())
+                }
+                Body::Fixed(size) => with(named, "size", (*size).into()),
             }
-            Avro::Array(array) => self.add(&array.items),
-            Avro::Map(map) => self.add(&map.types),
-            Avro::Union(union) => union.variants().iter().for_each(|variant| self.add(variant)),
-            _ => {}
         }
-    }
+    })
 }
 
 /// Writes JSON with the fields in the order of the schema, and whole numbers with all their digits.
 struct JsonText<'a> {
-    names: Names<'a>,
+    model: &'a Model,
     text: String,
 }
 
 impl JsonText<'_> {
-    /// Only the schema knows where a decimal has its point.
-    fn value(&mut self, value: &Value, schema: &Avro) {
-        let named =
-            if let Avro::Ref { name } = schema { self.names.0.get(&name.to_string()).copied() } else { None };
-        let schema = named.unwrap_or(schema);
-        match value {
-            Value::Null => self.plain("null"),
-            Value::Boolean(value) => self.plain(value),
-            Value::Int(number) | Value::Date(number) | Value::TimeMillis(number) => self.plain(number),
-            Value::Long(number)
-            | Value::TimeMicros(number)
-            | Value::TimestampMillis(number)
-            | Value::TimestampMicros(number)
-            | Value::TimestampNanos(number)
-            | Value::LocalTimestampMillis(number)
-            | Value::LocalTimestampMicros(number)
-            | Value::LocalTimestampNanos(number) => self.plain(number),
+    fn value(&mut self, value: &Value, of: &Type) {
+        let body = if let Type::Named(index) = of { Some(&self.model.definitions[*index].body) } else { None };
+        match (value, of, body) {
+            (Value::Null, ..) => self.plain("null"),
+            (Value::Boolean(value), ..) => self.plain(value),
+            (Value::Int(number), ..) => self.plain(number),
+            (Value::Long(number), ..) => self.plain(number),
             // JSON has no infinity and no NaN, so they are written as strings.
-            Value::Float(number) if number.is_finite() => self.plain(number),
-            Value::Float(number) => self.string(&number.to_string()),
-            Value::Double(number) if number.is_finite() => self.plain(number),
-            Value::Double(number) => self.string(&number.to_string()),
-            Value::String(text) | Value::Enum(_, text) => self.string(text),
-            Value::Bytes(bytes) | Value::Fixed(_, bytes) => self.bytes(bytes),
-            Value::Union(index, value) => {
-                let variants = if let Avro::Union(union) = schema { union.variants() } else { &[] };
-                let variant = usize::try_from(*index).ok().and_then(|index| variants.get(index));
-                self.value(value, variant.unwrap_or(schema));
-            }
-            Value::Array(values) => {
-                let items = if let Avro::Array(array) = schema { &*array.items } else { schema };
+            (Value::Float(number), ..) if number.is_finite() => self.plain(number),
+            (Value::Float(number), ..) => self.string(&number.to_string()),
+            (Value::Double(number), ..) if number.is_finite() => self.plain(number),
+            (Value::Double(number), ..) => self.string(&number.to_string()),
+            (Value::String(text), ..) => self.string(text),
+            (Value::Bytes(bytes) | Value::Fixed(_, bytes), ..) => self.binary(bytes, of),
+            (Value::Enum(index, _), _, Some(Body::Enum(body))) => self.string(&body.symbols[*index as usize]),
+            (Value::Union(index, value), Type::Union(branches), _) => self.value(value, &branches[*index as usize]),
+            (Value::Array(values), Type::Array(items, _), _) => {
                 self.list(('[', ']'), values, |text, value| text.value(value, items));
             }
-            Value::Map(values) => {
-                let types = if let Avro::Map(map) = schema { &*map.types } else { schema };
+            (Value::Map(values), Type::Map(of, _), _) => {
                 let sorted: BTreeMap<_, _> = values.iter().collect();
-                self.list(('{', '}'), sorted, |text, (key, value)| text.field(key, value, types));
+                self.list(('{', '}'), sorted, |text, (key, value)| text.field(key, value, of));
             }
-            Value::Record(fields) => {
-                let known = if let Avro::Record(record) = schema { record.fields.as_slice() } else { &[] };
-                self.list(('{', '}'), fields.iter().enumerate(), |text, (at, (name, value))| {
-                    text.field(name, value, known.get(at).map_or(schema, |field| &field.schema));
+            (Value::Record(values), _, Some(Body::Record(record))) => {
+                self.list(('{', '}'), record.fields.iter().zip(values), |text, (field, (_, value))| {
+                    text.field(&field.name, value, &field.of);
                 });
             }
-            Value::Decimal(decimal) => {
-                let scale = if let Avro::Decimal(decimal) = schema { decimal.scale } else { 0 };
-                self.string(&decimal_text(&BigInt::from(decimal.clone()), scale));
-            }
-            Value::BigDecimal(decimal) => self.string(&decimal.to_string()),
-            Value::Uuid(uuid) => self.string(&uuid.to_string()),
-            Value::Duration(duration) => self.string(&format!("{duration:?}")),
+            _ => unreachable!("the value was read with the structure of this type"),
         }
     }
 
-    fn field(&mut self, name: &str, value: &Value, schema: &Avro) {
+    fn binary(&mut self, bytes: &[u8], of: &Type) {
+        let text = match Logical::of(self.model, of) {
+            Some(Logical::Decimal { scale, .. }) => i64::try_from(scale)
+                .ok()
+                .map(|scale| Decimal { unscaled: BigInt::from_signed_bytes_be(bytes), scale }.text()),
+            Some(Logical::BigDecimal) => big_decimal(bytes).map(|decimal| decimal.text()),
+            Some(Logical::Uuid) => uuid::Uuid::from_slice(bytes).ok().map(|uuid| uuid.to_string()),
+            Some(Logical::Duration) => {
+                let parts = ["months", "days", "millis"].into_iter().zip(bytes.as_chunks::<4>().0);
+                return self.list(('{', '}'), parts, |text, (key, part)| {
+                    text.plain(format_args!("\"{key}\":{}", u32::from_le_bytes(*part)));
+                });
+            }
+            Some(Logical::Time) | None => None,
+        };
+        self.string(&text.unwrap_or_else(|| text_or_hex(bytes)));
+    }
+
+    fn field(&mut self, name: &str, value: &Value, of: &Type) {
         self.string(name);
         self.text.push(':');
-        self.value(value, schema);
+        self.value(value, of);
     }
 
     fn list<T>(
@@ -160,42 +175,26 @@ impl JsonText<'_> {
     fn string(&mut self, text: &str) {
         self.plain(serde_json::Value::from(text));
     }
+}
 
-    /// The bytes as text if possible, otherwise as hex.
-    fn bytes(&mut self, bytes: &[u8]) {
-        match std::str::from_utf8(bytes) {
-            Ok(text) if !text.chars().any(char::is_control) => self.string(text),
-            _ => {
-                let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-                self.string(&format!("0x{hex}"));
-            }
+/// The bytes as text if possible, otherwise as hex. Text that begins like hex could not be encoded again.
+fn text_or_hex(bytes: &[u8]) -> String {
+    match std::str::from_utf8(bytes) {
+        Ok(text) if !text.chars().any(char::is_control) && !text.starts_with("0x") => text.to_owned(),
+        _ => {
+            let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+            format!("0x{hex}")
         }
     }
 }
 
-fn decimal_text(unscaled: &BigInt, scale: usize) -> String {
-    let number = unscaled.to_string();
-    if scale > PLAIN_SCALE_MAX {
-        return format!("{number}e-{scale}");
-    }
-    let (sign, digits) = number.strip_prefix('-').map_or(("", number.as_str()), |digits| ("-", digits));
-    let digits = format!("{digits:0>width$}", width = scale + 1);
-    let (whole, part) = digits.split_at(digits.len() - scale);
-    if part.is_empty() { format!("{sign}{whole}") } else { format!("{sign}{whole}.{part}") }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn decimals_have_their_point_where_the_schema_says() {
-        let text = |number: i64, scale| decimal_text(&BigInt::from(number), scale);
-        assert_eq!(text(1234, 2), "12.34");
-        assert_eq!(text(-1234, 2), "-12.34");
-        assert_eq!(text(5, 3), "0.005");
-        assert_eq!(text(0, 0), "0");
-        assert_eq!(text(-70, 2), "-0.70");
-        assert_eq!(text(7, 1_000_000), "7e-1000000");
+/// The unscaled number as `bytes`, and the scale as a `long`.
+fn big_decimal(mut bytes: &[u8]) -> Option<Decimal> {
+    let mut read = |of| GenericDatumReader::builder(&of).build().ok()?.read_value(&mut bytes).ok();
+    match (read(Avro::Bytes)?, read(Avro::Long)?) {
+        (Value::Bytes(digits), Value::Long(scale)) => {
+            Some(Decimal { unscaled: BigInt::from_signed_bytes_be(&digits), scale })
+        }
+        _ => None,
     }
 }

@@ -1,43 +1,81 @@
 //! Avro: schemas, their compatibility, and values as JSON text.
+//!
+//! Schemas are read and printed by the rules of `org.apache.avro`, since producers register what that library accepts.
+//! The parser of `apache-avro` refuses some of these schemas, drops properties and reports no positions. It gets only
+//! the structure of a schema, to decode values.
 
+mod comparer;
 mod decoder;
+mod defaults;
+mod encoder;
+mod logical;
+mod model;
+mod parser;
+mod printer;
 
 pub(crate) use decoder::AvroDecoder;
 
+use self::model::Model;
+use self::parser::Checks;
+use self::printer::Form;
 use crate::compatibility::Incompatibility;
 use crate::decoder::References;
 use crate::error::{EncodeError, InvalidSchema};
-use crate::json::Json;
+use crate::json;
+use crate::limits::SCHEMA_BYTES_MAX;
 
 #[derive(Debug)]
-pub(crate) struct AvroSchema(Json);
+pub(crate) struct AvroSchema {
+    model: Model,
+    text: String,
+}
 
 impl AvroSchema {
     pub(crate) fn parse(text: &str, references: &References) -> Result<Self, InvalidSchema> {
-        Self::parse_stored(text, references)
+        let schema = Self::new(parser::parse(text, references, Checks::All)?)?;
+        let size = schema.text.len();
+        if size > SCHEMA_BYTES_MAX {
+            let message = format!("the printed schema has {size} bytes; the limit is {SCHEMA_BYTES_MAX}");
+            return Err(InvalidSchema::too_large(message));
+        }
+        Ok(schema)
     }
 
-    pub(crate) fn parse_stored(text: &str, _: &References) -> Result<Self, InvalidSchema> {
-        Json::parse(text).map(Self)
+    pub(crate) fn parse_stored(text: &str, references: &References) -> Result<Self, InvalidSchema> {
+        Self::new(parser::parse(text, references, Checks::Structure)?)
+    }
+
+    /// A type is printed where it is first used, so the printed text can be deeper than the one that was parsed.
+    fn new(model: Model) -> Result<Self, InvalidSchema> {
+        let text = printer::print(&model, Form::AsWritten).compact();
+        json::check_nesting(&text).map_err(|error| {
+            InvalidSchema::new(format!("with each type defined at its first use, {}", error.message))
+        })?;
+        Ok(Self { model, text })
     }
 
     pub(crate) fn text(&self) -> String {
-        self.0.compact()
+        self.text.clone()
     }
 
     pub(crate) fn normalized(&self) -> String {
-        self.0.sorted().compact()
+        printer::print(&self.model, Form::Normalized).compact()
     }
 
     pub(crate) fn pretty(&self) -> String {
-        self.0.pretty()
+        printer::print(&self.model, Form::AsWritten).pretty()
     }
 
-    pub(crate) fn problems_reading(&self, _: &Self) -> Vec<Incompatibility> {
-        vec![Incompatibility::too_complex()]
+    pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<Incompatibility> {
+        comparer::problems(&self.model, &writer.model)
     }
 
-    pub(crate) fn encode(&self, _: &str) -> Result<Vec<u8>, EncodeError> {
-        Err(EncodeError("Avro is not supported".to_owned()))
+    pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>, EncodeError> {
+        encoder::encode(&self.model, json)
     }
 }
+
+#[cfg(test)]
+mod schema_test;
+#[cfg(test)]
+mod value_test;

@@ -1,0 +1,84 @@
+//! Checks that the default of a field has the field's type.
+
+use super::model::{Body, DEPTH_MAX, Definition, Model, Primitive, Record, Type};
+use crate::error::InvalidSchema;
+use crate::json::{Json, Value};
+use crate::limits::SCHEMA_BYTES_MAX;
+
+/// Unions and the defaults of inner fields multiply the work. Without them, each step uses a byte of the text.
+const STEPS_MAX: usize = SCHEMA_BYTES_MAX / 2;
+
+pub(super) fn check(model: &Model, definitions: &[Definition]) -> Result<(), InvalidSchema> {
+    let mut checker = Checker { model, steps: 0 };
+    for definition in definitions {
+        let Body::Record(record) = &definition.body else { continue };
+        for field in &record.fields {
+            let Some(default) = &field.default else { continue };
+            if checker.fits(&field.of, default, 0) {
+                continue;
+            }
+            let fault = if checker.steps > STEPS_MAX {
+                "takes too many steps to check".to_owned()
+            } else {
+                format!("is not a value of its type, {}", model.describe(&field.of))
+            };
+            let message = format!("the default of the field {} of {} {fault}", field.name, definition.name.full);
+            return Err(default.invalid(message));
+        }
+    }
+    Ok(())
+}
+
+struct Checker<'a> {
+    model: &'a Model,
+    steps: usize,
+}
+
+impl Checker<'_> {
+    /// As in Java, any branch of a union will do, and any string for an enum or a fixed type.
+    fn fits(&mut self, of: &Type, json: &Json, depth: usize) -> bool {
+        self.steps += 1;
+        if self.steps > STEPS_MAX || depth > DEPTH_MAX {
+            return false;
+        }
+        let depth = depth + 1;
+        match (of, &json.value) {
+            (Type::Primitive(primitive, _), value) => is_primitive(*primitive, value),
+            (Type::Array(of, _), Value::Array(items)) => items.iter().all(|item| self.fits(of, item, depth)),
+            (Type::Map(of, _), Value::Object(members)) => {
+                members.iter().all(|(_, value)| self.fits(of, value, depth))
+            }
+            (Type::Union(branches), _) => branches.iter().any(|branch| self.fits(branch, json, depth)),
+            (Type::Named(index), value) => match (&self.model.definitions[*index].body, value) {
+                (Body::Record(record), Value::Object(members)) => self.fits_record(record, members, depth),
+                (Body::Enum(_) | Body::Fixed(_), Value::String(_)) => true,
+                _ => false,
+            },
+            _ => false,
+        }
+    }
+
+    fn fits_record(&mut self, record: &Record, members: &[(String, Json)], depth: usize) -> bool {
+        self.steps += members.len() + record.fields.len();
+        let values = record.values(members);
+        let mut fields = record.fields.iter().zip(values);
+        fields.all(|(field, value)| {
+            value.or(field.default.as_ref()).is_some_and(|value| self.fits(&field.of, value, depth))
+        })
+    }
+}
+
+fn is_primitive(primitive: Primitive, value: &Value) -> bool {
+    match (primitive, value) {
+        (Primitive::Null, Value::Null)
+        | (Primitive::Boolean, Value::Bool(_))
+        | (Primitive::Float | Primitive::Double, Value::Number(_))
+        | (Primitive::Bytes | Primitive::String, Value::String(_)) => true,
+        (Primitive::Int, Value::Number(text)) => text.parse::<i32>().is_ok(),
+        (Primitive::Long, Value::Number(text)) => text.parse::<i64>().is_ok(),
+        (Primitive::Float | Primitive::Double, Value::String(text)) => {
+            matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity")
+        }
+        _ => false,
+    }
+}
