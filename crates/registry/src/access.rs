@@ -48,30 +48,45 @@ impl Caller {
     }
 
     /// Refuses unless the client may do this. Without a subject, it concerns the whole registry.
-    pub(crate) async fn require(&self, operation: Operation, subject: Option<&str>) -> Result<(), RegistryError> {
+    pub(crate) async fn require(
+        &self,
+        operation: Operation,
+        subject: Option<&str>,
+    ) -> Result<(), RegistryError> {
         let Some(user) = &self.user else { return Ok(()) };
         let needed = permission(operation, subject);
         if self.check(&**user, &[needed]).await? == [true] {
             return Ok(());
         }
         let operation = needed.operation.name();
-        let (resource, name) = needed.topic.map_or(("CLUSTER", ResourcePattern::CLUSTER), |topic| ("TOPIC", topic));
+        let (resource, name) =
+            needed.topic.map_or(("CLUSTER", ResourcePattern::CLUSTER), |topic| ("TOPIC", topic));
         self.record(AuditEvent::AccessDenied { operation, resource, name });
         let user = user.name();
-        Err(RegistryError::new(DENIED, format_args!("User:{user} is denied operation {operation} on {resource} {name}")))
+        Err(RegistryError::new(
+            DENIED,
+            format_args!("User:{user} is denied operation {operation} on {resource} {name}"),
+        ))
     }
 
     /// Those of `subjects` that the client may read.
     pub(crate) async fn readable(&self, subjects: Vec<String>) -> Result<Vec<String>, RegistryError> {
         let Some(user) = &self.user else { return Ok(subjects) };
-        let needed: Vec<_> = subjects.iter().map(|subject| permission(Operation::Read, Some(subject))).collect();
+        let needed: Vec<_> =
+            subjects.iter().map(|subject| permission(Operation::Read, Some(subject))).collect();
         let allowed = self.check(&**user, &needed).await?;
-        Ok(subjects.into_iter().zip(allowed).filter_map(|(subject, is_allowed)| is_allowed.then_some(subject)).collect())
+        Ok(subjects
+            .into_iter()
+            .zip(allowed)
+            .filter_map(|(subject, is_allowed)| is_allowed.then_some(subject))
+            .collect())
     }
 
     async fn check(&self, user: &dyn User, needed: &[Permission<'_>]) -> Result<Vec<bool>, RegistryError> {
         let allowed = user.has(self.peer.ip(), needed).await;
-        allowed.map_err(|error| RegistryError::new(UNAVAILABLE, format_args!("The ACLs cannot be read: {error}")))
+        allowed.map_err(|error| {
+            RegistryError::new(UNAVAILABLE, format_args!("The ACLs cannot be read: {error}"))
+        })
     }
 
     /// Adds a line about this client to the audit log, if there is one.
@@ -79,7 +94,13 @@ impl Caller {
         let Some(audit) = &self.audit else { return };
         let name = self.user.as_ref().map_or("ANONYMOUS", |user| user.name());
         let principal = (!matches!(event, AuditEvent::LoginFailed { .. })).then(|| format!("User:{name}"));
-        audit.record(&AuditEntry { time_ms: wall_clock().0, event, principal, peer: self.peer, listener: LISTENER_NAME });
+        audit.record(&AuditEntry {
+            time_ms: wall_clock().0,
+            event,
+            principal,
+            peer: self.peer,
+            listener: LISTENER_NAME,
+        });
     }
 }
 
@@ -87,7 +108,8 @@ impl Caller {
 /// needs only DESCRIBE, since producers look schemas up as consumers do.
 fn permission(operation: Operation, subject: Option<&str>) -> Permission<'_> {
     let subject = subject.map(|subject| subject.strip_prefix(":.:").unwrap_or(subject));
-    let topic = subject.and_then(|subject| subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key")));
+    let topic =
+        subject.and_then(|subject| subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key")));
     let topic = topic.filter(|topic| TopicName::new(*topic).is_ok());
     let operation = match (operation, topic) {
         (Operation::Read, _) => AclOperation::Describe,

@@ -163,7 +163,11 @@ impl Store {
             if let Some(offset) = partition.unless_retryable(appending)?.flatten()
                 && offset != end.offset
             {
-                tracing::error!(expected = end.offset, offset, "another kind of registry writes to the topic");
+                tracing::error!(
+                    expected = end.offset,
+                    offset,
+                    "another kind of registry writes to the topic"
+                );
                 return Err(RegistryError::new(STORE_FAILED, "Another kind of registry writes to the topic"));
             }
             // The response does not say whose batch is in the log, since all writers are one producer.

@@ -29,11 +29,15 @@ impl BrokerUsers {
 }
 
 impl Users for BrokerUsers {
-    fn log_in<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Arc<dyn User>, LoginError>> {
+    fn log_in<'a>(
+        &'a self,
+        credentials: &'a Credentials,
+    ) -> BoxFuture<'a, Result<Arc<dyn User>, LoginError>> {
         Box::pin(async move {
             for login in credentials.logins() {
                 let security = ClientSecurity { tls: self.security.tls.clone(), login: Some(login) };
-                let options = ClientOptions { client_id: crate::CLIENT_ID.to_owned(), security, ..Default::default() };
+                let options =
+                    ClientOptions { client_id: crate::CLIENT_ID.to_owned(), security, ..Default::default() };
                 let cluster = Cluster::new(self.bootstrap.clone(), options);
                 match cluster.metadata(Some(&[])).await {
                     Ok(_) => {
@@ -77,16 +81,21 @@ struct BrokerUser {
 
 impl BrokerUser {
     /// The operations that are allowed on each resource, one bit each (KIP-430). Topics need not exist.
-    async fn operations<'a>(&self, needed: &[Permission<'a>]) -> Result<HashMap<Option<&'a str>, i32>, ClientError> {
+    async fn operations<'a>(
+        &self,
+        needed: &[Permission<'a>],
+    ) -> Result<HashMap<Option<&'a str>, i32>, ClientError> {
         let limit = self.cluster.options().metadata_timeout;
         let mut operations = HashMap::new();
         if needed.iter().any(|permission| permission.topic.is_none()) {
-            let request = DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+            let request =
+                DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
             let response = self.cluster.ask_any(&request, limit).await?;
             operations.insert(None, response.cluster_authorized_operations);
         }
         let names: BTreeSet<&str> = needed.iter().filter_map(|permission| permission.topic).collect();
-        let topic = |name: &&str| MetadataRequestTopic { name: Some((*name).to_owned()), ..Default::default() };
+        let topic =
+            |name: &&str| MetadataRequestTopic { name: Some((*name).to_owned()), ..Default::default() };
         for chunk in names.iter().copied().collect::<Vec<_>>().chunks(TOPICS_PER_REQUEST) {
             let request = MetadataRequest {
                 topics: Some(chunk.iter().map(topic).collect()),
@@ -117,11 +126,17 @@ impl User for BrokerUser {
     }
 
     /// The brokers see the registry's address, not `host`.
-    fn has<'a>(&'a self, _host: IpAddr, needed: &'a [Permission<'a>]) -> BoxFuture<'a, Result<Vec<bool>, ClientError>> {
+    fn has<'a>(
+        &'a self,
+        _host: IpAddr,
+        needed: &'a [Permission<'a>],
+    ) -> BoxFuture<'a, Result<Vec<bool>, ClientError>> {
         Box::pin(async move {
             let operations = self.operations(needed).await?;
             let has = |permission: &Permission<'a>| {
-                operations.get(&permission.topic).is_some_and(|bits| bits & (1 << permission.operation.code()) != 0)
+                operations
+                    .get(&permission.topic)
+                    .is_some_and(|bits| bits & (1 << permission.operation.code()) != 0)
             };
             Ok(needed.iter().map(has).collect())
         })

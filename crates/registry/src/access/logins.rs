@@ -42,7 +42,14 @@ pub(crate) struct Logins {
 impl Logins {
     pub(crate) fn new(users: Option<Arc<dyn Users>>, audit: Option<AuditLog>) -> Self {
         let checks = Semaphore::new(CHECKS_MAX);
-        Self { users, audit, sessions: Mutex::default(), failures: Mutex::default(), checks, started: Instant::now() }
+        Self {
+            users,
+            audit,
+            sessions: Mutex::default(),
+            failures: Mutex::default(),
+            checks,
+            started: Instant::now(),
+        }
     }
 
     /// `certified` is the name from the client's certificate.
@@ -72,10 +79,17 @@ impl Logins {
             return Err(RegistryError::new(429, "Too many failed logins from this address; try again later"));
         }
         let session = self.sessions.lock().get(header).cloned();
-        Ok(session.filter(|(user, since)| since.elapsed() < REMEMBERED_FOR && user.is_valid()).map(|(user, _)| user))
+        Ok(session
+            .filter(|(user, since)| since.elapsed() < REMEMBERED_FOR && user.is_valid())
+            .map(|(user, _)| user))
     }
 
-    async fn log_in(&self, users: &dyn Users, caller: &Caller, header: &[u8]) -> Result<Arc<dyn User>, RegistryError> {
+    async fn log_in(
+        &self,
+        users: &dyn Users,
+        caller: &Caller,
+        header: &[u8],
+    ) -> Result<Arc<dyn User>, RegistryError> {
         let address = caller.peer.ip();
         let turn = self.checks.acquire().await;
         if let Some(user) = self.remembered(address, header)? {
@@ -94,8 +108,10 @@ impl Logins {
         }
         match checked {
             Ok(user) => {
-                let mechanism = if matches!(credentials, Some(Credentials::Bearer(_))) { "BEARER" } else { "BASIC" };
-                Caller { user: Some(Arc::clone(&user)), ..caller.clone() }.record(AuditEvent::Login { mechanism });
+                let mechanism =
+                    if matches!(credentials, Some(Credentials::Bearer(_))) { "BEARER" } else { "BASIC" };
+                Caller { user: Some(Arc::clone(&user)), ..caller.clone() }
+                    .record(AuditEvent::Login { mechanism });
                 let mut sessions = self.sessions.lock();
                 sessions.retain(|_, (_, since)| since.elapsed() < REMEMBERED_FOR);
                 if sessions.len() < ENTRIES_MAX {
@@ -109,7 +125,9 @@ impl Logins {
                 sleep_until(started + FAILURE_DELAY).await;
                 Err(RegistryError::new(401, "Unauthorized: the cluster does not accept these credentials"))
             }
-            Err(error) => Err(RegistryError::new(UNAVAILABLE, format_args!("The login cannot be checked: {error}"))),
+            Err(error) => {
+                Err(RegistryError::new(UNAVAILABLE, format_args!("The login cannot be checked: {error}")))
+            }
         }
     }
 

@@ -39,7 +39,11 @@ impl Credentials {
                 SaslMechanism::ALL.into_iter().rev().map(login).collect()
             }
             Self::Bearer(token) => {
-                vec![Login { mechanism: SaslMechanism::OAuthBearer, user: String::new(), password: token.clone() }]
+                vec![Login {
+                    mechanism: SaslMechanism::OAuthBearer,
+                    user: String::new(),
+                    password: token.clone(),
+                }]
             }
         }
     }
@@ -63,7 +67,8 @@ pub struct Permission<'a> {
 
 /// The users of a cluster.
 pub trait Users: Send + Sync + 'static {
-    fn log_in<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Arc<dyn User>, LoginError>>;
+    fn log_in<'a>(&'a self, credentials: &'a Credentials)
+    -> BoxFuture<'a, Result<Arc<dyn User>, LoginError>>;
 
     /// The user of a request without credentials, with the name from its client certificate if it has one. `None` if
     /// it must log in.
@@ -81,7 +86,11 @@ pub trait User: Send + Sync + 'static {
     fn is_valid(&self) -> bool;
 
     /// For each of `needed`, whether the ACLs allow it to this user at `host`.
-    fn has<'a>(&'a self, host: IpAddr, needed: &'a [Permission<'a>]) -> BoxFuture<'a, Result<Vec<bool>, ClientError>>;
+    fn has<'a>(
+        &'a self,
+        host: IpAddr,
+        needed: &'a [Permission<'a>],
+    ) -> BoxFuture<'a, Result<Vec<bool>, ClientError>>;
 }
 
 #[cfg(test)]

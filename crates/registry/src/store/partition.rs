@@ -104,13 +104,20 @@ impl Partition {
 
     /// The error as a client of the registry gets it.
     pub(super) fn explain(&self, error: &StoreError) -> RegistryError {
-        let is_too_large = matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge));
+        let is_too_large =
+            matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge));
         let code = if is_too_large { TOO_LARGE } else { STORE_FAILED };
-        RegistryError::new(code, format_args!("Error in the backend data store, topic {}: {error}", self.topic))
+        RegistryError::new(
+            code,
+            format_args!("Error in the backend data store, topic {}: {error}", self.topic),
+        )
     }
 
     /// `None` for an error after which the request is to be repeated.
-    pub(super) fn unless_retryable<T>(&self, result: Result<T, StoreError>) -> Result<Option<T>, RegistryError> {
+    pub(super) fn unless_retryable<T>(
+        &self,
+        result: Result<T, StoreError>,
+    ) -> Result<Option<T>, RegistryError> {
         match result {
             Ok(value) => Ok(Some(value)),
             Err(error) if error.is_retryable() => Ok(None),
@@ -135,7 +142,9 @@ impl Partition {
             return Ok(None);
         }
         ApiError::check(topic.error_code, None)?;
-        let [partition] = &topic.partitions[..] else { return Err(StoreError::Partitions(topic.partitions.len())) };
+        let [partition] = &topic.partitions[..] else {
+            return Err(StoreError::Partitions(topic.partitions.len()));
+        };
         let address = addresses(&newest, |id| id == partition.leader_id).pop();
         let address = address.ok_or(ErrorCode::LeaderNotAvailable)?;
         Ok(Some(Leader { address, epoch: partition.leader_epoch, topic_id: topic.topic_id }))
@@ -147,15 +156,20 @@ impl Partition {
         for address in &witnesses.addresses {
             let broker = self.broker(address, Purpose::Metadata);
             let request = MetadataRequest {
-                topics: Some(vec![MetadataRequestTopic { name: Some(self.topic.clone()), ..Default::default() }]),
+                topics: Some(vec![MetadataRequestTopic {
+                    name: Some(self.topic.clone()),
+                    ..Default::default()
+                }]),
                 allow_auto_topic_creation: false,
                 ..MetadataRequest::default()
             };
             let sender = sender.clone();
             // In a task, so that a slow broker's connection is still opened after enough others have responded.
             tokio::spawn(async move {
-                let asking = async { broker.any_broker().await?.call_within(&request, METADATA_TIMEOUT).await };
-                if let Ok(result) = timeout(broker.options().connect_timeout + METADATA_TIMEOUT, asking).await {
+                let asking =
+                    async { broker.any_broker().await?.call_within(&request, METADATA_TIMEOUT).await };
+                if let Ok(result) = timeout(broker.options().connect_timeout + METADATA_TIMEOUT, asking).await
+                {
                     drop(sender.send(result).await);
                 }
             });
@@ -172,11 +186,13 @@ impl Partition {
                 Err(error) => failure = error.into(),
             }
         }
-        let epoch = |response: &MetadataResponse| Some(response.topics.first()?.partitions.first()?.leader_epoch);
+        let epoch =
+            |response: &MetadataResponse| Some(response.topics.first()?.partitions.first()?.leader_epoch);
         responses.into_iter().max_by_key(epoch).ok_or_else(|| {
             let mut known = self.known.lock();
             let others = self.bootstrap.iter().filter(|address| !known.brokers.contains(address));
-            known.witnesses = Witnesses { addresses: known.brokers.iter().chain(others).cloned().collect(), needed: 1 };
+            known.witnesses =
+                Witnesses { addresses: known.brokers.iter().chain(others).cloned().collect(), needed: 1 };
             failure
         })
     }
@@ -193,7 +209,8 @@ impl Partition {
             Witnesses { addresses: running, needed: replicas.len() / 2 + 1 }
         };
         self.connections.lock().retain(|(address, _), _| brokers.contains(address));
-        *self.known.lock() = Known { witnesses: witnesses.clone(), brokers, cluster_id: metadata.cluster_id.clone() };
+        *self.known.lock() =
+            Known { witnesses: witnesses.clone(), brokers, cluster_id: metadata.cluster_id.clone() };
         witnesses
     }
 
@@ -220,8 +237,11 @@ impl Partition {
     }
 
     pub(super) async fn offset(&self, leader: &Leader, bound: Bound) -> Result<i64, StoreError> {
-        let partition =
-            ListOffsetsPartition { partition_index: 0, current_leader_epoch: leader.epoch, timestamp: bound as i64 };
+        let partition = ListOffsetsPartition {
+            partition_index: 0,
+            current_leader_epoch: leader.epoch,
+            timestamp: bound as i64,
+        };
         let topics = vec![ListOffsetsTopic { name: self.topic.clone(), partitions: vec![partition] }];
         let request = ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics, timeout_ms: 5_000 };
         let response = self.connection(leader, Purpose::Read).await?.call(&request).await?;
@@ -239,7 +259,8 @@ impl Partition {
             partition_max_bytes: FETCH_BYTES_MAX,
             ..FetchPartition::default()
         };
-        let topic = FetchTopic { topic: self.topic.clone(), topic_id: leader.topic_id, partitions: vec![partition] };
+        let topic =
+            FetchTopic { topic: self.topic.clone(), topic_id: leader.topic_id, partitions: vec![partition] };
         let request = FetchRequest {
             max_wait_ms: 500,
             min_bytes: 1,
@@ -262,8 +283,14 @@ impl Partition {
     /// broker takes it for a repetition of. `None` if the broker has refused it because of such a batch.
     pub(super) async fn append(&self, leader: &Leader, batch: Bytes) -> Result<Option<i64>, StoreError> {
         let partition_data = vec![PartitionProduceData { index: 0, records: Some(Records::from(batch)) }];
-        let topic_data = vec![TopicProduceData { name: self.topic.clone(), topic_id: leader.topic_id, partition_data }];
-        let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: REPLICATION_TIMEOUT_MS, topic_data };
+        let topic_data =
+            vec![TopicProduceData { name: self.topic.clone(), topic_id: leader.topic_id, partition_data }];
+        let request = ProduceRequest {
+            transactional_id: None,
+            acks: -1,
+            timeout_ms: REPLICATION_TIMEOUT_MS,
+            topic_data,
+        };
         let response = self.call(leader, Purpose::Write, &request).await?;
         let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
         let partition = partition.ok_or(ErrorCode::NetworkException)?;
@@ -289,7 +316,8 @@ impl Partition {
         request: &R,
     ) -> Result<R::Response, ClientError> {
         let connection = self.connection(leader, purpose).await?;
-        let version = connection.newest(R::KEY, if leader.topic_id.is_zero() { BY_NAME_MAX } else { i16::MAX })?;
+        let version =
+            connection.newest(R::KEY, if leader.topic_id.is_zero() { BY_NAME_MAX } else { i16::MAX })?;
         connection.start(request, version, self.options.request_timeout).await?.wait().await
     }
 

@@ -55,7 +55,9 @@ impl Reader {
     pub(super) fn start(partition: Arc<Partition>, replica: Arc<Replica>) -> Self {
         let requests = Arc::new(Requests::default());
         let (sender, progress) = watch::channel(Progress::default());
-        tokio::spawn(ReaderTask { partition, replica, requests: Arc::clone(&requests), progress: sender }.run());
+        tokio::spawn(
+            ReaderTask { partition, replica, requests: Arc::clone(&requests), progress: sender }.run(),
+        );
         Self { requests, progress }
     }
 
@@ -69,7 +71,8 @@ impl Reader {
         let request = self.requests.last.fetch_add(1, Ordering::SeqCst) + 1;
         self.requests.added.notify_one();
         let is_settled = |progress: &Progress| {
-            progress.served >= request || progress.failure.as_ref().is_some_and(|failure| failure.refused >= request)
+            progress.served >= request
+                || progress.failure.as_ref().is_some_and(|failure| failure.refused >= request)
         };
         let mut receiver = self.progress.clone();
         drop(timeout_at(deadline, receiver.wait_for(is_settled)).await);
@@ -134,7 +137,8 @@ impl ReaderTask {
 
     /// Returns for how long rounds have failed.
     fn on_failure(&self, request: u64, error: &StoreError) -> Duration {
-        let since = self.progress.borrow().failure.as_ref().map_or_else(Instant::now, |failure| failure.since);
+        let since =
+            self.progress.borrow().failure.as_ref().map_or_else(Instant::now, |failure| failure.since);
         let refused = if error.is_retryable() { 0 } else { request };
         let failure = Failure { since, refused, error: self.partition.explain(error) };
         self.progress.send_modify(|progress| progress.failure = Some(failure));

@@ -117,7 +117,9 @@ impl Replica {
                 }
                 let key = record.key.unwrap_or_default();
                 if watched.offsets.contains(&offset) {
-                    watched.records.push(Record { key: key.to_vec(), value: record.value.map(<[u8]>::to_vec) });
+                    watched
+                        .records
+                        .push(Record { key: key.to_vec(), value: record.value.map(<[u8]>::to_vec) });
                 }
                 if let Err(reason) = contents.state.apply(key, record.value) {
                     contents.skipped_records += 1;

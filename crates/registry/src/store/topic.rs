@@ -45,6 +45,9 @@ pub(super) async fn check(partition: &Partition, leader: &Leader) -> Result<(), 
         Err(error) if error.is_denied() => return Ok(()),
         entries => entries?,
     };
-    let policy = entries.into_iter().find(|entry| entry.name == "cleanup.policy").and_then(|entry| entry.value);
-    policy.filter(|policy| policy.contains("delete")).map_or(Ok(()), |policy| Err(StoreError::NotCompacted(policy)))
+    let policy =
+        entries.into_iter().find(|entry| entry.name == "cleanup.policy").and_then(|entry| entry.value);
+    policy
+        .filter(|policy| policy.contains("delete"))
+        .map_or(Ok(()), |policy| Err(StoreError::NotCompacted(policy)))
 }

@@ -58,16 +58,22 @@ impl<'a> Comparer<'a> {
             (Type::Union(branches), _) => self.union(reader, branches, writer),
             (_, Type::Union(branches)) => branches.iter().for_each(|branch| self.compare(reader, branch)),
             (Type::Primitive(to, _), Type::Primitive(from, _)) if is_promotable(*from, *to) => {}
-            (Type::Array(reader, _), Type::Array(writer, _)) | (Type::Map(reader, _), Type::Map(writer, _)) => {
+            (Type::Array(reader, _), Type::Array(writer, _))
+            | (Type::Map(reader, _), Type::Map(writer, _)) => {
                 self.path.push("[]");
                 self.compare(reader, writer);
                 self.path.pop();
             }
-            (Type::Named(to), Type::Named(from)) if self.is_same_kind(reader, writer) => self.named(*to, *from),
+            (Type::Named(to), Type::Named(from)) if self.is_same_kind(reader, writer) => {
+                self.named(*to, *from)
+            }
             _ => {
                 let reader = self.reader.describe(reader);
                 let writer = self.writer.describe(writer);
-                self.report("TYPE_MISMATCH", format!("the reader's {reader} cannot read the writer's {writer}"));
+                self.report(
+                    "TYPE_MISMATCH",
+                    format!("the reader's {reader} cannot read the writer's {writer}"),
+                );
             }
         }
         self.depth -= 1;
@@ -135,7 +141,10 @@ impl<'a> Comparer<'a> {
                 self.is_same_kind(reader, writer)
                     && names_match(&self.reader.definitions[*to], &self.writer.definitions[*from])
             }
-            _ => matches!((reader, writer), (Type::Array(..), Type::Array(..)) | (Type::Map(..), Type::Map(..))),
+            _ => matches!(
+                (reader, writer),
+                (Type::Array(..), Type::Array(..)) | (Type::Map(..), Type::Map(..))
+            ),
         }
     }
 
@@ -167,7 +176,8 @@ impl<'a> Comparer<'a> {
             }
             (Body::Enum(reader), Body::Enum(writer)) => self.symbols(reader, name, writer),
             (Body::Fixed(reader), Body::Fixed(writer)) if reader != writer => {
-                let description = format!("the reader's {name} has {reader} bytes, the writer's has {writer}");
+                let description =
+                    format!("the reader's {name} has {reader} bytes, the writer's has {writer}");
                 self.report("FIXED_SIZE_MISMATCH", description);
             }
             _ => {}
@@ -180,7 +190,8 @@ impl<'a> Comparer<'a> {
         }
         let name = &field.name;
         let names = field.aliases.iter().filter(|alias| *alias != name).chain([name]);
-        let mut written = names.filter_map(|name| writer.indexes.get(name)).map(|&index| &writer.fields[index]);
+        let mut written =
+            names.filter_map(|name| writer.indexes.get(name)).map(|&index| &writer.fields[index]);
         self.path.push(name);
         match (written.next(), written.next()) {
             (Some(written), None) => self.compare(&field.of, &written.of),
@@ -213,7 +224,8 @@ impl<'a> Comparer<'a> {
         }
         if !missing.is_empty() {
             let missing = missing.join(", ");
-            let description = format!("the reader's enum {name} has no default, and lacks the writer's {missing}");
+            let description =
+                format!("the reader's enum {name} has no default, and lacks the writer's {missing}");
             self.report("MISSING_ENUM_SYMBOLS", description);
         }
     }
@@ -221,7 +233,11 @@ impl<'a> Comparer<'a> {
     fn report(&mut self, kind: &'static str, description: String) {
         // The path has a part for each level, and a failed attempt in a union discards its reports.
         self.steps += self.path.len();
-        self.problems.push(Incompatibility { kind, path: self.path.join(".").replace(".[]", "[]"), description });
+        self.problems.push(Incompatibility {
+            kind,
+            path: self.path.join(".").replace(".[]", "[]"),
+            description,
+        });
     }
 }
 
@@ -230,7 +246,11 @@ fn is_promotable(from: Primitive, to: Primitive) -> bool {
     from == to
         || matches!(
             (from, to),
-            (Int, Long | Float | Double) | (Long, Float | Double) | (Float, Double) | (String, Bytes) | (Bytes, String)
+            (Int, Long | Float | Double)
+                | (Long, Float | Double)
+                | (Float, Double)
+                | (String, Bytes)
+                | (Bytes, String)
         )
 }
 

@@ -5,9 +5,11 @@ use std::fmt::{Display, Write as _};
 
 use apache_avro::Schema as Avro;
 use apache_avro::reader::datum::GenericDatumReader;
+use apache_avro::schema::{
+    ArraySchema, EnumSchema, FixedSchema, MapSchema, Name, RecordField, RecordSchema, UnionSchema,
+};
 use apache_avro::types::Value;
 use num_bigint::BigInt;
-use serde_json::json;
 
 use super::logical::{Decimal, Logical};
 use super::model::{Body, Model, Type};
@@ -31,7 +33,7 @@ impl AvroDecoder {
         apache_avro::util::max_allocation_bytes(DECODED_BYTES_MAX);
         let model = parser::parse(schema, references, Checks::Structure)?;
         let structure = structure(&model, &model.root, &mut vec![false; model.definitions.len()], 0)?;
-        Ok(Self { structure: Avro::parse(structure)?, model })
+        Ok(Self { model, structure })
     }
 
     pub(crate) fn decode(&self, mut data: &[u8]) -> Result<String, DecodeError> {
@@ -45,46 +47,52 @@ impl AvroDecoder {
     }
 }
 
-/// A schema with the same binary encoding that `apache-avro` accepts: numbers for names, and no properties.
-fn structure(
+/// A schema with the same binary encoding: without properties, and with numbers for the names of types.
+fn structure(model: &Model, of: &Type, is_defined: &mut [bool], depth: usize) -> Result<Avro, SchemaError> {
+    if depth > NESTING_MAX {
+        return Err(
+            InvalidSchema::new(format!("the types are nested more than {NESTING_MAX} levels deep")).into()
+        );
+    }
+    let mut inner = |of| structure(model, of, is_defined, depth + 1);
+    Ok(match of {
+        Type::Primitive(primitive, _) => Avro::parse(primitive.name().into())?,
+        Type::Array(items, _) => {
+            Avro::Array(ArraySchema { items: inner(items)?.into(), attributes: BTreeMap::new() })
+        }
+        Type::Map(values, _) => {
+            Avro::Map(MapSchema { types: inner(values)?.into(), attributes: BTreeMap::new() })
+        }
+        Type::Union(branches) => {
+            Avro::Union(UnionSchema::new(branches.iter().map(inner).collect::<Result<_, _>>()?)?)
+        }
+        Type::Named(index) => named_structure(model, *index, is_defined, depth)?,
+    })
+}
+
+fn named_structure(
     model: &Model,
-    of: &Type,
+    index: usize,
     is_defined: &mut [bool],
     depth: usize,
-) -> Result<serde_json::Value, InvalidSchema> {
-    if depth > NESTING_MAX {
-        return Err(InvalidSchema::new(format!("the types are nested more than {NESTING_MAX} levels deep")));
+) -> Result<Avro, SchemaError> {
+    let name = Name::new(format!("t{index}"))?;
+    if std::mem::replace(&mut is_defined[index], true) {
+        return Ok(Avro::Ref { name });
     }
-    let is_known = matches!(of, Type::Named(index) if std::mem::replace(&mut is_defined[*index], true));
-    let mut inner = |of| structure(model, of, is_defined, depth + 1);
-    // `json!` would copy the inner types at every level.
-    let with = |mut outer: serde_json::Value, key: &str, inner| {
-        outer[key] = inner;
-        outer
-    };
-    Ok(match of {
-        Type::Primitive(primitive, _) => primitive.name().into(),
-        Type::Array(items, _) => with(json!({"type": "array"}), "items", inner(items)?),
-        Type::Map(values, _) => with(json!({"type": "map"}), "values", inner(values)?),
-        Type::Union(branches) => branches.iter().map(inner).collect::<Result<_, _>>()?,
-        Type::Named(index) if is_known => format!("t{index}").into(),
-        Type::Named(index) => {
-            let body = &model.definitions[*index].body;
-            let named = json!({"type": body.keyword(), "name": format!("t{index}")});
-            match body {
-                Body::Record(record) => {
-                    let mut fields = Vec::new();
-                    for (at, field) in record.fields.iter().enumerate() {
-                        fields.push(with(json!({"name": format!("f{at}")}), "type", inner(&field.of)?));
-                    }
-                    with(named, "fields", fields.into())
-                }
-                Body::Enum(body) => {
-                    with(named, "symbols", (0..body.symbols.len()).map(|at| format!("s{at}")).collect())
-                }
-                Body::Fixed(size) => with(named, "size", (*size).into()),
+    Ok(match &model.definitions[index].body {
+        Body::Record(record) => {
+            let mut fields = Vec::new();
+            for field in &record.fields {
+                let schema = structure(model, &field.of, is_defined, depth + 1)?;
+                fields.push(RecordField::builder().name(&field.name).schema(schema).build());
             }
+            Avro::Record(RecordSchema::builder().name(name).fields(fields).build())
         }
+        Body::Enum(body) => {
+            Avro::Enum(EnumSchema::builder().name(name).symbols(body.symbols.clone()).build())
+        }
+        Body::Fixed(size) => Avro::Fixed(FixedSchema::builder().name(name).size(*size).build()),
     })
 }
 
@@ -96,7 +104,8 @@ struct JsonText<'a> {
 
 impl JsonText<'_> {
     fn value(&mut self, value: &Value, of: &Type) {
-        let body = if let Type::Named(index) = of { Some(&self.model.definitions[*index].body) } else { None };
+        let body =
+            if let Type::Named(index) = of { Some(&self.model.definitions[*index].body) } else { None };
         match (value, of, body) {
             (Value::Null, ..) => self.plain("null"),
             (Value::Boolean(value), ..) => self.plain(value),
@@ -107,10 +116,11 @@ impl JsonText<'_> {
             (Value::Float(number), ..) => self.string(&number.to_string()),
             (Value::Double(number), ..) if number.is_finite() => self.plain(number),
             (Value::Double(number), ..) => self.string(&number.to_string()),
-            (Value::String(text), ..) => self.string(text),
+            (Value::String(text) | Value::Enum(_, text), ..) => self.string(text),
             (Value::Bytes(bytes) | Value::Fixed(_, bytes), ..) => self.binary(bytes, of),
-            (Value::Enum(index, _), _, Some(Body::Enum(body))) => self.string(&body.symbols[*index as usize]),
-            (Value::Union(index, value), Type::Union(branches), _) => self.value(value, &branches[*index as usize]),
+            (Value::Union(index, value), Type::Union(branches), _) => {
+                self.value(value, &branches[*index as usize])
+            }
             (Value::Array(values), Type::Array(items, _), _) => {
                 self.list(('[', ']'), values, |text, value| text.value(value, items));
             }

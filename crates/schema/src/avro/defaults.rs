@@ -1,6 +1,6 @@
 //! Checks that the default of a field has the field's type.
 
-use super::model::{Body, DEPTH_MAX, Definition, Model, Primitive, Record, Type};
+use super::model::{Body, DEPTH_MAX, Definition, Field, Model, Primitive, Record, Type};
 use crate::error::InvalidSchema;
 use crate::json::{Json, Value};
 use crate::limits::SCHEMA_BYTES_MAX;
@@ -14,7 +14,7 @@ pub(super) fn check(model: &Model, definitions: &[Definition]) -> Result<(), Inv
         let Body::Record(record) = &definition.body else { continue };
         for field in &record.fields {
             let Some(default) = &field.default else { continue };
-            if checker.fits(&field.of, default, 0) {
+            if checker.has_valid_default(field, 0) {
                 continue;
             }
             let fault = if checker.steps > STEPS_MAX {
@@ -22,7 +22,8 @@ pub(super) fn check(model: &Model, definitions: &[Definition]) -> Result<(), Inv
             } else {
                 format!("is not a value of its type, {}", model.describe(&field.of))
             };
-            let message = format!("the default of the field {} of {} {fault}", field.name, definition.name.full);
+            let message =
+                format!("the default of the field {} of {} {fault}", field.name, definition.name.full);
             return Err(default.invalid(message));
         }
     }
@@ -35,6 +36,12 @@ struct Checker<'a> {
 }
 
 impl Checker<'_> {
+    fn has_valid_default(&mut self, field: &Field, depth: usize) -> bool {
+        let Some(default) = &field.default else { return false };
+        let is_not_finite = matches!(default.as_str(), Some("NaN" | "Infinity" | "-Infinity"));
+        (is_not_finite && field.of.is_floating_point()) || self.fits(&field.of, default, depth)
+    }
+
     /// As in Java, any branch of a union will do, and any string for an enum or a fixed type.
     fn fits(&mut self, of: &Type, json: &Json, depth: usize) -> bool {
         self.steps += 1;
@@ -62,8 +69,9 @@ impl Checker<'_> {
         self.steps += members.len() + record.fields.len();
         let values = record.values(members);
         let mut fields = record.fields.iter().zip(values);
-        fields.all(|(field, value)| {
-            value.or(field.default.as_ref()).is_some_and(|value| self.fits(&field.of, value, depth))
+        fields.all(|(field, value)| match value {
+            Some(value) => self.fits(&field.of, value, depth),
+            None => self.has_valid_default(field, depth),
         })
     }
 }
@@ -76,9 +84,6 @@ fn is_primitive(primitive: Primitive, value: &Value) -> bool {
         | (Primitive::Bytes | Primitive::String, Value::String(_)) => true,
         (Primitive::Int, Value::Number(text)) => text.parse::<i32>().is_ok(),
         (Primitive::Long, Value::Number(text)) => text.parse::<i64>().is_ok(),
-        (Primitive::Float | Primitive::Double, Value::String(text)) => {
-            matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity")
-        }
         _ => false,
     }
 }

@@ -23,7 +23,9 @@ pub(super) fn encode(model: &Model, text: &str) -> Result<Vec<u8>, EncodeError> 
     let mut encoder = Encoder { model, bytes: Vec::new(), steps_left, depth: 0, is_default: false };
     match encoder.any(&model.root, &json) {
         Ok(()) => Ok(encoder.bytes),
-        Err(_) if encoder.steps_left == 0 => Err(EncodeError("the value is too large or too complex".to_owned())),
+        Err(_) if encoder.steps_left == 0 => {
+            Err(EncodeError("the value is too large or too complex".to_owned()))
+        }
         Err(fault) => Err(fault.into_error()),
     }
 }
@@ -126,7 +128,8 @@ impl Encoder<'_> {
     }
 
     fn symbol(&mut self, of: &Type, index: Option<&usize>, json: &Json) -> Result<(), Fault> {
-        let unknown = || Fault::new(format!("{} is not a symbol of {}", shown(json), self.model.describe(of)));
+        let unknown =
+            || Fault::new(format!("{} is not a symbol of {}", shown(json), self.model.describe(of)));
         let index = *index.ok_or_else(unknown)?;
         write_count(&mut self.bytes, index);
         Ok(())
@@ -136,17 +139,23 @@ impl Encoder<'_> {
     fn binary(&mut self, of: &Type, size: Option<usize>, json: &Json) -> Result<(), Fault> {
         let bytes = match (self.logical(of), &json.value) {
             (Some(Logical::Decimal { precision, scale }), Value::Number(text) | Value::String(text)) => {
-                let decimal = Decimal::parse(text, Some(scale)).filter(|decimal| decimal.digits() <= precision);
+                let decimal =
+                    Decimal::parse(text, Some(scale)).filter(|decimal| decimal.digits() <= precision);
                 let decimal = decimal.ok_or_else(|| {
-                    Fault::new(format!("{} is not a decimal of precision {precision} and scale {scale}", shown(json)))
+                    Fault::new(format!(
+                        "{} is not a decimal of precision {precision} and scale {scale}",
+                        shown(json)
+                    ))
                 })?;
                 let digits = decimal.unscaled.to_signed_bytes_be();
                 let padding = size.unwrap_or(0).min(ENCODED_BYTES_MAX).saturating_sub(digits.len());
-                [vec![if decimal.unscaled.sign() == Sign::Minus { 0xff } else { 0 }; padding], digits].concat()
+                [vec![if decimal.unscaled.sign() == Sign::Minus { 0xff } else { 0 }; padding], digits]
+                    .concat()
             }
             (Some(Logical::BigDecimal), Value::Number(text) | Value::String(text)) => {
                 let decimal = Decimal::parse(text, None);
-                let decimal = decimal.ok_or_else(|| Fault::new(format!("{} is not a decimal", shown(json))))?;
+                let decimal =
+                    decimal.ok_or_else(|| Fault::new(format!("{} is not a decimal", shown(json))))?;
                 let mut bytes = Vec::new();
                 write_bytes(&mut bytes, &decimal.unscaled.to_signed_bytes_be());
                 write_long(&mut bytes, decimal.scale);
@@ -166,7 +175,10 @@ impl Encoder<'_> {
             Some(size) if size == bytes.len() => self.bytes.extend(bytes),
             Some(size) => {
                 let name = self.model.name_of(of);
-                return Err(Fault::new(format!("{name} has {size} bytes, but the value has {}", bytes.len())));
+                return Err(Fault::new(format!(
+                    "{name} has {size} bytes, but the value has {}",
+                    bytes.len()
+                )));
             }
         }
         Ok(())
@@ -215,7 +227,8 @@ impl Encoder<'_> {
 
     /// Takes the first branch that the value fits. Avro's own form is tried last, since it can be a map or a record.
     fn union(&mut self, of: &Type, branches: &[Type], json: &Json) -> Result<(), Fault> {
-        let mut attempts: Vec<_> = branches.iter().enumerate().map(|(at, branch)| (at, branch, json)).collect();
+        let mut attempts: Vec<_> =
+            branches.iter().enumerate().map(|(at, branch)| (at, branch, json)).collect();
         if !self.is_default {
             attempts.sort_by_key(|(_, branch, _)| self.rank(branch));
         }
@@ -233,7 +246,9 @@ impl Encoder<'_> {
             let Err(fault) = self.any(branch, json) else { return Ok(()) };
             self.bytes.truncate(start);
             let is_named = number >= branches.len();
-            if is_named || (fault.is_close && best.as_ref().is_none_or(|best| fault.path.len() > best.path.len())) {
+            if is_named
+                || (fault.is_close && best.as_ref().is_none_or(|best| fault.path.len() > best.path.len()))
+            {
                 best = Some(fault);
             }
         }

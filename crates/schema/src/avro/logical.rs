@@ -11,7 +11,10 @@ const DIGITS_MAX: usize = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Logical {
-    Decimal { precision: usize, scale: usize },
+    Decimal {
+        precision: usize,
+        scale: usize,
+    },
     BigDecimal,
     Uuid,
     Duration,
@@ -36,7 +39,9 @@ impl Logical {
         match (name, primitive, size) {
             ("decimal", Some(Primitive::Bytes) | None, _) => Self::decimal(properties),
             ("big-decimal", Some(Primitive::Bytes), _) => Some(Self::BigDecimal),
-            ("uuid", Some(Primitive::String | Primitive::Bytes), _) | ("uuid", _, Some(16)) => Some(Self::Uuid),
+            ("uuid", Some(Primitive::String | Primitive::Bytes), _) | ("uuid", _, Some(16)) => {
+                Some(Self::Uuid)
+            }
             ("duration", _, Some(12)) => Some(Self::Duration),
             ("date" | "time-millis", Some(Primitive::Int), _) | ("time-micros", Some(Primitive::Long), _) => {
                 Some(Self::Time)
@@ -69,7 +74,8 @@ impl Decimal {
         let (sign, number) = number.strip_prefix('-').map_or(("", number), |number| ("-", number));
         let (whole, part) = number.split_once('.').unwrap_or((number, ""));
         let mut digits = format!("{whole}{part}");
-        if digits.is_empty() || digits.len() > DIGITS_MAX || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        if digits.is_empty() || digits.len() > DIGITS_MAX || !digits.bytes().all(|byte| byte.is_ascii_digit())
+        {
             return None;
         }
         let written = i64::try_from(part.len()).ok()? - i64::from(exponent.parse::<i32>().ok()?);

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::defaults;
-use super::model::{Body, Definition, Enum, Field, Model, Name, Primitive, Properties, Record, Type, java_double};
+use super::model::{
+    Body, Definition, Enum, Field, Model, Name, Primitive, Properties, Record, Type, java_double,
+};
 use crate::decoder::References;
 use crate::error::{InvalidSchema, Position};
 use crate::json::{Json, Value};
@@ -46,7 +48,9 @@ impl Slot {
     fn undefined(&self) -> InvalidSchema {
         let message = match self.name.rsplit('.').next() {
             Some(keyword @ ("record" | "enum" | "fixed" | "array" | "map")) => {
-                format!("\"{keyword}\" needs an object of its own: \"type\": {{\"type\": \"{keyword}\", ...}}")
+                format!(
+                    "\"{keyword}\" needs an object of its own: \"type\": {{\"type\": \"{keyword}\", ...}}"
+                )
             }
             _ => format!("the type {} is not defined, and no reference defines it", self.name),
         };
@@ -119,8 +123,9 @@ impl Parser {
             return Ok(Type::Primitive(primitive, Properties::default()));
         }
         let full = full_name(name, namespace, at)?.full;
-        let defined =
-            |name: &str| self.indexes.get(name).copied().filter(|&index| self.slots[index].definition.is_some());
+        let defined = |name: &str| {
+            self.indexes.get(name).copied().filter(|&index| self.slots[index].definition.is_some())
+        };
         let index = defined(&full).or_else(|| defined(name));
         Ok(Type::Named(index.unwrap_or_else(|| self.slot(&full, at))))
     }
@@ -339,9 +344,9 @@ fn with_java_numbers(json: &Json) -> Json {
             text.parse().map_or_else(|_| json.value.clone(), java_double)
         }
         Value::Array(items) => Value::Array(items.iter().map(with_java_numbers).collect()),
-        Value::Object(members) => {
-            Value::Object(members.iter().map(|(key, value)| (key.clone(), with_java_numbers(value))).collect())
-        }
+        Value::Object(members) => Value::Object(
+            members.iter().map(|(key, value)| (key.clone(), with_java_numbers(value))).collect(),
+        ),
         other => other.clone(),
     };
     Json { value, position: json.position }

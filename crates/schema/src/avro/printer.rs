@@ -37,7 +37,9 @@ impl Printer<'_> {
         }
         let mut members = vec![member("type", text(self.model.name_of(of)))];
         let properties = match of {
-            Type::Primitive(primitive, properties) if properties.0.is_empty() => return text(primitive.name()),
+            Type::Primitive(primitive, properties) if properties.0.is_empty() => {
+                return text(primitive.name());
+            }
             Type::Primitive(_, properties) => properties,
             Type::Array(inner, properties) | Type::Map(inner, properties) => {
                 let key = if matches!(of, Type::Array(..)) { "items" } else { "values" };

@@ -148,7 +148,11 @@ fn problems_name_the_field() {
             "the field a of the reader's Line has no default, and the writer lacks it \
              (READER_FIELD_MISSING_DEFAULT_VALUE)",
         ),
-        (typed(r#""int""#), typed(r#""long""#), "the reader's int cannot read the writer's long (TYPE_MISMATCH)"),
+        (
+            typed(r#""int""#),
+            typed(r#""long""#),
+            "the reader's int cannot read the writer's long (TYPE_MISMATCH)",
+        ),
         (
             typed(r#"["null","int"]"#),
             typed(r#"["int","string"]"#),
@@ -159,7 +163,11 @@ fn problems_name_the_field() {
             symbols(r#""A","B","C""#),
             "the reader's enum E has no default, and lacks the writer's B, C (MISSING_ENUM_SYMBOLS)",
         ),
-        (fixed("F", 4), fixed("F", 8), "the reader's F has 4 bytes, the writer's has 8 (FIXED_SIZE_MISMATCH)"),
+        (
+            fixed("F", 4),
+            fixed("F", 8),
+            "the reader's F has 4 bytes, the writer's has 8 (FIXED_SIZE_MISMATCH)",
+        ),
         (
             fixed("F", 4),
             fixed("G", 4),

@@ -61,7 +61,8 @@ fn encoding_is_the_inverse_of_decoding() {
 #[test]
 fn defaults_and_avros_own_unions_are_accepted() {
     let again = |schema: &str, json| decode(schema, &encode(schema, json).unwrap()).unwrap();
-    let expected = r#"{"id":1,"größe":"Ü","tag":"-1","parts":[{"id":2,"größe":"Ü","tag":"-1","parts":null}]}"#;
+    let expected =
+        r#"{"id":1,"größe":"Ü","tag":"-1","parts":[{"id":2,"größe":"Ü","tag":"-1","parts":null}]}"#;
     assert_eq!(again(ORDER, r#"{"parts":{"array":[{"id":2}]},"id":1}"#), expected);
     assert_eq!(again(PRICE, "12.3"), r#""12.30""#);
     assert_eq!(encode(r#"["int","long"]"#, r#"{"long":1}"#), Ok(vec![2, 2]));

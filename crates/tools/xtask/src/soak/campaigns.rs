@@ -191,6 +191,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["kafka_tools", "console"], &["the_recording_is", "apache_kafka_is_seen"]),
     },
     Campaign {
+        name: "avro",
+        what: "the verdicts on 10,000 pairs of Avro schemas, against Avro's Java library",
+        minutes: 1,
+        work: tests("klamm-tests", &["registry"], &["ten_thousand_pairs"]),
+    },
+    Campaign {
         name: "containers",
         what: "the files of deploy/, the packages, the dashboard and the image",
         minutes: 20,
