@@ -89,8 +89,6 @@ pub enum SchemaError {
     Invalid(#[from] InvalidSchema),
     #[error(transparent)]
     Avro(#[from] apache_avro::Error),
-    #[error(transparent)]
-    Invalid(#[from] InvalidSchema),
 }
 
 /// Why data does not fit its schema.
