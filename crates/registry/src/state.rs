@@ -1,22 +1,41 @@
 //! The registry as a pure state machine over the records of `_schemas`.
+//!
+//! Only [`State::apply`] changes the state. A request for a change reads it and returns a [`Decision`]: the records to
+//! append. The state is the same whether or not the topic was compacted before it was read, and every prefix of a
+//! decision's records leaves a valid state.
+//!
+//! Applying a record parses no schema. Stored schemas are parsed when a request is compared with them.
 
+mod compatibility;
+mod content;
+mod delete;
 mod error;
+mod identity;
+mod ids;
+mod name;
+mod read;
+mod record;
+mod register;
+mod replay;
+mod settings;
+#[cfg(test)]
+mod tests;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(crate) use content::rules::{Metadata, RuleSet};
+pub(crate) use content::{Content, Reference};
 pub(crate) use error::RegistryError;
+pub(crate) use identity::Submission;
+pub(crate) use name::Name;
+pub(crate) use read::{Deleted, Selector};
+pub(crate) use record::Record;
+pub(crate) use replay::Skipped;
+pub(crate) use settings::{Config, Level, Mode};
 
-/// A record of `_schemas`. No value is a tombstone.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Record {
-    pub key: Vec<u8>,
-    pub value: Option<Vec<u8>>,
-}
-
-impl Record {
-    /// The record that changes nothing. A new writer appends it to find the end of the topic.
-    pub(crate) fn noop() -> Self {
-        Self { key: br#"{"keytype":"NOOP","magic":0}"#.to_vec(), value: None }
-    }
-}
+/// The highest id and the highest version: clients hold them in signed 32-bit integers.
+pub(crate) const NUMBER_MAX: u32 = i32::MAX.unsigned_abs();
 
 /// Records to append, and the response to send once they are applied. There may be no records.
 #[derive(Debug)]
@@ -24,13 +43,6 @@ impl Record {
 pub(crate) struct Decision<T> {
     pub records: Vec<Record>,
     pub outcome: T,
-}
-
-/// Why a record was not applied, or only in part. The record stays in the topic.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Skipped {
-    #[error("the record is not JSON of a schema registry: {0}")]
-    Unreadable(#[from] serde_json::Error),
 }
 
 /// Sizes, for metrics.
@@ -46,20 +58,49 @@ pub(crate) struct Counts {
     pub schema_bytes: usize,
 }
 
+/// A schema under a subject.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Version {
+    pub subject: Name,
+    pub number: u32,
+    pub id: u32,
+    /// Soft-deleted. A hard-deleted version is not in the state.
+    pub is_deleted: bool,
+    pub content: Arc<Content>,
+}
+
+/// A subject and the number of one of its versions.
+type VersionKey = (Name, u32);
+
+#[derive(Debug, Default)]
+struct Subject {
+    /// In ascending order, and never empty.
+    versions: Vec<Version>,
+    live_count: usize,
+}
+
 /// What the records of `_schemas` say.
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    counts: Counts,
+    subjects: BTreeMap<Name, Subject>,
+    /// By the name of the context. An entry outlives its context, so that no id is given twice.
+    contexts: BTreeMap<Box<str>, ids::Context>,
+    /// For each version that is referred to, the versions that refer to it.
+    referrers: BTreeMap<VersionKey, Vec<VersionKey>>,
+    configs: BTreeMap<Name, Config>,
+    modes: BTreeMap<Name, Mode>,
+    spellings: record::spellings::Spellings,
+    live_subject_count: usize,
+    live_version_count: usize,
 }
 
 impl State {
-    /// Applies the next record of the topic.
-    pub(crate) fn apply(&mut self, key: &[u8], _value: Option<&[u8]>) -> Result<(), Skipped> {
-        serde_json::from_slice::<serde::de::IgnoredAny>(key)?;
-        Ok(())
-    }
-
     pub(crate) fn counts(&self) -> Counts {
-        self.counts
+        Counts {
+            subjects: self.live_subject_count,
+            versions: self.live_version_count,
+            schemas: self.contexts.values().map(ids::Context::schema_count).sum(),
+            schema_bytes: self.contexts.values().map(ids::Context::schema_bytes).sum(),
+        }
     }
 }

@@ -1,0 +1,79 @@
+//! Which versions a new schema is compared with, and in which direction.
+
+use super::content::Attributes;
+use super::identity::Candidate;
+use super::{Deleted, Level, Name, RegistryError, Selector, State, Submission, Version};
+
+/// The reasons that one response gives, at most.
+const REASONS_MAX: usize = 100;
+
+impl State {
+    /// Why the schema is not compatible; empty if it is. It is compared with one version, or else with those that the
+    /// level of the subject names.
+    pub(crate) fn check_compatibility(
+        &self,
+        subject: &Name,
+        selector: Option<Selector>,
+        submission: Submission,
+    ) -> Result<Vec<String>, RegistryError> {
+        let earlier: Vec<&Version> = match selector {
+            None => self.live_versions(subject).collect(),
+            Some(Selector::Latest) => self.live_versions(subject).take(1).collect(),
+            Some(Selector::Number(number)) => {
+                let version = self.version(subject, Selector::Number(number), Deleted::Hidden);
+                vec![version.map_err(|_| RegistryError::version_not_found(number))?]
+            }
+        };
+        let candidate = Candidate::new(self, subject, submission)?;
+        if let Some(fault) = candidate.fault {
+            return Err(fault);
+        }
+        Ok(self.incompatibilities(&candidate, &candidate.inherited_attributes(), &earlier))
+    }
+
+    /// The reasons against the newest incompatible version. `earlier` has the newest version first.
+    pub(super) fn incompatibilities(
+        &self,
+        candidate: &Candidate<'_>,
+        attributes: &Attributes,
+        earlier: &[&Version],
+    ) -> Vec<String> {
+        let config = &candidate.config;
+        let level = config.compatibility_level.unwrap_or_default();
+        let count = match level {
+            Level::None => 0,
+            Level::Backward | Level::Forward | Level::Full => 1,
+            Level::BackwardTransitive | Level::ForwardTransitive | Level::FullTransitive => usize::MAX,
+        };
+        let is_in_group = |version: &Version| {
+            let group = config.compatibility_group.as_deref();
+            group.is_none_or(|key| version.content.attributes.property(key) == attributes.property(key))
+        };
+        let compared = earlier.iter().filter(|version| is_in_group(version)).take(count);
+        let mut reasons = compared.map(|version| self.compare(candidate, level, version));
+        reasons.find(|reasons| !reasons.is_empty()).unwrap_or_default()
+    }
+
+    fn compare(&self, candidate: &Candidate<'_>, level: Level, version: &Version) -> Vec<String> {
+        let number = version.number;
+        let new = &candidate.schema;
+        let old = match self.parse(&version.subject, &version.content) {
+            Ok(old) => old,
+            Err(error) => return vec![format!("version {number} cannot be compared: {error}")],
+        };
+        let policy = candidate.config.policy();
+        let mut reasons = Vec::new();
+        if !matches!(level, Level::Forward | Level::ForwardTransitive) {
+            reasons.extend(new.problems_reading(&old, policy).iter().map(|problem| {
+                format!("the new schema (reader) cannot read data of version {number} (writer): {problem}")
+            }));
+        }
+        if !matches!(level, Level::Backward | Level::BackwardTransitive) {
+            reasons.extend(old.problems_reading(new, policy).iter().map(|problem| {
+                format!("version {number} (reader) cannot read data of the new schema (writer): {problem}")
+            }));
+        }
+        reasons.truncate(REASONS_MAX);
+        reasons
+    }
+}

@@ -1,0 +1,150 @@
+//! Soft and hard deletion.
+
+use std::collections::BTreeSet;
+
+use super::record::Key;
+use super::{Decision, Deleted, Name, Record, RegistryError, Selector, State, Version};
+
+const HOW_TO_DELETE: &str = "Set permanent=true to delete permanently";
+const NOT_SOFT_DELETED: &str = "was not deleted first before being permanently deleted";
+
+impl State {
+    /// Returns the number of the version. Its id is still served.
+    pub(crate) fn soft_delete_version(
+        &self,
+        subject: &Name,
+        selector: Selector,
+    ) -> Result<Decision<u32>, RegistryError> {
+        let deleted = if selector == Selector::Latest { Deleted::Hidden } else { Deleted::Included };
+        let version = self.version(subject, selector, deleted)?;
+        let number = version.number;
+        if version.is_deleted {
+            let message = format!("Subject '{subject}' Version {number} was soft deleted. {HOW_TO_DELETE}");
+            return Err(RegistryError::new(40406, message));
+        }
+        self.require_writable(subject)?;
+        self.require_unreferenced(version, |referrer| !referrer.is_deleted)?;
+        Ok(Decision { records: self.rewrite(&Version { is_deleted: true, ..version.clone() }), outcome: number })
+    }
+
+    /// Returns the number of the version.
+    pub(crate) fn hard_delete_version(
+        &self,
+        subject: &Name,
+        selector: Selector,
+    ) -> Result<Decision<u32>, RegistryError> {
+        let version = self.version(subject, selector, Deleted::Included)?;
+        let number = version.number;
+        if !version.is_deleted {
+            return Err(RegistryError::new(40407, format!("Subject '{subject}' Version {number} {NOT_SOFT_DELETED}")));
+        }
+        self.require_writable(subject)?;
+        self.require_unreferenced(version, |_| true)?;
+        let mut records = self.purge(&[version]);
+        if self.stored_versions(subject).len() == 1 {
+            records.extend(self.subject_tombstones(subject));
+        }
+        Ok(Decision { records, outcome: number })
+    }
+
+    /// Returns the numbers of the versions that were live.
+    pub(crate) fn soft_delete_subject(&self, subject: &Name) -> Result<Decision<Vec<u32>>, RegistryError> {
+        // The highest of all versions: the record replaces any earlier one, and must cover what that one covered.
+        let last = self.version(subject, Selector::Latest, Deleted::Included)?.number;
+        let live = self.versions(subject, Deleted::Hidden).map_err(|_| {
+            RegistryError::new(40404, format!("Subject '{subject}' was soft deleted. {HOW_TO_DELETE}"))
+        })?;
+        self.require_writable(subject)?;
+        for version in &live {
+            self.require_unreferenced(version, |referrer| !referrer.is_deleted && referrer.subject != *subject)?;
+        }
+        let outcome = live.iter().map(|version| version.number).collect();
+        Ok(Decision { records: vec![Record::delete_subject(subject, last)], outcome })
+    }
+
+    /// Returns the numbers of the versions.
+    pub(crate) fn hard_delete_subject(&self, subject: &Name) -> Result<Decision<Vec<u32>>, RegistryError> {
+        let versions = self.versions(subject, Deleted::Included)?;
+        if versions.iter().any(|version| !version.is_deleted) {
+            return Err(RegistryError::new(40405, format!("Subject '{subject}' {NOT_SOFT_DELETED}")));
+        }
+        self.require_writable(subject)?;
+        for version in &versions {
+            self.require_unreferenced(version, |referrer| referrer.subject != *subject)?;
+        }
+        let mut records = self.purge(&versions);
+        records.extend(self.subject_tombstones(subject));
+        Ok(Decision { records, outcome: versions.iter().map(|version| version.number).collect() })
+    }
+
+    pub(crate) fn delete_context(&self, context: &Name) -> Result<Decision<()>, RegistryError> {
+        let name = context.context();
+        if self.contexts.get(name).is_some_and(|ids| ids.schema_count() > 0) {
+            return Err(RegistryError::new(42211, format!("The specified context '{name}' is not empty.")));
+        }
+        Ok(Decision { records: self.tombstones(&Key::Context(name.into())), outcome: () })
+    }
+
+    /// The records that finish the hard deletions of another registry, for a new writer to append. Without them
+    /// compaction would bring back what was deleted in only one spelling, and lose the highest id.
+    pub(crate) fn repairs(&self) -> Decision<()> {
+        let contexts = self.contexts.iter().filter(|(_, ids)| ids.get(ids.highest_id).is_none());
+        let mut records: Vec<_> = contexts.filter_map(|(name, _)| self.keep_highest_id(name)).collect();
+        for key in self.spellings.unusual_keys().filter(|key| !self.has(key)) {
+            records.extend(self.spellings.tombstones(key));
+        }
+        Decision { records, outcome: () }
+    }
+
+    /// Hard-deletes versions, which are given in ascending order.
+    pub(super) fn purge(&self, versions: &[&Version]) -> Vec<Record> {
+        let contexts: BTreeSet<&str> = versions.iter().map(|version| version.subject.context()).collect();
+        let mut records: Vec<_> = contexts.into_iter().filter_map(|name| self.keep_highest_id(name)).collect();
+        // The newest first, since a version may refer to an earlier one of its subject.
+        for version in versions.iter().rev() {
+            records.extend(self.tombstones(&Key::Schema(version.subject.clone(), version.number)));
+        }
+        records
+    }
+
+    /// Writes a stored version again. If its id was given twice, the other schemas are written again behind it: else
+    /// one of them would be the first after compaction, and take the id.
+    pub(super) fn rewrite(&self, version: &Version) -> Vec<Record> {
+        let mut records = vec![Record::version(version)];
+        let sharing: Vec<_> = self.versions_with_id(version.subject.context(), version.id).collect();
+        if sharing.iter().any(|other| other.content != version.content) {
+            let later = sharing.into_iter().skip_while(|other| other.key() != version.key()).skip(1);
+            records.extend(later.map(Record::version));
+        }
+        records
+    }
+
+    /// Empty if the state does not hold the key.
+    pub(super) fn tombstones(&self, key: &Key) -> Vec<Record> {
+        if self.has(key) { self.spellings.tombstones(key) } else { Vec::new() }
+    }
+
+    pub(super) fn require_unreferenced(
+        &self,
+        version: &Version,
+        is_blocking: impl Fn(&Version) -> bool,
+    ) -> Result<(), RegistryError> {
+        if !self.referrers(version).any(is_blocking) {
+            return Ok(());
+        }
+        let Version { subject, number, .. } = version;
+        let message = format!("One or more references exist to the schema {{subject={subject},version={number}}}.");
+        Err(RegistryError::new(42206, message))
+    }
+
+    fn keep_highest_id(&self, context: &str) -> Option<Record> {
+        let ids = self.contexts.get(context)?;
+        (ids.recorded_highest_id < ids.highest_id).then(|| Record::highest_id(context, ids.highest_id))
+    }
+
+    /// What ends with the last version of a subject.
+    fn subject_tombstones(&self, subject: &Name) -> Vec<Record> {
+        let keys = [Key::DeleteSubject, Key::Config, Key::Mode].map(|key| key(subject.clone()));
+        keys.iter().flat_map(|key| self.tombstones(key)).collect()
+    }
+}

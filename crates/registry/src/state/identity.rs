@@ -1,0 +1,298 @@
+//! Whether a submitted schema is one that the registry holds.
+//!
+//! Texts are compared as our parser prints them, since a stored text may come from another registry. Responses always
+//! carry the stored text.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::hash::{DefaultHasher, Hasher as _};
+use std::sync::Arc;
+
+use klamm_schema::limits::{REFERENCED_BYTES_MAX, REFERENCES_MAX};
+use klamm_schema::{References, Schema, SchemaFormat};
+use serde::Deserialize;
+
+use super::content::fingerprint::fingerprint;
+use super::content::rules::or_default;
+use super::content::{self, Attributes};
+use super::{Config, Content, Deleted, Metadata, Name, Reference, RegistryError, RuleSet, Selector, State, Version};
+
+/// The property of the metadata that holds the number of the version, where a client asks for that.
+pub(super) const VERSION_PROPERTY: &str = "confluent:version";
+/// The schemas of other subjects that one registration parses, at most.
+const SIMILAR_SCHEMAS_MAX: usize = 64;
+
+/// The body of a request that registers, looks up or checks a schema.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Submission {
+    #[serde(deserialize_with = "or_default")]
+    pub schema: String,
+    #[serde(deserialize_with = "or_default")]
+    pub schema_type: String,
+    #[serde(deserialize_with = "or_default")]
+    pub references: Vec<Reference>,
+    pub metadata: Option<Box<Metadata>>,
+    pub rule_set: Option<Box<RuleSet>>,
+    /// 0 or less is none.
+    #[serde(deserialize_with = "or_default")]
+    pub id: i32,
+    /// 0 is any version; -1 is the latest, or else the next.
+    #[serde(deserialize_with = "or_default")]
+    pub version: i32,
+    #[serde(skip)]
+    pub normalize: bool,
+    /// Skips the compatibility check.
+    #[serde(skip)]
+    pub force: bool,
+}
+
+/// A submitted schema, parsed.
+pub(super) struct Candidate<'a> {
+    state: &'a State,
+    pub subject: &'a Name,
+    pub config: Config,
+    pub schema: Schema,
+    /// Why the schema may be found or imported, but not registered anew.
+    pub fault: Option<RegistryError>,
+    /// As submitted, with a number for every reference.
+    pub attributes: Attributes,
+    submitted: String,
+    printed: String,
+    normalized: String,
+    normalize: bool,
+}
+
+impl State {
+    /// The version of `subject` that has the submitted schema.
+    pub(crate) fn look_up(
+        &self,
+        subject: &Name,
+        submission: Submission,
+        deleted: Deleted,
+    ) -> Result<Version, RegistryError> {
+        let versions = self.versions(subject, deleted)?;
+        let found = Candidate::new(self, subject, submission)?.find_among(&versions);
+        found.cloned().ok_or_else(|| RegistryError::new(40403, "Schema not found"))
+    }
+
+    /// Parses a schema that is stored under `subject`.
+    pub(crate) fn parse(&self, subject: &Name, content: &Content) -> Result<Schema, RegistryError> {
+        let references = self.referenced_texts(subject, &content.attributes.references)?;
+        Ok(Schema::parse_stored(content.format, &content.text, &references)?)
+    }
+
+    /// The texts that these references lead to, directly or indirectly. If two have one name, the nearer one counts.
+    fn referenced_texts(&self, subject: &Name, references: &[Reference]) -> Result<References, RegistryError> {
+        let mut texts = References::new();
+        let mut bytes = 0;
+        let mut expanded = BTreeSet::new();
+        let mut queue = VecDeque::from([(subject, references)]);
+        while let Some((parent, references)) = queue.pop_front() {
+            for reference in references {
+                let (name, number) = reference.target(parent);
+                let version = self.stored(&name, number).ok_or_else(|| missing_reference(reference))?;
+                if !texts.contains_key(&reference.name) {
+                    bytes += version.content.text.len();
+                    texts.insert(reference.name.clone(), version.content.text.to_string());
+                }
+                if expanded.insert((name, number)) {
+                    queue.push_back((&version.subject, &version.content.attributes.references));
+                }
+                if texts.len().max(expanded.len()) > REFERENCES_MAX {
+                    let reason = format!("it uses more references than the limit of {REFERENCES_MAX}");
+                    return Err(RegistryError::invalid_schema(reason));
+                }
+                if bytes > REFERENCED_BYTES_MAX {
+                    let reason = format!("its references have more bytes than the limit of {REFERENCED_BYTES_MAX}");
+                    return Err(RegistryError { code: 42209, ..RegistryError::invalid_schema(reason) });
+                }
+            }
+        }
+        Ok(texts)
+    }
+}
+
+pub(super) fn missing_reference(reference: &Reference) -> RegistryError {
+    let Reference { subject, version, .. } = reference;
+    RegistryError::invalid_schema(format!(
+        "No schema reference found for subject \"{subject}\" and version {version}"
+    ))
+}
+
+/// Fills in what a submission leaves to the registry: the latest version of a reference, and the text if only the
+/// metadata or the rules change.
+fn complete(state: &State, subject: &Name, submission: &mut Submission) -> Result<(), RegistryError> {
+    if submission.schema.trim().is_empty() {
+        let has_change = submission.metadata.is_some() || submission.rule_set.is_some();
+        let latest = state.live_versions(subject).next().filter(|_| has_change);
+        let content = &latest.ok_or_else(|| RegistryError::invalid_schema("Empty schema"))?.content;
+        submission.schema = content.text.to_string();
+        content.format.schema_type().clone_into(&mut submission.schema_type);
+        submission.references.clone_from(&content.attributes.references);
+    }
+    for reference in submission.references.iter_mut().filter(|reference| reference.version == -1) {
+        let latest = state.version(&subject.resolve(&reference.subject), Selector::Latest, Deleted::Hidden);
+        reference.version = latest.map_err(|_| missing_reference(reference))?.number.cast_signed();
+    }
+    Ok(())
+}
+
+fn digest(text: &str) -> u32 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(text.as_bytes());
+    u32::try_from(hasher.finish() >> 32).unwrap_or_default()
+}
+
+/// `layers` from the weakest to the strongest. `None` if none is set.
+fn merged<T: Clone>(layers: [Option<&T>; 3], merge: fn(&mut T, &T)) -> Option<Box<T>> {
+    let mut layers = layers.into_iter().flatten();
+    let mut result = Box::new(layers.next()?.clone());
+    layers.for_each(|layer| merge(&mut result, layer));
+    Some(result)
+}
+
+impl<'a> Candidate<'a> {
+    pub(super) fn new(
+        state: &'a State,
+        subject: &'a Name,
+        mut submission: Submission,
+    ) -> Result<Self, RegistryError> {
+        complete(state, subject, &mut submission)?;
+        let Submission { schema: submitted, schema_type, mut references, metadata, rule_set, .. } = submission;
+        let format = match schema_type.as_str() {
+            "" => SchemaFormat::Avro,
+            name => name.parse().map_err(RegistryError::invalid_schema)?,
+        };
+        let config = state.config(subject);
+        let normalize = submission.normalize || config.normalize == Some(true);
+        let texts = state.referenced_texts(subject, &references)?;
+        if normalize {
+            references.sort();
+            references.dedup();
+        }
+        let (schema, fault) = match Schema::parse(format, &submitted, &texts) {
+            Ok(schema) => (schema, None),
+            Err(fault) if format != SchemaFormat::Avro => return Err(fault.into()),
+            Err(fault) => match Schema::parse_stored(format, &submitted, &texts) {
+                Ok(schema) => (schema, Some(fault.into())),
+                Err(_) => return Err(fault.into()),
+            },
+        };
+        let attributes = Attributes { references, metadata, rule_set };
+        let printed = schema.text();
+        let normalized = schema.normalized();
+        Ok(Self { state, subject, config, schema, fault, attributes, submitted, printed, normalized, normalize })
+    }
+
+    /// The text that a registration stores.
+    pub(super) fn text(&self) -> &str {
+        if self.normalize { &self.normalized } else { &self.printed }
+    }
+
+    /// The text that an import stores: as it was in the other registry, so that the GUID stays the same. Only a Protobuf
+    /// descriptor in base64 is printed.
+    pub(super) fn imported_text(&self) -> &str {
+        let is_descriptor = self.schema.format() == SchemaFormat::Protobuf && !self.submitted.contains([';', '{']);
+        if is_descriptor { &self.printed } else { &self.submitted }
+    }
+
+    /// The attributes of a new version. Metadata and rules that were not submitted come from the latest version, and
+    /// the config has defaults and overrides for them.
+    pub(super) fn inherited_attributes(&self) -> Attributes {
+        let latest = self.state.live_versions(self.subject).next().map(|version| &version.content.attributes);
+        let metadata = self.attributes.metadata.as_deref().or_else(|| latest?.metadata.as_deref());
+        let rules = self.attributes.rule_set.as_deref().or_else(|| latest?.rule_set.as_deref());
+        let config = &self.config;
+        let metadata = [config.default_metadata.as_deref(), metadata, config.override_metadata.as_deref()];
+        let rules = [config.default_rule_set.as_deref(), rules, config.override_rule_set.as_deref()];
+        Attributes {
+            references: self.attributes.references.clone(),
+            metadata: merged(metadata, Metadata::merge),
+            rule_set: merged(rules, RuleSet::merge),
+        }
+    }
+
+    /// The newest of `versions`, which ascend, that has this schema with the submitted attributes, or else with the
+    /// inherited ones.
+    pub(super) fn find_among<'v>(&self, versions: &[&'v Version]) -> Option<&'v Version> {
+        let find = |wanted: &Attributes| {
+            let alike = versions.iter().rev().filter(|held| self.has_attributes(&held.content, wanted));
+            let alike: Vec<&Version> = alike.copied().collect();
+            let exact = alike.iter().find(|held| self.has_exact_text(&held.content));
+            exact.or_else(|| alike.iter().find(|held| self.has_text(&held.content))).copied()
+        };
+        find(&self.attributes).or_else(|| {
+            let mut inherited = self.inherited_attributes();
+            if let Some(metadata) = &mut inherited.metadata
+                && self.attributes.property(VERSION_PROPERTY).is_none()
+            {
+                metadata.properties.remove(VERSION_PROPERTY);
+            }
+            if inherited == self.attributes { None } else { find(&inherited) }
+        })
+    }
+
+    /// The id that this schema has in the context of the subject with exactly these attributes, if it has one.
+    pub(super) fn find_id(&self, attributes: &Attributes) -> Option<(u32, &'a Arc<Content>)> {
+        let context = self.state.contexts.get(self.subject.context())?;
+        let deleted = self.state.stored_versions(self.subject).iter().rev().filter(|held| held.is_deleted);
+        let own = deleted.filter_map(|held| Some((held.id, context.get(held.id)?)));
+        let exact = [self.text(), &self.submitted].map(|text| content::guid(text, attributes));
+        let exact = exact.into_iter().flat_map(|guid| context.with_guid(guid));
+        let similar = context.with_fingerprint(fingerprint(self.schema.format(), &self.printed));
+        let similar = similar.filter(|(_, entry)| entry.content.attributes == *attributes);
+        own.chain(exact)
+            .chain(similar.take(SIMILAR_SCHEMAS_MAX))
+            .map(|(id, entry)| (id, &entry.content))
+            .find(|(_, content)| content.attributes == *attributes && self.has_text(content))
+    }
+
+    /// Whether the stored schema is this one, with the submitted attributes.
+    pub(super) fn is(&self, stored: &Content) -> bool {
+        self.has_attributes(stored, &self.attributes) && self.has_text(stored)
+    }
+
+    /// The order of references never changes what a schema means. A version number in the stored metadata counts only
+    /// if `wanted` has one, since the registry puts it there.
+    fn has_attributes(&self, stored: &Content, wanted: &Attributes) -> bool {
+        let stored = &stored.attributes;
+        if stored == wanted {
+            return true;
+        }
+        let targets = |attributes: &Attributes| -> BTreeSet<_> {
+            attributes.references.iter().map(|one| (one.name.clone(), one.target(self.subject))).collect()
+        };
+        let mut metadata = stored.metadata.clone().unwrap_or_default();
+        if wanted.property(VERSION_PROPERTY).is_none() {
+            metadata.properties.remove(VERSION_PROPERTY);
+        }
+        metadata == wanted.metadata.clone().unwrap_or_default()
+            && stored.rule_set == wanted.rule_set
+            && targets(stored) == targets(wanted)
+    }
+
+    fn has_exact_text(&self, stored: &Content) -> bool {
+        stored.format == self.schema.format() && (*stored.text == *self.text() || *stored.text == self.submitted)
+    }
+
+    /// A schema that is stored in its normalized form matches every text with that form, also without `normalize`.
+    fn has_text(&self, stored: &Content) -> bool {
+        if self.has_exact_text(stored) {
+            return true;
+        }
+        if stored.format != self.schema.format() {
+            return false;
+        }
+        if let Some(&[printed, normalized]) = stored.digests.get() {
+            let wanted = digest(&self.normalized);
+            if printed != wanted && printed != digest(&self.printed) && !(self.normalize && normalized == wanted) {
+                return false;
+            }
+        }
+        let Ok(schema) = self.state.parse(self.subject, stored) else { return false };
+        let printed = schema.text();
+        let normalized = schema.normalized();
+        stored.digests.get_or_init(|| [digest(&printed), digest(&normalized)]);
+        printed == self.printed || printed == self.normalized || (self.normalize && normalized == self.normalized)
+    }
+}

@@ -1,0 +1,96 @@
+//! The ids of one context, and the indexes that find them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+
+use super::VersionKey;
+use super::content::Content;
+use super::content::fingerprint::fingerprint;
+
+/// Pairs of a hash and an id.
+type Index = BTreeSet<(u64, u32)>;
+
+#[derive(Debug)]
+pub(super) struct Entry {
+    /// The content of the first of `versions`. The others differ only if another registry gave the id twice.
+    pub content: Arc<Content>,
+    /// In the order of the topic, and never empty.
+    pub versions: Vec<VersionKey>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Context {
+    /// The topic has a CONTEXT record for it.
+    pub is_declared: bool,
+    /// Includes imported and hard-deleted ids.
+    pub highest_id: u32,
+    /// The highest id according to the record that outlives hard deletions.
+    pub recorded_highest_id: u32,
+    entries: BTreeMap<u32, Entry>,
+    schema_bytes: usize,
+    by_guid: Index,
+    /// Built by the first registration, so that a start does not wait for it.
+    by_fingerprint: OnceLock<Index>,
+}
+
+fn guid_prefix(guid: &[u8; 16]) -> u64 {
+    guid.first_chunk().copied().map_or(0, u64::from_be_bytes)
+}
+
+fn ids_with(index: &Index, hash: u64) -> impl Iterator<Item = u32> {
+    index.range((hash, 0)..=(hash, u32::MAX)).map(|&(_, id)| id)
+}
+
+impl Context {
+    pub(super) fn schema_count(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn schema_bytes(&self) -> usize {
+        self.schema_bytes
+    }
+
+    pub(super) fn get(&self, id: u32) -> Option<&Entry> {
+        self.entries.get(&id)
+    }
+
+    pub(super) fn get_mut(&mut self, id: u32) -> Option<&mut Entry> {
+        self.entries.get_mut(&id)
+    }
+
+    pub(super) fn with_guid(&self, guid: [u8; 16]) -> impl Iterator<Item = (u32, &Entry)> {
+        ids_with(&self.by_guid, guid_prefix(&guid))
+            .map(|id| (id, &self.entries[&id]))
+            .filter(move |(_, entry)| entry.content.guid == guid)
+    }
+
+    pub(super) fn with_fingerprint(&self, hash: u64) -> impl Iterator<Item = (u32, &Entry)> {
+        let index = self.by_fingerprint.get_or_init(|| {
+            let contents = self.entries.iter().map(|(&id, entry)| (id, &entry.content));
+            contents.map(|(id, content)| (fingerprint(content.format, &content.text), id)).collect()
+        });
+        ids_with(index, hash).map(|id| (id, &self.entries[&id]))
+    }
+
+    pub(super) fn insert(&mut self, id: u32, entry: Entry) {
+        let content = &entry.content;
+        self.highest_id = self.highest_id.max(id);
+        self.schema_bytes += content.text.len();
+        self.by_guid.insert((guid_prefix(&content.guid), id));
+        if let Some(index) = self.by_fingerprint.get_mut() {
+            index.insert((fingerprint(content.format, &content.text), id));
+        }
+        assert!(self.entries.insert(id, entry).is_none(), "id {id} is inserted twice");
+    }
+
+    pub(super) fn remove(&mut self, id: u32) -> Option<Entry> {
+        let entry = self.entries.remove(&id)?;
+        let content = &entry.content;
+        self.schema_bytes -= content.text.len();
+        self.by_guid.remove(&(guid_prefix(&content.guid), id));
+        if let Some(index) = self.by_fingerprint.get_mut() {
+            index.remove(&(fingerprint(content.format, &content.text), id));
+        }
+        Some(entry)
+    }
+}

@@ -1,0 +1,202 @@
+//! The keys and values of `_schemas`, as Confluent's registry and Karapace write them.
+
+pub(super) mod spellings;
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::de::Error as _;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::content::rules::{Metadata, RuleSet, or_default};
+use super::content::{self, Attributes, Content, Reference};
+use super::{Config, Mode, Name, Version};
+
+/// A record of `_schemas`. No value is a tombstone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Record {
+    pub key: Vec<u8>,
+    pub value: Option<Vec<u8>>,
+}
+
+impl Record {
+    /// The record that changes nothing. A new writer appends it to find the end of the topic.
+    pub(crate) fn noop() -> Self {
+        Self { key: Key::Noop.to_bytes(), value: None }
+    }
+
+    pub(super) fn version(version: &Version) -> Self {
+        let content = &version.content;
+        let attributes = &content.attributes;
+        let has_own_guid = content.guid != content::guid(&content.text, attributes);
+        let value = SchemaValue {
+            subject: version.subject.as_str(),
+            version: version.number,
+            id: version.id,
+            md5: has_own_guid.then(|| STANDARD.encode(content.guid)),
+            schema_type: Some(content.format.schema_type().to_owned()).filter(|name| name != "AVRO"),
+            references: attributes.references.clone(),
+            metadata: attributes.metadata.clone(),
+            rule_set: attributes.rule_set.clone(),
+            schema: content.text.to_string(),
+            deleted: version.is_deleted,
+        };
+        let value = serde_json::to_vec(&value).expect("all keys of the maps are strings");
+        Self { key: Key::Schema(version.subject.clone(), version.number).to_bytes(), value: Some(value) }
+    }
+
+    pub(super) fn config(scope: &Name, config: &Config) -> Self {
+        Self::with_subject(&Key::Config(scope.clone()), scope, json!(config))
+    }
+
+    pub(super) fn mode(scope: &Name, mode: Mode) -> Self {
+        Self::with_subject(&Key::Mode(scope.clone()), scope, json!({ "mode": mode }))
+    }
+
+    /// Soft-deletes the versions up to and including `number`.
+    pub(super) fn delete_subject(subject: &Name, number: u32) -> Self {
+        Self::with_subject(&Key::DeleteSubject(subject.clone()), subject, json!({ "version": number }))
+    }
+
+    pub(super) fn context(context: &str) -> Self {
+        Self::new(&Key::Context(context.into()), &json!({ "tenant": "default", "context": context }))
+    }
+
+    pub(super) fn highest_id(context: &str, id: u32) -> Self {
+        Self::new(&Key::HighestId(context.into()), &json!({ "id": id }))
+    }
+
+    fn with_subject(key: &Key, subject: &Name, mut value: Value) -> Self {
+        if !subject.as_str().is_empty() {
+            value["subject"] = subject.as_str().into();
+        }
+        Self::new(key, &value)
+    }
+
+    fn new(key: &Key, value: &Value) -> Self {
+        Self { key: key.to_bytes(), value: Some(value.to_string().into_bytes()) }
+    }
+}
+
+/// What a record is about. Different bytes can spell the same key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Key {
+    Schema(Name, u32),
+    Config(Name),
+    Mode(Name),
+    DeleteSubject(Name),
+    ClearSubject(Name),
+    Context(Box<str>),
+    /// Keeps the highest id of a context when compaction has removed its schema. It is spelled as a NOOP with a further
+    /// field, since other registries know no such record.
+    HighestId(Box<str>),
+    Noop,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct KeyFields<'a> {
+    #[serde(borrow)]
+    keytype: Cow<'a, str>,
+    subject: Option<String>,
+    version: Option<u32>,
+    context: Option<Box<str>>,
+    highest_id_of: Option<Box<str>>,
+}
+
+impl Key {
+    /// `Err` inside `Ok` is the name of an unknown key type.
+    pub(super) fn parse(bytes: &[u8]) -> serde_json::Result<Result<Self, String>> {
+        let fields: KeyFields<'_> = serde_json::from_slice(bytes)?;
+        let missing = serde_json::Error::missing_field;
+        let subject = Name::new(fields.subject.as_deref().unwrap_or_default());
+        Ok(Ok(match &*fields.keytype {
+            "SCHEMA" => Self::Schema(subject, fields.version.ok_or_else(|| missing("version"))?),
+            "CONFIG" => Self::Config(subject),
+            "MODE" => Self::Mode(subject),
+            "DELETE_SUBJECT" => Self::DeleteSubject(subject),
+            "CLEAR_SUBJECT" => Self::ClearSubject(subject),
+            "CONTEXT" => Self::Context(fields.context.ok_or_else(|| missing("context"))?),
+            "NOOP" => fields.highest_id_of.map_or(Self::Noop, Self::HighestId),
+            other => return Ok(Err(other.to_owned())),
+        }))
+    }
+
+    /// Our spelling, which is that of Confluent's registry.
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
+        let mut text = String::with_capacity(128);
+        let mut about = |keytype: &str, subject: &Name| {
+            let _ = write!(text, r#"{{"keytype":"{keytype}""#);
+            if !subject.as_str().is_empty() {
+                let _ = write!(text, r#","subject":{}"#, Value::from(subject.as_str()));
+            }
+        };
+        match self {
+            Self::Schema(subject, _) => about("SCHEMA", subject),
+            Self::Config(scope) => about("CONFIG", scope),
+            Self::Mode(scope) => about("MODE", scope),
+            Self::DeleteSubject(subject) => about("DELETE_SUBJECT", subject),
+            Self::ClearSubject(scope) => about("CLEAR_SUBJECT", scope),
+            Self::Context(name) => {
+                text = format!(r#"{{"keytype":"CONTEXT","tenant":"default","context":{}"#, json!(name));
+            }
+            Self::HighestId(name) => text = format!(r#"{{"keytype":"NOOP","highestIdOf":{}"#, json!(name)),
+            Self::Noop => text.push_str(r#"{"keytype":"NOOP""#),
+        }
+        if let Self::Schema(_, number) = self {
+            let _ = write!(text, r#","version":{number},"magic":1}}"#);
+        } else {
+            text.push_str(r#","magic":0}"#);
+        }
+        text.into_bytes()
+    }
+}
+
+/// The subject and the version are read from the key.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct SchemaValue<'a> {
+    #[serde(skip_deserializing)]
+    subject: &'a str,
+    #[serde(skip_deserializing)]
+    version: u32,
+    pub id: u32,
+    /// The GUID in base64. It differs from the computed one if the metadata is encrypted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    md5: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema_type: Option<String>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
+    references: Vec<Reference>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    metadata: Option<Box<Metadata>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rule_set: Option<Box<RuleSet>>,
+    schema: String,
+    #[serde(default, deserialize_with = "or_default")]
+    pub deleted: bool,
+}
+
+impl SchemaValue<'_> {
+    pub(super) fn into_content(self) -> serde_json::Result<Content> {
+        let Self { md5, schema_type, mut references, metadata, rule_set, schema, .. } = self;
+        let format = schema_type.as_deref().unwrap_or("AVRO").parse().map_err(serde_json::Error::custom)?;
+        references.shrink_to_fit();
+        let mut content = Content::new(format, schema, Attributes { references, metadata, rule_set });
+        if let Some(guid) = md5.and_then(|text| STANDARD.decode(text).ok()?.try_into().ok()) {
+            content.guid = guid;
+        }
+        Ok(content)
+    }
+}
+
+/// The value of DELETE_SUBJECT, of MODE or of the highest id; also what is read of a damaged schema.
+#[derive(Deserialize)]
+pub(super) struct SmallValue {
+    pub id: Option<u32>,
+    pub version: Option<u32>,
+    pub mode: Option<Mode>,
+}

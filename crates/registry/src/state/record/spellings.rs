@@ -1,0 +1,54 @@
+//! Which bytes stand for a key in the topic.
+//!
+//! Compaction compares bytes, and registries have spelled keys differently. A tombstone in one spelling deletes a
+//! schema only until compaction removes the tombstone: then the record in another spelling brings the schema back.
+
+use std::collections::BTreeMap;
+
+use super::{Key, Record};
+
+/// For each key, the spellings whose last record has a value. A key is absent in the usual cases: if it is in the state
+/// and has only our spelling, or if it is not in the state and has none.
+#[derive(Debug, Default)]
+pub(in crate::state) struct Spellings(BTreeMap<Key, Vec<Box<[u8]>>>);
+
+impl Spellings {
+    /// Notes a record. `was_present` says whether the key was in the state before it.
+    pub(in crate::state) fn note(&mut self, key: &Key, bytes: &[u8], has_value: bool, was_present: bool) {
+        let ours = key.to_bytes();
+        let mut spellings = match self.0.remove(key) {
+            Some(spellings) => spellings,
+            None if bytes == ours => return,
+            None if was_present => vec![ours.as_slice().into()],
+            None => Vec::new(),
+        };
+        spellings.retain(|spelling| **spelling != *bytes);
+        if has_value {
+            spellings.reserve_exact(1);
+            spellings.push(bytes.into());
+        }
+        let is_usual = if has_value { spellings.len() == 1 && bytes == ours } else { spellings.is_empty() };
+        if !is_usual {
+            self.0.insert(key.clone(), spellings);
+        }
+    }
+
+    /// Notes that a key has left the state without a tombstone.
+    pub(in crate::state) fn note_cleared(&mut self, key: Key) {
+        let ours = key.to_bytes();
+        self.0.entry(key).or_insert_with(|| vec![ours.into()]);
+    }
+
+    /// The keys that are not one of the usual cases.
+    pub(in crate::state) fn unusual_keys(&self) -> impl Iterator<Item = &Key> {
+        self.0.keys()
+    }
+
+    /// A tombstone for every spelling of the key.
+    pub(in crate::state) fn tombstones(&self, key: &Key) -> Vec<Record> {
+        match self.0.get(key) {
+            Some(spellings) => spellings.iter().map(|key| Record { key: key.to_vec(), value: None }).collect(),
+            None => vec![Record { key: key.to_bytes(), value: None }],
+        }
+    }
+}
