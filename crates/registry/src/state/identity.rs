@@ -12,12 +12,10 @@ use klamm_schema::{References, Schema, SchemaFormat};
 use serde::Deserialize;
 
 use super::content::fingerprint::fingerprint;
-use super::content::rules::or_default;
+use super::content::rules::{VERSION_PROPERTY, or_default};
 use super::content::{self, Attributes};
 use super::{Config, Content, Deleted, Metadata, Name, Reference, RegistryError, RuleSet, Selector, State, Version};
 
-/// The property of the metadata that holds the number of the version, where a client asks for that.
-pub(super) const VERSION_PROPERTY: &str = "confluent:version";
 /// The schemas of other subjects that one registration parses, at most.
 const SIMILAR_SCHEMAS_MAX: usize = 64;
 
@@ -226,7 +224,7 @@ impl<'a> Candidate<'a> {
             if let Some(metadata) = &mut inherited.metadata
                 && self.attributes.property(VERSION_PROPERTY).is_none()
             {
-                metadata.properties.remove(VERSION_PROPERTY);
+                metadata.forget_version();
             }
             if inherited == self.attributes { None } else { find(&inherited) }
         })
@@ -264,7 +262,7 @@ impl<'a> Candidate<'a> {
         };
         let mut metadata = stored.metadata.clone().unwrap_or_default();
         if wanted.property(VERSION_PROPERTY).is_none() {
-            metadata.properties.remove(VERSION_PROPERTY);
+            metadata.forget_version();
         }
         metadata == wanted.metadata.clone().unwrap_or_default()
             && stored.rule_set == wanted.rule_set

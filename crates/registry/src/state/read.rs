@@ -135,9 +135,9 @@ impl State {
 
     /// The version with this unqualified name in any context, if a schema refers to it. Clients ask for a reference
     /// by the name that it has in the schema, without the context.
-    pub(crate) fn referenced_elsewhere(&self, local: &str, number: u32) -> Option<&Version> {
+    pub(crate) fn referenced_elsewhere(&self, subject: &Name, number: u32) -> Option<&Version> {
         self.contexts.keys().find_map(|context| {
-            let key = (Name::of_context(context).resolve(local), number);
+            let key = (Name::of_context(context).resolve(subject.as_str()), number);
             self.stored(&key.0, number).filter(|_| self.referrers.contains_key(&key))
         })
     }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::content::Attributes;
-use super::identity::{Candidate, VERSION_PROPERTY, missing_reference};
+use super::content::rules::VERSION_PROPERTY;
+use super::identity::{Candidate, missing_reference};
 use super::record::Key;
 use super::{Content, Decision, NUMBER_MAX, Name, Record, RegistryError, State, Submission, Version};
 

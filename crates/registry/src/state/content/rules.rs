@@ -7,6 +7,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::state::RegistryError;
 
+/// The property of the metadata that holds the number of the version, where a client asks for that.
+pub(in crate::state) const VERSION_PROPERTY: &str = "confluent:version";
 const RULE_NAME_BYTES_MAX: usize = 256;
 
 /// Reads `null` as an absent field.
@@ -32,6 +34,10 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
+    pub(crate) fn forget_version(&mut self) {
+        self.properties.remove(VERSION_PROPERTY);
+    }
+
     /// Adds the entries of `newer`, which replace those with the same key.
     pub(in crate::state) fn merge(&mut self, newer: &Self) {
         self.tags.extend(newer.tags.clone());

@@ -1,0 +1,173 @@
+//! What handlers need of a request: its parameters, its caller's rights, and the state.
+
+use std::collections::BTreeSet;
+
+use axum::body::Bytes;
+use axum::extract::Query;
+use axum::http::Uri;
+
+use crate::access::{Caller, Operation};
+use crate::state::{Deleted, Name, RegistryError, State, Submission, Version};
+use crate::store::Store;
+
+pub(super) struct Call {
+    pub store: Store,
+    pub caller: Caller,
+    /// From the path.
+    context: Option<Name>,
+    query: Vec<(String, String)>,
+    body: Bytes,
+}
+
+impl Call {
+    pub(super) fn new(
+        store: Store,
+        caller: Caller,
+        context: Option<Name>,
+        uri: &Uri,
+        body: Bytes,
+    ) -> Result<Self, RegistryError> {
+        let Query(query) = Query::try_from_uri(uri).map_err(|error| RegistryError::new(400, error))?;
+        Ok(Self { store, caller, context, query, body })
+    }
+
+    pub(super) fn parameters<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.query.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn flag(&self, name: &str) -> bool {
+        self.parameters(name).any(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    pub(super) fn deleted(&self) -> Deleted {
+        if self.flag("deleted") { Deleted::Included } else { Deleted::Hidden }
+    }
+
+    /// For the lists that also know `deletedOnly`.
+    pub(super) fn listed(&self) -> Deleted {
+        if self.flag("deletedOnly") { Deleted::Only } else { self.deleted() }
+    }
+
+    pub(super) fn wants_serialized(&self) -> bool {
+        self.parameters("format").any(|format| format.eq_ignore_ascii_case("serialized"))
+    }
+
+    /// The part of a list that `offset` and `limit` ask for. A negative limit is none.
+    pub(super) fn page<T>(&self, mut items: Vec<T>) -> Result<Vec<T>, RegistryError> {
+        let count = |name: &str| {
+            let Some(text) = self.parameters(name).next() else { return Ok(None) };
+            match text.parse::<i64>() {
+                Ok(number) => Ok(usize::try_from(number).ok()),
+                Err(_) => Err(RegistryError::new(400, format!("The parameter {name} is not a number"))),
+            }
+        };
+        items.drain(..count("offset")?.unwrap_or(0).min(items.len()));
+        items.truncate(count("limit")?.unwrap_or(usize::MAX));
+        Ok(items)
+    }
+
+    /// A parameter that names a subject, or the start of one, qualified with the context of the path.
+    pub(super) fn qualified(&self, name: &str) -> Option<String> {
+        let text = self.parameters(name).next();
+        match &self.context {
+            Some(context) if !text.is_some_and(Name::is_qualified) => {
+                let text = text.unwrap_or_default();
+                Some(format!(":{}:{}", context.context(), text.strip_prefix(":*:").unwrap_or(text)))
+            }
+            _ => text.map(str::to_owned),
+        }
+    }
+
+    /// The start of the subjects to list.
+    pub(super) fn prefix(&self) -> String {
+        self.qualified("subjectPrefix").unwrap_or_else(|| ":*:".to_owned())
+    }
+
+    /// The subject or the context that a segment of the path names.
+    pub(super) fn name(&self, segment: &str) -> Name {
+        self.context.as_ref().map_or_else(|| Name::new(segment), |context| context.resolve(segment))
+    }
+
+    /// The subject that a segment of the path leads to, if the caller may do `operation` with it.
+    pub(super) async fn subject(&self, segment: &str, operation: Operation) -> Result<Name, RegistryError> {
+        let subject = self.store.read().follow_alias(self.name(segment));
+        self.caller.require(operation, Some(subject.as_str())).await?;
+        Ok(subject)
+    }
+
+    /// Leaves out the versions of subjects that the caller may not read.
+    pub(super) async fn readable(&self, mut versions: Vec<Version>) -> Result<Vec<Version>, RegistryError> {
+        let mut names: Vec<String> = versions.iter().map(|version| version.subject.to_string()).collect();
+        names.dedup();
+        let count = names.len();
+        let names = self.caller.readable(names).await?;
+        if names.len() < count {
+            let names = BTreeSet::from_iter(names);
+            versions.retain(|version| names.contains(version.subject.as_str()));
+        }
+        Ok(versions)
+    }
+
+    /// The body without a byte-order mark. Its content type is not checked, since some clients send none.
+    pub(super) fn body(&self) -> &[u8] {
+        self.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.body)
+    }
+
+    /// The schema in the body. The caller must be able to read its references, since refusals quote them.
+    pub(super) async fn submission(&self, subject: &Name) -> Result<Submission, RegistryError> {
+        let submission: Submission = serde_json::from_slice(self.body()).map_err(|error| {
+            RegistryError::invalid_schema(format!("the body must be JSON with the schema as a string: {error}"))
+        })?;
+        let referenced = submission.references.iter().map(|reference| subject.resolve(&reference.subject));
+        for name in referenced.collect::<BTreeSet<_>>() {
+            self.caller.require(Operation::Read, Some(name.as_str())).await?;
+        }
+        Ok(Submission { normalize: self.flag("normalize"), force: self.flag("force"), ..submission })
+    }
+
+    /// Asks about something that never changes once it exists: reads the topic to its end only if it is not found.
+    pub(super) async fn find<T>(
+        &self,
+        ask: impl Fn(&State) -> Result<T, RegistryError>,
+    ) -> Result<T, RegistryError> {
+        if let Ok(found) = ask(&self.store.read()) {
+            return Ok(found);
+        }
+        self.store.catch_up().await?;
+        ask(&self.store.read())
+    }
+
+    /// Asks about something that changes, after reading the topic to its end.
+    pub(super) async fn ask<T>(
+        &self,
+        ask: impl FnOnce(&State) -> Result<T, RegistryError>,
+    ) -> Result<T, RegistryError> {
+        let caught_up = self.store.catch_up().await;
+        unless_stale(caught_up, ask(&self.store.read()))
+    }
+
+    /// As [`Self::ask`], for questions that parse schemas.
+    pub(super) async fn ask_slowly<T: Send + 'static>(
+        &self,
+        ask: impl FnOnce(&State) -> Result<T, RegistryError> + Send + 'static,
+    ) -> Result<T, RegistryError> {
+        let caught_up = self.store.catch_up().await;
+        let store = self.store.clone();
+        unless_stale(caught_up, blocking(move || ask(&store.read())).await)
+    }
+}
+
+/// A registry that cannot reach its topic serves what it has, but does not claim that something is missing.
+fn unless_stale<T>(caught_up: Result<(), RegistryError>, result: Result<T, RegistryError>) -> Result<T, RegistryError> {
+    match (caught_up, result) {
+        (Err(unreachable), Err(error)) if error.status() == 404 => Err(unreachable),
+        (_, result) => result,
+    }
+}
+
+/// Runs `work` off the async threads.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, RegistryError> + Send + 'static,
+) -> Result<T, RegistryError> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| RegistryError::new(500, error))?
+}

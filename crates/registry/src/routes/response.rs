@@ -1,0 +1,100 @@
+//! The bodies of responses.
+
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_TYPE, HeaderValue};
+use axum::response::{IntoResponse, Response};
+use klamm_schema::{SchemaFormat, SchemaId};
+use serde::Serialize;
+
+use super::call::{Call, blocking};
+use crate::state::{Metadata, Reference, RegistryError, RuleSet, Version};
+
+/// A body as it is. Confluent's registry declares bare schemas as JSON too, also those of Protobuf.
+pub(super) fn bare(body: Vec<u8>) -> Response {
+    let mut response = Response::new(body.into());
+    let content_type = HeaderValue::from_static("application/vnd.schemaregistry.v1+json");
+    response.headers_mut().insert(CONTENT_TYPE, content_type);
+    response
+}
+
+pub(super) fn json(body: &impl Serialize) -> Response {
+    bare(serde_json::to_vec(body).expect("all keys of the maps are strings"))
+}
+
+impl IntoResponse for RegistryError {
+    fn into_response(self) -> Response {
+        let mut response = json(&serde_json::json!({ "error_code": self.code, "message": self.message }));
+        *response.status_mut() = StatusCode::from_u16(self.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        response
+    }
+}
+
+/// A schema in a response. Older Java clients fail on fields that they do not know, so empty ones are left out.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct SchemaBody<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subject: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<u32>,
+    pub guid: String,
+    pub schema_type: &'static str,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    pub references: &'a [Reference],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<&'a Metadata>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rule_set: Option<&'a RuleSet>,
+    pub schema: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_id: Option<u32>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub deleted: bool,
+}
+
+impl<'a> SchemaBody<'a> {
+    pub(super) fn of_version(version: &'a Version) -> Self {
+        let content = &version.content;
+        Self {
+            subject: Some(version.subject.as_str()),
+            version: Some(version.number),
+            id: Some(version.id),
+            guid: SchemaId::Guid(content.guid).to_string(),
+            schema_type: content.format.schema_type(),
+            references: &content.attributes.references,
+            metadata: content.attributes.metadata.as_deref(),
+            rule_set: content.attributes.rule_set.as_deref(),
+            schema: &content.text,
+            max_id: None,
+            deleted: version.is_deleted,
+        }
+    }
+
+    /// Without what belongs to one subject.
+    pub(super) fn of_id(version: &'a Version) -> Self {
+        Self { subject: None, version: None, id: None, deleted: false, ..Self::of_version(version) }
+    }
+
+    /// The response, with the text in the format that the request asks for.
+    pub(super) async fn respond(self, call: &Call, version: &Version) -> Result<Response, RegistryError> {
+        let serialized = serialized(call, version).await?;
+        Ok(json(&SchemaBody { schema: serialized.as_deref().unwrap_or(self.schema), ..self }))
+    }
+}
+
+/// Only the text, in the format that the request asks for.
+pub(super) async fn text(call: &Call, version: &Version) -> Result<Response, RegistryError> {
+    let text = serialized(call, version).await?.unwrap_or_else(|| version.content.text.to_string());
+    Ok(bare(text.into_bytes()))
+}
+
+async fn serialized(call: &Call, version: &Version) -> Result<Option<String>, RegistryError> {
+    if version.content.format != SchemaFormat::Protobuf || !call.wants_serialized() {
+        return Ok(None);
+    }
+    let store = call.store.clone();
+    let version = version.clone();
+    blocking(move || Ok(store.read().parse(&version.subject, &version.content)?.serialized())).await
+}

@@ -1,0 +1,105 @@
+//! `/config`, `/mode` and `/contexts`.
+
+use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
+use serde_json::{Map, Value, json};
+
+use super::call::Call;
+use super::response::json;
+use super::{Reply, method_not_allowed};
+use crate::access::Operation;
+use crate::state::{Config, Level, Mode, Name, RegistryError, State};
+
+/// The subject or the context of the path, if the caller may read or change its settings. Aliases are not followed.
+async fn scope(call: &Call, method: &str, segment: Option<&str>) -> Result<Name, RegistryError> {
+    let operation = match method {
+        "GET" => Operation::Read,
+        "PUT" | "DELETE" => Operation::Configure,
+        _ => return Err(method_not_allowed()),
+    };
+    let scope = call.name(segment.unwrap_or_default());
+    call.caller.require(operation, Some(scope.as_str()).filter(|_| !scope.is_context())).await?;
+    Ok(scope)
+}
+
+/// The body of a PUT. `code` is the error if it is not an object.
+fn fields(call: &Call, code: u32) -> Result<Map<String, Value>, RegistryError> {
+    serde_json::from_slice(call.body())
+        .map_err(|error| RegistryError::new(code, format!("The body must be a JSON object: {error}")))
+}
+
+/// Levels and modes may come in lower case.
+fn upper_case(value: &Value) -> Value {
+    value.as_str().map_or_else(|| value.clone(), |name| name.to_ascii_uppercase().into())
+}
+
+pub(super) async fn config(call: &Call, method: &str, segment: Option<&str>) -> Reply {
+    let scope = scope(call, method, segment).await?;
+    let config = match method {
+        "PUT" => return set_config(call, scope).await,
+        "DELETE" => call.store.write(move |state| state.delete_config(&scope)).await?,
+        _ if segment.is_none() || call.flag("defaultToGlobal") => call.ask(|state| Ok(state.config(&scope))).await?,
+        _ => call.ask(|state| state.own_config(&scope)).await?,
+    };
+    Ok(json(&config))
+}
+
+/// The level is `compatibility` in a PUT and its response, and `compatibilityLevel` everywhere else.
+async fn set_config(call: &Call, scope: Name) -> Reply {
+    let mut fields = fields(call, 42203)?;
+    let names = [fields.remove("compatibility"), fields.remove("compatibilityLevel")];
+    let name = names.into_iter().flatten().find(|name| !name.is_null()).unwrap_or_default();
+    let level: Option<Level> = serde_json::from_value(upper_case(&name)).map_err(|_| {
+        let message = "Invalid compatibility level. Valid values are none, backward, forward, full, \
+                       backward_transitive, forward_transitive, and full_transitive";
+        RegistryError::new(42203, message)
+    })?;
+    let change: Config = serde_json::from_slice(Value::from(fields).to_string().as_bytes())
+        .map_err(|error| RegistryError::new(42203, format!("Invalid config: {error}")))?;
+    let mut echo = json!(change);
+    if let Some(level) = level {
+        echo["compatibility"] = json!(level);
+    }
+    let change = Config { compatibility_level: level, ..change };
+    call.store.write(move |state| state.set_config(&scope, change)).await?;
+    Ok(json(&echo))
+}
+
+pub(super) async fn mode(call: &Call, method: &str, segment: Option<&str>) -> Reply {
+    let scope = scope(call, method, segment).await?;
+    let mode = match method {
+        "PUT" => {
+            let name = fields(call, 42204)?.remove("mode").unwrap_or_default();
+            let mode: Mode = serde_json::from_value(upper_case(&name)).map_err(|_| {
+                let message = "Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT.";
+                RegistryError::new(42204, message)
+            })?;
+            let force = call.flag("force");
+            call.store.write(move |state| state.set_mode(&scope, mode, force)).await?;
+            mode
+        }
+        "DELETE" => {
+            let recursive = call.flag("recursive");
+            call.store.write(move |state| state.delete_mode(&scope, recursive)).await?
+        }
+        _ if segment.is_none() || call.flag("defaultToGlobal") => call.ask(|state| Ok(state.mode(&scope))).await?,
+        _ => call.ask(|state| state.own_mode(&scope)).await?,
+    };
+    Ok(json(&json!({ "mode": mode })))
+}
+
+pub(super) async fn contexts(call: &Call) -> Reply {
+    let prefix = call.parameters("contextPrefix").next().unwrap_or_default();
+    let names = |state: &State| {
+        let names = state.context_names().into_iter().filter(|name| name.starts_with(prefix));
+        Ok(json(&call.page(names.collect())?))
+    };
+    call.ask(names).await
+}
+
+pub(super) async fn delete_context(call: &Call, context: &str) -> Reply {
+    call.caller.require(Operation::Configure, None).await?;
+    let context = Name::of_context(context);
+    call.store.write(move |state| state.delete_context(&context)).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
