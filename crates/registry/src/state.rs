@@ -18,6 +18,8 @@ mod record;
 mod register;
 mod replay;
 mod settings;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
