@@ -24,7 +24,10 @@ impl State {
         }
         self.require_writable(subject)?;
         self.require_unreferenced(version, |referrer| !referrer.is_deleted)?;
-        Ok(Decision { records: self.rewrite(&Version { is_deleted: true, ..version.clone() }), outcome: number })
+        Ok(Decision {
+            records: self.rewrite(&Version { is_deleted: true, ..version.clone() }),
+            outcome: number,
+        })
     }
 
     /// Returns the number of the version.
@@ -36,7 +39,10 @@ impl State {
         let version = self.version(subject, selector, Deleted::Included)?;
         let number = version.number;
         if !version.is_deleted {
-            return Err(RegistryError::new(40407, format!("Subject '{subject}' Version {number} {NOT_SOFT_DELETED}")));
+            return Err(RegistryError::new(
+                40407,
+                format!("Subject '{subject}' Version {number} {NOT_SOFT_DELETED}"),
+            ));
         }
         self.require_writable(subject)?;
         self.require_unreferenced(version, |_| true)?;
@@ -56,7 +62,9 @@ impl State {
         })?;
         self.require_writable(subject)?;
         for version in &live {
-            self.require_unreferenced(version, |referrer| !referrer.is_deleted && referrer.subject != *subject)?;
+            self.require_unreferenced(version, |referrer| {
+                !referrer.is_deleted && referrer.subject != *subject
+            })?;
         }
         let outcome = live.iter().map(|version| version.number).collect();
         Ok(Decision { records: vec![Record::delete_subject(subject, last)], outcome })
@@ -99,7 +107,8 @@ impl State {
     /// Hard-deletes versions, which are given in ascending order.
     pub(super) fn purge(&self, versions: &[&Version]) -> Vec<Record> {
         let contexts: BTreeSet<&str> = versions.iter().map(|version| version.subject.context()).collect();
-        let mut records: Vec<_> = contexts.into_iter().filter_map(|name| self.keep_highest_id(name)).collect();
+        let mut records: Vec<_> =
+            contexts.into_iter().filter_map(|name| self.keep_highest_id(name)).collect();
         // The newest first, since a version may refer to an earlier one of its subject.
         for version in versions.iter().rev() {
             records.extend(self.tombstones(&Key::Schema(version.subject.clone(), version.number)));
@@ -133,7 +142,8 @@ impl State {
             return Ok(());
         }
         let Version { subject, number, .. } = version;
-        let message = format!("One or more references exist to the schema {{subject={subject},version={number}}}.");
+        let message =
+            format!("One or more references exist to the schema {{subject={subject},version={number}}}.");
         Err(RegistryError::new(42206, message))
     }
 

@@ -14,7 +14,9 @@ use serde::Deserialize;
 use super::content::fingerprint::fingerprint;
 use super::content::rules::{VERSION_PROPERTY, or_default};
 use super::content::{self, Attributes};
-use super::{Config, Content, Deleted, Metadata, Name, Reference, RegistryError, RuleSet, Selector, State, Version};
+use super::{
+    Config, Content, Deleted, Metadata, Name, Reference, RegistryError, RuleSet, Selector, State, Version,
+};
 
 /// The schemas of other subjects that one registration parses, at most.
 const SIMILAR_SCHEMAS_MAX: usize = 64;
@@ -80,7 +82,11 @@ impl State {
     }
 
     /// The texts that these references lead to, directly or indirectly. If two have one name, the nearer one counts.
-    fn referenced_texts(&self, subject: &Name, references: &[Reference]) -> Result<References, RegistryError> {
+    fn referenced_texts(
+        &self,
+        subject: &Name,
+        references: &[Reference],
+    ) -> Result<References, RegistryError> {
         let mut texts = References::new();
         let mut bytes = 0;
         let mut expanded = BTreeSet::new();
@@ -101,7 +107,8 @@ impl State {
                     return Err(RegistryError::invalid_schema(reason));
                 }
                 if bytes > REFERENCED_BYTES_MAX {
-                    let reason = format!("its references have more bytes than the limit of {REFERENCED_BYTES_MAX}");
+                    let reason =
+                        format!("its references have more bytes than the limit of {REFERENCED_BYTES_MAX}");
                     return Err(RegistryError { code: 42209, ..RegistryError::invalid_schema(reason) });
                 }
             }
@@ -156,7 +163,8 @@ impl<'a> Candidate<'a> {
         mut submission: Submission,
     ) -> Result<Self, RegistryError> {
         complete(state, subject, &mut submission)?;
-        let Submission { schema: submitted, schema_type, mut references, metadata, rule_set, .. } = submission;
+        let Submission { schema: submitted, schema_type, mut references, metadata, rule_set, .. } =
+            submission;
         let format = match schema_type.as_str() {
             "" => SchemaFormat::Avro,
             name => name.parse().map_err(RegistryError::invalid_schema)?,
@@ -179,7 +187,18 @@ impl<'a> Candidate<'a> {
         let attributes = Attributes { references, metadata, rule_set };
         let printed = schema.text();
         let normalized = schema.normalized();
-        Ok(Self { state, subject, config, schema, fault, attributes, submitted, printed, normalized, normalize })
+        Ok(Self {
+            state,
+            subject,
+            config,
+            schema,
+            fault,
+            attributes,
+            submitted,
+            printed,
+            normalized,
+            normalize,
+        })
     }
 
     /// The text that a registration stores.
@@ -190,7 +209,8 @@ impl<'a> Candidate<'a> {
     /// The text that an import stores: as it was in the other registry, so that the GUID stays the same. Only a Protobuf
     /// descriptor in base64 is printed.
     pub(super) fn imported_text(&self) -> &str {
-        let is_descriptor = self.schema.format() == SchemaFormat::Protobuf && !self.submitted.contains([';', '{']);
+        let is_descriptor =
+            self.schema.format() == SchemaFormat::Protobuf && !self.submitted.contains([';', '{']);
         if is_descriptor { &self.printed } else { &self.submitted }
     }
 
@@ -270,7 +290,8 @@ impl<'a> Candidate<'a> {
     }
 
     fn has_exact_text(&self, stored: &Content) -> bool {
-        stored.format == self.schema.format() && (*stored.text == *self.text() || *stored.text == self.submitted)
+        stored.format == self.schema.format()
+            && (*stored.text == *self.text() || *stored.text == self.submitted)
     }
 
     /// A schema that is stored in its normalized form matches every text with that form, also without `normalize`.
@@ -283,7 +304,10 @@ impl<'a> Candidate<'a> {
         }
         if let Some(&[printed, normalized]) = stored.digests.get() {
             let wanted = digest(&self.normalized);
-            if printed != wanted && printed != digest(&self.printed) && !(self.normalize && normalized == wanted) {
+            if printed != wanted
+                && printed != digest(&self.printed)
+                && !(self.normalize && normalized == wanted)
+            {
                 return false;
             }
         }
@@ -291,6 +315,8 @@ impl<'a> Candidate<'a> {
         let printed = schema.text();
         let normalized = schema.normalized();
         stored.digests.get_or_init(|| [digest(&printed), digest(&normalized)]);
-        printed == self.printed || printed == self.normalized || (self.normalize && normalized == self.normalized)
+        printed == self.printed
+            || printed == self.normalized
+            || (self.normalize && normalized == self.normalized)
     }
 }

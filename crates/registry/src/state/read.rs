@@ -112,7 +112,8 @@ impl State {
 
     /// In ascending order, and never empty.
     pub(crate) fn versions(&self, subject: &Name, deleted: Deleted) -> Result<Vec<&Version>, RegistryError> {
-        let versions: Vec<_> = self.stored_versions(subject).iter().filter(|one| deleted.admits(one)).collect();
+        let versions: Vec<_> =
+            self.stored_versions(subject).iter().filter(|one| deleted.admits(one)).collect();
         if versions.is_empty() { Err(RegistryError::subject_not_found(subject)) } else { Ok(versions) }
     }
 
@@ -165,7 +166,11 @@ impl State {
     }
 
     /// In the order of the topic, soft-deleted ones included.
-    pub(crate) fn versions_with_id(&self, context: &str, id: u32) -> impl Iterator<Item = &Version> + use<'_> {
+    pub(crate) fn versions_with_id(
+        &self,
+        context: &str,
+        id: u32,
+    ) -> impl Iterator<Item = &Version> + use<'_> {
         let entry = self.contexts.get(context).and_then(|context| context.get(id));
         let keys = entry.into_iter().flat_map(|entry| &entry.versions);
         keys.filter_map(|(subject, number)| self.stored(subject, *number))

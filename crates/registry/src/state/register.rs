@@ -25,7 +25,9 @@ impl State {
         if let (true, Some(id)) = (is_importing, id) {
             return self.import(&candidate, id, wanted);
         }
-        if let Some(known) = self.find_live(&candidate, wanted).filter(|known| id.is_none_or(|id| id == known.id)) {
+        if let Some(known) =
+            self.find_live(&candidate, wanted).filter(|known| id.is_none_or(|id| id == known.id))
+        {
             return Ok(Decision { records: Vec::new(), outcome: known.clone() });
         }
         self.require_writable(subject)?;
@@ -77,7 +79,8 @@ impl State {
             let content = Content::new(candidate.schema.format(), candidate.text().to_owned(), attributes);
             (after(self.highest_id(subject.context()), "ids of this context")?, Arc::new(content))
         };
-        let mut decision = self.append(Version { subject: subject.clone(), number, id, is_deleted: false, content });
+        let mut decision =
+            self.append(Version { subject: subject.clone(), number, id, is_deleted: false, content });
         // Behind the new version, so that the id never goes missing.
         let replaced = self.stored_versions(subject).iter().filter(|old| old.is_deleted && old.id == id);
         let replaced: Vec<_> = replaced.filter(|old| self.referrers(old).next().is_none()).collect();
@@ -98,7 +101,11 @@ impl State {
         candidate.attributes.rule_set.as_ref().map_or(Ok(()), |rules| rules.check())
     }
 
-    fn require_compatible(&self, candidate: &Candidate<'_>, attributes: &Attributes) -> Result<(), RegistryError> {
+    fn require_compatible(
+        &self,
+        candidate: &Candidate<'_>,
+        attributes: &Attributes,
+    ) -> Result<(), RegistryError> {
         let subject = candidate.subject;
         let earlier: Vec<&Version> = self.live_versions(subject).collect();
         let reasons = self.incompatibilities(candidate, attributes, &earlier);
@@ -115,11 +122,17 @@ impl State {
     }
 
     /// Compatibility is not checked, nothing is inherited, and references may be soft-deleted.
-    fn import(&self, candidate: &Candidate<'_>, id: u32, wanted: i32) -> Result<Decision<Version>, RegistryError> {
+    fn import(
+        &self,
+        candidate: &Candidate<'_>,
+        id: u32,
+        wanted: i32,
+    ) -> Result<Decision<Version>, RegistryError> {
         let subject = candidate.subject;
         let held = self.content_of(subject.context(), id);
         if held.is_some_and(|held| !candidate.is(held)) {
-            let reason = format!("Overwrite new schema with id {id} is not permitted: the id has another schema.");
+            let reason =
+                format!("Overwrite new schema with id {id} is not permitted: the id has another schema.");
             return Err(RegistryError::not_permitted(reason));
         }
         let number = if wanted > 0 {

@@ -71,7 +71,8 @@ impl State {
             }
             Key::DeleteSubject(subject) => {
                 let last = small()?.version.ok_or_else(|| missing("version"))?;
-                let numbers: Vec<u32> = self.stored_versions(subject).iter().map(|held| held.number).collect();
+                let numbers: Vec<u32> =
+                    self.stored_versions(subject).iter().map(|held| held.number).collect();
                 for number in numbers.into_iter().filter(|&number| number <= last) {
                     self.set_deleted(subject, number, true);
                 }

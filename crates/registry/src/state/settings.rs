@@ -87,7 +87,8 @@ config! {
 
 impl Config {
     pub(super) fn policy(&self) -> Policy {
-        let is_lenient = self.compatibility_policy.as_ref().is_some_and(|name| name.eq_ignore_ascii_case("LENIENT"));
+        let is_lenient =
+            self.compatibility_policy.as_ref().is_some_and(|name| name.eq_ignore_ascii_case("LENIENT"));
         if is_lenient { Policy::Lenient } else { Policy::Strict }
     }
 
@@ -173,21 +174,33 @@ impl State {
     /// The mode that was set for exactly this scope.
     pub(crate) fn own_mode(&self, scope: &Name) -> Result<Mode, RegistryError> {
         self.modes.get(scope).copied().or_else(|| is_top(scope).then(|| self.mode(scope))).ok_or_else(|| {
-            RegistryError::new(40409, format!("Subject '{scope}' does not have subject-level mode configured"))
+            RegistryError::new(
+                40409,
+                format!("Subject '{scope}' does not have subject-level mode configured"),
+            )
         })
     }
 
     /// Without `force`, an import begins with an empty scope: live versions refuse it, soft-deleted ones are removed.
-    pub(crate) fn set_mode(&self, scope: &Name, mode: Mode, force: bool) -> Result<Decision<()>, RegistryError> {
+    pub(crate) fn set_mode(
+        &self,
+        scope: &Name,
+        mode: Mode,
+        force: bool,
+    ) -> Result<Decision<()>, RegistryError> {
         scope.check()?;
         if mode == Mode::Forward && !scope.is_global() {
-            return Err(RegistryError::new(42204, "Invalid mode: only :.__GLOBAL: can have the mode FORWARD"));
+            return Err(RegistryError::new(
+                42204,
+                "Invalid mode: only :.__GLOBAL: can have the mode FORWARD",
+            ));
         }
         let mut records = Vec::new();
         if mode == Mode::Import && self.mode(scope) != Mode::Import && !force {
             let versions: Vec<&Version> = self.versions_within(scope).collect();
             if versions.iter().any(|version| !version.is_deleted) {
-                let reason = "Cannot import since found existing subjects. Set force=true to import beside them";
+                let reason =
+                    "Cannot import since found existing subjects. Set force=true to import beside them";
                 return Err(RegistryError::not_permitted(reason));
             }
             for version in &versions {

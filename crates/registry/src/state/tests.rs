@@ -11,7 +11,9 @@ use std::fmt::Debug;
 
 use serde_json::{Value, json};
 
-use super::{Config, Decision, Deleted, Mode, Name, Record, RegistryError, Skipped, State, Submission, Version};
+use super::{
+    Config, Decision, Deleted, Mode, Name, Record, RegistryError, Skipped, State, Submission, Version,
+};
 
 #[derive(Default)]
 struct Registry {
@@ -108,9 +110,15 @@ impl Registry {
 /// The topic after the records before `end` were compacted, and their tombstones have expired.
 fn compacted(topic: &[Record], end: usize) -> Vec<Record> {
     let last: BTreeMap<&[u8], usize> = topic[..end].iter().map(|record| &*record.key).zip(0..).collect();
-    let is_kept =
-        |index: usize, record: &Record| index >= end || (record.value.is_some() && last[&*record.key] == index);
-    topic.iter().enumerate().filter(|(index, record)| is_kept(*index, record)).map(|(_, kept)| kept.clone()).collect()
+    let is_kept = |index: usize, record: &Record| {
+        index >= end || (record.value.is_some() && last[&*record.key] == index)
+    };
+    topic
+        .iter()
+        .enumerate()
+        .filter(|(index, record)| is_kept(*index, record))
+        .map(|(_, kept)| kept.clone())
+        .collect()
 }
 
 fn replayed(topic: &[Record]) -> State {

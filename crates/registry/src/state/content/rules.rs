@@ -103,7 +103,8 @@ impl RuleSet {
         for (rules, modes) in self.lists().into_iter().zip([MIGRATION_MODES, DATA_MODES, DATA_MODES]) {
             for rule in rules {
                 let is_new = names.insert(&rule.name);
-                let fault = if is_new { rule.fault(modes) } else { Some("its name is used twice".to_owned()) };
+                let fault =
+                    if is_new { rule.fault(modes) } else { Some("its name is used twice".to_owned()) };
                 if let Some(fault) = fault {
                     return Err(RegistryError::new(42210, format!("Invalid rule '{}': {fault}", rule.name)));
                 }
@@ -180,7 +181,9 @@ impl Rule {
             && self.name.len() <= RULE_NAME_BYTES_MAX;
         let has_two_directions = self.mode.0 == modes[2];
         if !is_named {
-            Some(format!("a name has up to {RULE_NAME_BYTES_MAX} letters, digits, _ and -, and no digit first"))
+            Some(format!(
+                "a name has up to {RULE_NAME_BYTES_MAX} letters, digits, _ and -, and no digit first"
+            ))
         } else if self.executor.is_empty() {
             Some("it has no type".to_owned())
         } else if !matches!(self.kind.0.as_str(), "TRANSFORM" | "CONDITION") {

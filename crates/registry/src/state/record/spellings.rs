@@ -47,7 +47,9 @@ impl Spellings {
     /// A tombstone for every spelling of the key.
     pub(in crate::state) fn tombstones(&self, key: &Key) -> Vec<Record> {
         match self.0.get(key) {
-            Some(spellings) => spellings.iter().map(|key| Record { key: key.to_vec(), value: None }).collect(),
+            Some(spellings) => {
+                spellings.iter().map(|key| Record { key: key.to_vec(), value: None }).collect()
+            }
             None => vec![Record { key: key.to_bytes(), value: None }],
         }
     }

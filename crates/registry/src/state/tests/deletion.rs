@@ -119,7 +119,8 @@ fn no_id_is_given_twice_after_hard_deletion_and_compaction() {
 #[test]
 fn only_an_empty_context_is_deleted() {
     let mut registry = Registry::default();
-    let delete = |registry: &mut Registry| registry.decide(|state| state.delete_context(&Name::of_context(".c")));
+    let delete =
+        |registry: &mut Registry| registry.decide(|state| state.delete_context(&Name::of_context(".c")));
     registry.register(":.c:a", record(&["x"])).unwrap();
     registry.soft_delete_subject(":.c:a").unwrap();
     assert_eq!(code(delete(&mut registry)), 42211);

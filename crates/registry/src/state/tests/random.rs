@@ -47,14 +47,16 @@ fn records<T>(decision: Result<Decision<T>, RegistryError>) -> Vec<Record> {
 fn random_change(random: &mut Random, state: &State) -> Vec<Record> {
     let subject = Name::new(random.pick(&SUBJECTS));
     let scope = Name::new(random.pick(&SCOPES));
-    let selector = random.pick(&[Selector::Latest, Selector::Number(1), Selector::Number(2), Selector::Number(3)]);
+    let selector =
+        random.pick(&[Selector::Latest, Selector::Number(1), Selector::Number(2), Selector::Number(3)]);
     match random.below(13) {
         0 | 1 => records(state.soft_delete_version(&subject, selector)),
         2 | 3 => records(state.hard_delete_version(&subject, selector)),
         4 => records(state.soft_delete_subject(&subject)),
         5 | 6 => records(state.hard_delete_subject(&subject)),
         7 => {
-            let config = json!({ "compatibilityLevel": random.pick(&["NONE", "BACKWARD", "FULL_TRANSITIVE"]) });
+            let config =
+                json!({ "compatibilityLevel": random.pick(&["NONE", "BACKWARD", "FULL_TRANSITIVE"]) });
             records(state.set_config(&scope, serde_json::from_value(config).unwrap()))
         }
         8 => records(state.delete_config(&scope)),
@@ -80,7 +82,8 @@ type Given = BTreeMap<(String, u32), Arc<Content>>;
 fn random_registration(random: &mut Random, state: &State, given: &mut Given) -> Vec<Record> {
     let subject = Name::new(random.pick(&SUBJECTS));
     let is_importing = state.mode(&subject).is_importing();
-    let Ok(Decision { records, outcome }) = state.register(&subject, random_submission(random, is_importing)) else {
+    let Ok(Decision { records, outcome }) = state.register(&subject, random_submission(random, is_importing))
+    else {
         return Vec::new();
     };
     let context = subject.context();

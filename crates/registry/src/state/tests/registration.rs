@@ -66,7 +66,8 @@ fn a_schema_is_found_whether_or_not_it_was_normalized() {
 #[test]
 fn the_guid_is_the_md5_of_text_references_metadata_and_rules() {
     let mut registry = Registry::default();
-    let mut guid = |body| SchemaId::Guid(registry.submit("a", submission(body)).unwrap().content.guid).to_string();
+    let mut guid =
+        |body| SchemaId::Guid(registry.submit("a", submission(body)).unwrap().content.guid).to_string();
     assert_eq!(guid(json!({ "schema": "\"int\"" })), "ef524ea1-b91e-7317-3d93-8ade36c1db32");
     let rules = json!({ "domainRules": [{ "name": "n", "type": "CEL", "expr": "e", "disabled": true }] });
     let body = json!({ "schema": "\"int\"", "metadata": { "properties": { "k": "v" } }, "ruleSet": rules });
@@ -80,7 +81,10 @@ fn bad_submissions_are_refused_with_their_codes() {
     let mut registry = Registry::default();
     let error = registry.register("a", json!({ "schema": "{\n  \"type\": }" })).unwrap_err();
     assert_eq!(error.code, 42201);
-    assert!(error.message.starts_with("Invalid schema") && error.message.contains("line 2, column"), "{error}");
+    assert!(
+        error.message.starts_with("Invalid schema") && error.message.contains("line 2, column"),
+        "{error}"
+    );
     let bad_default = r#"{"type":"record","name":"R","fields":[{"name":"x","type":"int","default":"s"}]}"#;
     for (body, expected) in [
         (json!({}), 42201),
@@ -149,7 +153,8 @@ fn metadata_is_inherited_and_merged_with_the_config() {
     let properties = |properties| json!({ "properties": properties });
     let mut registry = Registry::default();
     let defaults = properties(json!({ "owner": "default", "tier": "default" }));
-    let config = json!({ "defaultMetadata": defaults, "overrideMetadata": properties(json!({ "site": "forced" })) });
+    let config =
+        json!({ "defaultMetadata": defaults, "overrideMetadata": properties(json!({ "site": "forced" })) });
     registry.configure("a", config).unwrap();
     let metadata = json!({ "metadata": properties(json!({ "owner": "own", "site": "own" })) });
     assert_eq!(registry.register("a", with(record(&["x"]), metadata.clone())), Ok((1, 1)));
@@ -160,7 +165,8 @@ fn metadata_is_inherited_and_merged_with_the_config() {
     assert_eq!(registry.register("a", record(&["x"])), Ok((1, 1)));
     assert_eq!(registry.look_up("a", with(record(&["x"]), metadata)), Ok((1, 1)));
     // Without a text, the latest one gets the new metadata.
-    let third = registry.submit("a", submission(json!({ "metadata": properties(json!({ "k": "v" })) }))).unwrap();
+    let third =
+        registry.submit("a", submission(json!({ "metadata": properties(json!({ "k": "v" })) }))).unwrap();
     assert_eq!((third.id, third.number, &third.content.text), (3, 3, &second.content.text));
 }
 
@@ -194,7 +200,9 @@ fn rules_are_checked_and_merged_by_name() {
         assert_eq!(code(registry.register("a", with_rules(rules.clone()))), 42210, "{rules}");
         assert_eq!(code(registry.configure("a", json!({ "defaultRuleSet": rules }))), 42210);
     }
-    registry.configure("a", json!({ "defaultRuleSet": { "domainRules": [rule("a", "1"), rule("b", "2")] } })).unwrap();
+    registry
+        .configure("a", json!({ "defaultRuleSet": { "domainRules": [rule("a", "1"), rule("b", "2")] } }))
+        .unwrap();
     registry.register("a", with_rules(json!({ "domainRules": [rule("a", "3")] }))).unwrap();
     let stored = registry.state.version(&Name::new("a"), Selector::Latest, Deleted::Hidden).unwrap();
     let rules = &json!(stored.content.attributes.rule_set)["domainRules"];
@@ -209,12 +217,17 @@ fn each_context_has_its_own_ids() {
     assert_eq!(registry.register(":.c:b", record(&["x"])), Ok((2, 1)));
     let state = &registry.state;
     let found = |id, subject| state.by_id(id, subject).map(|version| version.subject.as_str());
-    assert_eq!([found(1, None), found(1, Some("a")), found(1, Some(":.c:"))], [Some("a"), Some("a"), Some(":.c:a")]);
+    assert_eq!(
+        [found(1, None), found(1, Some("a")), found(1, Some(":.c:"))],
+        [Some("a"), Some("a"), Some(":.c:a")]
+    );
     assert_eq!([found(2, None), found(2, Some("a")), found(2, Some(":.:b"))], [None; 3]);
     assert_eq!(found(2, Some("b")), Some(":.c:b"));
     let guid = state.by_id(1, None).unwrap().content.guid;
     assert_eq!(state.by_guid(guid).map(|version| version.id).collect::<Vec<_>>(), [1, 2]);
-    let names = |prefix| state.subjects_matching(prefix).iter().map(|all| all[0].subject.as_str()).collect::<Vec<_>>();
+    let names = |prefix| {
+        state.subjects_matching(prefix).iter().map(|all| all[0].subject.as_str()).collect::<Vec<_>>()
+    };
     assert_eq!(names(":*:a"), [":.c:a", "a"]);
     assert_eq!(names(":.c:"), [":.c:a", ":.c:b"]);
     assert_eq!(names(""), ["a"]);

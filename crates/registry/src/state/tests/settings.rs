@@ -24,9 +24,11 @@ fn each_level_compares_its_versions_in_its_directions() {
         registry.register("a", record(&["old?", "new?"])).unwrap();
         let state = &registry.state;
         let subject = Name::new("a");
-        let checked = candidates.map(|fields| state.check_compatibility(&subject, None, submission(record(fields))));
+        let checked =
+            candidates.map(|fields| state.check_compatibility(&subject, None, submission(record(fields))));
         assert_eq!(checked.map(|reasons| reasons.unwrap().is_empty()), expected, "{level}");
-        let registered = candidates.map(|fields| state.register(&subject, submission(record(fields))).is_ok());
+        let registered =
+            candidates.map(|fields| state.register(&subject, submission(record(fields))).is_ok());
         assert_eq!(registered, expected, "{level}");
     }
 }
@@ -39,8 +41,14 @@ fn a_refusal_names_the_field_the_version_and_the_direction() {
     let error = registry.register("a", record(&["added"])).unwrap_err();
     assert_eq!((error.code, error.status()), (409, 409));
     let (backward, forward) = error.message.split_once("; version 1 (reader)").unwrap();
-    assert!(backward.starts_with("Schema being registered is incompatible with an earlier schema"), "{error}");
-    assert!(backward.contains("under FULL") && backward.contains("added") && forward.contains("removed"), "{error}");
+    assert!(
+        backward.starts_with("Schema being registered is incompatible with an earlier schema"),
+        "{error}"
+    );
+    assert!(
+        backward.contains("under FULL") && backward.contains("added") && forward.contains("removed"),
+        "{error}"
+    );
     let forced = Submission { force: true, ..submission(record(&["added"])) };
     assert_eq!(registry.submit("a", forced).unwrap().number, 2);
 }
@@ -66,9 +74,7 @@ fn another_format_is_incompatible_except_under_none() {
 
 #[test]
 fn the_lenient_policy_allows_a_new_property_of_an_open_object() {
-    let object = |properties: Value| {
-        json!({ "schemaType": "JSON", "schema": json!({ "type": "object", "properties": properties }).to_string() })
-    };
+    let object = |properties: Value| json!({ "schemaType": "JSON", "schema": json!({ "type": "object", "properties": properties }).to_string() });
     let wider = object(json!({ "a": { "type": "string" }, "b": { "type": "string" } }));
     let mut registry = Registry::default();
     registry.register("a", object(json!({ "a": { "type": "string" } }))).unwrap();
@@ -80,7 +86,8 @@ fn the_lenient_policy_allows_a_new_property_of_an_open_object() {
 
 #[test]
 fn only_versions_of_one_compatibility_group_are_compared() {
-    let major = |fields, major| with(record(fields), json!({ "metadata": { "properties": { "major": major } } }));
+    let major =
+        |fields, major| with(record(fields), json!({ "metadata": { "properties": { "major": major } } }));
     let mut registry = Registry::default();
     registry.configure("a", json!({ "compatibilityGroup": "major" })).unwrap();
     registry.register("a", major(&["x"], "1")).unwrap();
@@ -92,7 +99,8 @@ fn only_versions_of_one_compatibility_group_are_compared() {
 fn settings_come_from_the_subject_then_its_context_then_the_global_context() {
     let mut registry = Registry::default();
     let levels = |registry: &Registry| {
-        ["a", ":.c:a", ":.c:b", ":.d:a"].map(|name| registry.state.config(&Name::new(name)).compatibility_level.unwrap())
+        ["a", ":.c:a", ":.c:b", ":.d:a"]
+            .map(|name| registry.state.config(&Name::new(name)).compatibility_level.unwrap())
     };
     registry.configure("", json!({ "compatibilityLevel": "NONE" })).unwrap();
     assert_eq!(levels(&registry), [Level::None, Level::Backward, Level::Backward, Level::Backward]);
@@ -131,7 +139,8 @@ fn modes_are_deleted_one_by_one_or_for_a_whole_context() {
     for scope in [":.c:", ":.c:a", ":.c:b", "a"] {
         registry.set_mode(scope, Mode::ReadOnly).unwrap();
     }
-    let mut delete = |scope, recursive| registry.decide(|state| state.delete_mode(&Name::new(scope), recursive));
+    let mut delete =
+        |scope, recursive| registry.decide(|state| state.delete_mode(&Name::new(scope), recursive));
     assert_eq!(delete(":.c:a", false), Ok(Mode::ReadOnly));
     assert_eq!(code(delete(":.c:a", false)), 40401);
     assert_eq!(delete(":.c:", true), Ok(Mode::ReadOnly));

@@ -27,7 +27,10 @@ fn every_spelling_of_a_key_is_deleted() {
         (r#"{"subject":"a","magic":0,"keytype":"CONFIG"}"#, level.clone()),
         (r#"{"keytype":"CONFIG","subject":null,"magic":0}"#, level),
         (r#"{"keytype":"MODE","subject":"a","magic":1}"#, Some(json!({ "mode": "READWRITE" }))),
-        (r#"{"magic":0,"keytype":"DELETE_SUBJECT","subject":"a"}"#, Some(json!({ "subject": "a", "version": 1 }))),
+        (
+            r#"{"magic":0,"keytype":"DELETE_SUBJECT","subject":"a"}"#,
+            Some(json!({ "subject": "a", "version": 1 })),
+        ),
         (r#"{"keytype":"NOOP","subject":"a","magic":0}"#, None),
     ]);
     assert_eq!(registry.state.config(&Name::new("b")).compatibility_level, Some(Level::Full));
@@ -92,7 +95,10 @@ fn a_text_that_another_registry_printed_is_found_and_returned_as_it_is() {
     ] {
         let stored_value = with(value(7, stored), json!({ "schemaType": format }));
         let mut registry = Registry::taking_over(&[(KARAPACE, Some(stored_value))]);
-        assert!(registry.state.by_id(7, None).unwrap().content.digests.get().is_none(), "parsed at the start");
+        assert!(
+            registry.state.by_id(7, None).unwrap().content.digests.get().is_none(),
+            "parsed at the start"
+        );
         let body = json!({ "schemaType": format, "schema": submitted });
         assert_eq!(registry.register("other", body.clone()), Ok((7, 1)), "{format}");
         assert_eq!(registry.look_up("a", body.clone()), Ok((7, 1)), "{format}");
@@ -127,7 +133,8 @@ fn an_id_with_two_texts_keeps_the_first() {
     let records = [(CONFLUENT, Some(value(7, "\"int\""))), (OTHER_SUBJECT, Some(value(7, "\"long\"")))];
     let mut registry = Registry::taking_over(&records);
     let mut state = State::default();
-    let results: Vec<_> = registry.topic.iter().map(|one| state.apply(&one.key, one.value.as_deref())).collect();
+    let results: Vec<_> =
+        registry.topic.iter().map(|one| state.apply(&one.key, one.value.as_deref())).collect();
     assert!(matches!(results[..], [Ok(()), Err(Skipped::IdUsedTwice { id: 7, .. })]), "{results:?}");
     registry.soft_delete("a", "1").unwrap();
     registry.restart();
