@@ -87,8 +87,7 @@ pub(crate) struct State {
     contexts: BTreeMap<Box<str>, ids::Context>,
     /// For each version that is referred to, the versions that refer to it.
     referrers: BTreeMap<VersionKey, Vec<VersionKey>>,
-    configs: BTreeMap<Name, Config>,
-    modes: BTreeMap<Name, Mode>,
+    settings: settings::Settings,
     spellings: record::spellings::Spellings,
     live_subject_count: usize,
     live_version_count: usize,

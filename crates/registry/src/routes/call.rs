@@ -90,7 +90,7 @@ impl Call {
 
     /// The subject that a segment of the path leads to, if the caller may do `operation` with it.
     pub(super) async fn subject(&self, segment: &str, operation: Operation) -> Result<Name, RegistryError> {
-        let subject = self.store.read().follow_alias(self.name(segment));
+        let subject = self.store.read().settings().follow_alias(self.name(segment));
         self.caller.require(operation, Some(subject.as_str())).await?;
         Ok(subject)
     }

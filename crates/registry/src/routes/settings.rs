@@ -38,8 +38,8 @@ pub(super) async fn config(call: &Call, method: &str, segment: Option<&str>) -> 
     let config = match method {
         "PUT" => return set_config(call, scope).await,
         "DELETE" => call.store.write(move |state| state.delete_config(&scope)).await?,
-        _ if segment.is_none() || call.flag("defaultToGlobal") => call.ask(|state| Ok(state.config(&scope))).await?,
-        _ => call.ask(|state| state.own_config(&scope)).await?,
+        _ if segment.is_none() || call.flag("defaultToGlobal") => call.ask(|state| Ok(state.settings().config(&scope))).await?,
+        _ => call.ask(|state| state.settings().own_config(&scope)).await?,
     };
     Ok(json(&config))
 }
@@ -82,8 +82,8 @@ pub(super) async fn mode(call: &Call, method: &str, segment: Option<&str>) -> Re
             let recursive = call.flag("recursive");
             call.store.write(move |state| state.delete_mode(&scope, recursive)).await?
         }
-        _ if segment.is_none() || call.flag("defaultToGlobal") => call.ask(|state| Ok(state.mode(&scope))).await?,
-        _ => call.ask(|state| state.own_mode(&scope)).await?,
+        _ if segment.is_none() || call.flag("defaultToGlobal") => call.ask(|state| Ok(state.settings().mode(&scope))).await?,
+        _ => call.ask(|state| state.settings().own_mode(&scope)).await?,
     };
     Ok(json(&json!({ "mode": mode })))
 }

@@ -28,17 +28,14 @@ impl State {
         if let Some(fault) = candidate.fault {
             return Err(fault);
         }
-        Ok(self.incompatibilities(&candidate, &candidate.inherited_attributes(), &earlier))
+        Ok(candidate.incompatibilities(&candidate.inherited_attributes(), &earlier))
     }
+}
 
+impl Candidate<'_> {
     /// The reasons against the newest incompatible version. `earlier` has the newest version first.
-    pub(super) fn incompatibilities(
-        &self,
-        candidate: &Candidate<'_>,
-        attributes: &Attributes,
-        earlier: &[&Version],
-    ) -> Vec<String> {
-        let config = &candidate.config;
+    pub(super) fn incompatibilities(&self, attributes: &Attributes, earlier: &[&Version]) -> Vec<String> {
+        let config = &self.config;
         let level = config.compatibility_level.unwrap_or_default();
         let count = match level {
             Level::None => 0,
@@ -50,18 +47,18 @@ impl State {
             group.is_none_or(|key| version.content.attributes.property(key) == attributes.property(key))
         };
         let compared = earlier.iter().filter(|version| is_in_group(version)).take(count);
-        let mut reasons = compared.map(|version| self.compare(candidate, level, version));
+        let mut reasons = compared.map(|version| self.compare(level, version));
         reasons.find(|reasons| !reasons.is_empty()).unwrap_or_default()
     }
 
-    fn compare(&self, candidate: &Candidate<'_>, level: Level, version: &Version) -> Vec<String> {
+    fn compare(&self, level: Level, version: &Version) -> Vec<String> {
         let number = version.number;
-        let new = &candidate.schema;
-        let old = match self.parse(&version.subject, &version.content) {
+        let new = &self.schema;
+        let old = match self.state.parse(&version.subject, &version.content) {
             Ok(old) => old,
             Err(error) => return vec![format!("version {number} cannot be compared: {error}")],
         };
-        let policy = candidate.config.policy();
+        let policy = self.config.policy();
         let mut reasons = Vec::new();
         if !matches!(level, Level::Forward | Level::ForwardTransitive) {
             reasons.extend(new.problems_reading(&old, policy).iter().map(|problem| {

@@ -22,7 +22,7 @@ impl State {
             let message = format!("Subject '{subject}' Version {number} was soft deleted. {HOW_TO_DELETE}");
             return Err(RegistryError::new(40406, message));
         }
-        self.require_writable(subject)?;
+        self.settings.require_writable(subject)?;
         self.require_unreferenced(version, |referrer| !referrer.is_deleted)?;
         Ok(Decision {
             records: self.rewrite(&Version { is_deleted: true, ..version.clone() }),
@@ -44,7 +44,7 @@ impl State {
                 format!("Subject '{subject}' Version {number} {NOT_SOFT_DELETED}"),
             ));
         }
-        self.require_writable(subject)?;
+        self.settings.require_writable(subject)?;
         self.require_unreferenced(version, |_| true)?;
         let mut records = self.purge(&[version]);
         if self.stored_versions(subject).len() == 1 {
@@ -60,7 +60,7 @@ impl State {
         let live = self.versions(subject, Deleted::Hidden).map_err(|_| {
             RegistryError::new(40404, format!("Subject '{subject}' was soft deleted. {HOW_TO_DELETE}"))
         })?;
-        self.require_writable(subject)?;
+        self.settings.require_writable(subject)?;
         for version in &live {
             self.require_unreferenced(version, |referrer| {
                 !referrer.is_deleted && referrer.subject != *subject
@@ -76,7 +76,7 @@ impl State {
         if versions.iter().any(|version| !version.is_deleted) {
             return Err(RegistryError::new(40405, format!("Subject '{subject}' {NOT_SOFT_DELETED}")));
         }
-        self.require_writable(subject)?;
+        self.settings.require_writable(subject)?;
         for version in &versions {
             self.require_unreferenced(version, |referrer| referrer.subject != *subject)?;
         }

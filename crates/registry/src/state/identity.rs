@@ -48,7 +48,7 @@ pub(crate) struct Submission {
 
 /// A submitted schema, parsed.
 pub(super) struct Candidate<'a> {
-    state: &'a State,
+    pub state: &'a State,
     pub subject: &'a Name,
     pub config: Config,
     pub schema: Schema,
@@ -169,7 +169,7 @@ impl<'a> Candidate<'a> {
             "" => SchemaFormat::Avro,
             name => name.parse().map_err(RegistryError::invalid_schema)?,
         };
-        let config = state.config(subject);
+        let config = state.settings.config(subject);
         let normalize = submission.normalize || config.normalize == Some(true);
         let texts = state.referenced_texts(subject, &references)?;
         if normalize {

@@ -21,16 +21,14 @@ impl State {
         let id = u32::try_from(submission.id).ok().filter(|&id| id > 0);
         let Submission { version: wanted, force, .. } = submission;
         let candidate = Candidate::new(self, subject, submission)?;
-        let is_importing = self.mode(subject).is_importing();
+        let is_importing = self.settings.mode(subject).is_importing();
         if let (true, Some(id)) = (is_importing, id) {
-            return self.import(&candidate, id, wanted);
+            return candidate.import(id, wanted);
         }
-        if let Some(known) =
-            self.find_live(&candidate, wanted).filter(|known| id.is_none_or(|id| id == known.id))
-        {
+        if let Some(known) = candidate.find_live(wanted).filter(|known| id.is_none_or(|id| id == known.id)) {
             return Ok(Decision { records: Vec::new(), outcome: known.clone() });
         }
-        self.require_writable(subject)?;
+        self.settings.require_writable(subject)?;
         if is_importing {
             let reason = format!("Subject {subject} is not in read-write mode: an import needs an id");
             return Err(RegistryError::not_permitted(reason));
@@ -38,81 +36,75 @@ impl State {
         if id.is_some() {
             return Err(RegistryError::not_permitted(format!("Subject {subject} is not in import mode")));
         }
-        self.add_version(&candidate, wanted, force)
+        candidate.add_version(wanted, force)
     }
+}
 
+impl Candidate<'_> {
     /// The live version with this schema, if it is one that `wanted` asks for.
-    fn find_live(&self, candidate: &Candidate<'_>, wanted: i32) -> Option<&Version> {
-        let mut versions: Vec<&Version> = self.live_versions(candidate.subject).collect();
+    fn find_live(&self, wanted: i32) -> Option<&Version> {
+        let mut versions: Vec<&Version> = self.state.live_versions(self.subject).collect();
         match u32::try_from(wanted) {
             Ok(0) => versions.reverse(),
             Ok(number) => versions.retain(|version| version.number == number),
             Err(_) => versions.truncate(1),
         }
-        candidate.find_among(&versions)
+        self.find_among(&versions)
     }
 
-    fn add_version(
-        &self,
-        candidate: &Candidate<'_>,
-        wanted: i32,
-        force: bool,
-    ) -> Result<Decision<Version>, RegistryError> {
-        let subject = candidate.subject;
-        self.require_valid(candidate)?;
-        let number = self.next_number(subject)?;
+    fn add_version(&self, wanted: i32, force: bool) -> Result<Decision<Version>, RegistryError> {
+        let subject = self.subject;
+        self.require_valid()?;
+        let number = self.next_number()?;
         if wanted > 0 && wanted.unsigned_abs() != number {
             let reason = format!("Version is not one more than previous version; the next is {number}");
             return Err(RegistryError::invalid_schema(reason));
         }
-        let mut attributes = candidate.inherited_attributes();
+        let mut attributes = self.inherited_attributes();
         if wanted != 0 || attributes.property(VERSION_PROPERTY).is_some() {
             let properties = &mut attributes.metadata.get_or_insert_default().properties;
             properties.insert(VERSION_PROPERTY.to_owned(), number.to_string());
         }
         if !force {
-            self.require_compatible(candidate, &attributes)?;
+            self.require_compatible(&attributes)?;
         }
-        let (id, content) = if let Some((id, content)) = candidate.find_id(&attributes) {
+        let (id, content) = if let Some((id, content)) = self.find_id(&attributes) {
             (id, Arc::clone(content))
         } else {
-            let content = Content::new(candidate.schema.format(), candidate.text().to_owned(), attributes);
-            (after(self.highest_id(subject.context()), "ids of this context")?, Arc::new(content))
+            let content = Content::new(self.schema.format(), self.text().to_owned(), attributes);
+            (after(self.state.highest_id(subject.context()), "ids of this context")?, Arc::new(content))
         };
         let mut decision =
             self.append(Version { subject: subject.clone(), number, id, is_deleted: false, content });
         // Behind the new version, so that the id never goes missing.
-        let replaced = self.stored_versions(subject).iter().filter(|old| old.is_deleted && old.id == id);
-        let replaced: Vec<_> = replaced.filter(|old| self.referrers(old).next().is_none()).collect();
-        decision.records.extend(self.purge(&replaced));
+        let replaced =
+            self.state.stored_versions(subject).iter().filter(|old| old.is_deleted && old.id == id);
+        let replaced: Vec<_> = replaced.filter(|old| self.state.referrers(old).next().is_none()).collect();
+        decision.records.extend(self.state.purge(&replaced));
         Ok(decision)
     }
 
-    fn require_valid(&self, candidate: &Candidate<'_>) -> Result<(), RegistryError> {
-        if let Some(fault) = &candidate.fault {
+    fn require_valid(&self) -> Result<(), RegistryError> {
+        if let Some(fault) = &self.fault {
             return Err(fault.clone());
         }
-        for reference in &candidate.attributes.references {
-            let (subject, number) = reference.target(candidate.subject);
-            if self.stored(&subject, number).is_none_or(|target| target.is_deleted) {
+        for reference in &self.attributes.references {
+            let (subject, number) = reference.target(self.subject);
+            if self.state.stored(&subject, number).is_none_or(|target| target.is_deleted) {
                 return Err(missing_reference(reference));
             }
         }
-        candidate.attributes.rule_set.as_ref().map_or(Ok(()), |rules| rules.check())
+        self.attributes.rule_set.as_ref().map_or(Ok(()), |rules| rules.check())
     }
 
-    fn require_compatible(
-        &self,
-        candidate: &Candidate<'_>,
-        attributes: &Attributes,
-    ) -> Result<(), RegistryError> {
-        let subject = candidate.subject;
-        let earlier: Vec<&Version> = self.live_versions(subject).collect();
-        let reasons = self.incompatibilities(candidate, attributes, &earlier);
+    fn require_compatible(&self, attributes: &Attributes) -> Result<(), RegistryError> {
+        let subject = self.subject;
+        let earlier: Vec<&Version> = self.state.live_versions(subject).collect();
+        let reasons = self.incompatibilities(attributes, &earlier);
         if reasons.is_empty() {
             return Ok(());
         }
-        let level = candidate.config.compatibility_level.unwrap_or_default();
+        let level = self.config.compatibility_level.unwrap_or_default();
         let message = format!(
             "Schema being registered is incompatible with an earlier schema for subject \"{subject}\" under {level}, \
              details: [{}]",
@@ -122,44 +114,34 @@ impl State {
     }
 
     /// Compatibility is not checked, nothing is inherited, and references may be soft-deleted.
-    fn import(
-        &self,
-        candidate: &Candidate<'_>,
-        id: u32,
-        wanted: i32,
-    ) -> Result<Decision<Version>, RegistryError> {
-        let subject = candidate.subject;
-        let held = self.content_of(subject.context(), id);
-        if held.is_some_and(|held| !candidate.is(held)) {
+    fn import(&self, id: u32, wanted: i32) -> Result<Decision<Version>, RegistryError> {
+        let subject = self.subject;
+        let held = self.state.content_of(subject.context(), id);
+        if held.is_some_and(|held| !self.is(held)) {
             let reason =
                 format!("Overwrite new schema with id {id} is not permitted: the id has another schema.");
             return Err(RegistryError::not_permitted(reason));
         }
         let number = if wanted > 0 {
             wanted.unsigned_abs()
-        } else if let Some(known) = self.live_versions(subject).find(|known| known.id == id) {
+        } else if let Some(known) = self.state.live_versions(subject).find(|known| known.id == id) {
             known.number
         } else {
-            self.next_number(subject)?
+            self.next_number()?
         };
-        if let Some(known) = self.stored(subject, number) {
-            return self.import_again(candidate, id, known);
+        if let Some(known) = self.state.stored(subject, number) {
+            return self.import_again(id, known);
         }
         let content = held.cloned().unwrap_or_else(|| {
-            let text = candidate.imported_text().to_owned();
-            Arc::new(Content::new(candidate.schema.format(), text, candidate.attributes.clone()))
+            let text = self.imported_text().to_owned();
+            Arc::new(Content::new(self.schema.format(), text, self.attributes.clone()))
         });
         Ok(self.append(Version { subject: subject.clone(), number, id, is_deleted: false, content }))
     }
 
-    fn import_again(
-        &self,
-        candidate: &Candidate<'_>,
-        id: u32,
-        known: &Version,
-    ) -> Result<Decision<Version>, RegistryError> {
+    fn import_again(&self, id: u32, known: &Version) -> Result<Decision<Version>, RegistryError> {
         let Version { subject, number, id: known_id, .. } = known;
-        if !candidate.is(&known.content) {
+        if !self.is(&known.content) {
             let reason = format!("Version {number} of subject {subject} already has another schema");
             return Err(RegistryError::not_permitted(reason));
         }
@@ -168,17 +150,23 @@ impl State {
             return Err(RegistryError::new(42207, message));
         }
         let outcome = Version { is_deleted: false, ..known.clone() };
-        Ok(Decision { records: if known.is_deleted { self.rewrite(&outcome) } else { Vec::new() }, outcome })
+        Ok(Decision {
+            records: if known.is_deleted { self.state.rewrite(&outcome) } else { Vec::new() },
+            outcome,
+        })
     }
 
-    fn next_number(&self, subject: &Name) -> Result<u32, RegistryError> {
-        after(self.stored_versions(subject).last().map_or(0, |last| last.number), "versions of this subject")
+    fn next_number(&self) -> Result<u32, RegistryError> {
+        after(
+            self.state.stored_versions(self.subject).last().map_or(0, |last| last.number),
+            "versions of this subject",
+        )
     }
 
     fn append(&self, version: Version) -> Decision<Version> {
         let context = version.subject.context();
         let mut records = Vec::new();
-        if !version.subject.is_in_default_context() && !self.has(&Key::Context(context.into())) {
+        if !version.subject.is_in_default_context() && !self.state.has(&Key::Context(context.into())) {
             records.push(Record::context(context));
         }
         records.push(Record::version(&version));

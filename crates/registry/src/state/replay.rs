@@ -41,8 +41,8 @@ impl State {
     pub(super) fn has(&self, key: &Key) -> bool {
         match key {
             Key::Schema(subject, number) => self.stored(subject, *number).is_some(),
-            Key::Config(scope) => self.configs.contains_key(scope),
-            Key::Mode(scope) => self.modes.contains_key(scope),
+            Key::Config(scope) => self.settings.configs.contains_key(scope),
+            Key::Mode(scope) => self.settings.modes.contains_key(scope),
             Key::Context(name) => self.contexts.get(name).is_some_and(|context| context.is_declared),
             Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::HighestId(_) | Key::Noop => true,
         }
@@ -64,10 +64,10 @@ impl State {
                 }
             },
             Key::Config(scope) => {
-                self.configs.insert(scope.clone(), serde_json::from_slice(value)?);
+                self.settings.configs.insert(scope.clone(), serde_json::from_slice(value)?);
             }
             Key::Mode(scope) => {
-                self.modes.insert(scope.clone(), small()?.mode.ok_or_else(|| missing("mode"))?);
+                self.settings.modes.insert(scope.clone(), small()?.mode.ok_or_else(|| missing("mode"))?);
             }
             Key::DeleteSubject(subject) => {
                 let last = small()?.version.ok_or_else(|| missing("version"))?;
@@ -94,10 +94,10 @@ impl State {
         match key {
             Key::Schema(subject, number) => self.remove_version(subject, *number),
             Key::Config(scope) => {
-                self.configs.remove(scope);
+                self.settings.configs.remove(scope);
             }
             Key::Mode(scope) => {
-                self.modes.remove(scope);
+                self.settings.modes.remove(scope);
             }
             Key::Context(name) => self.context_mut(name).is_declared = false,
             Key::HighestId(name) => self.context_mut(name).recorded_highest_id = 0,

@@ -1,5 +1,6 @@
 //! Configs and modes. A subject has its own, or those of its context, or those of `:.__GLOBAL:`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use klamm_schema::Policy;
@@ -116,7 +117,14 @@ fn is_top(scope: &Name) -> bool {
     scope.as_str().is_empty() || scope.is_global()
 }
 
-impl State {
+/// What is set, by subject or context.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Settings {
+    pub(super) configs: BTreeMap<Name, Config>,
+    pub(super) modes: BTreeMap<Name, Mode>,
+}
+
+impl Settings {
     /// The config that applies, with a level.
     pub(crate) fn config(&self, scope: &Name) -> Config {
         let configs = sources(scope).into_iter().filter_map(|source| self.configs.get(&source));
@@ -146,22 +154,6 @@ impl State {
         }
     }
 
-    /// Sets the fields that `change` has, and keeps the others.
-    pub(crate) fn set_config(&self, scope: &Name, change: Config) -> Result<Decision<()>, RegistryError> {
-        scope.check()?;
-        change.check()?;
-        self.require_writable(scope)?;
-        let config = change.or(self.configs.get(scope).unwrap_or(&Config::default()));
-        Ok(Decision { records: vec![Record::config(scope, &config)], outcome: () })
-    }
-
-    /// Returns the config as it was.
-    pub(crate) fn delete_config(&self, scope: &Name) -> Result<Decision<Config>, RegistryError> {
-        let outcome = self.own_config(scope).map_err(|_| RegistryError::subject_not_found(scope))?;
-        self.require_writable(scope)?;
-        Ok(Decision { records: self.tombstones(&Key::Config(scope.clone())), outcome })
-    }
-
     /// The mode that applies.
     pub(crate) fn mode(&self, scope: &Name) -> Mode {
         let modes = sources(scope).map(|source| self.modes.get(&source).copied());
@@ -181,6 +173,39 @@ impl State {
         })
     }
 
+    pub(super) fn require_writable(&self, scope: &Name) -> Result<(), RegistryError> {
+        if !matches!(self.mode(scope), Mode::ReadOnly | Mode::ReadOnlyOverride) {
+            return Ok(());
+        }
+        Err(RegistryError::not_permitted(if scope.is_context() {
+            format!("Context {} is in read-only mode", scope.context())
+        } else {
+            format!("Subject {scope} is in read-only mode")
+        }))
+    }
+}
+
+impl State {
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Sets the fields that `change` has, and keeps the others.
+    pub(crate) fn set_config(&self, scope: &Name, change: Config) -> Result<Decision<()>, RegistryError> {
+        scope.check()?;
+        change.check()?;
+        self.settings.require_writable(scope)?;
+        let config = change.or(self.settings.configs.get(scope).unwrap_or(&Config::default()));
+        Ok(Decision { records: vec![Record::config(scope, &config)], outcome: () })
+    }
+
+    /// Returns the config as it was.
+    pub(crate) fn delete_config(&self, scope: &Name) -> Result<Decision<Config>, RegistryError> {
+        let outcome = self.settings.own_config(scope).map_err(|_| RegistryError::subject_not_found(scope))?;
+        self.settings.require_writable(scope)?;
+        Ok(Decision { records: self.tombstones(&Key::Config(scope.clone())), outcome })
+    }
+
     /// Without `force`, an import begins with an empty scope: live versions refuse it, soft-deleted ones are removed.
     pub(crate) fn set_mode(
         &self,
@@ -196,7 +221,7 @@ impl State {
             ));
         }
         let mut records = Vec::new();
-        if mode == Mode::Import && self.mode(scope) != Mode::Import && !force {
+        if mode == Mode::Import && self.settings.mode(scope) != Mode::Import && !force {
             let versions: Vec<&Version> = self.versions_within(scope).collect();
             if versions.iter().any(|version| !version.is_deleted) {
                 let reason =
@@ -214,22 +239,15 @@ impl State {
 
     /// Returns the mode as it was. `recursive` also deletes the modes of the subjects of a context.
     pub(crate) fn delete_mode(&self, scope: &Name, recursive: bool) -> Result<Decision<Mode>, RegistryError> {
-        let scopes = self.modes.keys().filter(|other| *other == scope || (recursive && scope.covers(other)));
+        let scopes =
+            self.settings.modes.keys().filter(|other| *other == scope || (recursive && scope.covers(other)));
         let records: Vec<_> = scopes.flat_map(|scope| self.tombstones(&Key::Mode(scope.clone()))).collect();
         if records.is_empty() && !is_top(scope) {
             return Err(RegistryError::subject_not_found(scope));
         }
-        Ok(Decision { records, outcome: self.own_mode(scope).unwrap_or_else(|_| self.mode(scope)) })
-    }
-
-    pub(super) fn require_writable(&self, scope: &Name) -> Result<(), RegistryError> {
-        if !matches!(self.mode(scope), Mode::ReadOnly | Mode::ReadOnlyOverride) {
-            return Ok(());
-        }
-        Err(RegistryError::not_permitted(if scope.is_context() {
-            format!("Context {} is in read-only mode", scope.context())
-        } else {
-            format!("Subject {scope} is in read-only mode")
-        }))
+        Ok(Decision {
+            records,
+            outcome: self.settings.own_mode(scope).unwrap_or_else(|_| self.settings.mode(scope)),
+        })
     }
 }

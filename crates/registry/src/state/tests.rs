@@ -148,7 +148,7 @@ fn visible(state: &State) -> impl Debug + PartialEq + use<> {
     let highest = state.contexts.iter().map(|(name, context)| (name.clone(), context.highest_id));
     let highest: Vec<_> = highest.filter(|(_, id)| *id > 0).collect();
     let contexts = state.context_names().join(" ");
-    (versions, highest, contexts, state.configs.clone(), state.modes.clone(), state.counts())
+    (versions, highest, contexts, state.settings.clone(), state.counts())
 }
 
 fn submission(body: Value) -> Submission {

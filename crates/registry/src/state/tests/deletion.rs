@@ -84,11 +84,11 @@ fn a_subject_is_deleted_in_two_steps_and_its_settings_end_with_it() {
     assert_eq!(code(registry.hard_delete_subject("a")), 40405);
     assert_eq!(registry.soft_delete_subject("a"), Ok(vec![1]));
     assert_eq!(code(registry.soft_delete_subject("a")), 40404);
-    assert!(registry.state.own_config(&Name::new("a")).is_ok());
+    assert!(registry.state.settings.own_config(&Name::new("a")).is_ok());
     assert_eq!(registry.hard_delete_subject("a"), Ok(vec![1, 2]));
     assert_eq!(code(registry.hard_delete_subject("a")), 40401);
-    assert_eq!(code(registry.state.own_config(&Name::new("a"))), 40408);
-    assert_eq!(code(registry.state.own_mode(&Name::new("a"))), 40409);
+    assert_eq!(code(registry.state.settings.own_config(&Name::new("a"))), 40408);
+    assert_eq!(code(registry.state.settings.own_mode(&Name::new("a"))), 40409);
     assert_eq!(registry.state.counts(), Counts::default());
 }
 

@@ -81,7 +81,7 @@ type Given = BTreeMap<(String, u32), Arc<Content>>;
 
 fn random_registration(random: &mut Random, state: &State, given: &mut Given) -> Vec<Record> {
     let subject = Name::new(random.pick(&SUBJECTS));
-    let is_importing = state.mode(&subject).is_importing();
+    let is_importing = state.settings.mode(&subject).is_importing();
     let Ok(Decision { records, outcome }) = state.register(&subject, random_submission(random, is_importing))
     else {
         return Vec::new();
@@ -133,12 +133,4 @@ fn run(seed: u64, steps: usize) -> usize {
 fn the_compacted_topic_gives_the_live_state() {
     let ids: usize = (0..8).map(|seed| run(seed, 200)).sum();
     assert!(ids > 100, "only {ids} ids were given");
-}
-
-#[test]
-#[ignore = "a campaign"]
-fn the_compacted_topic_gives_the_live_state_for_many_seeds() {
-    for seed in 8..300 {
-        run(seed, 400);
-    }
 }

@@ -100,7 +100,7 @@ fn settings_come_from_the_subject_then_its_context_then_the_global_context() {
     let mut registry = Registry::default();
     let levels = |registry: &Registry| {
         ["a", ":.c:a", ":.c:b", ":.d:a"]
-            .map(|name| registry.state.config(&Name::new(name)).compatibility_level.unwrap())
+            .map(|name| registry.state.settings.config(&Name::new(name)).compatibility_level.unwrap())
     };
     registry.configure("", json!({ "compatibilityLevel": "NONE" })).unwrap();
     assert_eq!(levels(&registry), [Level::None, Level::Backward, Level::Backward, Level::Backward]);
@@ -144,7 +144,7 @@ fn modes_are_deleted_one_by_one_or_for_a_whole_context() {
     assert_eq!(delete(":.c:a", false), Ok(Mode::ReadOnly));
     assert_eq!(code(delete(":.c:a", false)), 40401);
     assert_eq!(delete(":.c:", true), Ok(Mode::ReadOnly));
-    assert_eq!(registry.state.modes.keys().map(Name::as_str).collect::<Vec<_>>(), ["a"]);
+    assert_eq!(registry.state.settings.modes.keys().map(Name::as_str).collect::<Vec<_>>(), ["a"]);
     assert_eq!(code(registry.set_mode("", Mode::Forward)), 42204);
     assert_eq!(registry.set_mode(":.__GLOBAL:", Mode::Forward), Ok(()));
 }

@@ -33,7 +33,7 @@ fn every_spelling_of_a_key_is_deleted() {
         ),
         (r#"{"keytype":"NOOP","subject":"a","magic":0}"#, None),
     ]);
-    assert_eq!(registry.state.config(&Name::new("b")).compatibility_level, Some(Level::Full));
+    assert_eq!(registry.state.settings.config(&Name::new("b")).compatibility_level, Some(Level::Full));
     assert_eq!(registry.hard_delete_subject("a"), Ok(vec![1]));
     registry.decide(|state| state.delete_config(&Name::new(""))).unwrap();
     registry.restart();
