@@ -1,6 +1,7 @@
 //! The schema registry.
 
 mod access;
+mod routes;
 mod state;
 mod store;
 

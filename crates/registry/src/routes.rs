@@ -31,7 +31,7 @@ pub(crate) fn router(store: Store) -> Router {
     Router::new().fallback(serve).with_state(store)
 }
 
-/// Whether the request may append to the topic, so that only the writer can serve it.
+/// Whether the request may append to the topic.
 pub(crate) fn is_change(method: &Method, path: &str) -> bool {
     let Ok(target) = Target::parse(path) else { return false };
     matches!(
@@ -60,18 +60,25 @@ async fn serve(
         ["schemas", path @ ..] if method == "GET" => schemas::serve(&call, path).await,
         ["schemas", ..] => Err(method_not_allowed()),
         ["subjects", path @ ..] => subjects::serve(&call, method, path).await,
-        ["compatibility", "subjects", subject, "versions", version @ ..] if version.len() <= 1 => match method {
-            "POST" => subjects::check_compatibility(&call, subject, version.first().copied()).await,
-            _ => Err(method_not_allowed()),
-        },
-        ["config", scope @ ..] if scope.len() <= 1 => settings::config(&call, method, scope.first().copied()).await,
-        ["mode", scope @ ..] if scope.len() <= 1 => settings::mode(&call, method, scope.first().copied()).await,
+        ["compatibility", "subjects", subject, "versions", version @ ..] if version.len() <= 1 => {
+            match method {
+                "POST" => subjects::check_compatibility(&call, subject, version.first().copied()).await,
+                _ => Err(method_not_allowed()),
+            }
+        }
+        ["config", scope @ ..] if scope.len() <= 1 => {
+            settings::config(&call, method, scope.first().copied()).await
+        }
+        ["mode", scope @ ..] if scope.len() <= 1 => {
+            settings::mode(&call, method, scope.first().copied()).await
+        }
         ["contexts", context] if method == "DELETE" => settings::delete_context(&call, context).await,
         ["contexts"] if method == "GET" => settings::contexts(&call).await,
         [] | ["contexts", _] if matches!(method, "GET" | "POST") => Ok(json(&json!({}))),
         ["v1", "metadata", "id"] if method == "GET" => {
             let cluster_id = call.store.cluster_id();
-            let clusters = json!({ "kafka-cluster": cluster_id, "schema-registry-cluster": "schema-registry" });
+            let clusters =
+                json!({ "kafka-cluster": cluster_id, "schema-registry-cluster": "schema-registry" });
             Ok(json(&json!({ "scope": { "path": [], "clusters": clusters } })))
         }
         ["v1", "metadata", "version"] if method == "GET" => {

@@ -119,7 +119,7 @@ impl Store {
             let replica = Arc::clone(&self.0.replica);
             let deciding = tokio::task::spawn_blocking(move || {
                 let copy = replica.read();
-                decide(&copy.state).map(|decision| (decision, copy.end.clone()))
+                decide(&copy.state).map(|decision| (copy.state.with_repairs(decision), copy.end.clone()))
             });
             let (decision, end) = deciding.await.map_err(|error| RegistryError::new(500, error))??;
             if decision.records.is_empty() {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use axum::body::Bytes;
 use axum::extract::Query;
 use axum::http::Uri;
+use tokio::sync::OnceCell;
 
 use crate::access::{Caller, Operation};
 use crate::state::{Deleted, Name, RegistryError, State, Submission, Version};
@@ -17,6 +18,7 @@ pub(super) struct Call {
     context: Option<Name>,
     query: Vec<(String, String)>,
     body: Bytes,
+    caught_up: OnceCell<Result<(), RegistryError>>,
 }
 
 impl Call {
@@ -28,7 +30,7 @@ impl Call {
         body: Bytes,
     ) -> Result<Self, RegistryError> {
         let Query(query) = Query::try_from_uri(uri).map_err(|error| RegistryError::new(400, error))?;
-        Ok(Self { store, caller, context, query, body })
+        Ok(Self { store, caller, context, query, body, caught_up: OnceCell::new() })
     }
 
     pub(super) fn parameters<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
@@ -90,6 +92,8 @@ impl Call {
 
     /// The subject that a segment of the path leads to, if the caller may do `operation` with it.
     pub(super) async fn subject(&self, segment: &str, operation: Operation) -> Result<Name, RegistryError> {
+        // A stale state may lack the alias.
+        let _ = self.catch_up().await;
         let subject = self.store.read().settings().follow_alias(self.name(segment));
         self.caller.require(operation, Some(subject.as_str())).await?;
         Ok(subject)
@@ -116,13 +120,20 @@ impl Call {
     /// The schema in the body. The caller must be able to read its references, since refusals quote them.
     pub(super) async fn submission(&self, subject: &Name) -> Result<Submission, RegistryError> {
         let submission: Submission = serde_json::from_slice(self.body()).map_err(|error| {
-            RegistryError::invalid_schema(format!("the body must be JSON with the schema as a string: {error}"))
+            RegistryError::invalid_schema(format!(
+                "the body must be JSON with the schema as a string: {error}"
+            ))
         })?;
         let referenced = submission.references.iter().map(|reference| subject.resolve(&reference.subject));
         for name in referenced.collect::<BTreeSet<_>>() {
             self.caller.require(Operation::Read, Some(name.as_str())).await?;
         }
         Ok(Submission { normalize: self.flag("normalize"), force: self.flag("force"), ..submission })
+    }
+
+    /// Reads the topic to its end, once for a request.
+    pub(super) async fn catch_up(&self) -> Result<(), RegistryError> {
+        self.caught_up.get_or_init(|| self.store.catch_up()).await.clone()
     }
 
     /// Asks about something that never changes once it exists: reads the topic to its end only if it is not found.
@@ -133,7 +144,7 @@ impl Call {
         if let Ok(found) = ask(&self.store.read()) {
             return Ok(found);
         }
-        self.store.catch_up().await?;
+        self.catch_up().await?;
         ask(&self.store.read())
     }
 
@@ -142,7 +153,7 @@ impl Call {
         &self,
         ask: impl FnOnce(&State) -> Result<T, RegistryError>,
     ) -> Result<T, RegistryError> {
-        let caught_up = self.store.catch_up().await;
+        let caught_up = self.catch_up().await;
         unless_stale(caught_up, ask(&self.store.read()))
     }
 
@@ -151,14 +162,17 @@ impl Call {
         &self,
         ask: impl FnOnce(&State) -> Result<T, RegistryError> + Send + 'static,
     ) -> Result<T, RegistryError> {
-        let caught_up = self.store.catch_up().await;
+        let caught_up = self.catch_up().await;
         let store = self.store.clone();
         unless_stale(caught_up, blocking(move || ask(&store.read())).await)
     }
 }
 
 /// A registry that cannot reach its topic serves what it has, but does not claim that something is missing.
-fn unless_stale<T>(caught_up: Result<(), RegistryError>, result: Result<T, RegistryError>) -> Result<T, RegistryError> {
+fn unless_stale<T>(
+    caught_up: Result<(), RegistryError>,
+    result: Result<T, RegistryError>,
+) -> Result<T, RegistryError> {
     match (caught_up, result) {
         (Err(unreachable), Err(error)) if error.status() == 404 => Err(unreachable),
         (_, result) => result,

@@ -24,7 +24,8 @@ pub(super) fn json(body: &impl Serialize) -> Response {
 impl IntoResponse for RegistryError {
     fn into_response(self) -> Response {
         let mut response = json(&serde_json::json!({ "error_code": self.code, "message": self.message }));
-        *response.status_mut() = StatusCode::from_u16(self.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        *response.status_mut() =
+            StatusCode::from_u16(self.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         response
     }
 }

@@ -15,7 +15,8 @@ pub(super) async fn serve(call: &Call, path: &[&str]) -> Reply {
         ["types"] => Ok(json(&json!(["AVRO", "JSON", "PROTOBUF"]))),
         ["ids", id] => {
             let version = by_id(call, id).await?;
-            let max_id = call.flag("fetchMaxId").then(|| call.store.read().highest_id(version.subject.context()));
+            let max_id =
+                call.flag("fetchMaxId").then(|| call.store.read().highest_id(version.subject.context()));
             SchemaBody { max_id, ..SchemaBody::of_id(&version) }.respond(call, &version).await
         }
         ["ids", id, "schema"] => response::text(call, &by_id(call, id).await?).await,
@@ -36,7 +37,7 @@ pub(super) async fn serve(call: &Call, path: &[&str]) -> Reply {
         }
         ["guids", guid, "ids"] => {
             let pair = |one: &Version| json!({ "context": one.subject.context(), "id": one.id });
-            let _ = call.store.catch_up().await;
+            let _ = call.catch_up().await;
             let mut versions = by_guid(call, guid).await?;
             versions.dedup_by(|one, other| pair(one) == pair(other));
             Ok(json(&versions.iter().map(pair).collect::<serde_json::Value>()))
@@ -90,7 +91,7 @@ async fn by_id(call: &Call, id: &str) -> Result<Version, RegistryError> {
         // The caller's own subject may have got the id a moment ago.
         let all = || sharing_id(&call.store.read(), &first);
         if call.readable(all()).await?.is_empty() {
-            call.store.catch_up().await?;
+            call.catch_up().await?;
             any_readable(call, all()).await?;
         }
     }

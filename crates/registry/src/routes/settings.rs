@@ -38,7 +38,9 @@ pub(super) async fn config(call: &Call, method: &str, segment: Option<&str>) -> 
     let config = match method {
         "PUT" => return set_config(call, scope).await,
         "DELETE" => call.store.write(move |state| state.delete_config(&scope)).await?,
-        _ if segment.is_none() || call.flag("defaultToGlobal") => call.ask(|state| Ok(state.settings().config(&scope))).await?,
+        _ if segment.is_none() || call.flag("defaultToGlobal") => {
+            call.ask(|state| Ok(state.settings().config(&scope))).await?
+        }
         _ => call.ask(|state| state.settings().own_config(&scope)).await?,
     };
     Ok(json(&config))
@@ -61,7 +63,7 @@ async fn set_config(call: &Call, scope: Name) -> Reply {
         echo["compatibility"] = json!(level);
     }
     let change = Config { compatibility_level: level, ..change };
-    call.store.write(move |state| state.set_config(&scope, change)).await?;
+    call.store.write(move |state| state.set_config(&scope, change.clone())).await?;
     Ok(json(&echo))
 }
 
@@ -71,7 +73,8 @@ pub(super) async fn mode(call: &Call, method: &str, segment: Option<&str>) -> Re
         "PUT" => {
             let name = fields(call, 42204)?.remove("mode").unwrap_or_default();
             let mode: Mode = serde_json::from_value(upper_case(&name)).map_err(|_| {
-                let message = "Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT.";
+                let message =
+                    "Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT.";
                 RegistryError::new(42204, message)
             })?;
             let force = call.flag("force");
@@ -82,7 +85,9 @@ pub(super) async fn mode(call: &Call, method: &str, segment: Option<&str>) -> Re
             let recursive = call.flag("recursive");
             call.store.write(move |state| state.delete_mode(&scope, recursive)).await?
         }
-        _ if segment.is_none() || call.flag("defaultToGlobal") => call.ask(|state| Ok(state.settings().mode(&scope))).await?,
+        _ if segment.is_none() || call.flag("defaultToGlobal") => {
+            call.ask(|state| Ok(state.settings().mode(&scope))).await?
+        }
         _ => call.ask(|state| state.settings().own_mode(&scope)).await?,
     };
     Ok(json(&json!({ "mode": mode })))

@@ -33,7 +33,9 @@ pub(super) async fn serve(call: &Call, method: &str, path: &[&str]) -> Reply {
             let ids: BTreeSet<u32> = referrers.map(|referrer| referrer.id).collect();
             Ok(json(&call.page(Vec::from_iter(ids))?))
         }
-        ("POST", [subject, "versions", version, "tags"]) => tags::change(call, subject, version.parse()?).await,
+        ("POST", [subject, "versions", version, "tags"]) => {
+            tags::change(call, subject, version.parse()?).await
+        }
         (_, [] | [_] | [_, "metadata" | "versions"] | [_, "versions", _]) => Err(method_not_allowed()),
         _ => Err(not_found()),
     }
@@ -119,7 +121,7 @@ async fn register(call: &Call, subject: &str) -> Reply {
         // It has the effect of the level NONE.
         call.caller.require(Operation::Configure, Some(subject.as_str())).await?;
     }
-    let version = call.store.write(move |state| state.register(&subject, submission)).await?;
+    let version = call.store.write(move |state| state.register(&subject, submission.clone())).await?;
     SchemaBody { subject: None, ..SchemaBody::of_version(&version) }.respond(call, &version).await
 }
 
@@ -139,7 +141,8 @@ pub(super) async fn check_compatibility(call: &Call, subject: &str, version: Opt
     let selector = version.map(str::parse).transpose()?;
     let subject = call.subject(subject, Operation::Read).await?;
     let submission = call.submission(&subject).await?;
-    let reasons = call.ask_slowly(move |state| state.check_compatibility(&subject, selector, submission)).await?;
+    let reasons =
+        call.ask_slowly(move |state| state.check_compatibility(&subject, selector, submission)).await?;
     let mut body = json!({ "is_compatible": reasons.is_empty() });
     if call.flag("verbose") {
         body["messages"] = reasons.into();

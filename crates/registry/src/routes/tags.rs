@@ -10,7 +10,7 @@ use super::response::{SchemaBody, json};
 use crate::access::Operation;
 use crate::state::{Deleted, Metadata, RegistryError, RuleSet, Selector, Submission, Version};
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Change {
     new_version: Option<i32>,
@@ -22,14 +22,14 @@ struct Change {
     rules_to_remove: Option<BTreeSet<String>>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Tags {
     schema_entity: Entity,
     tags: BTreeSet<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Entity {
     entity_path: String,
@@ -72,7 +72,10 @@ pub(super) async fn change(call: &Call, subject: &str, selector: Selector) -> Re
     let subject = call.subject(subject, Operation::Write).await?;
     let change: Change = serde_json::from_slice(call.body()).map_err(RegistryError::invalid_schema)?;
     let version = call.store.write(move |state| {
-        state.register(&subject, change.applied_to(state.version(&subject, selector, Deleted::Hidden)?))
+        state.register(
+            &subject,
+            change.clone().applied_to(state.version(&subject, selector, Deleted::Hidden)?),
+        )
     });
     let version = version.await?;
     Ok(json(&SchemaBody { subject: None, ..SchemaBody::of_version(&version) }))

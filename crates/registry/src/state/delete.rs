@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use super::record::Key;
 use super::{Decision, Deleted, Name, Record, RegistryError, Selector, State, Version};
 
+/// Keeps the batch of one change small. Later changes carry the remaining repairs.
+const REPAIRS_MAX: usize = 1_000;
 const HOW_TO_DELETE: &str = "Set permanent=true to delete permanently";
 const NOT_SOFT_DELETED: &str = "was not deleted first before being permanently deleted";
 
@@ -93,15 +95,20 @@ impl State {
         Ok(Decision { records: self.tombstones(&Key::Context(name.into())), outcome: () })
     }
 
-    /// The records that finish the hard deletions of another registry, for a new writer to append. Without them
+    /// Puts the records that finish the hard deletions of another registry before those of a change. Without them
     /// compaction would bring back what was deleted in only one spelling, and lose the highest id.
-    pub(crate) fn repairs(&self) -> Decision<()> {
-        let contexts = self.contexts.iter().filter(|(_, ids)| ids.get(ids.highest_id).is_none());
-        let mut records: Vec<_> = contexts.filter_map(|(name, _)| self.keep_highest_id(name)).collect();
-        for key in self.spellings.unusual_keys().filter(|key| !self.has(key)) {
-            records.extend(self.spellings.tombstones(key));
+    pub(crate) fn with_repairs<T>(&self, mut decision: Decision<T>) -> Decision<T> {
+        if !decision.records.is_empty() {
+            decision.records.splice(..0, self.repairs());
         }
-        Decision { records, outcome: () }
+        decision
+    }
+
+    pub(super) fn repairs(&self) -> Vec<Record> {
+        let contexts = self.contexts.iter().filter(|(_, ids)| ids.get(ids.highest_id).is_none());
+        let highest_ids = contexts.filter_map(|(name, _)| self.keep_highest_id(name));
+        let tombstones = self.spellings.half_deleted().flat_map(|key| self.spellings.tombstones(key));
+        highest_ids.chain(tombstones).take(REPAIRS_MAX).collect()
     }
 
     /// Hard-deletes versions, which are given in ascending order.

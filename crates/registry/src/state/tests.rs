@@ -22,16 +22,20 @@ struct Registry {
 }
 
 impl Registry {
-    /// Takes over a topic, as a new writer does.
+    /// Takes over a topic, and makes a first change.
     fn taking_over(records: &[(&str, Option<Value>)]) -> Self {
         let mut registry = Self::default();
         for (key, value) in records {
             let value = value.as_ref().map(|value| value.to_string().into_bytes());
             registry.append(Record { key: key.as_bytes().to_vec(), value });
         }
-        registry.decide(|state| Ok(state.repairs())).unwrap();
-        assert_eq!(registry.state.repairs().records, []);
+        registry.repair();
         registry
+    }
+
+    fn repair(&mut self) {
+        self.decide(|_| Ok(Decision { records: vec![Record::noop()], outcome: () })).unwrap();
+        assert_eq!(self.state.repairs(), []);
     }
 
     fn append(&mut self, record: Record) {
@@ -44,7 +48,7 @@ impl Registry {
         &mut self,
         decide: impl FnOnce(&State) -> Result<Decision<T>, RegistryError>,
     ) -> Result<T, RegistryError> {
-        let Decision { records, outcome } = decide(&self.state)?;
+        let Decision { records, outcome } = self.state.with_repairs(decide(&self.state)?);
         for record in records {
             self.append(record);
         }

@@ -3,25 +3,30 @@
 //! Compaction compares bytes, and registries have spelled keys differently. A tombstone in one spelling deletes a
 //! schema only until compaction removes the tombstone: then the record in another spelling brings the schema back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Key, Record};
 
-/// For each key, the spellings whose last record has a value. A key is absent in the usual cases: if it is in the state
-/// and has only our spelling, or if it is not in the state and has none.
 #[derive(Debug, Default)]
-pub(in crate::state) struct Spellings(BTreeMap<Key, Vec<Box<[u8]>>>);
+pub(in crate::state) struct Spellings {
+    /// For each key, the spellings whose last record has a value. A key is absent in the usual cases: if it is in the
+    /// state and has only our spelling, or if it is not in the state and has none.
+    unusual: BTreeMap<Key, Vec<Box<[u8]>>>,
+    /// Those of `unusual` that were deleted, but not in every spelling.
+    half_deleted: BTreeSet<Key>,
+}
 
 impl Spellings {
     /// Notes a record. `was_present` says whether the key was in the state before it.
     pub(in crate::state) fn note(&mut self, key: &Key, bytes: &[u8], has_value: bool, was_present: bool) {
         let ours = key.to_bytes();
-        let mut spellings = match self.0.remove(key) {
+        let mut spellings = match self.unusual.remove(key) {
             Some(spellings) => spellings,
             None if bytes == ours => return,
             None if was_present => vec![ours.as_slice().into()],
             None => Vec::new(),
         };
+        self.half_deleted.remove(key);
         spellings.retain(|spelling| **spelling != *bytes);
         if has_value {
             spellings.reserve_exact(1);
@@ -29,24 +34,27 @@ impl Spellings {
         }
         let is_usual = if has_value { spellings.len() == 1 && bytes == ours } else { spellings.is_empty() };
         if !is_usual {
-            self.0.insert(key.clone(), spellings);
+            self.unusual.insert(key.clone(), spellings);
+            if !has_value {
+                self.half_deleted.insert(key.clone());
+            }
         }
     }
 
     /// Notes that a key has left the state without a tombstone.
     pub(in crate::state) fn note_cleared(&mut self, key: Key) {
         let ours = key.to_bytes();
-        self.0.entry(key).or_insert_with(|| vec![ours.into()]);
+        self.half_deleted.insert(key.clone());
+        self.unusual.entry(key).or_insert_with(|| vec![ours.into()]);
     }
 
-    /// The keys that are not one of the usual cases.
-    pub(in crate::state) fn unusual_keys(&self) -> impl Iterator<Item = &Key> {
-        self.0.keys()
+    pub(in crate::state) fn half_deleted(&self) -> impl Iterator<Item = &Key> {
+        self.half_deleted.iter()
     }
 
     /// A tombstone for every spelling of the key.
     pub(in crate::state) fn tombstones(&self, key: &Key) -> Vec<Record> {
-        match self.0.get(key) {
+        match self.unusual.get(key) {
             Some(spellings) => {
                 spellings.iter().map(|key| Record { key: key.to_vec(), value: None }).collect()
             }

@@ -117,7 +117,7 @@ fn run(seed: u64, steps: usize) -> usize {
             registry.append(if random.below(4) == 0 { respelled(record) } else { record });
         }
         if is_cut_off {
-            registry.decide(|state| Ok(state.repairs())).unwrap();
+            registry.repair();
         }
         let topic = compacted(&registry.topic, random.below(registry.topic.len() + 1));
         let state = replayed(&topic);
