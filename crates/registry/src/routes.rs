@@ -11,7 +11,6 @@ mod tags;
 mod target;
 
 use axum::body::Bytes;
-use axum::extract::rejection::BytesRejection;
 use axum::http::{Method, Uri};
 use axum::response::Response;
 use axum::{Extension, Router, extract};
@@ -47,12 +46,8 @@ async fn serve(
     Extension(caller): Extension<Caller>,
     method: Method,
     uri: Uri,
-    body: Result<Bytes, BytesRejection>,
+    body: Bytes,
 ) -> Reply {
-    let body = body.map_err(|rejection| match rejection.status().as_u16() {
-        413 => RegistryError::new(42209, "Invalid schema: the request is too large"),
-        status => RegistryError::new(status.into(), rejection.body_text()),
-    })?;
     let target = Target::parse(uri.path())?;
     let call = Call::new(store, caller, target.context.clone(), &uri, body)?;
     let method = if method == Method::HEAD { "GET" } else { method.as_str() };

@@ -23,11 +23,6 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// The record that changes nothing. A new writer appends it to find the end of the topic.
-    pub(crate) fn noop() -> Self {
-        Self { key: Key::Noop.to_bytes(), value: None }
-    }
-
     pub(super) fn version(version: &Version) -> Self {
         let content = &version.content;
         let attributes = &content.attributes;

@@ -11,6 +11,7 @@ use std::fmt::Debug;
 
 use serde_json::{Value, json};
 
+use super::record::Key;
 use super::{
     Config, Decision, Deleted, Mode, Name, Record, RegistryError, Skipped, State, Submission, Version,
 };
@@ -34,7 +35,8 @@ impl Registry {
     }
 
     fn repair(&mut self) {
-        self.decide(|_| Ok(Decision { records: vec![Record::noop()], outcome: () })).unwrap();
+        let noop = Record { key: Key::Noop.to_bytes(), value: None };
+        self.decide(|_| Ok(Decision { records: vec![noop], outcome: () })).unwrap();
         assert_eq!(self.state.repairs(), []);
     }
 
