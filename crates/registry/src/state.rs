@@ -31,7 +31,6 @@ pub(crate) use identity::Submission;
 pub(crate) use name::Name;
 pub(crate) use read::{Deleted, Selector};
 pub(crate) use record::Record;
-pub(crate) use replay::Skipped;
 pub(crate) use settings::{Config, Level, Mode};
 
 /// The highest id and the highest version: clients hold them in signed 32-bit integers.

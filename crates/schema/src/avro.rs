@@ -62,6 +62,10 @@ impl AvroSchema {
         printer::print(&self.model, Form::Normalized).compact()
     }
 
+    pub(crate) fn self_contained(&self) -> String {
+        printer::print_self_contained(&self.model).compact()
+    }
+
     pub(crate) fn pretty(&self) -> String {
         printer::print(&self.model, Form::AsWritten).pretty()
     }

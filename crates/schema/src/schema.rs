@@ -84,6 +84,11 @@ impl Schema {
         }
     }
 
+    /// The text with the types of its references written out, as Java's serializers send it. Only Avro has one.
+    pub fn self_contained(&self) -> Option<String> {
+        if let Parsed::Avro(schema) = &self.0 { Some(schema.self_contained()) } else { None }
+    }
+
     /// Empty if this schema reads all data of `writer`.
     pub fn problems_reading(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
         let _ = policy;

@@ -234,10 +234,12 @@ impl<'a> Candidate<'a> {
     /// inherited ones.
     pub(super) fn find_among<'v>(&self, versions: &[&'v Version]) -> Option<&'v Version> {
         let find = |wanted: &Attributes| {
-            let alike = versions.iter().rev().filter(|held| self.has_attributes(&held.content, wanted));
-            let alike: Vec<&Version> = alike.copied().collect();
+            let newest_first = || versions.iter().rev().copied();
+            let alike: Vec<_> =
+                newest_first().filter(|held| self.has_attributes(&held.content, wanted)).collect();
             let exact = alike.iter().find(|held| self.has_exact_text(&held.content));
-            exact.or_else(|| alike.iter().find(|held| self.has_text(&held.content))).copied()
+            let found = exact.or_else(|| alike.iter().find(|held| self.has_text(&held.content))).copied();
+            found.or_else(|| newest_first().find(|held| self.writes_out(&held.content, wanted)))
         };
         find(&self.attributes).or_else(|| {
             let mut inherited = self.inherited_attributes();
@@ -287,6 +289,19 @@ impl<'a> Candidate<'a> {
         metadata == wanted.metadata.clone().unwrap_or_default()
             && stored.rule_set == wanted.rule_set
             && targets(stored) == targets(wanted)
+    }
+
+    /// Whether this is the stored schema with the types of its references written out. Java's serializers know an Avro
+    /// schema only in that form.
+    fn writes_out(&self, stored: &Content, wanted: &Attributes) -> bool {
+        let references = &stored.attributes.references;
+        let is_avro = [stored.format, self.schema.format()] == [SchemaFormat::Avro; 2];
+        if !is_avro || references.is_empty() || !wanted.references.is_empty() {
+            return false;
+        }
+        let written_out = || self.state.parse(self.subject, stored).ok()?.self_contained();
+        self.has_attributes(stored, &Attributes { references: references.clone(), ..wanted.clone() })
+            && written_out().is_some_and(|text| text == self.printed)
     }
 
     fn has_exact_text(&self, stored: &Content) -> bool {

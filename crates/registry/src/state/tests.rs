@@ -12,9 +12,8 @@ use std::fmt::Debug;
 use serde_json::{Value, json};
 
 use super::record::Key;
-use super::{
-    Config, Decision, Deleted, Mode, Name, Record, RegistryError, Skipped, State, Submission, Version,
-};
+use super::replay::Skipped;
+use super::{Config, Decision, Deleted, Mode, Name, Record, RegistryError, State, Submission, Version};
 
 #[derive(Default)]
 struct Registry {

@@ -22,6 +22,12 @@ pub(super) fn print(model: &Model, form: Form) -> Json {
     Printer { model, form, is_known }.any(&model.root, "", 0)
 }
 
+/// As written, and with the definitions of the types that come from references.
+pub(super) fn print_self_contained(model: &Model) -> Json {
+    let is_known = vec![false; model.definitions.len()];
+    Printer { model, form: Form::AsWritten, is_known }.any(&model.root, "", 0)
+}
+
 struct Printer<'a> {
     model: &'a Model,
     form: Form,

@@ -127,6 +127,21 @@ fn references_are_resolved_transitively_and_latest_is_stored_as_a_number() {
 }
 
 #[test]
+fn an_avro_schema_with_its_references_written_out_finds_its_version() {
+    let mut registry = Registry::default();
+    registry.register("r", record(&["x"])).unwrap();
+    registry.register("u", referrer("U", "R", "r", 1)).unwrap();
+    let written_out = |fields| {
+        let text =
+            referrer("U", "R", "r", 1)["schema"].as_str().unwrap().replace("\"R\"", &record_text(fields));
+        json!({ "schema": text })
+    };
+    assert_eq!(registry.look_up("u", written_out(&["x"])), Ok((2, 1)));
+    assert_eq!(registry.register("u", written_out(&["x"])), Ok((2, 1)));
+    assert_eq!(code(registry.look_up("u", written_out(&["x?"]))), 40403);
+}
+
+#[test]
 fn a_change_inside_a_reference_is_checked() {
     let mut registry = Registry::default();
     registry.configure("r", json!({ "compatibilityLevel": "NONE" })).unwrap();

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 
 use super::{Registry, code, record, record_text, with};
 use crate::state::content::fingerprint::fingerprint;
-use crate::state::{Deleted, Level, Mode, Name, Skipped, State};
+use crate::state::replay::Skipped;
+use crate::state::{Deleted, Level, Mode, Name, State};
 
 const CONFLUENT: &str = r#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":1}"#;
 const OLD_CONFLUENT: &str = r#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":0}"#;
