@@ -1,4 +1,7 @@
 //! Finds out whether a reader's schema reads all data of a writer's, by the rules of Java's `SchemaCompatibility`.
+//!
+//! A pair of types counts as compatible while it is being compared, and every result is kept. So, like Java, the check
+//! can miss a problem in recursive types if a union has two branches that match the same name and the first one fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +11,7 @@ use crate::limits::COMPARISONS_MAX;
 
 /// The comparison ends when it has found this many problems.
 const PROBLEMS_MAX: usize = 100;
+const AMBIGUOUS: &str = "AMBIGUOUS_FIELD_ALIAS";
 const SYMBOLS_SHOWN_MAX: usize = 10;
 
 pub(super) fn problems(reader: &Model, writer: &Model) -> Vec<Incompatibility> {
@@ -16,8 +20,7 @@ pub(super) fn problems(reader: &Model, writer: &Model) -> Vec<Incompatibility> {
         writer,
         problems: Vec::new(),
         path: Vec::new(),
-        seen: BTreeSet::new(),
-        seen_in_order: Vec::new(),
+        seen: BTreeMap::new(),
         steps: 0,
         depth: 0,
     };
@@ -25,18 +28,31 @@ pub(super) fn problems(reader: &Model, writer: &Model) -> Vec<Incompatibility> {
     if comparer.steps > COMPARISONS_MAX {
         return vec![Incompatibility::too_complex()];
     }
-    comparer.problems
+    comparer.problems.into_iter().map(Problem::into_incompatibility).collect()
+}
+
+#[derive(Clone)]
+struct Problem<'a> {
+    kind: &'static str,
+    path: Vec<&'a str>,
+    description: String,
+}
+
+impl Problem<'_> {
+    fn into_incompatibility(self) -> Incompatibility {
+        let path = self.path.join(".").replace(".[]", "[]");
+        Incompatibility { kind: self.kind, path, description: self.description }
+    }
 }
 
 struct Comparer<'a> {
     reader: &'a Model,
     writer: &'a Model,
-    problems: Vec<Incompatibility>,
+    problems: Vec<Problem<'a>>,
     /// The names of the reader's fields, with `[]` for the items of an array and the values of a map.
     path: Vec<&'a str>,
-    /// Pairs of definitions whose problems are reported, or are being looked for further up.
-    seen: BTreeSet<(usize, usize)>,
-    seen_in_order: Vec<(usize, usize)>,
+    /// The first problem of each pair of definitions, with the path from there.
+    seen: BTreeMap<(usize, usize), Option<Problem<'a>>>,
     steps: usize,
     depth: usize,
 }
@@ -119,16 +135,13 @@ impl<'a> Comparer<'a> {
         };
         for candidate in others {
             let problems = self.problems.len();
-            let seen = self.seen_in_order.len();
             self.compare(candidate, written);
-            if self.problems.len() == problems {
+            // Java ends the whole check at an ambiguous alias.
+            let found = &self.problems[problems..];
+            if found.is_empty() || found.iter().any(|problem| problem.kind == AMBIGUOUS) {
                 return;
             }
-            // The pairs of a failed attempt may have relied on each other.
             self.problems.truncate(problems);
-            for pair in self.seen_in_order.drain(seen..) {
-                self.seen.remove(&pair);
-            }
         }
         self.compare(last, written);
     }
@@ -154,12 +167,28 @@ impl<'a> Comparer<'a> {
     }
 
     fn named(&mut self, reader: usize, writer: usize) {
-        if !self.seen.insert((reader, writer)) {
-            return;
+        match self.seen.get(&(reader, writer)).cloned() {
+            Some(None) => {}
+            Some(Some(problem)) => {
+                let outer = self.path.len();
+                self.path.extend(problem.path);
+                self.report(problem.kind, problem.description);
+                self.path.truncate(outer);
+            }
+            None => {
+                let first = self.problems.len();
+                self.seen.insert((reader, writer), None);
+                self.definitions(&self.reader.definitions[reader], &self.writer.definitions[writer]);
+                if let Some(mut problem) = self.problems.get(first).cloned() {
+                    self.steps += problem.path.len();
+                    problem.path.drain(..self.path.len());
+                    self.seen.insert((reader, writer), Some(problem));
+                }
+            }
         }
-        self.seen_in_order.push((reader, writer));
-        let reader = &self.reader.definitions[reader];
-        let writer = &self.writer.definitions[writer];
+    }
+
+    fn definitions(&mut self, reader: &'a Definition, writer: &'a Definition) {
         let name = &reader.name.full;
         self.steps += reader.aliases.len();
         if !names_match(reader, writer) {
@@ -200,7 +229,7 @@ impl<'a> Comparer<'a> {
                     "by its aliases, the reader's field {name} matches both {} and {} of the writer",
                     first.name, second.name
                 );
-                self.report("AMBIGUOUS_FIELD_ALIAS", description);
+                self.report(AMBIGUOUS, description);
             }
             (None, _) if field.default.is_some() => {}
             (None, _) => {
@@ -233,11 +262,7 @@ impl<'a> Comparer<'a> {
     fn report(&mut self, kind: &'static str, description: String) {
         // The path has a part for each level, and a failed attempt in a union discards its reports.
         self.steps += self.path.len();
-        self.problems.push(Incompatibility {
-            kind,
-            path: self.path.join(".").replace(".[]", "[]"),
-            description,
-        });
+        self.problems.push(Problem { kind, path: self.path.clone(), description });
     }
 }
 

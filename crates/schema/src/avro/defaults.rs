@@ -3,10 +3,7 @@
 use super::model::{Body, DEPTH_MAX, Definition, Field, Model, Primitive, Record, Type};
 use crate::error::InvalidSchema;
 use crate::json::{Json, Value};
-use crate::limits::SCHEMA_BYTES_MAX;
-
-/// Unions and the defaults of inner fields multiply the work. Without them, each step uses a byte of the text.
-const STEPS_MAX: usize = SCHEMA_BYTES_MAX / 2;
+use crate::limits::COMPARISONS_MAX;
 
 pub(super) fn check(model: &Model, definitions: &[Definition]) -> Result<(), InvalidSchema> {
     let mut checker = Checker { model, steps: 0 };
@@ -17,7 +14,7 @@ pub(super) fn check(model: &Model, definitions: &[Definition]) -> Result<(), Inv
             if checker.has_valid_default(field, 0) {
                 continue;
             }
-            let fault = if checker.steps > STEPS_MAX {
+            let fault = if checker.steps > COMPARISONS_MAX {
                 "takes too many steps to check".to_owned()
             } else {
                 format!("is not a value of its type, {}", model.describe(&field.of))
@@ -32,6 +29,7 @@ pub(super) fn check(model: &Model, definitions: &[Definition]) -> Result<(), Inv
 
 struct Checker<'a> {
     model: &'a Model,
+    /// Unions and the defaults of inner fields multiply the work.
     steps: usize,
 }
 
@@ -45,7 +43,7 @@ impl Checker<'_> {
     /// As in Java, any branch of a union will do, and any string for an enum or a fixed type.
     fn fits(&mut self, of: &Type, json: &Json, depth: usize) -> bool {
         self.steps += 1;
-        if self.steps > STEPS_MAX || depth > DEPTH_MAX {
+        if self.steps > COMPARISONS_MAX || depth > DEPTH_MAX {
             return false;
         }
         let depth = depth + 1;

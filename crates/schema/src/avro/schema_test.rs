@@ -179,17 +179,13 @@ fn problems_name_the_field() {
     }
 }
 
-/// Java calls this pair compatible: it remembers that `Inner` fits, which relied on `a.Node` reading `Node`.
 #[test]
-fn a_failed_branch_of_a_union_leaves_no_assumptions() {
-    let node = |name: &str, value: &str| {
-        let inner = record("Inner", &field("node", r#"["null","Node"]"#));
-        record(name, &[field("inner", &inner), field("value", value)].join(","))
-    };
+fn a_problem_in_a_branch_that_was_not_needed_is_reported_at_the_next_use() {
+    let node = |name: &str, value: &str| record(name, &field("value", value));
     let root = |first: &str, second: &str| record("R", &[field("x", first), field("y", second)].join(","));
-    let reader = root(&format!("[{},{}]", node("a.Node", r#""int""#), record("b.Node", "")), r#""a.Inner""#);
-    let problems = problems(&reader, &root(&node("Node", r#""string""#), r#""Inner""#));
-    assert_eq!(problems, ["y.node.value: the reader's int cannot read the writer's string (TYPE_MISMATCH)"]);
+    let reader = root(&format!("[{},{}]", node("a.Node", r#""int""#), record("b.Node", "")), r#""a.Node""#);
+    let problems = problems(&reader, &root(&node("Node", r#""string""#), r#""Node""#));
+    assert_eq!(problems, ["y.value: the reader's int cannot read the writer's string (TYPE_MISMATCH)"]);
 }
 
 #[test]
