@@ -37,9 +37,10 @@ public class AvroVerdicts {
         try {
             return SchemaCompatibility.checkReaderWriterCompatibility(reader, writer).getType().toString();
         } catch (AvroRuntimeException error) {
-            // The library throws if the aliases of a field match several fields of the writer.
+            // The library gives no verdict if the aliases of a field match several fields of the writer, even in
+            // a branch of a union whose name does not match.
             if (error.getMessage().contains("matches multiple fields")) {
-                return "INCOMPATIBLE";
+                return "NONE";
             }
             throw error;
         }

@@ -22,12 +22,14 @@ fn unusual_schemas_and_500_pairs_are_judged_as_by_java() {
 #[test]
 #[ignore = "a long campaign"]
 fn ten_thousand_pairs_are_judged_as_by_java() {
-    let pairs: Vec<_> = (0..10_000).map(pair).collect();
+    // Java gives no verdict on a few pairs.
+    let pairs: Vec<_> = (0..10_500).map(pair).collect();
     let Some(counts) = compare("ten_thousand_pairs_are_judged_as_by_java", &pairs) else { return };
     println!("{counts:#?}");
-    assert_eq!(counts["COMPATIBLE"] + counts["INCOMPATIBLE"], pairs.len());
+    assert!(counts["COMPATIBLE"] + counts["INCOMPATIBLE"] >= 10_000);
     assert!(counts["COMPATIBLE"] > 3_000 && counts["INCOMPATIBLE"] > 3_000);
-    assert_eq!(counts.len(), 2 + 7, "each of the seven kinds of incompatibility occurs");
+    assert!(!counts.contains_key("invalid"));
+    assert_eq!(counts.len(), 3 + 7, "each of the seven kinds of incompatibility occurs");
 }
 
 /// Returns how often each verdict and each kind of incompatibility occurred.
@@ -47,7 +49,7 @@ fn compare(test: &str, pairs: &[(String, String)]) -> Option<BTreeMap<&'static s
     let mut counts = BTreeMap::new();
     let mut differences = Vec::new();
     for ((reader, writer), expected) in pairs.iter().zip(output.lines()) {
-        let found = judge(reader, writer, &mut counts);
+        let found = judge(reader, writer, !expected.starts_with("NONE"), &mut counts);
         if found != expected {
             differences.push(format!("reader: {reader}\nwriter: {writer}\nJava: {expected}\nKlamm: {found}"));
         }
@@ -58,11 +60,18 @@ fn compare(test: &str, pairs: &[(String, String)]) -> Option<BTreeMap<&'static s
 }
 
 /// The line that `AvroVerdicts.java` prints.
-fn judge(reader: &str, writer: &str, counts: &mut BTreeMap<&'static str, usize>) -> String {
+fn judge(reader: &str, writer: &str, has_verdict: bool, counts: &mut BTreeMap<&'static str, usize>) -> String {
     let parse = |text| Schema::parse(SchemaFormat::Avro, text, &References::new());
-    let (Ok(reader), Ok(writer)) = (parse(reader), parse(writer)) else { return "invalid".to_owned() };
+    let (Ok(reader), Ok(writer)) = (parse(reader), parse(writer)) else {
+        *counts.entry("invalid").or_default() += 1;
+        return "invalid".to_owned();
+    };
     let problems = reader.problems_reading(&writer, Policy::Strict);
-    let verdict = if problems.is_empty() { "COMPATIBLE" } else { "INCOMPATIBLE" };
+    let verdict = match (has_verdict, problems.is_empty()) {
+        (false, _) => "NONE",
+        (true, true) => "COMPATIBLE",
+        (true, false) => "INCOMPATIBLE",
+    };
     for name in problems.iter().map(|problem| problem.kind).chain([verdict]) {
         *counts.entry(name).or_default() += 1;
     }
