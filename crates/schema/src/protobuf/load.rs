@@ -1,6 +1,6 @@
 //! Turns a schema and its imports into descriptors.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -13,7 +13,7 @@ use protox::file::File;
 use super::built_in::{self, CONFLUENT_META};
 use super::print::{Style, print};
 use super::scan::scan;
-use super::shape::{check_file, check_serialized, tag};
+use super::shape::{ExtensionNumbers, check_file, check_serialized, tag};
 use crate::decoder::References;
 use crate::error::{InvalidSchema, Position};
 use crate::limits::REFERENCES_MAX;
@@ -22,7 +22,7 @@ use crate::limits::REFERENCES_MAX;
 const ROOT: &str = "default";
 
 /// Errors quote tokens, which may be as long as the schema.
-const MESSAGE_CHARACTERS_MAX: usize = 400;
+const MESSAGE_BYTES_MAX: usize = 400;
 
 pub(super) fn load(text: &str, references: &References) -> Result<FileDescriptor, InvalidSchema> {
     if text.trim().is_empty() {
@@ -44,6 +44,7 @@ pub(super) fn load(text: &str, references: &References) -> Result<FileDescriptor
 fn load_imports(root: &Source, references: &References) -> Result<DescriptorPool, InvalidSchema> {
     let mut pool = DescriptorPool::new();
     let mut public_paths = BTreeMap::new();
+    let mut numbers = ExtensionNumbers::default();
     // The imports that wait for their own, each with the number of those that are loaded.
     let mut stack: Vec<(Source, usize)> = Vec::new();
     let mut loaded_by_root = 0;
@@ -55,8 +56,11 @@ fn load_imports(root: &Source, references: &References) -> Result<DescriptorPool
         let index = *loaded;
         *loaded += 1;
         let Some(name) = source.descriptor.dependency.get(index).cloned() else {
-            let Some((source, _)) = stack.pop() else { return Ok(pool) };
+            let Some((source, _)) = stack.pop() else {
+                return root.claim_numbers(&mut numbers).map(|()| pool);
+            };
             count_public_paths(&source, &mut public_paths)?;
+            source.claim_numbers(&mut numbers)?;
             source.add_to(&mut pool)?;
             continue;
         };
@@ -163,26 +167,11 @@ impl Source {
             None => pool.add_file_descriptor_proto(self.descriptor.clone()),
         };
         added.map_err(|error| self.error(error.path().unwrap_or_default(), &error.to_string()))?;
-        let file = pool.get_file_by_name(self.descriptor.name()).expect("the file has just been added");
-        if file.name() == ROOT {
-            self.check_extension_numbers(&file)?;
-        }
-        Ok(file)
+        Ok(pool.get_file_by_name(self.descriptor.name()).expect("the file has just been added"))
     }
 
-    /// The pool accepts two extensions with one number, and then panics when it reads one as the other.
-    fn check_extension_numbers(&self, file: &FileDescriptor) -> Result<(), InvalidSchema> {
-        let mut taken = BTreeSet::new();
-        for extension in file.parent_pool().all_extensions() {
-            let extended = extension.containing_message();
-            let number = extension.number();
-            if !taken.insert((extended.full_name().to_owned(), number)) {
-                let path = if extension.parent_file() == *file { extension.path() } else { &[] };
-                let message = format!("two extensions of {} have the number {number}", extended.full_name());
-                return Err(self.error(path, &message));
-            }
-        }
-        Ok(())
+    fn claim_numbers(&self, numbers: &mut ExtensionNumbers) -> Result<(), InvalidSchema> {
+        numbers.claim(&self.descriptor).map_err(|flaw| self.error(&flaw.path, &flaw.message))
     }
 
     /// An error for the caller, who has only the text of the schema itself.
@@ -197,7 +186,7 @@ impl Source {
         let around = self.locations.iter().filter(|location| path.starts_with(&location.path));
         let position = around.max_by_key(|location| location.path.len()).and_then(|location| {
             let number = |index: usize| usize::try_from(*location.span.get(index)?).ok();
-            Some(position(&self.text, number(0)?, number(1)?))
+            Some(Position::at(&self.text, offset(&self.text, number(0)?, number(1)?)))
         });
         InvalidSchema { position, ..InvalidSchema::new(shortened(message)) }
     }
@@ -208,26 +197,27 @@ fn syntax_error(name: &str, text: &str, error: &protox::Error) -> InvalidSchema 
     let debug = format!("{error:?}");
     let mut parts = debug.strip_prefix(name).unwrap_or_default().split(':').skip(1);
     let mut number = || parts.next()?.parse::<usize>().ok()?.checked_sub(1);
-    let position = match (number(), number()) {
-        (Some(line), Some(byte)) => position(text, line, byte),
-        _ => Position::at(text, text.trim_end().len()),
+    let offset = match (number(), number()) {
+        (Some(line), Some(byte)) => offset(text, line, byte),
+        _ => text.trim_end().len(),
     };
     let message = error.to_string();
-    if message.ends_with("found 'edition'") {
-        return InvalidSchema::at(position, "editions are not supported; use proto2 or proto3");
-    }
-    InvalidSchema::at(position, shortened(&message))
+    let message = match text.as_bytes().get(offset) {
+        _ if message.ends_with("found 'edition'") => "editions are not supported; use proto2 or proto3",
+        // `protox` has one message for these two errors.
+        Some(b'"' | b'\'') if message == "invalid group name" => "an import must be a plain relative path",
+        _ => &message,
+    };
+    InvalidSchema::at(Position::at(text, offset), shortened(message))
 }
 
 /// `line` and `byte` count from 0.
-fn position(text: &str, line: usize, byte: usize) -> Position {
-    let line_start: usize = text.split_inclusive('\n').take(line).map(str::len).sum();
-    Position::at(text, line_start + byte)
+fn offset(text: &str, line: usize, byte: usize) -> usize {
+    text.split_inclusive('\n').take(line).map(str::len).sum::<usize>() + byte
 }
 
 fn shortened(message: &str) -> String {
-    match message.char_indices().nth(MESSAGE_CHARACTERS_MAX) {
-        Some((end, _)) => format!("{}...", &message[..end]),
-        None => message.to_owned(),
-    }
+    let start = message.floor_char_boundary(MESSAGE_BYTES_MAX / 2);
+    let end = message.floor_char_boundary(message.len().saturating_sub(MESSAGE_BYTES_MAX / 2));
+    if start < end { format!("{} ... {}", &message[..start], &message[end..]) } else { message.to_owned() }
 }

@@ -1,10 +1,13 @@
 //! Prepares a text for the parser in one pass without recursion: blanks its comments and checks its nesting.
 
 use crate::error::{InvalidSchema, Position};
-use crate::limits::PROTOBUF_NESTING_MAX;
+use crate::limits::{PROTOBUF_NAME_BYTES_MAX, PROTOBUF_NESTING_MAX};
 
 /// The parser copies the options of an `extensions` statement to each of its ranges.
 const RANGES_WITH_OPTIONS_MAX: usize = 8;
+
+/// Leaves room for a label before a full name, and for the name of an extension after one.
+const NAME_BYTES_MAX: usize = 2 * PROTOBUF_NAME_BYTES_MAX;
 
 /// Returns `text` with spaces in place of its comments. All other bytes keep their offsets and lines.
 pub(super) fn scan(text: &str) -> Result<String, InvalidSchema> {
@@ -60,6 +63,8 @@ struct Nesting<'a> {
     is_in_parentheses: bool,
     /// The dots of the current name. `(a).b.c = 1` nests as deeply as `(a) = { b: { c: 1 } }`.
     dots: usize,
+    /// The letters of the current name. The parser copies the name after `extend` to each extension.
+    name_bytes: usize,
     /// The dots of the option whose value is being read, and the braces around that option.
     option: Option<(usize, usize)>,
     /// The ranges so far, inside an `extensions` statement.
@@ -85,6 +90,12 @@ impl<'a> Nesting<'a> {
         }
         if token == "(" && self.previous != "." {
             self.dots = 0;
+        }
+        if token.starts_with(is_word) {
+            self.name_bytes = token.len() + if self.previous == "." { self.name_bytes } else { 0 };
+            if self.name_bytes > NAME_BYTES_MAX {
+                return Err(format!("a name has more than {PROTOBUF_NAME_BYTES_MAX} bytes"));
+            }
         }
         self.previous = token;
         let depth = self.braces + self.option.map_or(0, |(dots, _)| dots);

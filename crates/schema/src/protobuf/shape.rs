@@ -3,6 +3,8 @@
 //! The pool assumes a descriptor that `protoc` has accepted. It panics on some others, and takes quadratic time or
 //! memory for long names and for many ranges.
 
+use std::collections::BTreeMap;
+
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
@@ -19,9 +21,11 @@ pub(super) mod tag {
     pub(in crate::protobuf) const FILE_MESSAGE: i32 = 4;
     pub(in crate::protobuf) const FILE_ENUM: i32 = 5;
     pub(in crate::protobuf) const FILE_SERVICE: i32 = 6;
+    pub(in crate::protobuf) const FILE_EXTENSION: i32 = 7;
     pub(in crate::protobuf) const MESSAGE_MESSAGE: i32 = 3;
     pub(in crate::protobuf) const MESSAGE_ENUM: i32 = 4;
     pub(in crate::protobuf) const MESSAGE_EXTENSION_RANGE: i32 = 5;
+    pub(in crate::protobuf) const MESSAGE_EXTENSION: i32 = 6;
 }
 
 /// What is wrong, and the path to the element in the file's descriptor.
@@ -184,6 +188,54 @@ fn keeps_standard_options(name: &str, message: &DescriptorProto) -> bool {
             let mut known = standard.fields().map(|field| field.number().cast_signed());
             !numbers.contains(&UNINTERPRETED_OPTION) && !known.any(|number| numbers.contains(&number))
         })
+}
+
+/// The extension numbers that the files of a schema use. The pool accepts a number twice, and then panics when it
+/// takes one extension for the other.
+#[derive(Default)]
+pub(super) struct ExtensionNumbers {
+    /// The extended messages as they are written, with a leading dot, by number and simple name.
+    extended: BTreeMap<(i32, String), Vec<String>>,
+}
+
+impl ExtensionNumbers {
+    /// Bounds the search among messages of different packages that share a simple name and a number.
+    const NAMESAKES_MAX: usize = 100;
+
+    pub(super) fn claim(&mut self, file: &FileDescriptorProto) -> Result<(), Flaw> {
+        self.claim_in(&file.extension, &file.message_type, [tag::FILE_EXTENSION, tag::FILE_MESSAGE])
+    }
+
+    fn claim_in(
+        &mut self,
+        extensions: &[FieldDescriptorProto],
+        messages: &[DescriptorProto],
+        [extension_tag, message_tag]: [i32; 2],
+    ) -> Result<(), Flaw> {
+        for (index, extension) in (0..).zip(extensions) {
+            let number = extension.number();
+            let extendee = extension.extendee().trim_start_matches('.');
+            let name = format!(".{extendee}");
+            let simple_name = name.rsplit('.').next().unwrap_or_default();
+            let others = self.extended.entry((number, simple_name.to_owned())).or_default();
+            // Names are not resolved yet. If two stand for one message, one ends with the other.
+            let is_taken = others.iter().any(|other| other.ends_with(&name) || name.ends_with(other));
+            if is_taken || others.len() == Self::NAMESAKES_MAX {
+                let message = format!("two extensions of {extendee} have the number {number}");
+                return Err(Flaw { message, path: vec![extension_tag, index] });
+            }
+            others.push(name);
+        }
+        for (index, message) in (0..).zip(messages) {
+            self.claim_in(
+                &message.extension,
+                &message.nested_type,
+                [tag::MESSAGE_EXTENSION, tag::MESSAGE_MESSAGE],
+            )
+            .map_err(|flaw| flaw.inside(message_tag, index))?;
+        }
+        Ok(())
+    }
 }
 
 /// Checks in an element of a serialized descriptor what the parser ensures for a text: that names are

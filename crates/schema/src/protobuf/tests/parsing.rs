@@ -57,7 +57,7 @@ fn errors_have_line_and_column() {
         ("message M {\n  int32 a = 1 [(unknown) = 1];\n}", "line 3, column 16", "unknown"),
         ("message M {\n  int32 a = 1;\n", "line 3, column 15", "end of file"),
         ("message M {} /* open", "line 2, column 14", "no end"),
-        ("\n import \"/etc/passwd\";", "line 3, column 9", "import"),
+        ("\n import \"/etc/passwd\";", "line 3, column 9", "relative path"),
         ("\n import \"other.proto\";", "line 3, column 2", "neither a reference nor built in"),
         (
             "import \"google/type/date.proto\";\nimport \"google/type/date.proto\";",
@@ -93,6 +93,19 @@ fn definitions_that_would_panic_the_pool_are_refused() {
     let twice = r#"import "google/protobuf/descriptor.proto"; option (a) = "x";
         extend google.protobuf.FileOptions { optional int32 b = 5000; optional string a = 5000; }"#;
     assert_refused(twice, &[], "line 2", "two extensions");
+    let extended = |package: &str| {
+        format!(
+            "package {package}; message M {{ extensions 1; }} extend .{package}.M {{ optional M a = 1; }}"
+        )
+    };
+    let files = [("p", &*extended("p")), ("q", &*extended("q"))];
+    parsed("import 'p'; import 'q';", &files);
+    assert_refused(
+        "import 'p'; extend p.M { optional int32 b = 1; }",
+        &files,
+        "line 1, column 26",
+        "two extensions",
+    );
     for body in ["optional int32 java_package = 1;", "extensions 1 to 5;"] {
         let own =
             format!("package google.protobuf; option java_package = 1; message FileOptions {{ {body} }}");
@@ -183,6 +196,7 @@ fn what_would_take_quadratic_time_or_memory_is_refused() {
         "line 1",
         "share their options",
     );
+    assert_refused(&format!("extend {long}.{long}.M {{}}"), &[], "line 1", "a name has more");
     let fields: Vec<_> = (1..2200).map(|number| format!("M f{number} = {number};")).collect();
     let text = proto3(&format!("package {}; message M {{ {} }}", &long[..500], fields.concat()));
     assert!(ProtobufSchema::parse(&text, &References::new()).unwrap_err().is_too_large);

@@ -1,25 +1,10 @@
-//! Printed texts. Each `.base64` file is the descriptor that `protoc` 35.1 made of the `.proto` file beside it.
+//! Printed texts.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use prost_reflect::DynamicMessage;
 
 use super::*;
-
-const ORDER: &str = include_str!("files/order.proto");
-const LEGACY: &str = include_str!("files/legacy.proto");
-const OPTIONS: &str = include_str!("files/options.proto");
-const IMPORTS: [(&str, &str); 1] = [("shop/options.proto", OPTIONS)];
-const FILES: [(&str, &str); 3] = [
-    (ORDER, include_str!("files/order.base64")),
-    (LEGACY, include_str!("files/legacy.base64")),
-    (OPTIONS, include_str!("files/options.base64")),
-];
-
-/// The imports of a file of [`FILES`].
-fn imports_of(text: &str) -> &'static [(&'static str, &'static str)] {
-    if text == OPTIONS { &[] } else { &IMPORTS }
-}
 
 /// Decodes a descriptor with the custom options that `schema` knows.
 fn descriptor(schema: &ProtobufSchema, base64: &str) -> DynamicMessage {

@@ -21,22 +21,6 @@ enum Gap {
     NoLongerRepeated,
 }
 
-/// `SplitMix64`.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((mixed ^ mixed >> 31) % end as u64).unwrap()
-    }
-
-    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.below(choices.len())]
-    }
-}
-
 const TYPES: [&str; 21] = [
     "int32", "int64", "uint32", "uint64", "bool", "E", "sint32", "sint64", "string", "bytes", "string",
     "bytes", "fixed32", "sfixed32", "fixed64", "sfixed64", "float", "double", "Imported", "Imported", "Root",
