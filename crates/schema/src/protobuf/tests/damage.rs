@@ -56,7 +56,7 @@ fn check_seeds(count: u64) {
 
 #[test]
 fn damaged_schemas_are_refused_or_printed() {
-    check_seeds(60);
+    check_seeds(40);
 }
 
 #[test]

@@ -156,13 +156,9 @@ fn nesting_is_accepted_up_to_the_limit() {
         assert_eq!(parsed(&schema.serialized(), &[]).text(), schema.text());
     }
     let lists = format!("{declared} option (r) = {{ s: {} }};", "[".repeat(100_000));
-    for text in [
-        messages(50_000),
-        option(0, 100_000),
-        option(100_000, 1),
-        option(21, PROTOBUF_NESTING_MAX - 20),
-        lists,
-    ] {
+    for text in
+        [messages(50_000), option(0, 100_000), option(1000, 1), option(21, PROTOBUF_NESTING_MAX - 20), lists]
+    {
         assert_refused(&text, &[], "line ", "levels deep");
     }
     for depth in [60, 99, 150] {

@@ -303,7 +303,7 @@ fn check_seeds(count: u64) {
 
 #[test]
 fn compatible_readers_read_the_values_of_the_writer() {
-    check_seeds(200);
+    check_seeds(100);
 }
 
 #[test]

@@ -197,6 +197,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: tests("klamm-tests", &["registry"], &["ten_thousand_pairs"]),
     },
     Campaign {
+        name: "protobuf",
+        what: "the values of 10,000 pairs of Protobuf schemas, and 10,000 damaged schemas",
+        minutes: 5,
+        work: tests("klamm-schema", &[], &["protobuf"]),
+    },
+    Campaign {
         name: "containers",
         what: "the files of deploy/, the packages, the dashboard and the image",
         minutes: 20,
