@@ -16,6 +16,7 @@ mod format;
 mod framing;
 mod id;
 mod json;
+mod json_schema;
 pub mod limits;
 mod protobuf;
 mod schema;

@@ -12,6 +12,12 @@ pub const REFERENCES_MAX: usize = 1_000;
 pub const REFERENCED_BYTES_MAX: usize = 8 << 20;
 /// The pairs of types that one compatibility check compares.
 pub const COMPARISONS_MAX: usize = 200_000;
+/// The subschemas of a JSON schema, with those of its references.
+pub const SUBSCHEMAS_MAX: usize = 50_000;
+/// The `$id` of a JSON schema, once it is resolved against the ids around it.
+pub const SCHEMA_URI_BYTES_MAX: usize = 1_024;
+/// The levels of subschemas that a comparison or a validation follows. Each `$ref` is a level too.
+pub const JSON_SCHEMA_DEPTH_MAX: usize = 400;
 /// The levels of braces in a Protobuf schema, with the values of its options. Its parser ends messages at 31.
 pub const PROTOBUF_NESTING_MAX: usize = 48;
 /// The full name of a Protobuf package, message, enum or service.

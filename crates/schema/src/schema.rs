@@ -5,6 +5,7 @@ use crate::compatibility::{Incompatibility, Policy};
 use crate::decoder::References;
 use crate::error::{EncodeError, InvalidSchema};
 use crate::format::SchemaFormat;
+use crate::json_schema::JsonSchema;
 use crate::limits::{REFERENCED_BYTES_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use crate::protobuf::ProtobufSchema;
 
@@ -16,6 +17,7 @@ pub struct Schema(Parsed);
 enum Parsed {
     Avro(AvroSchema),
     Protobuf(ProtobufSchema),
+    Json(JsonSchema),
 }
 
 impl Schema {
@@ -26,7 +28,7 @@ impl Schema {
         Ok(Self(match format {
             SchemaFormat::Avro => Parsed::Avro(AvroSchema::parse(text, references)?),
             SchemaFormat::Protobuf => Parsed::Protobuf(ProtobufSchema::parse(text, references)?),
-            SchemaFormat::Json => return Err(InvalidSchema::new("JSON Schema is not supported")),
+            SchemaFormat::Json => Parsed::Json(JsonSchema::parse(text, references)?),
         }))
     }
 
@@ -48,6 +50,7 @@ impl Schema {
         match &self.0 {
             Parsed::Avro(_) => SchemaFormat::Avro,
             Parsed::Protobuf(_) => SchemaFormat::Protobuf,
+            Parsed::Json(_) => SchemaFormat::Json,
         }
     }
 
@@ -57,6 +60,7 @@ impl Schema {
         match &self.0 {
             Parsed::Avro(schema) => schema.text(),
             Parsed::Protobuf(schema) => schema.text(),
+            Parsed::Json(schema) => schema.text(),
         }
     }
 
@@ -65,6 +69,7 @@ impl Schema {
         match &self.0 {
             Parsed::Avro(schema) => schema.normalized(),
             Parsed::Protobuf(schema) => schema.normalized(),
+            Parsed::Json(schema) => schema.normalized(),
         }
     }
 
@@ -73,13 +78,14 @@ impl Schema {
         match &self.0 {
             Parsed::Avro(schema) => schema.pretty(),
             Parsed::Protobuf(schema) => schema.text(),
+            Parsed::Json(schema) => schema.pretty(),
         }
     }
 
     /// The text for `format=serialized`, which only Protobuf has.
     pub fn serialized(&self) -> Option<String> {
         match &self.0 {
-            Parsed::Avro(_) => None,
+            Parsed::Avro(_) | Parsed::Json(_) => None,
             Parsed::Protobuf(schema) => Some(schema.serialized()),
         }
     }
@@ -91,10 +97,10 @@ impl Schema {
 
     /// Empty if this schema reads all data of `writer`.
     pub fn problems_reading(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
-        let _ = policy;
         match (&self.0, &writer.0) {
             (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.problems_reading(writer),
             (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.problems_reading(writer),
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.problems_reading(writer, policy),
             _ => vec![Incompatibility {
                 kind: "SCHEMA_TYPE_CHANGED",
                 path: String::new(),
@@ -113,6 +119,7 @@ impl Schema {
         match &self.0 {
             Parsed::Avro(schema) => schema.encode(json),
             Parsed::Protobuf(schema) => schema.encode(json, message),
+            Parsed::Json(schema) => schema.encode(json),
         }
     }
 }

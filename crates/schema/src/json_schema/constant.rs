@@ -1,0 +1,76 @@
+//! JSON values with the equality of JSON Schema: `1.0` is `1`, and the order of keys does not count.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::decimal::Decimal;
+use super::graph::Types;
+use super::shorten;
+use crate::json::{Json, Value};
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Constant {
+    Null,
+    Bool(bool),
+    Number(Decimal),
+    String(String),
+    Array(Vec<Constant>),
+    Object(BTreeMap<String, Constant>),
+}
+
+impl Constant {
+    pub(super) fn type_of(&self) -> Types {
+        match self {
+            Self::Null => Types::NULL,
+            Self::Bool(_) => Types::BOOLEAN,
+            Self::Number(number) if number.is_integer() => Types::INTEGER,
+            Self::Number(_) => Types::FRACTION,
+            Self::String(_) => Types::STRING,
+            Self::Array(_) => Types::ARRAY,
+            Self::Object(_) => Types::OBJECT,
+        }
+    }
+
+    /// About the number of steps that reading all of it takes.
+    pub(super) fn weight(&self) -> usize {
+        match self {
+            Self::String(text) => 1 + text.len() / 256,
+            Self::Array(items) => 1 + items.iter().map(Self::weight).sum::<usize>(),
+            Self::Object(members) => 1 + members.values().map(Self::weight).sum::<usize>(),
+            _ => 1,
+        }
+    }
+}
+
+impl From<&Json> for Constant {
+    fn from(json: &Json) -> Self {
+        match &json.value {
+            Value::Null => Self::Null,
+            Value::Bool(value) => Self::Bool(*value),
+            Value::Number(text) => Self::Number(Decimal::from_json(text)),
+            Value::String(text) => Self::String(text.clone()),
+            Value::Array(items) => Self::Array(items.iter().map(Self::from).collect()),
+            Value::Object(members) => {
+                let mut map = BTreeMap::new();
+                for (name, value) in members {
+                    map.insert(name.clone(), Self::from(value));
+                }
+                Self::Object(map)
+            }
+        }
+    }
+}
+
+/// A short form for messages.
+impl fmt::Display for Constant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Null => f.write_str("null"),
+            Self::Bool(value) => value.fmt(f),
+            Self::Number(number) => number.fmt(f),
+            Self::String(text) => write!(f, "{:?}", shorten(text)),
+            Self::Array(_) => f.write_str("[...]"),
+            Self::Object(_) => f.write_str("{...}"),
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! JSON numbers as decimals. In binary floating point, 19.99 is no multiple of 0.01.
+
+use std::cmp::Ordering;
+use std::fmt;
+
+/// Later digits are dropped. Ten times the largest mantissa still fits its type.
+const DIGITS_MAX: u32 = 36;
+
+/// `mantissa * 10^exponent`. The mantissa has no trailing zeros, so equal numbers have equal fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Decimal {
+    mantissa: i128,
+    exponent: i64,
+}
+
+impl Decimal {
+    pub(super) const ZERO: Self = Self { mantissa: 0, exponent: 0 };
+    pub(super) const ONE: Self = Self { mantissa: 1, exponent: 0 };
+
+    /// `text` has the syntax of a JSON number.
+    pub(super) fn from_json(text: &str) -> Self {
+        let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+        let overflow = if exponent.starts_with('-') { i32::MIN } else { i32::MAX };
+        let mut exponent = i64::from(exponent.parse().unwrap_or(overflow));
+        let mut mantissa = 0_i128;
+        let mut is_fraction = false;
+        for byte in digits.bytes().filter(|byte| *byte != b'-') {
+            if byte == b'.' {
+                is_fraction = true;
+            } else if mantissa < 10_i128.pow(DIGITS_MAX - 1) {
+                mantissa = mantissa * 10 + i128::from(byte - b'0');
+                exponent -= i64::from(is_fraction);
+            } else {
+                exponent += i64::from(!is_fraction);
+            }
+        }
+        Self::new(if digits.starts_with('-') { -mantissa } else { mantissa }, exponent)
+    }
+
+    pub(super) fn from_count(count: usize) -> Self {
+        Self::new(count as i128, 0)
+    }
+
+    fn new(mut mantissa: i128, mut exponent: i64) -> Self {
+        if mantissa == 0 {
+            return Self::ZERO;
+        }
+        while mantissa % 10 == 0 {
+            mantissa /= 10;
+            exponent += 1;
+        }
+        Self { mantissa, exponent }
+    }
+
+    pub(super) fn is_integer(self) -> bool {
+        self.exponent >= 0
+    }
+
+    /// `divisor` is not zero.
+    pub(super) fn is_multiple_of(self, divisor: Self) -> bool {
+        if self.exponent < divisor.exponent {
+            return self.mantissa == 0;
+        }
+        // A mantissa has fewer than 128 prime factors, so further powers of ten change nothing.
+        let powers = (self.exponent - divisor.exponent).min(128);
+        (0..powers).fold(self.mantissa % divisor.mantissa, |rest, _| rest * 10 % divisor.mantissa) == 0
+    }
+
+    /// The place of the first digit, and the digits aligned at it.
+    fn magnitude(self) -> (i64, u128) {
+        let mantissa = self.mantissa.unsigned_abs();
+        let place = mantissa.checked_ilog10().unwrap_or(0);
+        (self.exponent + i64::from(place), mantissa * 10_u128.pow(DIGITS_MAX - place))
+    }
+}
+
+impl Ord for Decimal {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.mantissa.signum().cmp(&other.mantissa.signum()).then_with(|| {
+            let order = self.magnitude().cmp(&other.magnitude());
+            if self.mantissa < 0 { order.reverse() } else { order }
+        })
+    }
+}
+
+impl PartialOrd for Decimal {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl fmt::Display for Decimal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(places) = usize::try_from(self.exponent.abs()).ok().filter(|places| *places <= 20) else {
+            return write!(f, "{}e{}", self.mantissa, self.exponent);
+        };
+        if self.is_integer() {
+            return write!(f, "{}{}", self.mantissa, "0".repeat(places));
+        }
+        let digits = format!("{:0width$}", self.mantissa.abs(), width = places + 1);
+        let (whole, fraction) = digits.split_at(digits.len() - places);
+        write!(f, "{}{whole}.{fraction}", if self.mantissa < 0 { "-" } else { "" })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_ordered_and_printed_exactly() {
+        let texts = "-1e400 -12.5 -0.03 0 1e-30 0.3 1 100 9223372036854775806 9223372036854775807 1e400";
+        let numbers: Vec<_> = texts.split(' ').map(Decimal::from_json).collect();
+        assert!(numbers.is_sorted_by(|a, b| a < b));
+        assert_eq!(numbers.iter().map(Decimal::to_string).collect::<Vec<_>>().join(" "), texts);
+        assert_eq!(Decimal::from_json("1.50E+2"), Decimal::from_count(150));
+        assert_eq!(Decimal::from_json("-0.0"), Decimal::ZERO);
+        assert!(Decimal::from_json(&"9".repeat(1_000)) < Decimal::from_json("1e99999999999999999999"));
+    }
+
+    #[test]
+    fn multiples_are_exact() {
+        let is_multiple = |a, b| Decimal::from_json(a).is_multiple_of(Decimal::from_json(b));
+        assert!(is_multiple("19.99", "0.01"));
+        assert!(is_multiple("0", "700"));
+        assert!(is_multiple("-1e999999", "1024"));
+        assert!(!is_multiple("19.995", "0.01"));
+        assert!(!is_multiple("1e999999", "3"));
+    }
+}

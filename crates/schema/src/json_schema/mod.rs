@@ -1,0 +1,77 @@
+//! JSON Schema, drafts 4 to 2020-12. A schema that names no known draft is read as draft 7, as in Confluent's
+//! registry.
+//!
+//! Parsing turns all drafts into one [`graph::Graph`], on which comparing and validating work. `format` and the
+//! `content` keywords are annotations. Validation is our own because it needs limits on work and depth, and exact
+//! decimals for `multipleOf`; the tests hold it against the crate `boon`.
+
+mod compare;
+mod constant;
+mod decimal;
+mod graph;
+mod parse;
+mod pattern;
+#[cfg(test)]
+mod tests;
+mod validate;
+mod work;
+
+use self::constant::Constant;
+use self::graph::Graph;
+use self::validate::Validator;
+use self::work::Work;
+use crate::compatibility::{Incompatibility, Policy};
+use crate::decoder::References;
+use crate::error::{EncodeError, InvalidSchema};
+use crate::json::Json;
+
+#[derive(Debug)]
+pub(crate) struct JsonSchema {
+    json: Json,
+    graph: Graph,
+}
+
+impl JsonSchema {
+    pub(crate) fn parse(text: &str, references: &References) -> Result<Self, InvalidSchema> {
+        let json = Json::parse(text)?;
+        let graph = parse::graph(&json, references)?;
+        Ok(Self { json, graph })
+    }
+
+    pub(crate) fn text(&self) -> String {
+        self.json.compact()
+    }
+
+    pub(crate) fn normalized(&self) -> String {
+        self.json.sorted().compact()
+    }
+
+    pub(crate) fn pretty(&self) -> String {
+        self.json.pretty()
+    }
+
+    pub(crate) fn problems_reading(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
+        compare::problems(&self.graph, &writer.graph, policy)
+    }
+
+    /// Returns a valid value without its white space.
+    pub(crate) fn encode(&self, text: &str) -> Result<Vec<u8>, EncodeError> {
+        let json = Json::parse(text).map_err(|error| EncodeError(error.to_string()))?;
+        let mut work = Work::new();
+        let result = Validator::new(&self.graph, &mut work).validate(Graph::ROOT, &Constant::from(&json));
+        if work.is_exhausted() {
+            return Err(EncodeError("validating the value takes too many steps or levels".to_owned()));
+        }
+        result.map_err(|fault| EncodeError(fault.to_string()))?;
+        Ok(json.compact().into_bytes())
+    }
+}
+
+/// Cuts a name or a value for a message.
+fn shorten(text: &str) -> String {
+    const CHARACTERS_MAX: usize = 100;
+    match text.char_indices().nth(CHARACTERS_MAX) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text.to_owned(),
+    }
+}

@@ -1,0 +1,256 @@
+//! Resolves `$ref` among the texts that the caller has passed. Nothing is fetched or read from a file.
+//!
+//! `$dynamicRef` and `$recursiveRef` are resolved once: to the root schema's dynamic anchor if it has one of that
+//! name, else as a `$ref`.
+
+use std::collections::BTreeMap;
+
+use super::rules::not;
+use super::{Builder, Draft, uri};
+use crate::error::InvalidSchema;
+use crate::json::Json;
+use crate::json_schema::graph::{Edge, Graph, Node, NodeId, Slot, Types};
+use crate::json_schema::shorten;
+use crate::limits::SCHEMA_URI_BYTES_MAX;
+
+/// A document, or a subschema with an id.
+pub(super) struct Resource<'a> {
+    /// The name of the reference whose text holds it.
+    reference: Option<&'a str>,
+    json: &'a Json,
+    base: String,
+    pub(super) draft: Draft,
+    anchors: BTreeMap<&'a str, NodeId>,
+    /// `$recursiveAnchor` has the empty name.
+    dynamic_anchors: BTreeMap<&'a str, NodeId>,
+}
+
+/// A `$ref`.
+#[derive(Clone, Copy)]
+pub(super) struct Link<'a> {
+    from: NodeId,
+    resource: usize,
+    target: &'a Json,
+    is_dynamic: bool,
+}
+
+impl<'a> Builder<'a> {
+    pub(super) fn add_document(
+        &mut self,
+        reference: Option<&'a str>,
+        json: &'a Json,
+        draft: Draft,
+    ) -> Result<(), InvalidSchema> {
+        let name = reference.map_or("", |name| split_fragment(name).0);
+        let resource = self.add_resource(reference, json, draft);
+        let base = resolve("", name, json)?;
+        // The name of a reference takes precedence over an equal id.
+        self.by_uri.insert(base.clone(), resource);
+        self.by_uri.entry(uri::join(&self.resources[0].base, name)).or_insert(resource);
+        self.resources[resource].base = base;
+        self.add_schema(json, resource).map(drop)
+    }
+
+    fn add_resource(&mut self, reference: Option<&'a str>, json: &'a Json, draft: Draft) -> usize {
+        self.resources.push(Resource {
+            reference,
+            json,
+            base: String::new(),
+            draft,
+            anchors: BTreeMap::new(),
+            dynamic_anchors: BTreeMap::new(),
+        });
+        self.resources.len() - 1
+    }
+
+    /// Notes the id, the anchors and the links of a schema inside `parent`, and returns its resource.
+    pub(super) fn identify(
+        &mut self,
+        json: &'a Json,
+        id: NodeId,
+        parent: usize,
+    ) -> Result<usize, InvalidSchema> {
+        let resource = self.read_id(json, id, parent)?;
+        let Resource { draft, anchors, dynamic_anchors, .. } = &mut self.resources[resource];
+        for (keyword, value) in json.as_object().unwrap_or_default() {
+            let text = || value.as_str().ok_or_else(|| not(keyword, value, "a string"));
+            match (keyword.as_str(), *draft) {
+                ("$anchor", Draft::V2019 | Draft::V2020) => _ = anchors.insert(text()?, id),
+                ("$dynamicAnchor", Draft::V2020) => {
+                    anchors.insert(text()?, id);
+                    dynamic_anchors.insert(text()?, id);
+                }
+                ("$recursiveAnchor", Draft::V2019) if value.as_bool() == Some(true) => {
+                    dynamic_anchors.entry("").or_insert(id);
+                }
+                ("$ref", _) | ("$recursiveRef", Draft::V2019) | ("$dynamicRef", Draft::V2020) => {
+                    text()?;
+                    self.links.push(Link {
+                        from: id,
+                        resource,
+                        target: value,
+                        is_dynamic: keyword != "$ref",
+                    });
+                }
+                _ => {}
+            }
+        }
+        Ok(resource)
+    }
+
+    fn read_id(&mut self, json: &'a Json, id: NodeId, parent: usize) -> Result<usize, InvalidSchema> {
+        let Resource { reference, draft, json: document, .. } = self.resources[parent];
+        let is_document = std::ptr::eq(document, json);
+        let keyword = if draft == Draft::V4 { "id" } else { "$id" };
+        let is_ignored = !is_document && draft <= Draft::V7 && json.get("$ref").is_some();
+        let Some(value) = json.get(keyword).filter(|_| !is_ignored) else { return Ok(parent) };
+        let (uri, anchor) = split_fragment(value.as_str().ok_or_else(|| not(keyword, value, "a string"))?);
+        let mut resource = parent;
+        if !uri.is_empty() {
+            let base = resolve(&self.resources[parent].base, uri, value)?;
+            if !is_document {
+                resource = self.add_resource(reference, json, Draft::named_by(json).unwrap_or(draft));
+            }
+            self.by_uri.entry(base.clone()).or_insert(resource);
+            self.resources[resource].base = base;
+        }
+        if !anchor.is_empty() {
+            self.resources[resource].anchors.insert(anchor, id);
+        }
+        Ok(resource)
+    }
+
+    pub(super) fn link(mut self) -> Result<Graph, InvalidSchema> {
+        // A pointer into an unknown keyword adds schemas, and these add links.
+        let mut targets = Vec::new();
+        while let Some(link) = self.links.get(targets.len()).copied() {
+            let to = self.follow(link)?;
+            self.nodes[link.from].edges.push(Edge { slot: Slot::Ref, name: String::new(), to });
+            targets.push(to);
+        }
+        for node in &mut self.nodes {
+            node.edges.sort_by(|a, b| (a.slot, &a.name).cmp(&(b.slot, &b.name)));
+            node.edges.shrink_to_fit();
+        }
+        let Err(cycle) = inherit_defaults(&mut self.nodes) else {
+            return Ok(Graph { nodes: self.nodes });
+        };
+        let message = "the schema refers to itself without passing into a property or an item";
+        let mut links = self.links.iter().zip(&targets);
+        Err(match links.find(|(link, to)| cycle.get(&link.from) == Some(to)) {
+            Some((link, _)) => self.locate(link.target.invalid(message), link.resource),
+            None => InvalidSchema::new(message),
+        })
+    }
+
+    fn follow(&mut self, link: Link<'a>) -> Result<NodeId, InvalidSchema> {
+        let text = link.target.as_str().unwrap_or_default();
+        let (uri, fragment) = split_fragment(text);
+        let fragment = uri::percent_decoded(fragment);
+        let unresolved = |builder: &Self, reason| {
+            builder.locate(link.target.invalid(format!("$ref {} {reason}", shorten(text))), link.resource)
+        };
+        let Some(resource) = self.find_resource(uri, link.resource) else {
+            if Draft::from_uri(uri).is_some() {
+                return Ok(self.add_meta_schema(&fragment));
+            }
+            return Err(unresolved(self, "is not among the references of the schema, and is never fetched"));
+        };
+        let dynamic = |resource: usize| self.resources[resource].dynamic_anchors.get(fragment.as_str());
+        if let Some(outermost) = dynamic(resource).and(dynamic(0)).filter(|_| link.is_dynamic) {
+            return Ok(*outermost);
+        }
+        if let Some(anchored) = self.resources[resource].anchors.get(fragment.as_str()) {
+            return Ok(*anchored);
+        }
+        let document = self.resources[resource].json;
+        // Confluent's registry finds `definitions` under the name `$defs` too.
+        let renamed = fragment.strip_prefix("/$defs/").map(|rest| format!("/definitions/{rest}"));
+        match self.point(document, &fragment).or_else(|| self.point(document, &renamed?)) {
+            Some(json) => self.add_schema(json, resource).map_err(|error| self.locate(error, resource)),
+            None => Err(unresolved(self, "points to nothing")),
+        }
+    }
+
+    fn find_resource(&self, uri: &str, from: usize) -> Option<usize> {
+        if uri.is_empty() {
+            return Some(from);
+        }
+        let find = |base| self.by_uri.get(&uri::join(base, uri)).copied();
+        find(&self.resources[from].base).or_else(|| find(""))
+    }
+
+    /// Stands for a schema of schemas, or for a part of one, without their rules.
+    fn add_meta_schema(&mut self, fragment: &str) -> NodeId {
+        let mut node = Node::default();
+        if fragment.is_empty() {
+            node.rules.types = Types::OBJECT | Types::BOOLEAN;
+        }
+        self.nodes.push(node);
+        self.nodes.len() - 1
+    }
+
+    fn point(&mut self, document: &'a Json, pointer: &str) -> Option<&'a Json> {
+        let mut tokens = pointer.split('/');
+        tokens.next().filter(|first| first.is_empty())?;
+        tokens.try_fold(document, |json, token| {
+            let Some(members) = json.as_object() else {
+                return json.as_array()?.get(token.parse::<usize>().ok()?);
+            };
+            let index = || members.iter().map(|(name, value)| (name.as_str(), value)).collect();
+            let name = token.replace("~1", "/").replace("~0", "~");
+            self.members.entry(json).or_insert_with(index).get(name.as_str()).copied()
+        })
+    }
+
+    fn locate(&self, error: InvalidSchema, resource: usize) -> InvalidSchema {
+        match self.resources[resource].reference {
+            Some(name) => error.in_reference(name),
+            None => error,
+        }
+    }
+}
+
+fn split_fragment(uri: &str) -> (&str, &str) {
+    uri.split_once('#').unwrap_or((uri, ""))
+}
+
+/// The limit keeps many short ids under a long one from filling the memory.
+fn resolve(base: &str, uri: &str, place: &Json) -> Result<String, InvalidSchema> {
+    let resolved = uri::join(base, uri);
+    if resolved.len() > SCHEMA_URI_BYTES_MAX {
+        return Err(place.invalid(format!("the id of the schema has more than {SCHEMA_URI_BYTES_MAX} bytes")));
+    }
+    Ok(resolved)
+}
+
+/// Gives each node the default of its `$ref`. That takes a depth-first walk over the edges that apply in place, which
+/// fails at a cycle and returns the successor of each node on it.
+fn inherit_defaults(nodes: &mut [Node]) -> Result<(), BTreeMap<NodeId, NodeId>> {
+    let mut next_edges = vec![0; nodes.len()];
+    let mut is_on_path = vec![false; nodes.len()];
+    let mut path = Vec::new();
+    for start in 0..nodes.len() {
+        path.push(start);
+        while let Some(&id) = path.last() {
+            is_on_path[id] = true;
+            match nodes[id].edges.get(next_edges[id]).filter(|edge| edge.slot.is_in_place()) {
+                Some(edge) if is_on_path[edge.to] => {
+                    path.push(edge.to);
+                    let cycle = path.windows(2).skip_while(|pair| pair[0] != edge.to);
+                    return Err(cycle.map(|pair| (pair[0], pair[1])).collect());
+                }
+                Some(edge) => {
+                    next_edges[id] += 1;
+                    path.push(edge.to);
+                }
+                None => {
+                    nodes[id].has_default |= nodes[id].one(Slot::Ref).is_some_and(|to| nodes[to].has_default);
+                    is_on_path[id] = false;
+                    path.pop();
+                }
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,77 @@
+//! Resolves a URI against a base, which may itself be relative: the name of a reference is often just `a.json`.
+
+/// Neither text has a fragment.
+pub(super) fn join(base: &str, uri: &str) -> String {
+    let (origin, path) = split_origin(uri);
+    let (base_origin, base_path) = split_origin(base);
+    if uri.is_empty() {
+        base.to_owned()
+    } else if uri.starts_with("//") {
+        let scheme = base_origin.split_inclusive(':').next().unwrap_or_default();
+        format!("{scheme}{origin}{}", without_dots(path))
+    } else if !origin.is_empty() {
+        format!("{origin}{}", without_dots(path))
+    } else if path.starts_with('/') {
+        format!("{base_origin}{}", without_dots(path))
+    } else {
+        let root = if base_origin.contains("//") { "/" } else { "" };
+        let folder = base_path.rfind('/').map_or(root, |at| &base_path[..=at]);
+        format!("{base_origin}{}", without_dots(&format!("{folder}{path}")))
+    }
+}
+
+/// Splits after the scheme and the host.
+fn split_origin(uri: &str) -> (&str, &str) {
+    let scheme_end = uri.find([':', '/']).filter(|at| uri[*at..].starts_with(':')).map_or(0, |at| at + 1);
+    match uri[scheme_end..].strip_prefix("//") {
+        Some(rest) => uri.split_at(scheme_end + 2 + rest.find('/').unwrap_or(rest.len())),
+        None => uri.split_at(scheme_end),
+    }
+}
+
+fn without_dots(path: &str) -> String {
+    let mut kept = Vec::new();
+    for segment in path.split('/') {
+        match (segment, kept.last()) {
+            (".", _) | ("..", Some(&"")) => {}
+            ("..", Some(&last)) if last != ".." => _ = kept.pop(),
+            _ => kept.push(segment),
+        }
+    }
+    kept.join("/")
+}
+
+/// Replaces `%2F` and the like. A `%` that begins no escape stays.
+pub(super) fn percent_decoded(text: &str) -> String {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let byte = part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        bytes.push(byte.unwrap_or(b'%'));
+        bytes.extend(&part.as_bytes()[if byte.is_some() { 2 } else { 0 }..]);
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn relative_and_absolute_bases_work() {
+        for (base, uri, joined) in [
+            ("", "./a.json", "a.json"),
+            ("", "../a.json", "../a.json"),
+            ("shop/order.json", "../money.json", "money.json"),
+            ("https://a.example", "b", "https://a.example/b"),
+            ("https://a.example/b/c", "../../d", "https://a.example/d"),
+            ("https://a.example/b/c", "/d", "https://a.example/d"),
+            ("https://a.example/b/c", "//e.example/d", "https://e.example/d"),
+            ("https://a.example/b/c", "urn:d:e", "urn:d:e"),
+            ("urn:d:e", "", "urn:d:e"),
+        ] {
+            assert_eq!(join(base, uri), joined);
+        }
+        assert_eq!(percent_decoded("%C3%A9%25%é%"), "é%%é%");
+    }
+}
