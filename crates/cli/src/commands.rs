@@ -16,6 +16,7 @@ mod offset;
 mod partition;
 mod perf;
 mod quota;
+mod schema;
 pub(crate) mod topic;
 mod txn;
 mod user;
@@ -29,6 +30,9 @@ pub enum AdminCommand {
     /// Show groups and their lag; reset and delete their offsets.
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// Show, check, register and delete the schemas of a schema registry.
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
     /// Show and abort transactions.
     #[command(subcommand)]
     Txn(txn::TxnCommand),
@@ -71,6 +75,7 @@ pub fn run(command: AdminCommand) -> Exit {
     let mut exit = match command {
         AdminCommand::Topic(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Group(command) => conclude(command.run(&mut stdout)),
+        AdminCommand::Schema(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Txn(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Partition(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Offset(command) => conclude(command.run(&mut stdout)),

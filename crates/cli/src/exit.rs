@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use klamm_client::{ApiError, ClientError, ProduceError};
 use klamm_log::inspect::InspectError;
 use klamm_record::BuildError;
+use klamm_registry::client::{DiscoveryError, ImportError, LISTENER_SETTING, RequestError};
 use klamm_security::settings::FileError;
 use klamm_types::TopicPartition;
 
@@ -23,7 +24,7 @@ pub enum Exit {
     Failed,
     /// 2: the command line is invalid.
     Usage,
-    /// 3: no broker answered.
+    /// 3: no broker or schema registry answered.
     Unreachable,
 }
 
@@ -74,6 +75,18 @@ pub(crate) enum Failure {
         number: u64,
         error: ProduceError,
     },
+    /// A key or value does not fit its schema.
+    #[error("the {part} of record {number} does not fit its schema: {reason}")]
+    Encode { number: u64, part: &'static str, reason: String },
+    /// The schema registry returned an error, or did not respond.
+    #[error(transparent)]
+    Registry(#[from] RequestError),
+    #[error("cannot find the schema registry: {0}")]
+    Discovery(#[from] DiscoveryError),
+    #[error("the cluster has no schema registry, since no broker has the setting {LISTENER_SETTING}")]
+    NoRegistry,
+    #[error(transparent)]
+    Import(#[from] ImportError),
     /// Standard input cannot be read.
     #[error("cannot read standard input: {0}")]
     Input(#[source] io::Error),
@@ -137,6 +150,11 @@ impl Failure {
             Self::Produce { error: ProduceError::TimedOut { last, .. }, .. } if last.is_unreachable() => {
                 Exit::Unreachable
             }
+            Self::Discovery(DiscoveryError::Settings(error)) if error.is_unreachable() => Exit::Unreachable,
+            Self::Registry(error)
+            | Self::Import(
+                ImportError::Source(error) | ImportError::Target(error) | ImportError::Version { error, .. },
+            ) if matches!(error, RequestError::Unreachable { .. }) => Exit::Unreachable,
             Self::Usage { .. } | Self::Client(ClientError::NoBootstrap) => Exit::Usage,
             Self::Output(_)
             | Self::Client(_)
@@ -145,6 +163,11 @@ impl Failure {
             | Self::NoPlace { .. }
             | Self::Line { .. }
             | Self::Produce { .. }
+            | Self::Encode { .. }
+            | Self::Registry(_)
+            | Self::Discovery(_)
+            | Self::NoRegistry
+            | Self::Import(_)
             | Self::Input(_)
             | Self::File { .. }
             | Self::Properties(_)
@@ -188,6 +211,10 @@ impl Failure {
             Self::NoPlace { .. } => "add a broker, or keep fewer replicas (`klamm partition move`)",
             Self::Line { .. } => "--format, --fields and --separator say what a line is",
             Self::Produce { error, .. } => hints::for_produce(error),
+            Self::Encode { .. } => "write one JSON value a line; `klamm schema get` shows the schema",
+            Self::Registry(error) => hints::for_registry(error),
+            Self::Discovery(_) | Self::NoRegistry => "--schema-registry names a registry",
+            Self::Import(error) => hints::for_import(error),
             Self::Input(_) => "where does it come from?",
             Self::File { .. } | Self::Properties(_) => "check the path and what is in the file",
             Self::Contexts { .. } => "correct or remove the file, or name brokers with --bootstrap-server",

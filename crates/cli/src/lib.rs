@@ -4,11 +4,11 @@
 //!
 //! **Not for:** decisions: a command only sends requests and prints results.
 //!
-//! **Called by:** the program `klamm`. **Calls:** `client`, which uses only the public protocol; `security`, for the files of clients; and
-//! `log`, for the files of a stopped node.
+//! **Called by:** the program `klamm`. **Calls:** `client`, which uses only the public protocol; `security`, for the files of clients;
+//! `schema` and the HTTP client of `registry`; and `log`, for the files of a stopped node.
 //!
-//! Exit codes: 0 done, 1 rejected or damaged, 2 wrong usage, 3 no broker responds. An error is one line that ends
-//! with what to try next.
+//! Exit codes: 0 done, 1 rejected or damaged, 2 wrong usage, 3 no broker or registry responds. An error is one line
+//! that ends with what to try next.
 //!
 //! If the reader of stdout closes it, as `head` does, that is not an error.
 
@@ -26,3 +26,4 @@ pub use commands::{AdminCommand, run};
 pub use exit::Exit;
 pub use kafka::KafkaTool;
 pub use session::ClusterArgs;
+pub use session::registry::RegistryArgs;

@@ -2,11 +2,13 @@
 
 pub(crate) mod contexts;
 pub(crate) mod properties;
+pub(crate) mod registry;
 
 use std::env;
 use std::future::Future;
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -52,9 +54,12 @@ pub(crate) struct ConnectArgs {
     /// How many seconds to try before giving up, also if no broker listens yet.
     #[arg(long, default_value_t = 15, value_name = "SECONDS", value_parser = clap::value_parser!(u16).range(1..))]
     timeout: u16,
-    /// Set by the first connection. The file is read only once, since it may be a pipe.
+    /// Set by their first use. The file is read only once, since it may be a pipe.
     #[arg(skip)]
     options: Arc<OnceLock<ClientOptions>>,
+    /// Whether a connection was attempted.
+    #[arg(skip)]
+    has_connected: Arc<AtomicBool>,
 }
 
 /// How to print.
@@ -142,7 +147,10 @@ impl ConnectArgs {
         Duration::from_secs(u64::from(self.timeout))
     }
 
-    fn read_options(&self) -> Result<ClientOptions, Failure> {
+    fn options(&self) -> Result<&ClientOptions, Failure> {
+        if let Some(options) = self.options.get() {
+            return Ok(options);
+        }
         let standard = ClientOptions::default();
         let mut properties = self.cluster.properties()?;
         let options = properties.connection(ClientOptions {
@@ -153,19 +161,15 @@ impl ConnectArgs {
             ..standard
         })?;
         properties.unused().inspect(|unused| say(unused));
-        Ok(options)
+        Ok(self.options.get_or_init(|| options))
     }
 
     /// Connects to the cluster; `adjust` may change the options. Only a command's first connection waits for a broker
     /// to start: a command that connects again and again must see at once that none listens.
     pub(crate) async fn cluster(&self, adjust: impl FnOnce(&mut ClientOptions)) -> Result<Cluster, Failure> {
-        let (mut options, patience) = match self.options.get() {
-            Some(options) => (options.clone(), Duration::ZERO),
-            None => {
-                let options = self.read_options()?;
-                (self.options.get_or_init(|| options).clone(), self.timeout())
-            }
-        };
+        let mut options = self.options()?.clone();
+        let is_first = !self.has_connected.swap(true, Ordering::Relaxed);
+        let patience = if is_first { self.timeout() } else { Duration::ZERO };
         adjust(&mut options);
         let cluster = Cluster::new(self.cluster.servers()?, options);
         wait_for_broker(&cluster, patience, say).await?;

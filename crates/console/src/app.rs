@@ -7,6 +7,7 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use klamm_client::{Admin, ClientOptions, ClientSecurity, Cluster, NodeAddress, Producer, ProducerOptions};
+use klamm_registry::client::RegistryAddress;
 
 use crate::failure::Failure;
 use crate::html::page::{Frame, Section};
@@ -27,7 +28,7 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Connecting {
     pub(crate) bootstrap: Vec<NodeAddress>,
     pub(crate) security: ClientSecurity,
-    pub(crate) schemas: Arc<Schemas>,
+    pub(crate) schema_registry: Option<RegistryAddress>,
     pub(crate) loader: Loader,
 }
 
@@ -74,9 +75,9 @@ impl App {
         let shared = Shared {
             producer: Producer::new(cluster.apart(), delivery),
             snapshot: Snapshot::new(&cluster, &connecting.loader),
+            schemas: Arc::new(Schemas::new(cluster.clone(), connecting.schema_registry.clone())),
             admin: Admin::new(cluster),
             sampler: Sampler::default(),
-            schemas: Arc::clone(&connecting.schemas),
             user,
         };
         Self { shared: Arc::new(shared), token: Token::random() }
@@ -122,7 +123,7 @@ impl App {
 
     pub(crate) fn frame(&self, section: Section) -> Frame {
         let user = self.shared.user.clone().map(|user| (user, self.token()));
-        Frame { section, has_menu: true, has_schemas: self.schemas().registry().is_some(), user }
+        Frame { section, has_menu: true, has_schemas: self.schemas().has_registry(), user }
     }
 
     /// The current metadata of a topic.

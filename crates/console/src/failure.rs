@@ -4,9 +4,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use klamm_client::{ApiError, ClientError, ProduceError};
 use klamm_protocol::ErrorCode;
+use klamm_registry::client::{DiscoveryError, RequestError};
 
 use crate::html::page::Problem;
-use crate::schemas::registry::RegistryError;
 
 /// The error as the page shows it.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -25,7 +25,10 @@ pub(crate) enum Failure {
     Client(#[from] ClientError),
     /// The schema registry returned an error, or did not respond.
     #[error(transparent)]
-    Registry(#[from] RegistryError),
+    Registry(#[from] RequestError),
+    /// It is unknown where the schema registry is.
+    #[error(transparent)]
+    Discovery(#[from] DiscoveryError),
     /// A record did not arrive, or may not have.
     #[error(transparent)]
     Produce(#[from] ProduceError),
@@ -61,13 +64,16 @@ impl Failure {
 
     pub(crate) fn status(&self) -> StatusCode {
         match self {
-            Self::NotFound { .. } | Self::Registry(RegistryError::Rejected { status: 404, .. }) => {
+            Self::NotFound { .. } | Self::Registry(RequestError::Rejected { status: 404, .. }) => {
                 StatusCode::NOT_FOUND
             }
             Self::Form(_)
             | Self::Client(ClientError::Api(_))
             | Self::Produce(ProduceError::Rejected { .. }) => StatusCode::BAD_REQUEST,
-            Self::Client(_) | Self::Registry(_) | Self::Produce(_) => StatusCode::BAD_GATEWAY,
+            Self::Registry(RequestError::Rejected { status: 403, .. }) => StatusCode::FORBIDDEN,
+            Self::Client(_) | Self::Registry(_) | Self::Discovery(_) | Self::Produce(_) => {
+                StatusCode::BAD_GATEWAY
+            }
             Self::Interrupted => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
@@ -84,7 +90,12 @@ impl Failure {
                 "Your user has no right to do this. An administrator can grant it with klamm acl."
             }
             Self::Client(_) => "Nothing was changed.",
-            Self::Registry(_) => "The console finds the registry by --schema-registry.",
+            Self::Registry(RequestError::Rejected { status: 403, .. }) => {
+                "Your user has no right to do this. An administrator can grant it with klamm acl."
+            }
+            Self::Registry(_) | Self::Discovery(_) => {
+                "The console uses the registry that the brokers serve, or the one that --schema-registry names."
+            }
             Self::Produce(error) if error.is_definite() => "The record was not written.",
             Self::Produce(_) => {
                 "Whether the record was written is unknown: check the topic before you try again."

@@ -5,7 +5,7 @@
 //!
 //! **Not for:** deciding anything: who may do what is up to the cluster. Without a login it serves this machine only.
 //!
-//! **Called by:** the program `klamm`. **Calls:** `client`, `schema`.
+//! **Called by:** the program `klamm`. **Calls:** `client`, `schema`, and the HTTP client of `registry`.
 //!
 //! HTML is made here and escaped by its templates; the browser gets one small script that needs no build. Every request
 //! passes `auth/guard.rs` first.
@@ -21,5 +21,5 @@ mod server;
 mod state;
 
 pub use klamm_client::{ClientSecurity, NodeAddress, ParseAddressError};
-pub use schemas::registry::{RegistryAddress, RegistryAddressError};
+pub use klamm_registry::client::{RegistryAddress, RegistryAddressError};
 pub use server::{Console, ConsoleError, ConsoleOptions};

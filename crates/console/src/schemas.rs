@@ -1,26 +1,23 @@
-//! Fetches and caches the schemas that keys and values name, and decodes them with `klamm-schema`.
+//! The schema registry as one user sees it, and the keys and values that it decodes.
 //!
-//! The schema id is in a header, or in front of the data. Without a configured registry, the console shows the id
-//! and the format that it detects.
+//! Without a registry, the console shows the schema id and the format that it detects.
 
-pub(crate) mod registry;
-
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use klamm_client::ConsumedRecord;
-use klamm_schema::{Decoder, Framed, Header, RecordPart, SchemaError, SchemaId};
+use klamm_client::{Cluster, ConsumedRecord};
+use klamm_registry::client::{
+    Decoders, DiscoveryError, RegistryAddress, RegistryClient, Undecoded, find_registry,
+};
+use klamm_schema::{RecordPart, SchemaFormat, SchemaId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use self::registry::{Registry, RegistryError, Schema};
-
-/// How long to wait before a schema that failed to load is requested again.
-const FAILURE_AGE_MAX: Duration = Duration::from_secs(10);
-/// The most cached schemas. Beyond that the cache is cleared, and each schema is requested again.
-const KNOWN_MAX: usize = 1_000;
+/// How long a request to the registry may take.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// After this time the brokers are asked again where the registry is.
+const LOCATION_AGE_MAX: Duration = Duration::from_secs(60);
+/// The same if they could not be asked.
+const FAILURE_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// A value that has a schema, as text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,88 +36,89 @@ pub(crate) struct Decodings {
     pub(crate) value: Option<Decoding>,
 }
 
-/// The schemas that were needed so far.
-#[derive(Debug, Default)]
-pub(crate) struct Schemas {
-    registry: Option<Registry>,
-    known: Mutex<BTreeMap<SchemaId, Known>>,
-    /// When and why the registry last failed to respond. Without this, each id would wait for its own timeout.
-    outage: Mutex<Option<(Instant, String)>>,
-}
+type Location = Result<Option<RegistryClient>, DiscoveryError>;
 
-#[derive(Clone, Debug)]
-struct Known {
-    decoder: Result<Arc<Decoder>, String>,
-    since: Instant,
+/// The registry, and the schemas that were needed so far. Each user has their own, since ACLs apply to schemas.
+#[derive(Debug)]
+pub(crate) struct Schemas {
+    cluster: Cluster,
+    /// The address that the console was started with.
+    configured: Option<RegistryAddress>,
+    /// The result of the last search, and when it expires.
+    location: Mutex<Option<(Location, Instant)>>,
+    searching: tokio::sync::Mutex<()>,
+    decoders: Decoders,
 }
 
 impl Schemas {
-    pub(crate) fn new(registry: Option<Registry>) -> Self {
-        Self { registry, ..Self::default() }
+    pub(crate) fn new(cluster: Cluster, configured: Option<RegistryAddress>) -> Self {
+        Self {
+            cluster,
+            configured,
+            location: Mutex::default(),
+            searching: tokio::sync::Mutex::default(),
+            decoders: Decoders::default(),
+        }
     }
 
-    pub(crate) fn registry(&self) -> Option<&Registry> {
-        self.registry.as_ref()
+    /// Whether a registry is known. Does not wait for the brokers.
+    pub(crate) fn has_registry(&self) -> bool {
+        self.configured.is_some() || self.known().is_some()
+    }
+
+    /// The registry. The brokers are waited for only while none is known.
+    pub(crate) async fn registry(&self) -> Location {
+        match self.known() {
+            Some(registry) => Ok(Some(registry)),
+            None => self.locate().await,
+        }
+    }
+
+    /// Asks the brokers where the registry is, unless that was done recently.
+    pub(crate) async fn locate(&self) -> Location {
+        let _searching = self.searching.lock().await;
+        let last = self.location.lock().clone();
+        if let Some((location, _)) = last.filter(|(_, expiry)| Instant::now() < *expiry) {
+            return location;
+        }
+        let location = find_registry(&self.cluster, self.configured.clone(), REQUEST_TIMEOUT).await;
+        // A broker that is starting is not yet in the list of brokers.
+        let is_final = match &location {
+            Err(DiscoveryError::Settings(error)) => !error.is_retryable(),
+            _ => !self.cluster.brokers().is_empty(),
+        };
+        let expiry = Instant::now() + if is_final { LOCATION_AGE_MAX } else { FAILURE_AGE_MAX };
+        let location = location.or_else(|error| self.known().map(Some).ok_or(error));
+        *self.location.lock() = Some((location.clone(), expiry));
+        location
+    }
+
+    fn known(&self) -> Option<RegistryClient> {
+        self.location.lock().as_ref()?.0.as_ref().ok()?.clone()
     }
 
     /// Decodes what names a schema.
     pub(crate) async fn of(&self, record: &ConsumedRecord) -> Decodings {
-        if self.registry.is_none() {
-            return Decodings::default();
-        }
         Decodings {
-            key: self.decode(RecordPart::Key, record.key.as_ref(), &record.headers).await,
-            value: self.decode(RecordPart::Value, record.value.as_ref(), &record.headers).await,
+            key: self.decode(record, RecordPart::Key).await,
+            value: self.decode(record, RecordPart::Value).await,
         }
     }
 
-    async fn decode(&self, part: RecordPart, bytes: Option<&Bytes>, headers: &[Header]) -> Option<Decoding> {
-        let framed = Framed::find(part, bytes?, headers)?;
-        let schema = framed.schema;
-        let (format, json) = match self.decoder(schema).await {
-            Ok(decoder) => {
-                (decoder.format().name(), decoder.decode(&framed).map_err(|error| error.to_string()))
-            }
-            Err(reason) => ("schema", Err(reason)),
-        };
-        Some(Decoding { schema, format, json })
-    }
-
-    async fn decoder(&self, id: SchemaId) -> Result<Arc<Decoder>, String> {
-        let known = self.known.lock().get(&id).cloned();
-        if let Some(known) = known
-            && (known.decoder.is_ok() || known.since.elapsed() < FAILURE_AGE_MAX)
-        {
-            return known.decoder;
+    async fn decode(&self, record: &ConsumedRecord, part: RecordPart) -> Option<Decoding> {
+        if !Decoders::looks_framed(record, part) {
+            return None;
         }
-        let decoder = self.load(id).await.map(Arc::new);
-        let mut all = self.known.lock();
-        if all.len() >= KNOWN_MAX {
-            all.clear();
+        let registry = self.registry().await.ok()??;
+        let decoding = self.decoders.decode(&registry, record, part).await?;
+        // A cluster may have a registry that this topic does not use.
+        if self.configured.is_none() && decoding.json.as_ref().is_err_and(Undecoded::is_unknown_id) {
+            return None;
         }
-        all.insert(id, Known { decoder: decoder.clone(), since: Instant::now() });
-        decoder
+        Some(Decoding {
+            schema: decoding.schema,
+            format: decoding.format.map_or("schema", SchemaFormat::name),
+            json: decoding.json.map_err(|reason| reason.to_string()),
+        })
     }
-
-    async fn load(&self, id: SchemaId) -> Result<Decoder, String> {
-        let registry = self.registry.as_ref().ok_or("no schema registry is set")?;
-        let outage = self.outage.lock().clone();
-        if let Some((_, reason)) = outage.filter(|(since, _)| since.elapsed() < FAILURE_AGE_MAX) {
-            return Err(reason);
-        }
-        let text = |error: RegistryError| {
-            if matches!(error, RegistryError::Unreachable { .. }) {
-                *self.outage.lock() = Some((Instant::now(), error.to_string()));
-            }
-            error.to_string()
-        };
-        let schema = registry.schema(id).await.map_err(text)?;
-        let references = registry.references_of(&schema).await.map_err(text)?;
-        new_decoder(&schema, references).map_err(|error| error.to_string())
-    }
-}
-
-fn new_decoder(schema: &Schema, references: BTreeMap<String, Schema>) -> Result<Decoder, SchemaError> {
-    let references = references.into_iter().map(|(name, reference)| (name, reference.schema)).collect();
-    Decoder::new(schema.kind().parse()?, &schema.schema, &references)
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::DefaultBodyLimit;
 use axum::http::{HeaderValue, StatusCode, header};
@@ -10,8 +10,9 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{get, post};
 use axum::{Router, middleware};
 use klamm_client::{ClientSecurity, NodeAddress};
+use klamm_registry::client::RegistryAddress;
 use tokio::net::TcpListener;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::app::Connecting;
 use crate::auth::sessions::Site;
@@ -22,9 +23,10 @@ use crate::pages::cluster::{access, broker, overview, partitions};
 use crate::pages::groups::{self, group, reset};
 use crate::pages::topics::{self, live, messages, produce, record, settings, topic};
 use crate::pages::{search, subjects};
-use crate::schemas::Schemas;
-use crate::schemas::registry::{Registry, RegistryAddress};
 use crate::state::loader::{Loader, LoaderThread};
+
+/// How often it is checked whether the address of the schema registry has expired.
+const LOCATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Which cluster to show, and where.
 #[derive(Clone, Debug)]
@@ -39,7 +41,7 @@ pub struct ConsoleOptions {
     /// Whether `listen` may be more than this machine without a login: in a container whose port is published on loopback
     /// only. Everyone who can connect to the port can then do everything.
     pub allow_remote: bool,
-    /// Where the schemas of keys and values are.
+    /// Where the schemas of keys and values are; by default in the registry that the brokers serve.
     pub schema_registry: Option<RegistryAddress>,
 }
 
@@ -103,16 +105,16 @@ impl Console {
         let failed = |source| ConsoleError::Listen { listen, source };
         let listener = TcpListener::bind(listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        let schemas = Arc::new(Schemas::new(options.schema_registry.map(Registry::new)));
         let (thread, loader) = LoaderThread::start().map_err(failed)?;
         let connecting = Connecting {
             bootstrap: options.bootstrap,
             security: options.security,
-            schemas,
+            schema_registry: options.schema_registry,
             loader: loader.clone(),
         };
         let site = Site::new(connecting, options.has_login);
         loader.spawn(sample(site.clone(), loader.clone()));
+        loader.spawn(locate_registries(site.clone()));
         Ok(Self { listener, address, site, _loader_thread: thread })
     }
 
@@ -140,6 +142,17 @@ async fn sample(site: Site, loader: Loader) {
         for app in site.visitors() {
             app.sampler().sample(app.snapshot().admin(), &loader.pace()).await;
         }
+    }
+}
+
+/// Keeps the address of the schema registry current for each user, so that pages need not wait for it.
+async fn locate_registries(site: Site) {
+    loop {
+        for app in site.visitors() {
+            // A page that needs the registry shows the error.
+            drop(app.schemas().locate().await);
+        }
+        sleep(LOCATE_INTERVAL).await;
     }
 }
 

@@ -112,16 +112,8 @@ pub(crate) struct ConsoleArgs {
     /// Require a login as a user of the cluster. The cluster's ACLs then decide what each user may see and do.
     #[arg(long)]
     pub(crate) login: bool,
-    /// A schema registry for decoding keys and values: http://[USER:PASSWORD@]HOST:PORT.
-    #[arg(long, value_name = "URL")]
-    // Parsed later, since an error of the argument parser would repeat the password.
-    pub(crate) schema_registry: Option<String>,
-    /// The certificates to trust for the registry, in place of the public authorities: PEM, PKCS12 or JKS.
-    #[arg(long, value_name = "FILE", requires = "schema_registry")]
-    pub(crate) schema_registry_truststore: Option<String>,
-    /// The password of that file.
-    #[arg(long, value_name = "PASSWORD", requires = "schema_registry_truststore")]
-    pub(crate) schema_registry_truststore_password: Option<String>,
+    #[command(flatten)]
+    pub(crate) registry: klamm_cli::RegistryArgs,
     /// The address to listen on.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8080")]
     pub(crate) listen: SocketAddr,

@@ -25,17 +25,10 @@ pub(crate) fn run(args: &ConsoleArgs) -> ExitCode {
             return ExitCode::from(EXIT_CONFIGURATION);
         }
     };
-    let schema_registry = args.schema_registry.as_deref().map(|url| {
-        registry(
-            url,
-            args.schema_registry_truststore.clone(),
-            args.schema_registry_truststore_password.as_deref(),
-        )
-    });
-    let schema_registry = match schema_registry.transpose() {
+    let schema_registry = match args.registry.address() {
         Ok(address) => address,
         Err(error) => {
-            complain(&format!("--schema-registry: {error}"));
+            complain(&error);
             return ExitCode::from(EXIT_CONFIGURATION);
         }
     };
@@ -122,7 +115,7 @@ fn options_of_node(config: &NodeConfig) -> Result<Option<ConsoleOptions>, String
     let password = settings.get(keys::KLAMM_CONSOLE_SCHEMA_REGISTRY_SSL_TRUSTSTORE_PASSWORD);
     let schema_registry = settings
         .get(keys::KLAMM_CONSOLE_SCHEMA_REGISTRY_URL)
-        .map(|url| registry(&url, trust_store, password.as_deref()))
+        .map(|url| RegistryAddress::new(&url, trust_store.map(Into::into), password.as_deref()))
         .transpose();
     let schema_registry =
         schema_registry.map_err(|error| format!("klamm.console.schema.registry.url: {error}"))?;
@@ -138,18 +131,6 @@ fn options_of_node(config: &NodeConfig) -> Result<Option<ConsoleOptions>, String
     let bootstrap = vec![NodeAddress { host, port: broker.port }];
     let options = ConsoleOptions::open(bootstrap, listen);
     Ok(Some(ConsoleOptions { has_login: plain.is_none(), schema_registry, ..options }))
-}
-
-fn registry(
-    url: &str,
-    trust_store: Option<String>,
-    password: Option<&str>,
-) -> Result<RegistryAddress, String> {
-    let address = url.parse::<RegistryAddress>().map_err(|error| error.to_string())?;
-    match trust_store {
-        Some(path) => address.with_trust_store(path.into(), password).map_err(|error| error.to_string()),
-        None => Ok(address),
-    }
 }
 
 /// Two threads, so that pages are served while a large response of a broker is decoded.

@@ -1,6 +1,7 @@
 //! The schema registry.
 
 mod access;
+pub mod client;
 mod routes;
 mod state;
 mod store;

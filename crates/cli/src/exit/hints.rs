@@ -2,6 +2,7 @@
 
 use klamm_client::{ClientError, ProduceError};
 use klamm_protocol::ErrorCode;
+use klamm_registry::client::{ImportError, RequestError};
 
 pub(super) fn for_client(error: &ClientError) -> &'static str {
     match error {
@@ -34,6 +35,43 @@ pub(super) fn for_produce(error: &ProduceError) -> &'static str {
         ProduceError::Client { error, .. } => for_client(error),
         ProduceError::TimedOut { .. } | ProduceError::Behind { .. } | ProduceError::Closed => {
             "the record may have been written nevertheless: check before you send it again; `klamm cluster health` shows problems of the cluster"
+        }
+    }
+}
+
+pub(super) fn for_registry(error: &RequestError) -> &'static str {
+    match error {
+        RequestError::Unreachable { .. } | RequestError::NotRegistry { .. } => {
+            "does a schema registry listen there? --schema-registry names another"
+        }
+        RequestError::Unusable { .. } => "`klamm schema get` shows it",
+        RequestError::Rejected { status, code, .. } => match (status, code) {
+            (401, _) => "log in with --command-config, or with USER:PASSWORD@ in the address of the registry",
+            (403, _) => "ask an administrator for the permission",
+            (404, _) => "`klamm schema list` shows the subjects that exist; `klamm schema register` adds one",
+            (409, _) => {
+                "`klamm schema diff` shows the change; `klamm schema config` shows the compatibility level"
+            }
+            (_, 42201) => {
+                "correct the schema; --type names its language, and --reference the schemas that it uses"
+            }
+            (_, 42205) => "`klamm schema config` shows and changes the mode",
+            (_, 42206) => "first delete the versions that refer to it",
+            (500.., _) => "try again; `klamm cluster health` shows problems of the cluster",
+            _ => "check the arguments",
+        },
+    }
+}
+
+pub(super) fn for_import(error: &ImportError) -> &'static str {
+    match error {
+        ImportError::Source(_) => "nothing was changed; check its address, its login and --source-truststore",
+        ImportError::Target(error) => for_registry(error),
+        ImportError::Version { .. } => {
+            "what was copied stays; run the command again once the cause is removed"
+        }
+        ImportError::IdTaken { .. } | ImportError::OtherId { .. } => {
+            "import before schemas are registered here, or remove them with `klamm schema delete --permanent`"
         }
     }
 }

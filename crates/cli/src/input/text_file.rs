@@ -7,8 +7,12 @@ use klamm_config::decode_text;
 
 /// The text of a file, without a byte-order mark and with the line ends of Unix.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
-    let bytes = fs::read(path)?;
-    let text = decode_text(&bytes).map_err(io::Error::other)?;
+    decode(&fs::read(path)?)
+}
+
+/// The same for the bytes of a file.
+pub(crate) fn decode(bytes: &[u8]) -> io::Result<String> {
+    let text = decode_text(bytes).map_err(io::Error::other)?;
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 

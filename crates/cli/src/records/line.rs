@@ -6,12 +6,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use klamm_client::ConsumedRecord;
+use klamm_schema::{RecordPart, SchemaId};
 use klamm_types::Timestamp;
 use serde::Serialize;
 
 use crate::output::bytes::Bytes as Shown;
 use crate::output::dump::HeaderRow;
 use crate::output::json;
+use crate::records::decoding::{Decoded, DecodedRecord};
 
 mod parse;
 
@@ -75,7 +77,7 @@ enum Field {
 /// How bytes are written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
 enum Encoding {
-    /// Unchanged.
+    /// Unchanged, or JSON where a schema is used.
     #[default]
     Text,
     /// Two hexadecimal digits each.
@@ -122,16 +124,36 @@ impl LineArgs {
         if self.format == LineFormat::Json { b"\n" } else { &self.record_separator }
     }
 
+    /// Whether a line shows this part of a record decoded, if it has a schema. Hex and base64 show the bytes.
+    pub(crate) fn shows_decoded(&self, part: RecordPart) -> bool {
+        let (field, encoding) = match part {
+            RecordPart::Key => (Field::Key, self.key_encoding),
+            RecordPart::Value => (Field::Value, self.value_encoding),
+        };
+        self.format == LineFormat::Json || (encoding == Encoding::Text && self.fields.contains(&field))
+    }
+
     /// Writes a record, with its end.
-    pub(crate) fn write(&self, out: &mut impl Write, record: &ConsumedRecord) -> io::Result<()> {
+    pub(crate) fn write(
+        &self,
+        out: &mut impl Write,
+        record: &ConsumedRecord,
+        decoded: &DecodedRecord,
+    ) -> io::Result<()> {
         if self.format == LineFormat::Json {
-            return json::line(out, &row(record));
+            return write_object(out, record, decoded);
         }
         for (at, field) in self.fields.iter().enumerate() {
             if at > 0 {
                 out.write_all(&self.separator)?;
             }
-            self.write_field(out, *field, record)?;
+            match (field, decoded) {
+                (Field::Key, DecodedRecord { key: Some(part), .. })
+                | (Field::Value, DecodedRecord { value: Some(part), .. }) => {
+                    out.write_all(part.json.as_bytes())?
+                }
+                _ => self.write_field(out, *field, record)?,
+            }
         }
         out.write_all(&self.record_separator)
     }
@@ -166,6 +188,22 @@ impl LineArgs {
             (Some(bytes), Encoding::Base64) => out.write_all(STANDARD.encode(bytes).as_bytes()),
         }
     }
+}
+
+/// What was decoded gets further fields, so that `topic produce` still copies the bytes.
+fn write_object(out: &mut impl Write, record: &ConsumedRecord, decoded: &DecodedRecord) -> io::Result<()> {
+    if decoded.key.is_none() && decoded.value.is_none() {
+        return json::line(out, &row(record));
+    }
+    // The decoded JSON is appended as text, since parsing it would sort its members and round its numbers.
+    let object = serde_json::to_vec(&row(record))?;
+    out.write_all(object.strip_suffix(b"}").unwrap_or(&object))?;
+    for (name, part) in [("key", &decoded.key), ("value", &decoded.value)] {
+        let Some(Decoded { schema, json }) = part else { continue };
+        let quote = if matches!(schema, SchemaId::Guid(_)) { "\"" } else { "" };
+        write!(out, r#","{name}_schema_id":{quote}{schema}{quote},"{name}_decoded":{json}"#)?;
+    }
+    out.write_all(b"}\n")
 }
 
 fn row(record: &ConsumedRecord) -> RecordRow<'_> {

@@ -30,7 +30,7 @@ fn record(key: Option<&[u8]>, value: Option<&[u8]>) -> ConsumedRecord {
 
 fn written(options: &[&str], record: &ConsumedRecord) -> Vec<u8> {
     let mut out = Vec::new();
-    args(options).write(&mut out, record).unwrap();
+    args(options).write(&mut out, record, &DecodedRecord::default()).unwrap();
     out
 }
 

@@ -96,7 +96,11 @@ impl Site {
             let security = ClientSecurity { login: Some(login), ..self.connecting.security.clone() };
             let app = App::new(&self.connecting, security, Some(user.to_owned()));
             match app.cluster().metadata(Some(&[])).await {
-                Ok(_) => return Ok(self.begin(app)),
+                Ok(_) => {
+                    // The menu of the first page depends on it.
+                    drop(app.schemas().locate().await);
+                    return Ok(self.begin(app));
+                }
                 // If no broker responds, the other mechanisms would fail too.
                 Err(error) if error.is_unreachable() => return Err(error),
                 Err(error) => last_error = error,

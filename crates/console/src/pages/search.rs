@@ -42,9 +42,9 @@ struct SearchPage {
 
 /// `GET /search?q=`
 pub(crate) async fn show(app: App, Query(query): Query<SearchQuery>) -> Result<Response, Failure> {
-    let (snapshot, registry) = (app.snapshot(), app.schemas().registry());
+    let snapshot = app.snapshot();
     let (topics, groups, subjects) =
-        tokio::join!(snapshot.topics(), snapshot.group_list(), snapshot.subjects(registry));
+        tokio::join!(snapshot.topics(), snapshot.group_list(), snapshot.subjects(app.schemas()));
     let text = query.q.trim().to_owned();
     let (mut freshness, mut kinds, mut notes) = (Freshness::default(), Vec::new(), Vec::new());
     notes.extend(groups.as_ref().err().map(|error| format!("Groups were not searched: {error}")));

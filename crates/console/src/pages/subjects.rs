@@ -4,6 +4,9 @@ use askama::Template;
 use axum::Form;
 use axum::extract::Query;
 use axum::response::{IntoResponse as _, Redirect, Response};
+use klamm_registry::client::{
+    Compatibility, NewSchema, RegistryClient, RequestError, Setting, StoredSchema, Usage,
+};
 use serde::Deserialize;
 use similar::{ChangeTag, TextDiff};
 
@@ -13,7 +16,6 @@ use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::urlencoded;
 use crate::html::token::Token;
 use crate::records::decode::indented;
-use crate::schemas::registry::{Compatibility, NewSchema, Registry, Schema, Usage};
 use crate::state::topic::Topic;
 
 /// Comparing longer schemas would take too long for a page.
@@ -41,7 +43,7 @@ struct SubjectsPage {
 
 /// `GET /schemas`
 pub(crate) async fn list(app: App, Query(query): Query<ListQuery>) -> Result<Response, Failure> {
-    let mut rows = registry(&app)?.subjects().await?;
+    let mut rows = registry(&app).await?.subjects(false).await?;
     rows.sort_unstable();
     let total = rows.len();
     let wanted = query.name.trim().to_lowercase();
@@ -50,13 +52,14 @@ pub(crate) async fn list(app: App, Query(query): Query<ListQuery>) -> Result<Res
     Ok(page::show(&SubjectsPage { frame: app.frame(Section::Schemas), query, pagination, rows, total }))
 }
 
-fn registry(app: &App) -> Result<&Registry, Failure> {
+pub(crate) async fn registry(app: &App) -> Result<RegistryClient, Failure> {
     let missing = || Failure::NotFound {
-        what: "schema registry here: start the console with --schema-registry, or set \
-               klamm.console.schema.registry.url"
-            .to_owned(),
+        what:
+            "schema registry here: set klamm.registry.listener on the brokers, or name another registry with \
+               --schema-registry or klamm.console.schema.registry.url"
+                .to_owned(),
     };
-    app.schemas().registry().ok_or_else(missing)
+    app.schemas().registry().await?.ok_or_else(missing)
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -96,7 +99,7 @@ struct SubjectPage {
     /// The version with which it is compared.
     compared: Option<u32>,
     is_too_large: bool,
-    schema: Schema,
+    schema: StoredSchema,
     lines: Vec<Line>,
     compatibility: String,
     /// The first of the other subjects with the same schema, and their number.
@@ -113,26 +116,32 @@ impl SubjectPage {
 
 /// `GET /schema?subject=`
 pub(crate) async fn show(app: App, Query(query): Query<SubjectQuery>) -> Result<Response, Failure> {
-    let registry = registry(&app)?;
+    let registry = registry(&app).await?;
     let subject = query.subject;
-    let (all, live) = tokio::join!(registry.versions(&subject, true), registry.versions(&subject, false));
+    let (all, live) = tokio::join!(registry.versions(&subject, true), registry.live_versions(&subject));
     let (mut all, live) = (all?, live?);
     all.sort_unstable_by(|one, other| other.cmp(one));
     let latest = live.iter().copied().max();
-    let version = query.version.parse().ok().or(latest).filter(|version| all.contains(version));
+    let version = query
+        .version
+        .parse()
+        .ok()
+        .or(latest)
+        .or(all.first().copied())
+        .filter(|version| all.contains(version));
     let version = version.ok_or_else(|| Failure::NotFound { what: format!("such version of {subject}") })?;
     let compared = match query.compare.as_str() {
         "" => live.iter().copied().filter(|other| *other < version).max(),
         chosen => chosen.parse().ok().filter(|other| all.contains(other)),
     };
-    let schema = registry.version(&subject, &version.to_string()).await?;
+    let schema = registry.version(&subject, Some(version)).await?;
     let text = readable(&schema);
     let old = match compared {
-        Some(other) => readable(&registry.version(&subject, &other.to_string()).await?),
+        Some(other) => readable(&registry.version(&subject, Some(other)).await?),
         None => text.clone(),
     };
     let is_too_large = compared.is_some() && old.len() + text.len() > COMPARED_BYTES_MAX;
-    let compatibility = match registry.compatibility(&subject).await {
+    let compatibility = match registry.setting(Setting::Compatibility, Some(&subject)).await {
         Ok((level, is_own)) => {
             format!("{} ({})", level.to_lowercase(), if is_own { "own" } else { "global" })
         }
@@ -182,7 +191,7 @@ fn versions_around(shown: u32, all: &[u32], live: &[u32]) -> Vec<Version> {
 }
 
 /// Avro and JSON Schema are often stored in one long line.
-fn readable(schema: &Schema) -> String {
+fn readable(schema: &StoredSchema) -> String {
     match schema.kind() {
         "PROTOBUF" => schema.schema.clone(),
         _ => indented(&schema.schema, usize::MAX).0,
@@ -225,15 +234,15 @@ struct SchemaFormPage {
 
 /// `GET /new-schema`: with the newest version, if the subject has one.
 pub(crate) async fn ask(app: App, Query(query): Query<SubjectQuery>) -> Result<Response, Failure> {
-    let registry = registry(&app)?;
+    let registry = registry(&app).await?;
     let mut form = SchemaForm { subject: query.subject, ..SchemaForm::default() };
     if !form.subject.is_empty()
-        && let Ok(newest) = registry.version(&form.subject, "latest").await
+        && let Ok(newest) = registry.version(&form.subject, None).await
     {
         form.kind = newest.kind().to_owned();
         form.schema = readable(&newest);
-        if !newest.references.is_empty() {
-            form.references = serde_json::to_string(&newest.references).unwrap_or_default();
+        if !newest.references().is_empty() {
+            form.references = serde_json::to_string(newest.references()).unwrap_or_default();
         }
     }
     Ok(form_page(&app, form, None, None))
@@ -251,7 +260,7 @@ fn form_page(
 
 /// `POST /new-schema`: checks it, or saves it.
 pub(crate) async fn add(app: App, Form(mut form): Form<SchemaForm>) -> Result<Response, Failure> {
-    let registry = registry(&app)?;
+    let registry = registry(&app).await?;
     form.subject = form.subject.trim().to_owned();
     if form.subject.is_empty() {
         return Ok(form_page(&app, form, None, Some("Subject: write its name, as orders-value".to_owned())));
@@ -271,7 +280,14 @@ pub(crate) async fn add(app: App, Form(mut form): Form<SchemaForm>) -> Result<Re
     }
     match registry.register(&form.subject, &schema).await {
         Ok(_) => Ok(Redirect::to(&format!("/schema?subject={}", urlencoded(&form.subject))).into_response()),
-        Err(error) => Ok(form_page(&app, form, None, Some(error.to_string()))),
+        Err(error) => {
+            // The check lists the reasons one by one.
+            let is_conflict = matches!(error, RequestError::Rejected { status: 409, .. });
+            let result = if is_conflict { registry.check(&form.subject, &schema).await.ok() } else { None };
+            let result = result.filter(|result| !result.is_compatible);
+            let problem = result.is_none().then(|| error.to_string());
+            Ok(form_page(&app, form, result, problem))
+        }
     }
 }
 

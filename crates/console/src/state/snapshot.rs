@@ -6,7 +6,7 @@ use std::sync::Arc;
 use klamm_client::{Admin, Cluster, GroupSummary, TopicView};
 
 use crate::failure::Failure;
-use crate::schemas::registry::Registry;
+use crate::schemas::Schemas;
 use crate::state::bounds::{Bounds, RecordCount, partitions_of};
 use crate::state::cached::{Aged, Cached, CachedByName, Lookup};
 use crate::state::disks::Disks;
@@ -106,10 +106,14 @@ impl Snapshot {
     }
 
     /// Empty without a registry.
-    pub(crate) async fn subjects(&self, registry: Option<&Registry>) -> Lookup<BTreeSet<String>> {
-        let Some(registry) = registry.cloned() else { return Ok(Some(Aged::current(BTreeSet::new()))) };
+    pub(crate) async fn subjects(&self, schemas: &Arc<Schemas>) -> Lookup<BTreeSet<String>> {
+        if !schemas.has_registry() {
+            return Ok(Some(Aged::current(BTreeSet::new())));
+        }
+        let schemas = Arc::clone(schemas);
         let lookup = self.subjects.get(|load| async move {
-            let subjects = registry.subjects().await?;
+            let Some(registry) = schemas.registry().await? else { return Ok(BTreeSet::new()) };
+            let subjects = registry.subjects(false).await?;
             load.pace.count(subjects.len());
             Ok::<_, Failure>(subjects.into_iter().collect())
         });

@@ -7,6 +7,7 @@ use std::time::Duration;
 use klamm_client::{
     Cluster, ConsumedRecord, Consumer, ConsumerOptions, Isolation, OffsetSpec, Position, Reset, Stall,
 };
+use klamm_schema::RecordPart;
 use klamm_types::{Offset, TopicPartition};
 use tokio::time::Instant;
 
@@ -14,9 +15,11 @@ use super::say;
 use crate::exit::{Exit, Failure};
 use crate::input::places::{Place, TopicArg, partitions_of, place, resolve};
 use crate::output::Format;
+use crate::records::decoding::{DecodedRecord, RecordDecoder};
 use crate::records::line::LineArgs;
 use crate::records::new_partitions::NewPartitions;
 use crate::records::stalls::StallWarnings;
+use crate::session::registry::RegistryArgs;
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// How long one look for new records takes.
@@ -46,8 +49,13 @@ pub struct ConsumeArgs {
     /// Leave out records of transactions that were aborted or are not committed yet.
     #[arg(long)]
     committed: bool,
+    /// Print keys and values unchanged. By default those with a schema of the registry are printed as JSON.
+    #[arg(long, conflicts_with = "schema_registry")]
+    raw: bool,
     #[command(flatten)]
     line: LineArgs,
+    #[command(flatten)]
+    registry: RegistryArgs,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -56,6 +64,7 @@ pub struct ConsumeArgs {
 
 pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let line = args.line.clone().or_json(args.format.format() == Format::Json);
+    let registry = args.registry.checked_address()?;
     let cluster = args.connect.cluster(|_| {}).await?;
     let mut partitions = Vec::new();
     for topic in &args.topics {
@@ -74,9 +83,17 @@ pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<E
             NewPartitions::new(&cluster, Some(topics), &partitions)
         }),
     };
+    let mut decoder = RecordDecoder::new(cluster.clone(), registry);
+    let decodes_keys = !args.raw && line.shows_decoded(RecordPart::Key);
+    let decodes_values = !args.raw && line.shows_decoded(RecordPart::Value);
     reading
-        .run(&cluster, |records| {
-            records.iter().try_for_each(|record| line.write(stdout, record))?;
+        .run(&cluster, async |records| {
+            for record in records {
+                let key = if decodes_keys { decoder.decode(record, RecordPart::Key).await } else { None };
+                let value =
+                    if decodes_values { decoder.decode(record, RecordPart::Value).await } else { None };
+                line.write(stdout, record, &DecodedRecord { key, value })?;
+            }
             stdout.flush()
         })
         .await?;
@@ -103,7 +120,7 @@ impl Reading {
     async fn run(
         mut self,
         cluster: &Cluster,
-        mut print: impl FnMut(&[ConsumedRecord]) -> std::io::Result<()>,
+        mut print: impl AsyncFnMut(&[ConsumedRecord]) -> std::io::Result<()>,
     ) -> Result<(), Failure> {
         // Continue if retention deletes the records before they are read.
         let reset = if self.follow { Reset::Earliest } else { Reset::Error };
@@ -126,7 +143,7 @@ impl Reading {
             });
             records.truncate(usize::try_from(left).unwrap_or(usize::MAX));
             left -= records.len() as u64;
-            print(&records)?;
+            print(&records).await?;
             self.ends.retain(|at, end| {
                 let is_open = consumer.position(at).is_none_or(|next| next < *end);
                 if !is_open {

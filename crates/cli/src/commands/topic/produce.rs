@@ -19,6 +19,7 @@ use crate::clock::now;
 use crate::exit::{Exit, Failure};
 use crate::input::places::{TopicArg, known_topic};
 use crate::output::{Format, json};
+use crate::records::encoding::{EncodingArgs, RecordEncoder};
 use crate::records::line::{LineArgs, WrittenRecord};
 use crate::session::{ConnectArgs, FormatArgs};
 
@@ -55,6 +56,8 @@ pub struct ProduceArgs {
     compression: Codec,
     #[command(flatten)]
     line: LineArgs,
+    #[command(flatten)]
+    encoding: EncodingArgs,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -153,33 +156,39 @@ fn next_line(input: &mut impl BufRead, end: &[u8]) -> io::Result<Option<Vec<u8>>
     }
 }
 
+/// The values of the arguments, or else the lines of standard input.
+fn input_lines(args: &ProduceArgs) -> mpsc::Receiver<io::Result<Vec<u8>>> {
+    if args.value.is_empty() {
+        if io::stdin().is_terminal() {
+            say("every line is a record; Ctrl-D ends");
+        }
+        return lines_of_stdin(args.line.end().to_vec());
+    }
+    let (sender, lines) = mpsc::channel(args.value.len());
+    for value in &args.value {
+        // There is room for all of them.
+        let _ = sender.try_send(Ok(value.clone().into_bytes()));
+    }
+    lines
+}
+
 pub(super) async fn run(args: &ProduceArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let cluster = args.connect.cluster(|_| {}).await?;
     let topic = &args.topic.0;
     let partitions = known_topic(&cluster, topic).await?.partitions.len();
+    let encoder = args.encoding.encoder(&cluster, topic).await?;
     let options = ProducerOptions {
         acks: args.acks,
         compression: args.compression.into(),
         delivery_timeout: args.connect.timeout(),
         ..ProducerOptions::default()
     };
-    let mut lines = if args.value.is_empty() {
-        if io::stdin().is_terminal() {
-            say("every line is a record; Ctrl-D ends");
-        }
-        lines_of_stdin(args.line.end().to_vec())
-    } else {
-        let (sender, lines) = mpsc::channel(args.value.len());
-        for value in &args.value {
-            // There is room for all of them.
-            let _ = sender.try_send(Ok(value.clone().into_bytes()));
-        }
-        lines
-    };
+    let mut lines = input_lines(args);
     let mut sending = Sending {
         args,
         producer: Producer::new(cluster.clone(), options),
         cluster,
+        encoder,
         partitioner: Partitioner::new(topic.clone(), partitions),
         delivered: 0,
         prints_offsets: args.format.format() == Format::Json,
@@ -220,6 +229,7 @@ struct Sending<'a> {
     args: &'a ProduceArgs,
     cluster: Cluster,
     producer: Producer,
+    encoder: RecordEncoder,
     partitioner: Partitioner,
     delivered: u64,
     prints_offsets: bool,
@@ -240,15 +250,19 @@ impl Sending<'_> {
             Some(WrittenRecord { value: Some(Bytes::copy_from_slice(&line)), ..WrittenRecord::default() })
         };
         let Some(written) = written else { return Ok(None) };
+        if self.encoder.encodes_values() && written.value.is_some() && line.trim_ascii().is_empty() {
+            return Ok(None);
+        }
         let mut headers = written.headers;
         let more = self.args.header.iter();
         headers.extend(more.map(|(name, value)| (name.clone().into(), Some(value.clone().into()))));
-        let record = OwnedRecord {
+        let mut record = OwnedRecord {
             timestamp: written.timestamp.unwrap_or_else(now),
             key: written.key.or_else(|| self.args.key.clone().map(Bytes::from)),
             value: written.value,
             headers,
         };
+        self.encoder.encode(number, &mut record)?;
         let at = match written.partition.or(self.args.partition) {
             Some(partition) => self.existing(number, partition).await?,
             None => self.partitioner.choose(record.key.as_deref(), line.len()),

@@ -168,6 +168,7 @@ fn read_object(line: &[u8]) -> Result<WrittenRecord, LineError> {
     for (name, value) in &object {
         match name.as_str() {
             "topic" | "offset" | "key_encoding" | "value_encoding" => {}
+            "key_schema_id" | "key_decoded" | "value_schema_id" | "value_decoded" => {}
             "partition" => {
                 let partition = value.as_i64().and_then(|number| i32::try_from(number).ok());
                 let partition = partition.filter(|number| *number >= 0);

@@ -113,7 +113,7 @@ pub(crate) async fn show(
         kept(&app, &shown),
         app.snapshot().disks(&snapshot),
         readers,
-        app.snapshot().subjects(app.schemas().registry())
+        app.snapshot().subjects(app.schemas())
     );
     let (disks, readers) = (freshness.note("sizes", disks), freshness.note("groups", readers));
     let subjects = freshness.note("schemas", subjects);

@@ -6,6 +6,8 @@ use axum::extract::{Path, Query};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
 use klamm_client::{ConsumedRecord, OwnedRecord, TopicView, partition_of_key};
+use klamm_registry::client::{Encoder, subject_of};
+use klamm_schema::RecordPart;
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 use serde::Deserialize;
 
@@ -14,6 +16,7 @@ use crate::failure::Failure;
 use crate::html::page::{self, Frame, Section};
 use crate::html::text::now;
 use crate::html::token::Token;
+use crate::pages::subjects::registry;
 use crate::pages::topics::topic::Head;
 
 /// A larger record is sent again as it is, without passing through the form.
@@ -40,6 +43,11 @@ pub(crate) struct ProduceForm {
     tombstone: String,
     /// Where the bytes come from, if they are not text: `partition:offset`.
     source: String,
+    /// The subjects whose latest schemas encode the key and the value, which are then JSON. Empty for none.
+    key_subject: String,
+    value_subject: String,
+    /// The Protobuf message of the value; the first one if empty.
+    message: String,
 }
 
 #[derive(Template)]
@@ -64,7 +72,11 @@ pub(crate) async fn ask(
             let record = crate::pages::topics::record::read(&app, &name, partition, offset).await?;
             ProduceForm::of(&record)
         }
-        _ => ProduceForm::default(),
+        _ => ProduceForm {
+            key_subject: existing_subject(&app, &name, RecordPart::Key).await,
+            value_subject: existing_subject(&app, &name, RecordPart::Value).await,
+            ..ProduceForm::default()
+        },
     };
     Ok(page::show(&ProducePage {
         frame: app.frame(Section::Topics),
@@ -73,6 +85,31 @@ pub(crate) async fn ask(
         form,
         problem: None,
     }))
+}
+
+/// The subject of a topic's keys or values; empty if the registry lacks it or does not respond.
+async fn existing_subject(app: &App, topic: &str, part: RecordPart) -> String {
+    let Ok(registry) = registry(app).await else { return String::new() };
+    let subject = subject_of(topic, part);
+    if registry.versions(&subject, false).await.is_ok() { subject } else { String::new() }
+}
+
+/// Replaces JSON with its encoding by the latest version of `subject`, if the form names one.
+async fn encode(
+    app: &App,
+    field: &'static str,
+    subject: &str,
+    message: &str,
+    bytes: &mut Option<Bytes>,
+) -> Result<(), Failure> {
+    let subject = subject.trim();
+    let Some(json) = bytes.as_ref().filter(|_| !subject.is_empty()) else { return Ok(()) };
+    let encoder = Encoder::load(&registry(app).await?, subject, None).await?;
+    let message = Some(message.trim()).filter(|message| !message.is_empty());
+    let encoded = encoder.encode(&String::from_utf8_lossy(json), message);
+    let problem = |error| Failure::form(field, format!("it does not fit the schema of {subject}: {error}"));
+    *bytes = Some(encoded.map_err(problem)?.into());
+    Ok(())
 }
 
 impl ProduceForm {
@@ -172,7 +209,12 @@ async fn deliver(app: &App, topic: &TopicView, form: &ProduceForm) -> Result<Str
             let source = crate::pages::topics::record::read(app, name, partition, offset).await?;
             OwnedRecord { timestamp: now(), key: source.key, value: source.value, headers: source.headers }
         }
-        None => form.record()?,
+        None => {
+            let mut record = form.record()?;
+            encode(app, "Key", &form.key_subject, "", &mut record.key).await?;
+            encode(app, "Value", &form.value_subject, &form.message, &mut record.value).await?;
+            record
+        }
     };
     let topic_name = TopicName::new(name).map_err(|_| Failure::no_topic(name))?;
     let at = TopicPartition::new(topic_name, form.partition(topic, &record)?);

@@ -1,0 +1,56 @@
+//! `klamm schema check`.
+
+use std::io::Write;
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use super::SharedArgs;
+use super::file::FileArgs;
+use crate::exit::{Exit, Failure};
+use crate::output::{Format, json};
+
+/// The schema to check.
+#[derive(Debug, clap::Args)]
+pub struct CheckArgs {
+    /// The subject, such as orders-value.
+    #[arg(value_name = "SUBJECT")]
+    subject: String,
+    /// The file with the schema, or - for standard input.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    #[command(flatten)]
+    reading: FileArgs,
+    #[command(flatten)]
+    shared: SharedArgs,
+}
+
+/// The result, in JSON.
+#[derive(Serialize)]
+struct CheckRow<'a> {
+    subject: &'a str,
+    compatible: bool,
+    reasons: &'a [String],
+}
+
+pub(super) async fn run(args: &CheckArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
+    let subject = &args.subject;
+    let mut file = args.reading.read(&args.file)?;
+    let registry = args.shared.client().await?;
+    file.pin_references(&registry, subject).await?;
+    let result = registry.check(subject, &file.schema).await?;
+    let reasons = if result.is_compatible { &[][..] } else { &result.messages };
+    match args.shared.format() {
+        Format::Json => json::line(stdout, &CheckRow { subject, compatible: result.is_compatible, reasons })?,
+        // A misspelt subject must not look like a passed check.
+        Format::Table if result.is_compatible && registry.live_versions(subject).await?.is_empty() => {
+            writeln!(stdout, "valid; {subject} has no version to compare with")?;
+        }
+        Format::Table if result.is_compatible => writeln!(stdout, "compatible with {subject}")?,
+        Format::Table => {
+            writeln!(stdout, "not compatible with {subject}:")?;
+            reasons.iter().try_for_each(|reason| writeln!(stdout, "  {reason}"))?;
+        }
+    }
+    Ok(if result.is_compatible { Exit::Done } else { Exit::Failed })
+}

@@ -1,0 +1,82 @@
+//! Decodes the records that `topic consume` prints. What cannot be decoded is printed as it is.
+
+use std::collections::BTreeSet;
+
+use klamm_client::{Cluster, ConsumedRecord};
+use klamm_registry::client::{Decoders, RegistryAddress, RegistryClient, Undecoded, find_registry};
+use klamm_schema::{RecordPart, SchemaId};
+
+use crate::commands::say;
+
+/// A key or value as JSON in one line.
+#[derive(Debug)]
+pub(crate) struct Decoded {
+    pub(crate) schema: SchemaId,
+    pub(crate) json: String,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct DecodedRecord {
+    pub(crate) key: Option<Decoded>,
+    pub(crate) value: Option<Decoded>,
+}
+
+#[derive(Debug)]
+enum Registry {
+    /// No record has needed it yet.
+    NotSearched(Option<RegistryAddress>),
+    Found(RegistryClient),
+    Absent,
+}
+
+#[derive(Debug)]
+pub(crate) struct RecordDecoder {
+    cluster: Cluster,
+    registry: Registry,
+    decoders: Decoders,
+    /// The warnings that were printed.
+    warnings: BTreeSet<String>,
+}
+
+impl RecordDecoder {
+    /// Without an address, the registry is that of the cluster.
+    pub(crate) fn new(cluster: Cluster, address: Option<RegistryAddress>) -> Self {
+        let registry = Registry::NotSearched(address);
+        Self { cluster, registry, decoders: Decoders::default(), warnings: BTreeSet::new() }
+    }
+
+    pub(crate) async fn decode(&mut self, record: &ConsumedRecord, part: RecordPart) -> Option<Decoded> {
+        if !Decoders::looks_framed(record, part) {
+            return None;
+        }
+        if let Registry::NotSearched(address) = &self.registry {
+            let timeout = self.cluster.options().operation_timeout;
+            // Boxed, so that the future of every record stays small.
+            let found = Box::pin(find_registry(&self.cluster, address.clone(), timeout)).await;
+            if let Err(error) = &found {
+                self.warn(format!("{error}; --schema-registry names the registry"));
+            }
+            self.registry = found.ok().flatten().map_or(Registry::Absent, Registry::Found);
+        }
+        let Registry::Found(registry) = &self.registry else { return None };
+        let decoding = self.decoders.decode(registry, record, part).await?;
+        match decoding.json {
+            // JSON has line ends only between its tokens.
+            Ok(json) => {
+                return Some(Decoded { schema: decoding.schema, json: json.replace(['\r', '\n'], " ") });
+            }
+            Err(reason) if reason.is_unknown_id() => {}
+            Err(Undecoded::Data(_)) => self.warn(format!("their data do not fit schema {}", decoding.schema)),
+            Err(reason) => self.warn(reason.to_string()),
+        }
+        None
+    }
+
+    fn warn(&mut self, reason: String) {
+        const WARNINGS_MAX: usize = 10;
+        if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains(&reason) {
+            say(&format!("some records seem to have a schema, and are not decoded: {reason}"));
+            self.warnings.insert(reason);
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Encodes the keys and values that `topic produce` sends by their schemas.
+
+use bytes::Bytes;
+use klamm_client::{Cluster, OwnedRecord};
+use klamm_registry::client::{Encoder, subject_of};
+use klamm_schema::RecordPart;
+use klamm_types::TopicName;
+
+use crate::exit::Failure;
+use crate::session::registry::RegistryArgs;
+
+/// The schemas of the records.
+#[derive(Debug, clap::Args)]
+pub(crate) struct EncodingArgs {
+    /// Values are JSON; encode them with the schema of this subject. Without a name: TOPIC-value.
+    #[arg(long, value_name = "SUBJECT", num_args = 0..=1)]
+    schema: Option<Option<String>>,
+    /// The version of that subject. Default: the latest.
+    #[arg(long, value_name = "N", requires = "schema")]
+    schema_version: Option<u32>,
+    /// The Protobuf message of the values. Default: the first in the schema.
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    message: Option<String>,
+    /// Keys are JSON; encode them with the latest schema of this subject. Without a name: TOPIC-key.
+    #[arg(long, value_name = "SUBJECT", num_args = 0..=1)]
+    key_schema: Option<Option<String>>,
+    #[command(flatten)]
+    registry: RegistryArgs,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct RecordEncoder {
+    key: Option<Encoder>,
+    value: Option<Encoder>,
+    message: Option<String>,
+}
+
+impl EncodingArgs {
+    /// Loads the schemas, if any are wanted.
+    pub(crate) async fn encoder(
+        &self,
+        cluster: &Cluster,
+        topic: &TopicName,
+    ) -> Result<RecordEncoder, Failure> {
+        let mut encoder = RecordEncoder { message: self.message.clone(), ..RecordEncoder::default() };
+        if self.schema.is_none() && self.key_schema.is_none() {
+            return Ok(encoder);
+        }
+        let registry = self.registry.of_cluster(cluster).await?;
+        let subject =
+            |name: &Option<String>, part| name.clone().unwrap_or_else(|| subject_of(topic.as_str(), part));
+        if let Some(name) = &self.key_schema {
+            encoder.key = Some(Encoder::load(&registry, &subject(name, RecordPart::Key), None).await?);
+        }
+        if let Some(name) = &self.schema {
+            let subject = subject(name, RecordPart::Value);
+            encoder.value = Some(Encoder::load(&registry, &subject, self.schema_version).await?);
+        }
+        Ok(encoder)
+    }
+}
+
+impl RecordEncoder {
+    pub(crate) fn encodes_values(&self) -> bool {
+        self.value.is_some()
+    }
+
+    /// Encodes record `number`. A missing key and a tombstone stay as they are.
+    pub(crate) fn encode(&self, number: u64, record: &mut OwnedRecord) -> Result<(), Failure> {
+        let parts = [
+            ("key", &self.key, None, &mut record.key),
+            ("value", &self.value, self.message.as_deref(), &mut record.value),
+        ];
+        for (part, encoder, message, bytes) in parts {
+            let (Some(encoder), Some(bytes)) = (encoder, bytes) else { continue };
+            let failure = |reason: String| Failure::Encode { number, part, reason };
+            let json = std::str::from_utf8(bytes).map_err(|_| failure("it is not UTF-8".to_owned()))?;
+            *bytes = Bytes::from(encoder.encode(json, message).map_err(|error| failure(error.to_string()))?);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,20 @@
+//! A client for schema registries with Confluent's HTTP API, for the command line and the console.
+//!
+//! It uses only the public API, so it works with other registries too.
+
+mod address;
+mod decoders;
+mod discovery;
+mod encoder;
+mod import;
+mod messages;
+mod requests;
+mod transport;
+
+pub use address::{RegistryAddress, RegistryAddressError};
+pub use decoders::{Decoders, Decoding, Undecoded};
+pub use discovery::{DiscoveryError, LISTENER_SETTING, find_registry};
+pub use encoder::{Encoder, subject_of};
+pub use import::{Import, ImportError};
+pub use messages::{Compatibility, NewSchema, Reference, Setting, StoredSchema, Usage};
+pub use transport::{RegistryClient, RequestError};

@@ -1,0 +1,143 @@
+//! The address of a registry, with its login and the certificates to trust.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use klamm_client::{ClientSecurity, HttpsTrust, SaslMechanism, Secret, Store, TlsError};
+use ureq::http;
+
+/// Where a registry is, and how to log in: `http://[USER:PASSWORD@]HOST:PORT`.
+#[derive(Clone)]
+pub struct RegistryAddress {
+    /// Without the login, and without a slash at the end.
+    pub(super) url: String,
+    pub(super) host: String,
+    pub(super) authorization: Option<String>,
+    pub(super) trust: HttpsTrust,
+}
+
+impl RegistryAddress {
+    /// With a trust store, its certificates are trusted in place of the public authorities.
+    pub fn new(
+        url: &str,
+        trust_store: Option<PathBuf>,
+        password: Option<&str>,
+    ) -> Result<Self, RegistryAddressError> {
+        let mut address: Self = url.parse()?;
+        if let Some(path) = trust_store {
+            address.trust =
+                HttpsTrust::from_store(&Store::File { path, password: password.map(Secret::new) })?;
+        }
+        Ok(address)
+    }
+
+    pub fn has_login(&self) -> bool {
+        self.authorization.is_some()
+    }
+
+    /// Logs in as a Kafka client does. A password that the client protects with TLS is not sent over a network
+    /// without it.
+    pub(super) fn with_login_of(self, security: &ClientSecurity) -> Self {
+        let is_exposed = security.tls.is_some() && self.url.starts_with("http:") && !is_loopback(&self.host);
+        let authorization = security.login.as_ref().filter(|_| !is_exposed).map(|login| {
+            let password = login.password.expose();
+            match login.mechanism {
+                SaslMechanism::OAuthBearer => format!("Bearer {}", String::from_utf8_lossy(password)),
+                _ => basic(&[login.user.as_bytes(), b":", password].concat()),
+            }
+        });
+        Self { authorization, ..self }
+    }
+}
+
+pub(super) fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+}
+
+fn basic(login: &[u8]) -> String {
+    format!("Basic {}", BASE64_STANDARD.encode(login))
+}
+
+/// An address that cannot be used. The text does not repeat it, since it may have a password.
+#[derive(Debug, thiserror::Error)]
+pub enum RegistryAddressError {
+    #[error("the address of a schema registry is http://HOST:PORT or https://HOST:PORT")]
+    Malformed,
+    #[error(transparent)]
+    TrustStore(#[from] TlsError),
+}
+
+impl FromStr for RegistryAddress {
+    type Err = RegistryAddressError;
+
+    fn from_str(text: &str) -> Result<Self, RegistryAddressError> {
+        let text = text.trim().trim_end_matches('/');
+        let (scheme, rest) = text.split_once("://").ok_or(RegistryAddressError::Malformed)?;
+        // A password may have any character, also `/`, so the last `@` ends the login.
+        let (login, place) = match rest.rsplit_once('@') {
+            Some((login, place)) => (Some(login), place),
+            None => (None, rest),
+        };
+        let url = format!("{scheme}://{place}");
+        let parsed: http::Uri = url.parse().map_err(|_| RegistryAddressError::Malformed)?;
+        let authority = parsed.authority().ok_or(RegistryAddressError::Malformed)?;
+        let has_bad_port = authority.port().is_none() && authority.as_str() != authority.host();
+        if !matches!(scheme, "http" | "https") || authority.host().is_empty() || has_bad_port {
+            return Err(RegistryAddressError::Malformed);
+        }
+        let host = authority.host().trim_matches(['[', ']']).to_owned();
+        let authorization = login.map(|login| basic(&percent_decoded(login)));
+        Ok(Self { url, host, authorization, trust: HttpsTrust::default() })
+    }
+}
+
+/// A `%` without two hexadecimal digits after it stands for itself.
+fn percent_decoded(text: &str) -> Vec<u8> {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let digits = part.get(..2).filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
+        let escaped = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        bytes.push(escaped.unwrap_or(b'%'));
+        bytes.extend(part.bytes().skip(if escaped.is_some() { 2 } else { 0 }));
+    }
+    bytes
+}
+
+/// Without the password.
+impl fmt::Debug for RegistryAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.url)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_may_have_a_login_which_is_not_shown() {
+        let address: RegistryAddress = "https://anna:p@ss@registry.example:8081/base/".parse().unwrap();
+        assert_eq!(format!("{address:?}"), "https://registry.example:8081/base");
+        assert_eq!(address.authorization.as_deref(), Some("Basic YW5uYTpwQHNz"));
+        for bad in ["registry:8081", "ftp://registry", "http://", "http://a b", "http://anna:se/cret"] {
+            assert!(matches!(bad.parse::<RegistryAddress>(), Err(RegistryAddressError::Malformed)), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_password_may_have_any_character() {
+        for (written, meant) in
+            [("a/b+c=", "a/b+c="), ("80/?# @", "80/?# @"), ("a%2Fb%40", "a/b@"), ("5%+1%", "5%+1%")]
+        {
+            let address: RegistryAddress = format!("http://anna:{written}@[::1]:8081").parse().unwrap();
+            assert_eq!(address.url, "http://[::1]:8081");
+            let login = BASE64_STANDARD.encode(format!("anna:{meant}"));
+            assert_eq!(address.authorization, Some(format!("Basic {login}")), "{written}");
+        }
+    }
+}

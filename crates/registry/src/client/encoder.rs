@@ -1,0 +1,35 @@
+//! Encodes JSON as a serializer does.
+
+use klamm_schema::{EncodeError, RecordPart, Schema, SchemaId};
+
+use super::transport::{RegistryClient, RequestError};
+
+/// The subject that serializers use by default.
+pub fn subject_of(topic: &str, part: RecordPart) -> String {
+    format!("{topic}-{}", if part == RecordPart::Key { "key" } else { "value" })
+}
+
+/// Writes keys or values with one version of a subject.
+#[derive(Debug)]
+pub struct Encoder {
+    id: SchemaId,
+    schema: Schema,
+}
+
+impl Encoder {
+    /// For the version with this number, or else the latest one.
+    pub async fn load(
+        registry: &RegistryClient,
+        subject: &str,
+        version: Option<u32>,
+    ) -> Result<Self, RequestError> {
+        let stored = registry.version(subject, version).await?;
+        let id = stored.id.ok_or_else(|| RequestError::unusable("it has no id"))?;
+        Ok(Self { id: SchemaId::Number(id), schema: registry.parsed(&stored).await? })
+    }
+
+    /// The schema id and the data. `message` names a Protobuf message; the default is the first one.
+    pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, EncodeError> {
+        Ok([self.id.prefix(), self.schema.encode(json, message)?].concat())
+    }
+}

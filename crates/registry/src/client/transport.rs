@@ -1,0 +1,173 @@
+//! Sends requests, to another node of the registry if one does not respond.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use klamm_client::describe_tls_error;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep};
+use ureq::Agent;
+use ureq::http::{Method, Request};
+
+use super::address::RegistryAddress;
+
+/// The pause before a request is repeated that the registry could not serve, as during a change of its writer.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// The largest response that is read.
+const RESPONSE_BYTES_MAX: u64 = 256 << 20;
+
+/// Why a request to the registry failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RequestError {
+    #[error("the schema registry at {url} does not answer: {reason}")]
+    Unreachable { url: String, reason: String },
+    #[error("the schema registry rejected the request: {message}")]
+    Rejected { status: u16, code: u32, message: String },
+    #[error("the server at {url} does not answer as a schema registry: {reason}")]
+    NotRegistry { url: String, reason: String },
+    /// The registry has the schema, but this program cannot parse it.
+    #[error("the registry's schema cannot be used: {reason}")]
+    Unusable { reason: String },
+}
+
+impl RequestError {
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, Self::Rejected { status: 404, .. })
+    }
+
+    pub(super) fn unusable(reason: impl ToString) -> Self {
+        Self::Unusable { reason: reason.to_string() }
+    }
+}
+
+#[derive(Deserialize)]
+struct Problem {
+    #[serde(default)]
+    error_code: u32,
+    message: String,
+}
+
+/// A client of a registry. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct RegistryClient(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    /// Never empty.
+    nodes: Vec<RegistryAddress>,
+    /// The index of the node that responded last.
+    preferred: AtomicUsize,
+    agent: Agent,
+    timeout: Duration,
+}
+
+impl RegistryClient {
+    /// A request may take `timeout`.
+    pub fn new(address: RegistryAddress, timeout: Duration) -> Self {
+        Self::from_nodes(address, Vec::new(), timeout, ureq::Proxy::try_from_env())
+    }
+
+    /// All nodes are trusted as `first` is.
+    pub(super) fn from_nodes(
+        first: RegistryAddress,
+        mut nodes: Vec<RegistryAddress>,
+        timeout: Duration,
+        proxy: Option<ureq::Proxy>,
+    ) -> Self {
+        let config =
+            Agent::config_builder().timeout_global(Some(timeout)).http_status_as_error(false).proxy(proxy);
+        let agent = first.trust.agent(config);
+        nodes.insert(0, first);
+        Self(Arc::new(Shared { nodes, preferred: AtomicUsize::new(0), agent, timeout }))
+    }
+
+    /// The address in use, without the login.
+    pub fn url(&self) -> &str {
+        &self.0.nodes[self.0.preferred.load(Ordering::Relaxed)].url
+    }
+
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
+        self.parse(&self.send(Method::GET, path, None).await?)
+    }
+
+    pub(super) fn parse<T: DeserializeOwned>(&self, response: &str) -> Result<T, RequestError> {
+        serde_json::from_str(response).map_err(|error| RequestError::NotRegistry {
+            url: self.url().to_owned(),
+            reason: error.to_string(),
+        })
+    }
+
+    /// Returns the body of a successful response. A deletion is sent only once, since a second one would report that
+    /// there is nothing to delete.
+    pub(super) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<String, RequestError> {
+        let Shared { nodes, preferred, timeout, .. } = &*self.0;
+        let deadline = Instant::now() + *timeout;
+        let mut index = preferred.load(Ordering::Relaxed);
+        let mut untried = nodes.len() - 1;
+        loop {
+            let result = self.send_to(&nodes[index], method.clone(), path, body.clone()).await;
+            match &result {
+                Err(_) if method == Method::DELETE => return result,
+                Err(RequestError::Unreachable { .. }) if untried > 0 => untried -= 1,
+                Err(RequestError::Rejected { status: 500 | 502..=504, .. }) if Instant::now() < deadline => {
+                    untried = nodes.len() - 1;
+                    sleep(RETRY_INTERVAL).await;
+                }
+                _ => {
+                    preferred.store(index, Ordering::Relaxed);
+                    return result;
+                }
+            }
+            index = (index + 1) % nodes.len();
+        }
+    }
+
+    async fn send_to(
+        &self,
+        node: &RegistryAddress,
+        method: Method,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<String, RequestError> {
+        let mut request = Request::builder().method(method).uri(format!("{}{path}", node.url));
+        if let Some(authorization) = &node.authorization {
+            request = request.header("authorization", authorization);
+        }
+        let agent = self.0.agent.clone();
+        let exchange = tokio::task::spawn_blocking(move || {
+            let mut response = match body {
+                Some(body) => agent.run(
+                    request.header("content-type", "application/vnd.schemaregistry.v1+json").body(body)?,
+                )?,
+                None => agent.run(request.body(())?)?,
+            };
+            let text = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_string()?;
+            Ok::<_, ureq::Error>((response.status().as_u16(), text))
+        });
+        let unreachable = |reason: String| RequestError::Unreachable { url: node.url.clone(), reason };
+        let response = exchange.await.map_err(|error| unreachable(error.to_string()))?;
+        let (status, text) = response.map_err(|error| unreachable(describe_tls_error(&error)))?;
+        if (200..300).contains(&status) {
+            return Ok(text);
+        }
+        let problem = serde_json::from_str(&text)
+            .unwrap_or_else(|_| Problem { error_code: 0, message: format!("HTTP status {status}") });
+        Err(RequestError::Rejected { status, code: problem.error_code, message: problem.message })
+    }
+}
+
+/// A name as one segment of a path, or as a value of a query.
+pub(super) fn encoded(name: &str) -> String {
+    let byte = |byte: u8| match byte {
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    name.bytes().map(byte).collect()
+}
