@@ -15,6 +15,9 @@ pub(crate) const WORKED_PATH: [&str; 6] = [
 /// The test `recovery` of the crate `klamm` runs each block of this page on a cluster with the loss that it repairs.
 const RECOVERY: &str = "docs/operate/recovery.md";
 
+/// The test `registry` runs this page with Python, and compares the output with the printed one.
+const SCHEMAS: &str = "docs/develop/schemas.md";
+
 /// A block with a line that starts like this is only parsed.
 const NOT_RUN: &[&str] = &[
     // They need a container engine, Kubernetes or root. `cargo xtask deploy-test` checks the image, the compose files,
@@ -74,7 +77,7 @@ pub(crate) fn script(page: &Page) -> String {
     let is_run =
         |block: &String| !block.lines().any(|line| NOT_RUN.iter().any(|start| line.starts_with(start)));
     let blocks: String = page.blocks().into_iter().filter(is_run).collect();
-    if blocks.is_empty() || page.path == RECOVERY {
+    if blocks.is_empty() || [RECOVERY, SCHEMAS].contains(&page.path.as_str()) {
         return String::new();
     }
     if !WORKED_PATH.contains(&page.path.as_str()) {

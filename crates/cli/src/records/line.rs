@@ -150,7 +150,7 @@ impl LineArgs {
             match (field, decoded) {
                 (Field::Key, DecodedRecord { key: Some(part), .. })
                 | (Field::Value, DecodedRecord { value: Some(part), .. }) => {
-                    out.write_all(part.json.as_bytes())?
+                    out.write_all(part.json.as_bytes())?;
                 }
                 _ => self.write_field(out, *field, record)?,
             }

@@ -114,7 +114,7 @@ impl Import {
         for name in configured {
             if let Some(mut fields) = source.own_settings(Setting::Compatibility, name.as_deref()).await? {
                 let level = fields.remove(Setting::Compatibility.response_field());
-                fields.extend(level.map(|level| (Setting::Compatibility.request_field().to_owned(), level)));
+                fields.extend(level.map(|level| (Setting::Compatibility.name().to_owned(), level)));
                 import.configs.push((name, fields));
             }
         }
@@ -246,7 +246,7 @@ async fn has_config(
     let own = target.own_settings(Setting::Compatibility, name).await?.unwrap_or_default();
     let setting = Setting::Compatibility;
     Ok(wanted.iter().all(|(field, value)| {
-        let field = if field == setting.request_field() { setting.response_field() } else { field };
+        let field = if field == setting.name() { setting.response_field() } else { field };
         own.get(field).unwrap_or(&Value::Null) == value
     }))
 }

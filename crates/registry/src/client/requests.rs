@@ -25,7 +25,8 @@ impl Setting {
         if self == Self::Mode { "mode" } else { "compatibilityLevel" }
     }
 
-    pub(super) fn request_field(self) -> &'static str {
+    /// Also the field that has the value in a request.
+    pub fn name(self) -> &'static str {
         if self == Self::Mode { "mode" } else { "compatibility" }
     }
 }
@@ -219,7 +220,7 @@ impl RegistryClient {
         subject: Option<&str>,
         value: &str,
     ) -> Result<(), RequestError> {
-        let fields = Map::from_iter([(setting.request_field().to_owned(), value.into())]);
+        let fields = Map::from_iter([(setting.name().to_owned(), value.into())]);
         self.put_settings(setting, subject, &fields, false).await
     }
 

@@ -13,16 +13,16 @@ use crate::output::{Format, json};
 /// The schema to check.
 #[derive(Debug, clap::Args)]
 pub struct CheckArgs {
-    /// The subject, such as orders-value.
+    /// The subject: TOPIC-value for the values of a topic, TOPIC-key for its keys.
     #[arg(value_name = "SUBJECT")]
-    subject: String,
+    pub(super) subject: String,
     /// The file with the schema, or - for standard input.
     #[arg(value_name = "FILE")]
-    file: PathBuf,
+    pub(super) file: PathBuf,
     #[command(flatten)]
-    reading: FileArgs,
+    pub(super) reading: FileArgs,
     #[command(flatten)]
-    shared: SharedArgs,
+    pub(super) shared: SharedArgs,
 }
 
 /// The result, in JSON.

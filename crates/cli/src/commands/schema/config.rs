@@ -6,6 +6,7 @@ use klamm_registry::client::Setting;
 use serde::Serialize;
 
 use super::SharedArgs;
+use crate::commands::say;
 use crate::exit::{Exit, Failure};
 use crate::output::rows;
 
@@ -28,6 +29,9 @@ pub struct ConfigArgs {
     /// Set the mode: readwrite, readonly, readonly_override or import. default removes the setting.
     #[arg(long, value_name = "MODE", value_parser = |text: &str| one_of(text, &MODES))]
     mode: Option<String>,
+    /// Only show the current values, and what would be changed.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     shared: SharedArgs,
 }
@@ -60,15 +64,16 @@ pub(super) async fn run(args: &ConfigArgs, stdout: &mut impl Write) -> Result<Ex
     for (setting, value) in changes {
         match value.as_deref() {
             None => {}
+            Some(value) if args.dry_run => say(&format!("{} would be set to {value}", setting.name())),
             Some(DEFAULT) => registry.unset(setting, subject).await?,
             Some(value) => registry.set(setting, subject, value).await?,
         }
     }
     let mut settings = Vec::new();
-    for (name, setting) in [("compatibility", Setting::Compatibility), ("mode", Setting::Mode)] {
+    for setting in [Setting::Compatibility, Setting::Mode] {
         let (value, is_own) = registry.setting(setting, subject).await?;
         let source = if is_own && subject.is_some() { "subject" } else { "registry" };
-        settings.push(SettingRow { name, value, source });
+        settings.push(SettingRow { name: setting.name(), value, source });
     }
     let cells = |row: &SettingRow| [row.name.to_owned(), row.value.clone(), row.source.to_owned()];
     rows::print(stdout, args.shared.format(), settings, (["NAME", "VALUE", "SOURCE"], cells))?;

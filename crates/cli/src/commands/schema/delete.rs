@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use klamm_registry::client::{RegistryClient, RequestError};
 use serde::Serialize;
 
 use super::SharedArgs;
@@ -25,6 +26,9 @@ pub struct DeleteArgs {
     permanent: bool,
     #[command(flatten)]
     confirm: ConfirmArgs,
+    /// Only show the versions that would be deleted.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     shared: SharedArgs,
 }
@@ -35,9 +39,13 @@ struct DeletedRow<'a> {
     subject: &'a str,
     versions: &'a [u32],
     permanent: bool,
+    deleted: bool,
 }
 
 pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
+    if args.dry_run {
+        return Ok(());
+    }
     let what = args.version.map_or_else(|| "all versions".to_owned(), |version| format!("version {version}"));
     let how = if args.permanent { " permanently" } else { "" };
     args.confirm.confirm(&format!("delete {what} of {}{how}?", args.subject), "confirm with --yes")
@@ -46,21 +54,33 @@ pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
 pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let subject = &args.subject;
     let registry = args.shared.client().await?;
-    let versions = match registry.delete(subject, args.version, false).await {
-        // It may be soft-deleted already.
-        Err(error) if !(args.permanent && error.is_not_found()) => return Err(error.into()),
-        Ok(versions) if !args.permanent => versions,
-        _ => registry.delete(subject, args.version, true).await?,
-    };
+    let versions =
+        if args.dry_run { preview(&registry, args).await? } else { delete(&registry, args).await? };
+    let row = DeletedRow { subject, versions: &versions, permanent: args.permanent, deleted: !args.dry_run };
     match args.shared.format() {
-        Format::Json => {
-            json::line(stdout, &DeletedRow { subject, versions: &versions, permanent: args.permanent })?
-        }
+        Format::Json => json::line(stdout, &row)?,
         Format::Table => {
             let noun = if versions.len() == 1 { "version" } else { "versions" };
+            let verb = if args.dry_run { "would be deleted" } else { "deleted" };
             let how = if args.permanent { " permanently" } else { "" };
-            writeln!(stdout, "{subject} {noun} {} deleted{how}", ids(&versions))?;
+            writeln!(stdout, "{subject} {noun} {} {verb}{how}", ids(&versions))?;
         }
     }
     Ok(Exit::Done)
+}
+
+async fn preview(registry: &RegistryClient, args: &DeleteArgs) -> Result<Vec<u32>, RequestError> {
+    match args.version {
+        Some(version) => registry.version(&args.subject, Some(version)).await.map(|_| vec![version]),
+        None => registry.versions(&args.subject, args.permanent).await,
+    }
+}
+
+async fn delete(registry: &RegistryClient, args: &DeleteArgs) -> Result<Vec<u32>, RequestError> {
+    let soft = registry.delete(&args.subject, args.version, false).await;
+    // What is not found may be soft-deleted already.
+    if args.permanent && soft.as_ref().err().is_none_or(RequestError::is_not_found) {
+        return registry.delete(&args.subject, args.version, true).await;
+    }
+    soft
 }

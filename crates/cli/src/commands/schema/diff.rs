@@ -88,7 +88,7 @@ pub(super) async fn run(args: &DiffArgs, stdout: &mut impl Write) -> Result<Exit
         TextDiff::from_lines(&old.text, &new.text).unified_diff().header(&old.name, &new.name).to_string();
     match args.shared.format() {
         Format::Json => {
-            json::line(stdout, &DiffRow { subject, from: stored.version, to: new.version, diff: &diff })?
+            json::line(stdout, &DiffRow { subject, from: stored.version, to: new.version, diff: &diff })?;
         }
         Format::Table if diff.is_empty() => say(&format!("{} and {} do not differ", old.name, new.name)),
         Format::Table => stdout.write_all(diff.as_bytes())?,

@@ -1,12 +1,10 @@
 //! `klamm schema register`.
 
 use std::io::Write;
-use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::SharedArgs;
-use super::file::FileArgs;
+use super::check::{self, CheckArgs};
 use crate::exit::{Exit, Failure};
 use crate::output::columns::or_hyphen;
 use crate::output::{Format, json};
@@ -14,16 +12,11 @@ use crate::output::{Format, json};
 /// The schema to register.
 #[derive(Debug, clap::Args)]
 pub struct RegisterArgs {
-    /// The subject: TOPIC-value for the values of a topic, TOPIC-key for its keys.
-    #[arg(value_name = "SUBJECT")]
-    subject: String,
-    /// The file with the schema, or - for standard input.
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
     #[command(flatten)]
-    reading: FileArgs,
-    #[command(flatten)]
-    shared: SharedArgs,
+    schema: CheckArgs,
+    /// Only check it, as `klamm schema check` does.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 /// The version with the schema, in JSON.
@@ -37,6 +30,10 @@ struct RegisteredRow<'a> {
 }
 
 pub(super) async fn run(args: &RegisterArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
+    if args.dry_run {
+        return check::run(&args.schema, stdout).await;
+    }
+    let args = &args.schema;
     let subject = &args.subject;
     let mut file = args.reading.read(&args.file)?;
     let registry = args.shared.client().await?;
