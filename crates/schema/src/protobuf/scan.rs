@@ -11,110 +11,128 @@ const NAME_BYTES_MAX: usize = 2 * PROTOBUF_NAME_BYTES_MAX;
 
 /// Returns `text` with spaces in place of its comments. All other bytes keep their offsets and lines.
 pub(super) fn scan(text: &str) -> Result<String, InvalidSchema> {
-    let mut blanked = String::with_capacity(text.len());
+    let bytes = text.as_bytes();
+    let mut blanked = bytes.to_vec();
     let mut nesting = Nesting::default();
-    while blanked.len() < text.len() {
-        let offset = blanked.len();
-        let rest = &text[offset..];
-        let refuse = |message: String| InvalidSchema::at(Position::at(text, offset), message);
-        let comment_length = if let Some(body) = rest.strip_prefix("/*") {
-            body.find("*/").ok_or_else(|| refuse("the comment has no end".to_owned()))? + 4
-        } else if rest.starts_with("//") || rest.starts_with('#') {
-            rest.find('\n').unwrap_or(rest.len())
-        } else {
-            let token = &rest[..token_length(rest)];
-            nesting.advance(token).map_err(refuse)?;
-            blanked.push_str(token);
-            continue;
-        };
-        blanked.extend(rest.bytes().take(comment_length).map(|byte| if byte == b'\n' { '\n' } else { ' ' }));
-    }
-    Ok(blanked)
-}
-
-fn is_word(character: char) -> bool {
-    character.is_ascii_alphanumeric() || character == '_'
-}
-
-/// The length of the word, string or single character that `rest` begins with.
-fn token_length(rest: &str) -> usize {
-    match rest.chars().next() {
-        Some(quote @ ('"' | '\'')) => {
-            let mut is_escaped = false;
-            for (offset, character) in rest.char_indices().skip(1) {
-                if character == '\n' || (character == quote && !is_escaped) {
-                    return offset + 1;
-                }
-                is_escaped = character == '\\' && !is_escaped;
+    let mut start = 0;
+    while start < bytes.len() {
+        let refuse = |message: String| InvalidSchema::at(Position::at(text, start), message);
+        start = match bytes[start] {
+            b' ' | b'\t'..=b'\r' => start + 1,
+            b'/' if bytes[start..].starts_with(b"/*") => {
+                let body = text[start + 2..].find("*/");
+                let length = body.ok_or_else(|| refuse("the comment has no end".to_owned()))? + 4;
+                blank(&mut blanked, start, length)
             }
-            rest.len()
-        }
-        Some(first) if is_word(first) => rest.find(|character| !is_word(character)).unwrap_or(rest.len()),
-        first => first.map_or(0, char::len_utf8),
+            first if first == b'#' || (first == b'/' && bytes[start..].starts_with(b"//")) => {
+                blank(&mut blanked, start, text[start..].find('\n').unwrap_or(bytes.len() - start))
+            }
+            _ => {
+                let end = token_end(bytes, start);
+                nesting.advance(&bytes[start..end]).map_err(refuse)?;
+                end
+            }
+        };
     }
+    Ok(String::from_utf8(blanked).expect("comments consist of whole characters"))
+}
+
+/// Returns the end of the comment.
+fn blank(bytes: &mut [u8], start: usize, length: usize) -> usize {
+    for line in bytes[start..start + length].split_mut(|byte| *byte == b'\n') {
+        line.fill(b' ');
+    }
+    start + length
+}
+
+fn is_word(byte: u8) -> bool {
+    matches!(byte, b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_')
+}
+
+/// The end of the word, string or single byte at `start`.
+fn token_end(bytes: &[u8], start: usize) -> usize {
+    let first = bytes[start];
+    let mut end = start + 1;
+    if matches!(first, b'"' | b'\'') {
+        let mut is_escaped = false;
+        while end < bytes.len() {
+            let byte = bytes[end];
+            end += 1;
+            if byte == b'\n' || (byte == first && !is_escaped) {
+                break;
+            }
+            is_escaped = byte == b'\\' && !is_escaped;
+        }
+    } else if is_word(first) {
+        while end < bytes.len() && is_word(bytes[end]) {
+            end += 1;
+        }
+    }
+    end
 }
 
 #[derive(Default)]
-struct Nesting<'a> {
+struct Nesting {
     braces: usize,
     brackets: usize,
-    /// The last token that is not white space.
-    previous: &'a str,
+    /// The first byte of the last token.
+    previous: u8,
     is_in_parentheses: bool,
     /// The dots of the current name. `(a).b.c = 1` nests as deeply as `(a) = { b: { c: 1 } }`.
     dots: usize,
     /// The letters of the current name. The parser copies the name after `extend` to each extension.
     name_bytes: usize,
-    /// The dots of the option whose value is being read, and the braces around that option.
-    option: Option<(usize, usize)>,
+    /// The dots of the option whose value is being read.
+    option_dots: usize,
+    /// The braces around that option.
+    option_braces: usize,
     /// The ranges so far, inside an `extensions` statement.
     ranges: Option<usize>,
 }
 
-impl<'a> Nesting<'a> {
-    fn advance(&mut self, token: &'a str) -> Result<(), String> {
-        if token.trim().is_empty() {
-            return Ok(());
-        }
-        match token {
-            "{" | "<" => self.braces += 1,
-            "}" | ">" => self.braces = self.braces.saturating_sub(1),
-            "[" => self.brackets += 1,
-            "]" => self.brackets = self.brackets.saturating_sub(1),
-            "(" | ")" => self.is_in_parentheses = token == "(",
-            "." if !self.is_in_parentheses => self.dots += 1,
-            "=" => self.option = Some((self.dots, self.braces)),
-            ";" => self.option = self.option.filter(|(_, braces)| self.braces > *braces),
-            _ if token.starts_with(is_word) && !matches!(self.previous, "." | "(") => self.dots = 0,
-            _ => {}
-        }
-        if token == "(" && self.previous != "." {
-            self.dots = 0;
-        }
-        if token.starts_with(is_word) {
-            self.name_bytes = token.len() + if self.previous == "." { self.name_bytes } else { 0 };
-            if self.name_bytes > NAME_BYTES_MAX {
-                return Err(format!("a name has more than {PROTOBUF_NAME_BYTES_MAX} bytes"));
+impl Nesting {
+    fn advance(&mut self, token: &[u8]) -> Result<(), String> {
+        let first = token[0];
+        match first {
+            b'{' | b'<' => self.braces += 1,
+            b'}' | b'>' => self.braces = self.braces.saturating_sub(1),
+            b'[' => self.brackets += 1,
+            b']' => self.brackets = self.brackets.saturating_sub(1),
+            b'(' => {
+                self.is_in_parentheses = true;
+                self.dots = if self.previous == b'.' { self.dots } else { 0 };
+            }
+            b')' => self.is_in_parentheses = false,
+            b'.' if !self.is_in_parentheses => self.dots += 1,
+            b'=' => (self.option_dots, self.option_braces) = (self.dots, self.braces),
+            b';' if self.braces <= self.option_braces => self.option_dots = 0,
+            _ if !is_word(first) => {}
+            _ if self.previous == b'.' => self.name_bytes += token.len(),
+            _ => {
+                self.name_bytes = token.len();
+                self.dots = if self.previous == b'(' { self.dots } else { 0 };
             }
         }
-        self.previous = token;
-        let depth = self.braces + self.option.map_or(0, |(dots, _)| dots);
-        if depth.max(self.brackets) > PROTOBUF_NESTING_MAX {
+        self.previous = first;
+        if self.name_bytes > NAME_BYTES_MAX {
+            return Err(format!("a name has more than {PROTOBUF_NAME_BYTES_MAX} bytes"));
+        }
+        if self.braces + self.option_dots > PROTOBUF_NESTING_MAX || self.brackets > PROTOBUF_NESTING_MAX {
             return Err(format!("the schema is nested more than {PROTOBUF_NESTING_MAX} levels deep"));
         }
         self.count_ranges(token)
     }
 
-    fn count_ranges(&mut self, token: &str) -> Result<(), String> {
+    fn count_ranges(&mut self, token: &[u8]) -> Result<(), String> {
         self.ranges = match (token, self.ranges) {
-            ("extensions", _) => Some(1),
-            (",", Some(ranges)) => Some(ranges + 1),
-            ("[", Some(ranges)) if ranges > RANGES_WITH_OPTIONS_MAX => {
+            (b"extensions", _) => Some(1),
+            (b",", Some(ranges)) => Some(ranges + 1),
+            (b"[", Some(ranges)) if ranges > RANGES_WITH_OPTIONS_MAX => {
                 return Err(format!(
                     "more than {RANGES_WITH_OPTIONS_MAX} extension ranges share their options"
                 ));
             }
-            ("[" | ";" | "=" | ":" | "{", _) => None,
+            (b"[" | b";" | b"=" | b":" | b"{", _) => None,
             (_, ranges) => ranges,
         };
         Ok(())

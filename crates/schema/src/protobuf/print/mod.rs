@@ -228,7 +228,12 @@ impl Printer<'_> {
         }
         self.sort(&mut ranges);
         for (range, options) in ranges {
-            self.line(&format!("extensions {}{options};", range_text(range, last_number(message))));
+            // The parser takes no options after a single number.
+            let range = match range {
+                (first, last) if first == last && !options.is_empty() => format!("{first} to {last}"),
+                _ => range_text(range, last_number(message)),
+            };
+            self.line(&format!("extensions {range}{options};"));
         }
     }
 

@@ -122,3 +122,11 @@ fn names_that_an_inner_type_hides_keep_their_meaning() {
     );
     assert_eq!(parsed(&schema.text(), &[]).serialized(), schema.serialized());
 }
+
+#[test]
+fn an_extension_range_of_one_number_keeps_its_options() {
+    let body = "import 'shop/options.proto'; message M { extensions 5 to 5 [(shop.options.vendor) = 'a']; }";
+    let text = parsed(body, &IMPORTS).text();
+    assert!(text.contains("vendor"), "{text}");
+    assert_eq!(parsed(&text, &IMPORTS).text(), text);
+}

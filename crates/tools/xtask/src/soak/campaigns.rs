@@ -200,7 +200,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "protobuf",
         what: "the values of 10,000 pairs of Protobuf schemas, and 10,000 damaged schemas",
         minutes: 5,
-        work: tests("klamm-schema", &[], &["protobuf"]),
+        work: tests("klamm-schema", &[], &["values_of_10_000_writers", "printed_for_10_000_seeds"]),
     },
     Campaign {
         name: "containers",
