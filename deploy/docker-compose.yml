@@ -4,6 +4,7 @@
 #
 # From this machine: bootstrap.servers=127.0.0.1:9092,127.0.0.1:9093,127.0.0.1:9094
 # From other containers of this network: klamm-1:19092,klamm-2:19092,klamm-3:19092
+# The schema registry: http://127.0.0.1:8081 (also 8082 and 8083), and from other containers http://klamm-1:8081
 # The console in a browser: http://127.0.0.1:8080
 # `down` keeps the data, `down --volumes` removes it.
 #
@@ -45,12 +46,13 @@ x-settings: &settings
   # To secure a running open cluster node by node, see docs/operate/tls-and-logins.md.
   KAFKA_KLAMM_NODE_TLS: ${KLAMM_NODE_TLS:-enforced}
   KAFKA_KLAMM_ADMIN_LISTENER: ${KLAMM_METRICS:-127.0.0.1}:9190
+  KAFKA_KLAMM_REGISTRY_LISTENER: 0.0.0.0:8081
 
 services:
   klamm-1:
     <<: *node
     hostname: klamm-1
-    ports: ["127.0.0.1:9092:9092", "127.0.0.1::9190"]
+    ports: ["127.0.0.1:9092:9092", "127.0.0.1:8081:8081", "127.0.0.1::9190"]
     volumes: ["data-1:/var/lib/klamm", "secret:/run/klamm:ro"]
     environment:
       <<: *settings
@@ -60,7 +62,7 @@ services:
   klamm-2:
     <<: *node
     hostname: klamm-2
-    ports: ["127.0.0.1:9093:9092", "127.0.0.1::9190"]
+    ports: ["127.0.0.1:9093:9092", "127.0.0.1:8082:8081", "127.0.0.1::9190"]
     volumes: ["data-2:/var/lib/klamm", "secret:/run/klamm:ro"]
     environment:
       <<: *settings
@@ -70,7 +72,7 @@ services:
   klamm-3:
     <<: *node
     hostname: klamm-3
-    ports: ["127.0.0.1:9094:9092", "127.0.0.1::9190"]
+    ports: ["127.0.0.1:9094:9092", "127.0.0.1:8083:8081", "127.0.0.1::9190"]
     volumes: ["data-3:/var/lib/klamm", "secret:/run/klamm:ro"]
     environment:
       <<: *settings

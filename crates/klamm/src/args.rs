@@ -25,6 +25,8 @@ pub(crate) enum Command {
     Health(HealthArgs),
     /// Serve the web console for a Klamm or Apache Kafka cluster to browsers on this machine.
     Console(ConsoleArgs),
+    /// Serve a schema registry for a Klamm or Apache Kafka cluster.
+    Registry(crate::registry::RegistryArgs),
     #[command(flatten)]
     Admin(AdminCommand),
     /// Back up the cluster's metadata from the files of a node.

@@ -12,6 +12,7 @@ mod probe;
 mod recovery;
 #[cfg(test)]
 mod reference_test;
+mod registry;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -52,6 +53,7 @@ fn main() -> ExitCode {
         },
         Command::Health(args) => health(&args),
         Command::Console(args) => console::run(&args),
+        Command::Registry(args) => registry::run(args),
         Command::Admin(command) => klamm_cli::run(command).into(),
         Command::Metadata(command) => recovery::metadata(command),
         Command::Quorum(command) => recovery::quorum(command),

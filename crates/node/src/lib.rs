@@ -9,7 +9,7 @@
 //! **For:** turning settings into a running process, and ending it in order. **Not for:** anything that a part of
 //! the node can do for itself.
 //!
-//! **Called by:** the binary. **Calls:** `controller`, `broker`, `kafka-api`.
+//! **Called by:** the binary. **Calls:** `controller`, `broker`, `kafka-api`, `registry`.
 //!
 //! - The quorum and the broker's session with it run on threads of their own: load on the data path cannot make them
 //!   miss heartbeats.
@@ -20,6 +20,7 @@
 mod error;
 mod monitoring;
 mod panics;
+mod registry;
 mod roles;
 mod security;
 mod server;
@@ -31,6 +32,7 @@ pub use error::{ConfigErrors, ForeignDirectories, NodeError};
 pub use klamm_config::keys;
 pub use monitoring::admin_http::{AdminListener, NodeView};
 pub use monitoring::telemetry::{LevelError, Levels, Telemetry};
+pub use registry::{StandaloneRegistry, run_registry};
 pub use server::{ServerOptions, run};
 pub use settings::checked::CheckedSettings;
 pub use settings::derived::DerivedSettings;

@@ -24,6 +24,7 @@ use crate::monitoring::admin_http::{AdminListener, NodeView};
 use crate::monitoring::metrics::{BrokerView, ControllerView, Observed};
 use crate::monitoring::telemetry::Telemetry;
 use crate::panics::{self, CONTROL_THREAD, DATA_THREAD};
+use crate::registry::RunningRegistry;
 use crate::roles::broker::{BrokerRole, BrokerStart, Runtimes};
 use crate::roles::controller::{ControllerRole, ControllerStart};
 use crate::roles::sockets::{BACKLOG, ListenAt, is_missing};
@@ -242,6 +243,7 @@ struct Admin {
 struct Started {
     controller: Option<ControllerRole>,
     broker: Option<BrokerRole>,
+    registry: Option<RunningRegistry>,
 }
 
 impl Node {
@@ -305,7 +307,7 @@ impl Node {
             Ok(()) => {}
             Err(error) => return error,
         }
-        let Started { controller, broker } = started;
+        let Started { controller, broker, registry } = started;
         let controller_failed = async {
             match &*controller {
                 Some(controller) => failure_of(controller.status()).await,
@@ -323,8 +325,9 @@ impl Node {
             };
             let failing = broker.broker().clone();
             let serving = async {
-                match broker.serve().await {
-                    Ok(()) => {
+                match self.serve(broker).await {
+                    Ok(running) => {
+                        *registry = running;
                         self.report_ready(&broker.addresses());
                         std::future::pending().await
                     }
@@ -340,6 +343,16 @@ impl Node {
             failure = controller_failed => failure,
             failure = broker_failed => failure,
         }
+    }
+
+    /// Opens the listeners of a broker, and then that of its schema registry.
+    async fn serve(&self, broker: &mut BrokerRole) -> Result<Option<RunningRegistry>, NodeError> {
+        broker.serve().await?;
+        let registry = RunningRegistry::of_broker(&self.config, broker).await?;
+        if let Some(registry) = &registry {
+            self.observed.set_registry(registry.monitor());
+        }
+        Ok(registry)
     }
 
     /// Converts a failure of the broker to an error of this node.
@@ -463,7 +476,8 @@ impl Node {
 
     /// Stop the broker first: its controlled shutdown may need this node's controller.
     async fn stop(&self, started: Started, in_order: bool, deadline: Deadline) {
-        let Started { controller, broker } = started;
+        let Started { controller, broker, registry } = started;
+        drop(registry);
         if let Some(broker) = broker {
             let controlled = in_order && self.config.settings.get(keys::CONTROLLED_SHUTDOWN_ENABLE);
             let time =

@@ -96,12 +96,18 @@ impl Default for ClusterSpec {
 }
 
 impl ClusterSpec {
-    /// Adds a setting; `{node}`, `{client}` and `{controller}` in its value are replaced by the node's id and ports,
-    /// and `{controllers}` by the addresses of all controllers.
+    /// Adds a setting; `{node}`, `{client}`, `{controller}` and `{registry}` in its value are replaced by the node's id
+    /// and ports, and `{controllers}` by the addresses of all controllers.
     #[must_use]
     pub fn with(mut self, name: &str, value: &str) -> Self {
         self.settings.push((name.to_owned(), value.to_owned()));
         self
+    }
+
+    /// With a schema registry on each node, at [`Cluster::registry_endpoint`].
+    #[must_use]
+    pub fn with_registry(self) -> Self {
+        self.with("klamm.registry.listener", "127.0.0.1:{registry}")
     }
 
     /// With a known bug in all nodes.
@@ -139,6 +145,8 @@ struct Ports {
     client: u16,
     controller: u16,
     admin: u16,
+    /// For a schema registry, if the settings want one.
+    registry: u16,
     proxied: Option<ProxiedPorts>,
 }
 
@@ -152,14 +160,14 @@ struct ProxiedPorts {
 
 impl Ports {
     fn free(is_proxied: bool) -> Result<Self, HarnessError> {
-        let [client, controller, admin] = ports::free_array()?;
+        let [client, controller, admin, registry] = ports::free_array()?;
         let proxied = is_proxied.then(ports::free_array).transpose()?;
         let proxied = proxied.map(|[broker, broker_proxy, controller_proxy]| ProxiedPorts {
             broker,
             broker_proxy,
             controller_proxy,
         });
-        Ok(Self { client, controller, admin, proxied })
+        Ok(Self { client, controller, admin, registry, proxied })
     }
 
     /// The port at which other nodes reach the controller.
@@ -283,7 +291,7 @@ impl Cluster {
         let voters: Vec<_> =
             self.ports.iter().map(|(id, ports)| format!("{id}@127.0.0.1:{}", ports.voter())).collect();
         let ports = self.ports.get(&id).copied().unwrap_or_default();
-        let Ports { client, controller, admin, .. } = ports;
+        let Ports { client, controller, admin, registry, .. } = ports;
         let mut text = format!(
             "process.roles=broker,controller\nnode.id={id}\n\
              controller.quorum.voters={}\n{}\
@@ -295,7 +303,7 @@ impl Cluster {
         let controllers: Vec<_> =
             self.ports.values().map(|ports| format!("127.0.0.1:{}", ports.voter())).collect();
         for (name, value) in &spec.settings {
-            let value = &value.replace("{controllers}", &controllers.join(","));
+            let value = &value.replace("{controllers}", &controllers.join(",")).replace("{registry}", &registry.to_string());
             // Writing to a string does not fail.
             let _ = writeln!(text, "{name}={}", fill(value, id, client, controller));
         }
@@ -319,6 +327,13 @@ impl Cluster {
     #[must_use]
     pub fn admin_endpoint(&self, id: u16) -> NodeAddress {
         let port = self.ports.get(&id).map_or(0, |ports| ports.admin);
+        NodeAddress { host: "127.0.0.1".to_owned(), port }
+    }
+
+    /// The address of one node's schema registry, if the cluster was started [with one](ClusterSpec::with_registry).
+    #[must_use]
+    pub fn registry_endpoint(&self, id: u16) -> NodeAddress {
+        let port = self.ports.get(&id).map_or(0, |ports| ports.registry);
         NodeAddress { host: "127.0.0.1".to_owned(), port }
     }
 

@@ -76,7 +76,7 @@ pub fn free_array<const N: usize>() -> Result<[u16; N], HarnessError> {
     Ok(std::array::from_fn(|index| free[index]))
 }
 
-/// A `--port` for `klamm dev`, which takes several ports from there, and the same 1000 and 2000 higher.
+/// A `--port` for `klamm dev`, which takes several ports from there, and the same 1000 and 2000 higher, and 1011 lower.
 pub fn for_dev() -> Result<u16, HarnessError> {
     Ok(CLAIMED.lock().claim_block(DEV_PORTS, DEV_BLOCK)? + 1)
 }

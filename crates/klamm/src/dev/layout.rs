@@ -15,7 +15,7 @@ use crate::args::DevArgs;
 /// Nodes of a new cluster.
 const NODES_DEFAULT: u16 = 3;
 /// Settings that connect the nodes to a cluster, and therefore cannot be overridden for all of them.
-const OWN_SETTINGS: [&str; 10] = [
+const OWN_SETTINGS: [&str; 11] = [
     "process.roles",
     "node.id",
     "klamm.cluster.id",
@@ -26,7 +26,12 @@ const OWN_SETTINGS: [&str; 10] = [
     "log.dirs",
     "klamm.admin.listener",
     "klamm.console.listener",
+    "klamm.registry.listener",
 ];
+/// How far the ports of the schema registry lie below those for clients: 8081 goes with 9092.
+const REGISTRY_PORTS_BELOW: u16 = 1_011;
+/// The first port that needs no privileges.
+const PORT_MIN: u16 = 1_024;
 
 #[derive(Clone, Debug)]
 pub(super) struct NodePlan {
@@ -34,6 +39,8 @@ pub(super) struct NodePlan {
     pub(super) client_port: u16,
     pub(super) controller_port: u16,
     pub(super) admin_port: u16,
+    /// `None` if the cluster has no schema registry.
+    pub(super) registry_port: Option<u16>,
     pub(super) properties: PathBuf,
     pub(super) log: PathBuf,
 }
@@ -100,17 +107,31 @@ impl Layout {
                 client_port,
                 controller_port,
                 admin_port,
+                registry_port: None,
                 properties: node_dir.join("server.properties"),
                 log: node_dir.join("server.log"),
             });
             client_port = client_port.saturating_add(1);
         }
+        layout.choose_registry_ports(&mut ports)?;
         for node in &layout.nodes {
             let text = layout.properties(node);
             fs::write(&node.properties, text).map_err(failed("write", &node.properties))?;
             layout.check(node)?;
         }
         Ok(layout)
+    }
+
+    /// With other protocols than the default, the registry would need a login of its own, so there is none.
+    fn choose_registry_ports(&mut self, ports: &mut Ports) -> Result<(), LayoutError> {
+        if self.more_settings.iter().any(|text| text.trim_start().starts_with("listener.security.protocol.map")) {
+            return Ok(());
+        }
+        let first = self.first_port.saturating_sub(REGISTRY_PORTS_BELOW).max(PORT_MIN);
+        for node in &mut self.nodes {
+            node.registry_port = Some(ports.free_from(first)?);
+        }
+        Ok(())
     }
 
     /// Checks that a node can start with the written settings and stores its records in the intended directory.
@@ -158,7 +179,8 @@ impl Layout {
             ("min.insync.replicas", if replicas > 2 { "2" } else { "1" }.to_owned()),
         ];
         let mut text = "# Written by klamm dev at every start.\n".to_owned();
-        for (name, value) in settings {
+        let registry = node.registry_port.map(|port| ("klamm.registry.listener", format!("127.0.0.1:{port}")));
+        for (name, value) in settings.into_iter().chain(registry) {
             // Writing to a string does not fail.
             let _ = writeln!(text, "{name}={value}");
         }
@@ -173,6 +195,12 @@ impl Layout {
         let addresses: Vec<String> =
             self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.client_port)).collect();
         addresses.join(",")
+    }
+
+    /// The addresses of the schema registry on all nodes, with commas between them; empty if there is none.
+    pub(super) fn registry_urls(&self) -> String {
+        let ports = self.nodes.iter().filter_map(|node| node.registry_port);
+        ports.map(|port| format!("http://127.0.0.1:{port}")).collect::<Vec<_>>().join(",")
     }
 
     /// The text printed before the nodes start.
@@ -235,6 +263,15 @@ mod tests {
             assert_ne!(layout.nodes[0].client_port, port);
             assert!(layout.head().contains(&format!("{port} is in use")), "{}", layout.head());
         }
+    }
+
+    #[test]
+    fn the_registry_skips_a_port_in_use() {
+        let dir = tempfile::tempdir().unwrap();
+        let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 18_081));
+        let layout = Layout::plan(&args(dir.path(), Some(2), 19_092)).unwrap();
+        let ports: Vec<u16> = layout.nodes.iter().filter_map(|node| node.registry_port).collect();
+        assert!(ports.len() == 2 && ports[0] > 18_081 && ports[1] > ports[0], "{ports:?}");
     }
 
     #[test]

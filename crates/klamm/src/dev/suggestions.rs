@@ -28,6 +28,10 @@ pub(super) fn ready(
             "  node {id}  127.0.0.1:{client_port}  pid {pid}  http://127.0.0.1:{admin_port}/metrics  {log}"
         );
     }
+    let registry = layout.registry_urls();
+    if !registry.is_empty() {
+        let _ = writeln!(text, "  schema.registry.url={registry}");
+    }
     if let Some(address) = console {
         let _ = writeln!(text, "  console in the browser: http://{address}");
     }

@@ -3,6 +3,7 @@
 mod groups;
 mod host;
 mod partitions;
+mod registry;
 mod samples;
 mod transactions;
 
@@ -18,6 +19,7 @@ use klamm_broker_coordinators::Coordinators;
 use klamm_controller::{ControllerMetrics, ControllerStatus, QuorumRole};
 use klamm_kafka_api::SocketServer;
 use klamm_metadata::{MetadataProvenance, SnapshotWriter};
+use klamm_registry::Monitor;
 use klamm_types::{DurationCounts, ErrorCode};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
@@ -30,6 +32,7 @@ use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
 use self::host::StartTime;
+pub(crate) use self::registry::RegistryView;
 use self::samples::{Samples, as_gauge};
 use crate::monitoring::admin_http::NodeView;
 
@@ -53,6 +56,7 @@ pub(crate) struct ControllerView {
 struct NodeState {
     broker: Option<BrokerView>,
     controller: Option<ControllerView>,
+    schema_registry: Option<Monitor>,
     is_serving: bool,
     is_stopping: bool,
 }
@@ -96,6 +100,10 @@ impl Observed {
         self.change(|parts| parts.broker = Some(broker));
     }
 
+    pub(crate) fn set_registry(&self, monitor: Monitor) {
+        self.change(|parts| parts.schema_registry = Some(monitor));
+    }
+
     /// The listeners of clients are open, or there are none to open.
     pub(crate) fn set_serving(&self) {
         self.change(|parts| parts.is_serving = true);
@@ -107,7 +115,7 @@ impl Observed {
 
     /// Drops the references to the components, which would keep them alive after their shutdown.
     pub(crate) fn forget_parts(&self) {
-        self.change(|parts| (parts.broker, parts.controller) = (None, None));
+        self.change(|parts| (parts.broker, parts.controller, parts.schema_registry) = (None, None, None));
     }
 }
 
@@ -202,9 +210,9 @@ impl fmt::Debug for NodeCollector {
 
 impl Collector for NodeCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let (broker, controller) = {
+        let (broker, controller, schema_registry) = {
             let parts = self.parts.lock();
-            (parts.broker.clone(), parts.controller.clone())
+            (parts.broker.clone(), parts.controller.clone(), parts.schema_registry.clone())
         };
         let mut samples = Samples { encoder: &mut encoder };
         host::write_process(self.start, &mut samples)?;
@@ -226,7 +234,7 @@ impl Collector for NodeCollector {
             transactions::write_transactions(&broker, coordinator, &self.held, &mut samples)?;
             write_socket_server(&socket_server, &mut samples)?;
         }
-        Ok(())
+        schema_registry.map_or(Ok(()), |monitor| registry::write_registry(&monitor, &mut samples))
     }
 }
 

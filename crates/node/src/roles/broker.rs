@@ -157,6 +157,11 @@ impl BrokerRole {
         &self.coordinators
     }
 
+    /// The protection of each client listener, by name.
+    pub(crate) fn security(&self) -> &BTreeMap<String, ListenerSecurity> {
+        &self.security
+    }
+
     /// The server for Kafka clients.
     pub(crate) fn socket_server(&self) -> &Arc<SocketServer> {
         &self.socket_server

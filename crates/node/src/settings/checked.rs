@@ -5,6 +5,7 @@ use klamm_log::fs::RealFs;
 
 use crate::error::NodeError;
 use crate::monitoring::telemetry::Levels;
+use crate::registry::RegistrySettings;
 use crate::security::first_user::FirstUser;
 use crate::security::listener_security::{Renewal, authorizer};
 use crate::security::node_links::NodeLinks;
@@ -68,6 +69,7 @@ impl CheckedSettings {
             let notices = open_listeners::close(loaded, config, &links)?;
             derived.notices.extend(notices.into_iter().map(|notice| (loaded.origin("listeners"), notice)));
         }
+        RegistrySettings::read(config)?;
         Ok(links)
     }
 
