@@ -51,6 +51,9 @@ pub enum NodeError {
     /// A client listener cannot be protected as its settings say.
     #[error("listener {name} {problem}")]
     ListenerSecurity { name: String, problem: String },
+    /// A setting or an option of the schema registry cannot be used.
+    #[error("{name} {problem}")]
+    Registry { name: &'static str, problem: String },
     /// The controller does not start.
     #[error("the controller cannot start: {}", chain(.0))]
     Controller(#[from] klamm_controller::StartError),
@@ -89,6 +92,7 @@ impl NodeError {
                 | Self::Storage(_)
                 | Self::ForeignCluster { .. }
                 | Self::Bind { .. }
+                | Self::Registry { .. }
                 | Self::Listener { .. }
                 | Self::ListenerSecurity { .. }
         )
@@ -102,6 +106,10 @@ impl NodeError {
     /// A setting whose value a part of the node cannot use.
     pub(crate) fn unfit(name: &'static str, problem: String) -> Self {
         ConfigError::Unfit { name, origin: Origin::Default, problem }.into()
+    }
+
+    pub(crate) fn registry(name: &'static str, problem: String) -> Self {
+        Self::Registry { name, problem }
     }
 
     pub(crate) fn bind(address: SocketAddr, name: &str, setting: &'static str, source: io::Error) -> Self {

@@ -35,7 +35,7 @@ impl RunningRegistry {
         let listeners = broker.security();
         let users = NodeUsers::new(
             listeners.values().filter_map(|listener| listener.sasl.clone()).collect(),
-            authorizer(&config.settings).map_err(|problem| NodeError::unfit("authorizer.class.name", problem))?,
+            authorizer(&config.settings).map_err(|problem| NodeError::registry("authorizer.class.name", problem))?,
             Arc::new(broker.broker().metadata().clone()),
         );
         let options = RegistryOptions {
@@ -71,7 +71,7 @@ impl RunningRegistry {
 
 /// Reads the stores, and again whenever their files change. `setting` is blamed for an error.
 fn load_tls(settings: TlsSettings, names: NameRules, setting: &'static str) -> Result<RegistryTls, NodeError> {
-    let server = ServerTls::load(&settings).map_err(|error| NodeError::unfit(setting, format!("has no TLS: {error}")))?;
+    let server = ServerTls::load(&settings).map_err(|error| NodeError::registry(setting, format!("has no TLS: {error}")))?;
     let server = Arc::new(server);
     keep_fresh(&server, move |server| match server.reload(&settings) {
         Ok(false) => {}

@@ -63,7 +63,7 @@ impl RegistrySettings {
         let address = host_and_port(address).filter(|_| matches!(scheme, "http" | "https"));
         let Some(NodeAddress { host, port }) = address else {
             let problem = format!("is {text}, and must be like 127.0.0.1:8081 or https://:8081, or none");
-            return Err(NodeError::unfit(LISTENER, problem));
+            return Err(NodeError::registry(LISTENER, problem));
         };
         let address = Endpoint { name: LISTENER_NAME.to_owned(), host, port };
         let tls = (scheme == "https").then(|| read_tls(config)).transpose()?;
@@ -73,12 +73,12 @@ impl RegistrySettings {
         {
             let setting = open_listeners::SETTING;
             let problem = format!("is {text}, which {lack}. Secure it, bind it to 127.0.0.1, or set {setting}=allow");
-            return Err(NodeError::unfit(LISTENER, problem));
+            return Err(NodeError::registry(LISTENER, problem));
         }
         let topic = config.settings.get(keys::KLAMM_REGISTRY_TOPIC);
         TopicName::new(&topic)
-            .map_err(|error| NodeError::unfit("klamm.registry.topic", format!("is no topic name: {error}")))?;
-        let (security, brokers) = read_client(config).map_err(|problem| NodeError::unfit(CLIENT_CONFIG, problem))?;
+            .map_err(|error| NodeError::registry("klamm.registry.topic", format!("is no topic name: {error}")))?;
+        let (security, brokers) = read_client(config).map_err(|problem| NodeError::registry(CLIENT_CONFIG, problem))?;
         Ok(Some(Self { address, tls, topic, security, brokers }))
     }
 }

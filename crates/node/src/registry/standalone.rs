@@ -46,7 +46,7 @@ pub struct StandaloneRegistry {
 /// # Errors
 /// Why it did not start.
 pub fn run_registry(options: StandaloneRegistry, on_ready: impl FnOnce(SocketAddr)) -> Result<(), NodeError> {
-    let levels = Levels::read("info").map_err(|error| NodeError::unfit("the log level", error.to_string()))?;
+    let levels = Levels::read("info").map_err(|error| NodeError::registry("the log level", error.to_string()))?;
     let _telemetry = Telemetry::start(LogFormat::Text, levels);
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|source| NodeError::System { what: "start threads", source })?;
@@ -69,7 +69,7 @@ pub fn run_registry(options: StandaloneRegistry, on_ready: impl FnOnce(SocketAdd
 
 fn address(option: &'static str, text: &str) -> Result<Endpoint, NodeError> {
     let address = host_and_port(text).map(|NodeAddress { host, port }| Endpoint { name: String::new(), host, port });
-    address.ok_or_else(|| NodeError::unfit(option, format!("is {text}, and must be HOST:PORT")))
+    address.ok_or_else(|| NodeError::registry(option, format!("is {text}, and must be HOST:PORT")))
 }
 
 fn checked(options: StandaloneRegistry, listen: &Endpoint) -> Result<RegistryOptions, NodeError> {
@@ -77,13 +77,13 @@ fn checked(options: StandaloneRegistry, listen: &Endpoint) -> Result<RegistryOpt
     let is_secured = has_login && key_store.is_some();
     if !(listen.is_loopback() || is_secured || allow_remote) {
         let problem = "lets other machines connect, which needs --login and --keystore, or else --allow-remote";
-        return Err(NodeError::unfit("--listen", problem.to_owned()));
+        return Err(NodeError::registry("--listen", problem.to_owned()));
     }
     if has_login && security.login.is_none() {
         let problem = "needs a SASL listener of the cluster, and the registry's own login in --command-config";
-        return Err(NodeError::unfit("--login", problem.to_owned()));
+        return Err(NodeError::registry("--login", problem.to_owned()));
     }
-    TopicName::new(&topic).map_err(|error| NodeError::unfit("--topic", format!("is no topic name: {error}")))?;
+    TopicName::new(&topic).map_err(|error| NodeError::registry("--topic", format!("is no topic name: {error}")))?;
     let tls = key_store.map(|(path, password)| {
         let password = password.map(Secret::new);
         let settings = TlsSettings {
@@ -95,10 +95,11 @@ fn checked(options: StandaloneRegistry, listen: &Endpoint) -> Result<RegistryOpt
             allow_subject_changes: true,
             allow_host_changes: true,
         };
-        load_tls(settings, NameRules::default(), "--keystore")
+        let names = NameRules::parse("DEFAULT").map_err(|error| NodeError::registry("--keystore", error.to_string()))?;
+        load_tls(settings, names, "--keystore")
     });
     let audit = audit_log.map(AuditLog::open).transpose();
-    let audit = audit.map_err(|error| NodeError::unfit("--audit-log", format!("cannot be written: {error}")))?;
+    let audit = audit.map_err(|error| NodeError::registry("--audit-log", format!("cannot be written: {error}")))?;
     let users = has_login.then(|| Arc::new(BrokerUsers::new(bootstrap.clone(), security.clone())) as Arc<dyn Users>);
     Ok(RegistryOptions { bootstrap, security, topic, tls: tls.transpose()?, users, audit })
 }

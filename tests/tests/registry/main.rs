@@ -1,0 +1,15 @@
+//! The schema registry of live nodes: with faults, with the topics of other registries, with logins, and with real
+//! clients.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod avro_pairs;
+mod avro_verdicts;
+mod faults;
+mod harness;
+#[path = "../security/pki.rs"]
+#[expect(dead_code, reason = "the tests of listeners use the rest")]
+mod pki;
+mod security;
+mod sizing;
+mod takeover;

@@ -1,0 +1,100 @@
+//! What a registry with 100,000 schemas needs: time to start, memory, and time for a look-up. For an optimised build,
+//! named by `KLAMM_BIN`, on an idle machine.
+
+use std::fs;
+use std::time::Duration;
+
+use klamm_tests::cluster::Cluster;
+use serde_json::json;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::harness::{Api, Standalone, create_topic, metric, one_node, produce};
+
+const SCHEMAS: usize = 100_000;
+const VERSIONS_PER_SUBJECT: usize = 10;
+const LOOK_UPS: usize = 100_000;
+const CONNECTIONS: usize = 8;
+/// The unit of the times in `/proc/PID/stat`.
+const TICK: Duration = Duration::from_millis(10);
+
+/// The record of a schema with a dozen fields, which has about 900 bytes.
+fn record(index: usize) -> (String, Option<String>) {
+    let subject = format!("topic-{}-value", index / VERSIONS_PER_SUBJECT);
+    let version = index % VERSIONS_PER_SUBJECT + 1;
+    let field = |number| format!(r#"{{"name":"field_{index}_{number}","type":["null","string"],"default":null}}"#);
+    let fields = (0..12).map(field).collect::<Vec<_>>().join(",");
+    let schema = format!(r#"{{"type":"record","name":"Event","namespace":"com.example.shop","fields":[{fields}]}}"#);
+    let key = format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":{version},"magic":1}}"#);
+    let value = json!({"subject": subject, "version": version, "id": index + 1, "schema": schema, "deleted": false});
+    (key, Some(value.to_string()))
+}
+
+/// Without the pages of the program's file.
+fn resident_bytes(registry: &Standalone) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{}/status", registry.process.id())).unwrap();
+    let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+    kib.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10
+}
+
+/// User and system time of all threads.
+fn processor_time(registry: &Standalone) -> Duration {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", registry.process.id())).unwrap();
+    let times = stat.rsplit_once(") ").unwrap().1.split(' ').skip(11).take(2);
+    TICK * times.map(|ticks| ticks.parse::<u32>().unwrap()).sum::<u32>()
+}
+
+/// Looks up ids from all over the registry, one after the other. Returns the time of each.
+async fn look_up(api: Api, first: usize, count: usize) -> Vec<Duration> {
+    let mut connection = api.connect().await.unwrap();
+    let mut times = Vec::with_capacity(count);
+    for index in first..first + count {
+        let path = format!("/schemas/ids/{}", index * 7_919 % SCHEMAS + 1);
+        let sent = Instant::now();
+        connection.call("GET", &path, None).await.unwrap().ok();
+        times.push(sent.elapsed());
+    }
+    times
+}
+
+#[tokio::test]
+#[ignore = "a measurement, for an optimised build on an idle machine"]
+async fn a_hundred_thousand_schemas_start_quickly_and_are_looked_up_fast() {
+    let cluster = Cluster::start(&one_node()).await.unwrap();
+    create_topic(&cluster.admin(), &[("cleanup.policy", "compact")]).await;
+    produce(&cluster.client(), (0..SCHEMAS).map(record)).await;
+
+    let spawned = Instant::now();
+    let registry = Standalone::start(&cluster.bootstrap(), &[]);
+    registry.api.wait_ready().await;
+    registry.api.get(&format!("/schemas/ids/{SCHEMAS}")).await.ok();
+    let start = spawned.elapsed();
+    println!("start: {start:.2?}, with {:.2?} of processor time", processor_time(&registry));
+
+    let mut times = look_up(registry.api.clone(), 0, LOOK_UPS / 5).await;
+    times.sort_unstable();
+    let p99 = times[times.len() * 99 / 100];
+    println!("a look-up by id: median {:.0?}, p99 {p99:.0?}", times[times.len() / 2]);
+
+    // The client shares the machine, so the registry's processor time says what one core can do.
+    let before = processor_time(&registry);
+    let began = Instant::now();
+    let share = LOOK_UPS / CONNECTIONS;
+    let clients = (0..CONNECTIONS).map(|client| look_up(registry.api.clone(), client * share, share));
+    clients.collect::<JoinSet<_>>().join_all().await;
+    let rate = LOOK_UPS as f64 / (processor_time(&registry) - before).as_secs_f64();
+    println!("{rate:.0} look-ups in a second of one core; {LOOK_UPS} took {:.2?}", began.elapsed());
+
+    // The first registration compares the schema with those that are stored.
+    let began = Instant::now();
+    let known: serde_json::Value = serde_json::from_str(&record(0).1.unwrap()).unwrap();
+    assert_eq!(registry.api.register("again", &json!({"schema": known["schema"]})).await.ok()["id"], 1);
+    println!("the first registration: {:.0?}", began.elapsed());
+
+    assert_eq!(metric(&registry.admin, "schemas").await, SCHEMAS as u64);
+    let text = metric(&registry.admin, "schema_bytes").await;
+    let memory = resident_bytes(&registry);
+    println!("memory: {} MB for {} MB of text", memory / 1_000_000, text / 1_000_000);
+    assert!(start < Duration::from_secs(2) && memory <= 3 * text);
+    assert!(p99 < Duration::from_millis(1) && rate >= 20_000.0);
+}
