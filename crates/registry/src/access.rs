@@ -110,7 +110,7 @@ fn permission(operation: Operation, subject: Option<&str>) -> Permission<'_> {
     let subject = subject.map(|subject| subject.strip_prefix(":.:").unwrap_or(subject));
     let topic =
         subject.and_then(|subject| subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key")));
-    let topic = topic.filter(|topic| TopicName::new(*topic).is_ok());
+    let topic = topic.filter(|topic| TopicName::new(topic).is_ok());
     let operation = match (operation, topic) {
         (Operation::Read, _) => AclOperation::Describe,
         (Operation::Write, Some(_)) => AclOperation::Write,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use klamm_client::NodeAddress;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
-use klamm_tests::kafka::{KafkaCluster, KafkaSpec};
+use klamm_tests::kafka::{Kafka, KafkaSpec};
 use klamm_tests::skip;
 use klamm_tests::tools::{Jars, workspace};
 use parking_lot::Mutex;
@@ -218,6 +218,6 @@ async fn paused_instances_never_share_an_id() {
 async fn paused_instances_beside_apache_kafka_never_share_an_id() {
     let jars = Jars::of_pom("interop", &workspace().join("tests/interop/java/pom.xml"));
     let Some(jars) = skip::unless("paused_instances_beside_apache_kafka_never_share_an_id", jars) else { return };
-    let kafka = KafkaCluster::start(&jars, &KafkaSpec::light(1)).await.unwrap();
+    let kafka = Kafka::start(&jars, &KafkaSpec::light(1)).await.unwrap();
     instances_share_a_topic(kafka.bootstrap(), 30).await;
 }

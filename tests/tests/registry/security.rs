@@ -59,7 +59,7 @@ impl Secured {
             ("klamm.registry.client.config", &pki.write("client", client)),
         ];
         let data = TempDir::new().unwrap();
-        let node = SingleNode::start(Command::new(binary().unwrap()), data.path(), &settings).unwrap();
+        let node = SingleNode::start(Command::new(binary().unwrap()), &data.path().join("data"), &settings).unwrap();
         let api = Api::at(NodeAddress::new("127.0.0.1", port)).with_tls(tls(&pki, ""));
         let secured = Self { node, pki, api, _data: data };
         secured.add_users().await;
