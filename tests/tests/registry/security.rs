@@ -133,7 +133,8 @@ impl Secured {
             [r#""event":"change""#, r#"["POST /subjects/orders-value/versions"],"errors":[]"#, "User:alice"],
             [r#""event":"change""#, r#"["DELETE /subjects/orders-value"],"errors":[403]"#, "User:alice"],
         ] {
-            let audited = wait_for(&format!("a line with {parts:?}"), PATIENCE, async || {
+            let what = format!("a line with {parts:?}");
+            let audited = wait_for(&what, PATIENCE, async || {
                 let log = fs::read_to_string(self.pki.path(file)).unwrap();
                 assert!(!log.contains(PASSWORD));
                 let mut lines = log.lines().filter(|line| line.contains(r#""listener":"REGISTRY""#));
