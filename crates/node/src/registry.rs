@@ -29,13 +29,17 @@ pub(crate) struct RunningRegistry {
 
 impl RunningRegistry {
     /// Starts the registry of a broker that serves; `None` if its settings want none.
-    pub(crate) async fn of_broker(config: &NodeConfig, broker: &BrokerRole) -> Result<Option<Self>, NodeError> {
+    pub(crate) async fn of_broker(
+        config: &NodeConfig,
+        broker: &BrokerRole,
+    ) -> Result<Option<Self>, NodeError> {
         let Some(settings) = RegistrySettings::read(config)? else { return Ok(None) };
         let RegistrySettings { address, tls, topic, security, brokers } = settings;
         let listeners = broker.security();
         let users = NodeUsers::new(
             listeners.values().filter_map(|listener| listener.sasl.clone()).collect(),
-            authorizer(&config.settings).map_err(|problem| NodeError::registry("authorizer.class.name", problem))?,
+            authorizer(&config.settings)
+                .map_err(|problem| NodeError::registry("authorizer.class.name", problem))?,
             Arc::new(broker.broker().metadata().clone()),
         );
         let options = RegistryOptions {
@@ -46,7 +50,12 @@ impl RunningRegistry {
             users: Some(Arc::new(users)),
             audit: listeners.values().find_map(|listener| listener.audit.clone()),
         };
-        let at = ListenAt { host: &address.host, port: address.port, name: "registry", setting: settings::LISTENER };
+        let at = ListenAt {
+            host: &address.host,
+            port: address.port,
+            name: "registry",
+            setting: settings::LISTENER,
+        };
         Self::start(at, options).await.map(Some)
     }
 
@@ -70,8 +79,13 @@ impl RunningRegistry {
 }
 
 /// Reads the stores, and again whenever their files change. `setting` is blamed for an error.
-fn load_tls(settings: TlsSettings, names: NameRules, setting: &'static str) -> Result<RegistryTls, NodeError> {
-    let server = ServerTls::load(&settings).map_err(|error| NodeError::registry(setting, format!("has no TLS: {error}")))?;
+fn load_tls(
+    settings: TlsSettings,
+    names: NameRules,
+    setting: &'static str,
+) -> Result<RegistryTls, NodeError> {
+    let server = ServerTls::load(&settings)
+        .map_err(|error| NodeError::registry(setting, format!("has no TLS: {error}")))?;
     let server = Arc::new(server);
     keep_fresh(&server, move |server| match server.reload(&settings) {
         Ok(false) => {}

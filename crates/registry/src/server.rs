@@ -79,7 +79,8 @@ impl RegistryServer {
         let runtime = builder.thread_name("klamm-registry").enable_all().build()?;
         let handle = runtime.handle().clone();
         let _entered = handle.enter();
-        let client = ClientOptions { client_id: crate::CLIENT_ID.to_owned(), security, ..ClientOptions::default() };
+        let client =
+            ClientOptions { client_id: crate::CLIENT_ID.to_owned(), security, ..ClientOptions::default() };
         let monitor = Monitor::new(Store::open(bootstrap, client, topic));
         let service = Arc::new(Service::new(monitor.clone(), Logins::new(users, audit)));
         let server = Self { runtime: Some(runtime), monitor };

@@ -303,7 +303,9 @@ impl Cluster {
         let controllers: Vec<_> =
             self.ports.values().map(|ports| format!("127.0.0.1:{}", ports.voter())).collect();
         for (name, value) in &spec.settings {
-            let value = &value.replace("{controllers}", &controllers.join(",")).replace("{registry}", &registry.to_string());
+            let value = &value
+                .replace("{controllers}", &controllers.join(","))
+                .replace("{registry}", &registry.to_string());
             // Writing to a string does not fail.
             let _ = writeln!(text, "{name}={}", fill(value, id, client, controller));
         }

@@ -58,7 +58,11 @@ struct Definition {
 
 impl Definition {
     fn full_name(&self) -> String {
-        if self.namespace.is_empty() { self.name.clone() } else { format!("{}.{}", self.namespace, self.name) }
+        if self.namespace.is_empty() {
+            self.name.clone()
+        } else {
+            format!("{}.{}", self.namespace, self.name)
+        }
     }
 }
 
@@ -117,7 +121,8 @@ impl Generator {
     }
 
     fn define(&mut self, body: Body) -> Type {
-        let definition = Definition { namespace: self.namespace(), name: self.name("T"), aliases: Vec::new(), body };
+        let definition =
+            Definition { namespace: self.namespace(), name: self.name("T"), aliases: Vec::new(), body };
         self.definitions.push(definition);
         Type::Named(self.definitions.len() - 1)
     }
@@ -249,11 +254,15 @@ impl Generator {
             Type::Primitive("int", true) => json!({"type": "int", "logicalType": "date"}),
             Type::Primitive("long", true) => json!({"type": "long", "logicalType": "timestamp-millis"}),
             Type::Primitive("string", true) => json!({"type": "string", "logicalType": "uuid"}),
-            Type::Primitive("bytes", true) => json!({"type": "bytes", "logicalType": "decimal", "precision": 4}),
+            Type::Primitive("bytes", true) => {
+                json!({"type": "bytes", "logicalType": "decimal", "precision": 4})
+            }
             Type::Primitive(name, _) => json!(name),
             Type::Array(items) => json!({"type": "array", "items": self.json(items, defined)}),
             Type::Map(values) => json!({"type": "map", "values": self.json(values, defined)}),
-            Type::Union(_) => self.branches(of).into_iter().map(|branch| self.json(branch, defined)).collect(),
+            Type::Union(_) => {
+                self.branches(of).into_iter().map(|branch| self.json(branch, defined)).collect()
+            }
             Type::Named(index) => {
                 let definition = self.definition(*index);
                 if !defined.insert(definition.full_name()) {
@@ -261,7 +270,8 @@ impl Generator {
                 }
                 let mut json = match &definition.body {
                     Body::Record(fields) => {
-                        let fields: Value = fields.iter().map(|field| self.field_json(field, defined)).collect();
+                        let fields: Value =
+                            fields.iter().map(|field| self.field_json(field, defined)).collect();
                         json!({"type": "record", "fields": fields})
                     }
                     Body::Enum { symbols, has_default } => {
@@ -277,7 +287,8 @@ impl Generator {
     }
 
     fn field_json(&self, field: &Field, defined: &mut BTreeSet<String>) -> Value {
-        let mut json = json!({"name": field.name, "aliases": field.aliases, "type": self.json(&field.of, defined)});
+        let mut json =
+            json!({"name": field.name, "aliases": field.aliases, "type": self.json(&field.of, defined)});
         let default = self.branches(&field.of).first().and_then(|first| self.default(first));
         if let Some(default) = default.filter(|_| field.has_default) {
             json["default"] = default;

@@ -60,7 +60,12 @@ fn compare(test: &str, pairs: &[(String, String)]) -> Option<BTreeMap<&'static s
 }
 
 /// The line that `AvroVerdicts.java` prints.
-fn judge(reader: &str, writer: &str, has_verdict: bool, counts: &mut BTreeMap<&'static str, usize>) -> String {
+fn judge(
+    reader: &str,
+    writer: &str,
+    has_verdict: bool,
+    counts: &mut BTreeMap<&'static str, usize>,
+) -> String {
     let parse = |text| Schema::parse(SchemaFormat::Avro, text, &References::new());
     let (Ok(reader), Ok(writer)) = (parse(reader), parse(writer)) else {
         *counts.entry("invalid").or_default() += 1;

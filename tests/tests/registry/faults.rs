@@ -79,7 +79,11 @@ impl Load {
             let value: Value = serde_json::from_slice(record.value.as_ref().unwrap()).unwrap();
             let earlier = stored.insert(value["id"].as_u64().unwrap(), value["schema"].clone());
             assert_eq!(earlier, None, "an id is used twice: {value}");
-            assert_eq!(keys.insert(record.key, record.offset), None, "compaction would drop a version: {value}");
+            assert_eq!(
+                keys.insert(record.key, record.offset),
+                None,
+                "compaction would drop a version: {value}"
+            );
         }
         assert_eq!(stored.len(), answers.len(), "each schema was registered until it was answered");
         for api in &self.apis {
@@ -125,7 +129,12 @@ async fn assert_found(api: Api, Answer { number, id, .. }: Answer) {
     if let Ok(reply) = api.call("GET", &format!("/schemas/ids/{id}"), None).await
         && reply.status != 500
     {
-        assert_eq!(reply.body["schema"], numbered_schema(number)["schema"], "id {id} at {}: {reply:?}", api.address);
+        assert_eq!(
+            reply.body["schema"],
+            numbered_schema(number)["schema"],
+            "id {id} at {}: {reply:?}",
+            api.address
+        );
     }
 }
 
@@ -197,7 +206,8 @@ async fn instances_share_a_topic(bootstrap: Vec<NodeAddress>, pauses: usize) {
         load.wait_for_answers(Instant::now(), 5).await;
         kill_process(Pid::from_child(&instance.process), Signal::CONT).unwrap();
     }
-    let count = load.finish(&klamm_client::Cluster::new(bootstrap, klamm_client::ClientOptions::default())).await;
+    let count =
+        load.finish(&klamm_client::Cluster::new(bootstrap, klamm_client::ClientOptions::default())).await;
     let mut conflicts = 0;
     for instance in &instances {
         conflicts += metric(&instance.admin, "write_conflicts_total").await;
@@ -217,7 +227,9 @@ async fn paused_instances_never_share_an_id() {
 #[ignore = "starts Apache Kafka"]
 async fn paused_instances_beside_apache_kafka_never_share_an_id() {
     let jars = Jars::of_pom("interop", &workspace().join("tests/interop/java/pom.xml"));
-    let Some(jars) = skip::unless("paused_instances_beside_apache_kafka_never_share_an_id", jars) else { return };
+    let Some(jars) = skip::unless("paused_instances_beside_apache_kafka_never_share_an_id", jars) else {
+        return;
+    };
     let kafka = Kafka::start(&jars, &KafkaSpec::light(1)).await.unwrap();
     instances_share_a_topic(kafka.bootstrap(), 30).await;
 }

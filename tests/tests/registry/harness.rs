@@ -19,7 +19,9 @@ use klamm_tests::workload::read_all;
 use klamm_types::{Timestamp, TopicPartition};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -60,12 +62,20 @@ pub(crate) async fn create_topic(admin: &Admin, settings: &[(&str, &str)]) {
 }
 
 /// Appends keys and values to the topic, as another registry would.
-pub(crate) async fn produce(client: &klamm_client::Cluster, records: impl Iterator<Item = (String, Option<String>)>) {
+pub(crate) async fn produce(
+    client: &klamm_client::Cluster,
+    records: impl Iterator<Item = (String, Option<String>)>,
+) {
     let producer = Producer::new(client.clone(), ProducerOptions::default());
     let mut deliveries = Vec::new();
     for (key, value) in records {
         let timestamp = Timestamp(1_700_000_000_000);
-        let record = OwnedRecord { timestamp, key: Some(key.into()), value: value.map(Into::into), headers: Vec::new() };
+        let record = OwnedRecord {
+            timestamp,
+            key: Some(key.into()),
+            value: value.map(Into::into),
+            headers: Vec::new(),
+        };
         deliveries.push(producer.send(&partition(), record).await.unwrap());
     }
     for delivery in deliveries {
@@ -82,7 +92,9 @@ pub(crate) async fn records(client: &klamm_client::Cluster) -> Vec<ConsumedRecor
 pub(crate) async fn metric(admin: &NodeAddress, name: &str) -> u64 {
     let page = admin_page(admin, "/metrics").await.unwrap();
     let sample = format!("klamm_registry_{name} ");
-    page.lines().find_map(|line| line.strip_prefix(&sample)?.parse().ok()).unwrap_or_else(|| panic!("{sample}\n{page}"))
+    page.lines()
+        .find_map(|line| line.strip_prefix(&sample)?.parse().ok())
+        .unwrap_or_else(|| panic!("{sample}\n{page}"))
 }
 
 /// The body that registers an Avro schema. Different numbers give different schemas, all compatible with each other.
@@ -107,7 +119,8 @@ impl Standalone {
         command.args(["registry", "--bootstrap-server", &bootstrap.join(",")]).args(options);
         command.args(["--listen", &listen.to_string(), "--admin", &admin.to_string()]);
         let dir = TempDir::new().unwrap();
-        let process = Process::spawn_logged(&mut command, File::create(dir.path().join("log")).unwrap()).unwrap();
+        let process =
+            Process::spawn_logged(&mut command, File::create(dir.path().join("log")).unwrap()).unwrap();
         Self { process, api: Api::at(listen), admin, dir }
     }
 }
@@ -175,10 +188,11 @@ impl Api {
 
     /// Waits until it responds without a server error.
     pub(crate) async fn wait_ready(&self) {
-        let ready = wait_for("the registry responds", PATIENCE, async || match self.call("GET", "/", None).await {
-            Ok(reply) if reply.status < 500 => Ok(()),
-            other => Err(format!("{other:?}")),
-        });
+        let ready =
+            wait_for("the registry responds", PATIENCE, async || match self.call("GET", "/", None).await {
+                Ok(reply) if reply.status < 500 => Ok(()),
+                other => Err(format!("{other:?}")),
+            });
         ready.await.unwrap();
     }
 
@@ -216,7 +230,10 @@ impl Api {
             }
             None => Box::new(socket),
         };
-        Ok(Connection { stream: BufReader::new(stream), headers: format!("Host: {}\r\n{}", self.address, self.headers) })
+        Ok(Connection {
+            stream: BufReader::new(stream),
+            headers: format!("Host: {}\r\n{}", self.address, self.headers),
+        })
     }
 }
 

@@ -59,7 +59,8 @@ impl Secured {
             ("klamm.registry.client.config", &pki.write("client", client)),
         ];
         let data = TempDir::new().unwrap();
-        let node = SingleNode::start(Command::new(binary().unwrap()), &data.path().join("data"), &settings).unwrap();
+        let node =
+            SingleNode::start(Command::new(binary().unwrap()), &data.path().join("data"), &settings).unwrap();
         let api = Api::at(NodeAddress::new("127.0.0.1", port)).with_tls(tls(&pki, ""));
         let secured = Self { node, pki, api, _data: data };
         secured.add_users().await;
@@ -71,34 +72,41 @@ impl Secured {
     }
 
     async fn add_users(&self) {
-        let login = Login { mechanism: SaslMechanism::Plain, user: "admin".to_owned(), password: Secret::new(PASSWORD) };
+        let login = Login {
+            mechanism: SaslMechanism::Plain,
+            user: "admin".to_owned(),
+            password: Secret::new(PASSWORD),
+        };
         let security = ClientSecurity { login: Some(login), ..tls(&self.pki, "") };
         let options = ClientOptions { security, ..ClientOptions::default() };
         let admin = Admin::new(klamm_client::Cluster::new(self.bootstrap(), options));
-        let acls = [("alice", Operation::Write), ("bob", Operation::Read)].map(|(user, operation)| AclBinding {
-            pattern: ResourcePattern {
-                resource: ResourceType::Topic,
-                pattern: PatternType::Literal,
-                name: "orders".to_owned(),
-            },
-            entry: AclEntry {
-                principal: format!("User:{user}"),
-                host: "127.0.0.1".to_owned(),
-                operation,
-                permission: Permission::Allow,
-            },
-        });
+        let acls =
+            [("alice", Operation::Write), ("bob", Operation::Read)].map(|(user, operation)| AclBinding {
+                pattern: ResourcePattern {
+                    resource: ResourceType::Topic,
+                    pattern: PatternType::Literal,
+                    name: "orders".to_owned(),
+                },
+                entry: AclEntry {
+                    principal: format!("User:{user}"),
+                    host: "127.0.0.1".to_owned(),
+                    operation,
+                    permission: Permission::Allow,
+                },
+            });
         SecurityAdmin::new(&admin).create_acls(&acls).await.unwrap();
         SecurityAdmin::new(&admin).set_password("alice", &Secret::new(PASSWORD)).await.unwrap();
     }
 
     /// The same rules hold in a node and in `klamm registry`. The topic `orders` does not exist.
     async fn assert_rules(&self, api: &Api) {
-        let bearer = |expires| api.with_header("Authorization", &format!("Bearer {}", self.pki.token("bob", expires)));
+        let bearer =
+            |expires| api.with_header("Authorization", &format!("Bearer {}", self.pki.token("bob", expires)));
         let [admin, alice, eve] = ["admin", "alice", "eve"].map(|user| api.with_login(user, PASSWORD));
         let bob = bearer(u32::MAX);
         admin.wait_ready().await;
-        for stranger in [api.clone(), api.with_login("alice", "wrong"), api.with_login("bob", ""), bearer(1)] {
+        for stranger in [api.clone(), api.with_login("alice", "wrong"), api.with_login("bob", ""), bearer(1)]
+        {
             let reply = stranger.get("/subjects").await;
             assert!(reply.status == 401 && reply.head.contains("www-authenticate: basic"), "{reply:?}");
         }
@@ -129,7 +137,11 @@ impl Secured {
         for parts in [
             [r#""event":"login""#, "BEARER", "User:bob"],
             [r#""event":"login_failed""#, "invalid credentials", r#""principal":null"#],
-            [r#""event":"access_denied""#, r#""operation":"WRITE","resource":"TOPIC","name":"orders""#, "User:bob"],
+            [
+                r#""event":"access_denied""#,
+                r#""operation":"WRITE","resource":"TOPIC","name":"orders""#,
+                "User:bob",
+            ],
             [r#""event":"change""#, r#"["POST /subjects/orders-value/versions"],"errors":[]"#, "User:alice"],
             [r#""event":"change""#, r#"["DELETE /subjects/orders-value"],"errors":[403]"#, "User:alice"],
         ] {
@@ -208,13 +220,21 @@ async fn references_are_not_fetched_and_large_bodies_and_web_pages_are_refused()
     api.register("json", &json_schema(json!({"type": "object"}))).await.ok();
     let remote = json_schema(json!({"properties": {"a": {"$ref": url}}}));
     assert_eq!(api.register("remote", &remote).await.code(), 42_201);
-    for schema in [remote, json_schema(json!({"$id": url, "$ref": "next.json"})), json_schema(json!({"$schema": url}))] {
-        for path in ["/subjects/json/versions", "/subjects/json", "/compatibility/subjects/json/versions/latest"] {
+    for schema in
+        [remote, json_schema(json!({"$id": url, "$ref": "next.json"})), json_schema(json!({"$schema": url}))]
+    {
+        for path in
+            ["/subjects/json/versions", "/subjects/json", "/compatibility/subjects/json/versions/latest"]
+        {
             let reply = api.post(path, &schema).await;
             assert!(reply.status < 500, "{reply:?}");
         }
     }
-    assert_eq!(silent.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock, "the registry has connected");
+    assert_eq!(
+        silent.accept().unwrap_err().kind(),
+        std::io::ErrorKind::WouldBlock,
+        "the registry has connected"
+    );
 
     for bytes in [2 << 20, 5 << 20] {
         assert_eq!(api.register("large", &json!({"schema": "x".repeat(bytes)})).await.code(), 42_209);

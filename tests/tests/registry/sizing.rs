@@ -22,11 +22,14 @@ const TICK: Duration = Duration::from_millis(10);
 fn record(index: usize) -> (String, Option<String>) {
     let subject = format!("topic-{}-value", index / VERSIONS_PER_SUBJECT);
     let version = index % VERSIONS_PER_SUBJECT + 1;
-    let field = |number| format!(r#"{{"name":"field_{index}_{number}","type":["null","string"],"default":null}}"#);
+    let field =
+        |number| format!(r#"{{"name":"field_{index}_{number}","type":["null","string"],"default":null}}"#);
     let fields = (0..12).map(field).collect::<Vec<_>>().join(",");
-    let schema = format!(r#"{{"type":"record","name":"Event","namespace":"com.example.shop","fields":[{fields}]}}"#);
+    let schema =
+        format!(r#"{{"type":"record","name":"Event","namespace":"com.example.shop","fields":[{fields}]}}"#);
     let key = format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":{version},"magic":1}}"#);
-    let value = json!({"subject": subject, "version": version, "id": index + 1, "schema": schema, "deleted": false});
+    let value =
+        json!({"subject": subject, "version": version, "id": index + 1, "schema": schema, "deleted": false});
     (key, Some(value.to_string()))
 }
 

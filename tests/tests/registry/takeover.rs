@@ -5,7 +5,8 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Api, PATIENCE, Standalone, TOPIC, create_topic, metric, numbered_schema, one_node, produce, records, start,
+    Api, PATIENCE, Standalone, TOPIC, create_topic, metric, numbered_schema, one_node, produce, records,
+    start,
 };
 
 /// Each line has a key, and then its value unless it is a tombstone.
@@ -140,11 +141,18 @@ async fn the_topic_is_created_by_the_first_change_and_must_be_compacted() {
 
     assert_eq!(api.register("a", &numbered_schema(1)).await.ok()["id"], 1);
     let settings = cluster.admin().describe_configs(&ConfigResource::Topic(TOPIC.to_owned())).await.unwrap();
-    assert!(settings.iter().any(|entry| entry.name == "cleanup.policy" && entry.value.as_deref() == Some("compact")));
+    assert!(
+        settings
+            .iter()
+            .any(|entry| entry.name == "cleanup.policy" && entry.value.as_deref() == Some("compact"))
+    );
 
     cluster.admin().delete_topics(&[TOPIC.to_owned()]).await.unwrap().remove(0).1.unwrap();
     create_topic(&cluster.admin(), &[]).await;
     assert_eq!(api.get("/subjects").await.ok(), json!([]), "the schemas have gone with their topic");
     let refused = api.register("a", &numbered_schema(1)).await;
-    assert!(refused.code() == 50_001 && refused.body.to_string().contains("cleanup.policy=compact"), "{refused:?}");
+    assert!(
+        refused.code() == 50_001 && refused.body.to_string().contains("cleanup.policy=compact"),
+        "{refused:?}"
+    );
 }

@@ -124,7 +124,11 @@ impl Layout {
 
     /// With other protocols than the default, the registry would need a login of its own, so there is none.
     fn choose_registry_ports(&mut self, ports: &mut Ports) -> Result<(), LayoutError> {
-        if self.more_settings.iter().any(|text| text.trim_start().starts_with("listener.security.protocol.map")) {
+        if self
+            .more_settings
+            .iter()
+            .any(|text| text.trim_start().starts_with("listener.security.protocol.map"))
+        {
             return Ok(());
         }
         let first = self.first_port.saturating_sub(REGISTRY_PORTS_BELOW).max(PORT_MIN);
@@ -179,7 +183,8 @@ impl Layout {
             ("min.insync.replicas", if replicas > 2 { "2" } else { "1" }.to_owned()),
         ];
         let mut text = "# Written by klamm dev at every start.\n".to_owned();
-        let registry = node.registry_port.map(|port| ("klamm.registry.listener", format!("127.0.0.1:{port}")));
+        let registry =
+            node.registry_port.map(|port| ("klamm.registry.listener", format!("127.0.0.1:{port}")));
         for (name, value) in settings.into_iter().chain(registry) {
             // Writing to a string does not fail.
             let _ = writeln!(text, "{name}={value}");

@@ -72,13 +72,16 @@ impl RegistrySettings {
             && config.settings.get(open_listeners::SETTING) != "allow"
         {
             let setting = open_listeners::SETTING;
-            let problem = format!("is {text}, which {lack}. Secure it, bind it to 127.0.0.1, or set {setting}=allow");
+            let problem =
+                format!("is {text}, which {lack}. Secure it, bind it to 127.0.0.1, or set {setting}=allow");
             return Err(NodeError::registry(LISTENER, problem));
         }
         let topic = config.settings.get(keys::KLAMM_REGISTRY_TOPIC);
-        TopicName::new(&topic)
-            .map_err(|error| NodeError::registry("klamm.registry.topic", format!("is no topic name: {error}")))?;
-        let (security, brokers) = read_client(config).map_err(|problem| NodeError::registry(CLIENT_CONFIG, problem))?;
+        TopicName::new(&topic).map_err(|error| {
+            NodeError::registry("klamm.registry.topic", format!("is no topic name: {error}"))
+        })?;
+        let (security, brokers) =
+            read_client(config).map_err(|problem| NodeError::registry(CLIENT_CONFIG, problem))?;
         Ok(Some(Self { address, tls, topic, security, brokers }))
     }
 }
@@ -87,7 +90,8 @@ fn read_tls(config: &NodeConfig) -> Result<(TlsSettings, NameRules), NodeError> 
     let listener = ListenerSettings::new(config, LISTENER_NAME);
     let mut settings = listener.tls_settings()?;
     // As on a SASL listener, only its own setting makes users who log in show a certificate.
-    if has_logins(config) && config.settings.of_listener(LISTENER_NAME, None, keys::SSL_CLIENT_AUTH).is_none() {
+    if has_logins(config) && config.settings.of_listener(LISTENER_NAME, None, keys::SSL_CLIENT_AUTH).is_none()
+    {
         settings.client_auth = ClientAuth::None;
     }
     ServerTls::load(&settings).map_err(|error| listener.problem(format!("has no TLS: {error}")))?;
@@ -103,7 +107,9 @@ fn lack(config: &NodeConfig, client_auth: Option<ClientAuth>) -> Option<&'static
     match (client_auth, has_logins(config)) {
         (Some(_), true) | (Some(ClientAuth::Required), false) => None,
         (None, true) => Some("takes passwords without TLS (https:// has it)"),
-        (_, false) => Some("does not authenticate clients (a SASL listener or ssl.client.auth=required does)"),
+        (_, false) => {
+            Some("does not authenticate clients (a SASL listener or ssl.client.auth=required does)")
+        }
     }
 }
 
@@ -117,20 +123,25 @@ fn read_client(config: &NodeConfig) -> Result<(ClientSecurity, Brokers), String>
         let file = file.map_err(|error| format!("cannot be used: {error}"))?;
         properties.extend(file.into_iter().map(|property| (property.name, property.value)));
     }
-    let security = ClientSecurity::from_properties(&properties).map_err(|error| format!("cannot be used: {error}"))?;
+    let security =
+        ClientSecurity::from_properties(&properties).map_err(|error| format!("cannot be used: {error}"))?;
     if let Some((_, servers)) = properties.iter().rfind(|(name, _)| name == "bootstrap.servers") {
-        let servers = NodeAddress::parse_list(servers).map_err(|error| format!("has bad bootstrap.servers: {error}"))?;
+        let servers = NodeAddress::parse_list(servers)
+            .map_err(|error| format!("has bad bootstrap.servers: {error}"))?;
         return Ok((security, Brokers::Given(servers)));
     }
     let layers = (security.tls.is_some(), security.login.is_some());
     let listeners = &config.listeners;
-    let fitting = listeners.advertised.iter().filter(|at| ListenerSettings::new(config, &at.name).layers() == layers);
+    let fitting =
+        listeners.advertised.iter().filter(|at| ListenerSettings::new(config, &at.name).layers() == layers);
     match (fitting.min_by_key(|listener| listener.name != listeners.inter_broker), path) {
         (Some(listener), _) => Ok((security, Brokers::Own(listener.clone()))),
         (None, Some(_)) => Err("has a security.protocol that no listener of this node has".to_owned()),
-        (None, None) => Err("must name a file with the registry's own login, since this node has no PLAINTEXT \
+        (None, None) => {
+            Err("must name a file with the registry's own login, since this node has no PLAINTEXT \
                              listener: security.protocol, sasl.* and ssl.* as for any client"
-            .to_owned()),
+                .to_owned())
+        }
     }
 }
 
@@ -140,7 +151,8 @@ mod tests {
 
     fn read(settings: &str) -> String {
         let base = ["controller.quorum.voters=1@localhost:2", "listeners=B://localhost:1,C://localhost:2"];
-        let (_, config) = crate::settings::test_node::load(base.into_iter().chain(settings.split_whitespace()));
+        let (_, config) =
+            crate::settings::test_node::load(base.into_iter().chain(settings.split_whitespace()));
         match RegistrySettings::read(&config) {
             Ok(Some(settings)) => format!("{} by {}", settings.address, settings.brokers.resolve(&[])[0]),
             Ok(None) => "off".to_owned(),

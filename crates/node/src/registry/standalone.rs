@@ -46,7 +46,8 @@ pub struct StandaloneRegistry {
 /// # Errors
 /// Why it did not start.
 pub fn run_registry(options: StandaloneRegistry, on_ready: impl FnOnce(SocketAddr)) -> Result<(), NodeError> {
-    let levels = Levels::read("info").map_err(|error| NodeError::registry("the log level", error.to_string()))?;
+    let levels =
+        Levels::read("info").map_err(|error| NodeError::registry("the log level", error.to_string()))?;
     let _telemetry = Telemetry::start(LogFormat::Text, levels);
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|source| NodeError::System { what: "start threads", source })?;
@@ -56,34 +57,48 @@ pub fn run_registry(options: StandaloneRegistry, on_ready: impl FnOnce(SocketAdd
         let at = ListenAt { host: &listen.host, port: listen.port, name: "registry", setting: "--listen" };
         let registry = RunningRegistry::start(at, checked(options, &listen)?).await?;
         if let Some(Endpoint { host, port, .. }) = &admin {
-            for socket in (ListenAt { host, port: *port, name: "admin", setting: "--admin" }).bind(BACKLOG).await? {
+            for socket in
+                (ListenAt { host, port: *port, name: "admin", setting: "--admin" }).bind(BACKLOG).await?
+            {
                 let listener = AdminListener::of_socket(socket);
-                let listener = listener.map_err(|source| NodeError::System { what: "name a socket", source })?;
-                tokio::spawn(listener.run(Arc::new(RegistryView::new(registry.monitor())), CancellationToken::new()));
+                let listener =
+                    listener.map_err(|source| NodeError::System { what: "name a socket", source })?;
+                tokio::spawn(
+                    listener.run(Arc::new(RegistryView::new(registry.monitor())), CancellationToken::new()),
+                );
             }
         }
         on_ready(registry.address);
-        stop_reason(false).await.map(drop).map_err(|source| NodeError::System { what: "catch signals", source })
+        stop_reason(false)
+            .await
+            .map(drop)
+            .map_err(|source| NodeError::System { what: "catch signals", source })
     })
 }
 
 fn address(option: &'static str, text: &str) -> Result<Endpoint, NodeError> {
-    let address = host_and_port(text).map(|NodeAddress { host, port }| Endpoint { name: String::new(), host, port });
+    let address =
+        host_and_port(text).map(|NodeAddress { host, port }| Endpoint { name: String::new(), host, port });
     address.ok_or_else(|| NodeError::registry(option, format!("is {text}, and must be HOST:PORT")))
 }
 
 fn checked(options: StandaloneRegistry, listen: &Endpoint) -> Result<RegistryOptions, NodeError> {
-    let StandaloneRegistry { bootstrap, security, topic, has_login, allow_remote, key_store, audit_log, .. } = options;
+    let StandaloneRegistry {
+        bootstrap, security, topic, has_login, allow_remote, key_store, audit_log, ..
+    } = options;
     let is_secured = has_login && key_store.is_some();
     if !(listen.is_loopback() || is_secured || allow_remote) {
-        let problem = "lets other machines connect, which needs --login and --keystore, or else --allow-remote";
+        let problem =
+            "lets other machines connect, which needs --login and --keystore, or else --allow-remote";
         return Err(NodeError::registry("--listen", problem.to_owned()));
     }
     if has_login && security.login.is_none() {
-        let problem = "needs a SASL listener of the cluster, and the registry's own login in --command-config";
+        let problem =
+            "needs a SASL listener of the cluster, and the registry's own login in --command-config";
         return Err(NodeError::registry("--login", problem.to_owned()));
     }
-    TopicName::new(&topic).map_err(|error| NodeError::registry("--topic", format!("is no topic name: {error}")))?;
+    TopicName::new(&topic)
+        .map_err(|error| NodeError::registry("--topic", format!("is no topic name: {error}")))?;
     let tls = key_store.map(|(path, password)| {
         let password = password.map(Secret::new);
         let settings = TlsSettings {
@@ -95,11 +110,14 @@ fn checked(options: StandaloneRegistry, listen: &Endpoint) -> Result<RegistryOpt
             allow_subject_changes: true,
             allow_host_changes: true,
         };
-        let names = NameRules::parse("DEFAULT").map_err(|error| NodeError::registry("--keystore", error.to_string()))?;
+        let names = NameRules::parse("DEFAULT")
+            .map_err(|error| NodeError::registry("--keystore", error.to_string()))?;
         load_tls(settings, names, "--keystore")
     });
     let audit = audit_log.map(AuditLog::open).transpose();
-    let audit = audit.map_err(|error| NodeError::registry("--audit-log", format!("cannot be written: {error}")))?;
-    let users = has_login.then(|| Arc::new(BrokerUsers::new(bootstrap.clone(), security.clone())) as Arc<dyn Users>);
+    let audit =
+        audit.map_err(|error| NodeError::registry("--audit-log", format!("cannot be written: {error}")))?;
+    let users =
+        has_login.then(|| Arc::new(BrokerUsers::new(bootstrap.clone(), security.clone())) as Arc<dyn Users>);
     Ok(RegistryOptions { bootstrap, security, topic, tls: tls.transpose()?, users, audit })
 }

@@ -43,7 +43,10 @@ impl NodeUsers {
 }
 
 impl Users for NodeUsers {
-    fn log_in<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Arc<dyn User>, LoginError>> {
+    fn log_in<'a>(
+        &'a self,
+        credentials: &'a Credentials,
+    ) -> BoxFuture<'a, Result<Arc<dyn User>, LoginError>> {
         // SCRAM hashes a password thousands of times.
         Box::pin(async move { tokio::task::block_in_place(|| self.check(credentials)) })
     }
@@ -63,14 +66,19 @@ impl NodeUsers {
     fn check(&self, credentials: &Credentials) -> Result<Arc<dyn User>, LoginError> {
         let mut failure = LoginError::Refused;
         for login in credentials.logins() {
-            for listener in self.listeners.iter().filter(|sasl| sasl.config.mechanisms.contains(&login.mechanism)) {
+            for listener in
+                self.listeners.iter().filter(|sasl| sasl.config.mechanisms.contains(&login.mechanism))
+            {
                 match exchange(&login, &listener.config) {
                     Ok((principal, credential)) => {
                         let login = Some((credential, Arc::clone(listener)));
                         return Ok(Arc::new(NodeUser { principal, login, acls: Arc::clone(&self.acls) }));
                     }
                     Err(error @ SaslError::NoIssuerKeys) => {
-                        let error = ApiError { code: ErrorCode::BrokerNotAvailable, message: Some(error.to_string()) };
+                        let error = ApiError {
+                            code: ErrorCode::BrokerNotAvailable,
+                            message: Some(error.to_string()),
+                        };
                         failure = LoginError::Unavailable(error.into());
                     }
                     Err(_) => {}
@@ -87,7 +95,9 @@ fn exchange(login: &Login, config: &SaslConfig) -> Result<(Principal, Credential
     let mut server = SaslExchange::new(login.mechanism);
     loop {
         match server.step(&message, config, Clock::start().wall())? {
-            SaslStep::Continue(challenge) => message = client.step(&challenge)?.ok_or(SaslError::Malformed)?,
+            SaslStep::Continue(challenge) => {
+                message = client.step(&challenge)?.ok_or(SaslError::Malformed)?
+            }
             SaslStep::Done { user, credential, .. } => return Ok((Principal::user(&user), credential)),
         }
     }
@@ -106,13 +116,22 @@ impl User for NodeUser {
         })
     }
 
-    fn has<'a>(&'a self, host: IpAddr, needed: &'a [Permission<'a>]) -> BoxFuture<'a, Result<Vec<bool>, ClientError>> {
-        let Some(authorizer) = &self.acls.authorizer else { return Box::pin(ready(Ok(vec![true; needed.len()]))) };
+    fn has<'a>(
+        &'a self,
+        host: IpAddr,
+        needed: &'a [Permission<'a>],
+    ) -> BoxFuture<'a, Result<Vec<bool>, ClientError>> {
+        let Some(authorizer) = &self.acls.authorizer else {
+            return Box::pin(ready(Ok(vec![true; needed.len()])));
+        };
         let image = self.acls.metadata.image();
         let has = |&Permission { operation, topic }: &Permission<'_>| {
             let cluster = (ResourceType::Cluster, ResourcePattern::CLUSTER);
             let (resource, name) = topic.map_or(cluster, |topic| (ResourceType::Topic, topic));
-            authorizer.allows(&image, &AccessRequest { principal: &self.principal, host, operation, resource, name })
+            authorizer.allows(
+                &image,
+                &AccessRequest { principal: &self.principal, host, operation, resource, name },
+            )
         };
         Box::pin(ready(Ok(needed.iter().map(has).collect())))
     }

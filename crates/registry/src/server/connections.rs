@@ -57,14 +57,21 @@ pub(super) async fn accept(socket: TcpListener, tls: Option<RegistryTls>, servic
     }
 }
 
-async fn serve(stream: TcpStream, peer: SocketAddr, tls: Option<RegistryTls>, service: Arc<Service>) -> io::Result<()> {
+async fn serve(
+    stream: TcpStream,
+    peer: SocketAddr,
+    tls: Option<RegistryTls>,
+    service: Arc<Service>,
+) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let (stream, certified): (Box<dyn Stream>, _) = match tls {
         None => (Box::new(stream), None),
         Some(RegistryTls { server, names }) => {
-            let stream = timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(server.config()).accept(stream)).await??;
+            let stream =
+                timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(server.config()).accept(stream)).await??;
             let subject = stream.get_ref().1.peer_certificates().and_then(|chain| subject_of(chain.first()?));
-            let unnamed = || io::Error::other("no rule of ssl.principal.mapping.rules matches the certificate");
+            let unnamed =
+                || io::Error::other("no rule of ssl.principal.mapping.rules matches the certificate");
             let name = subject.map(|subject| names.apply(&subject).ok_or_else(unnamed)).transpose()?;
             (Box::new(stream), name.map(Arc::from))
         }

@@ -83,19 +83,51 @@ impl Monitor {
         let counts = self.store.read().counts();
         let status = self.store.status();
         vec![
-            gauge("registry_ready", "1 if the schema registry has loaded its topic and can read it", status.is_current.into()),
-            gauge("registry_offset", "The offset up to which the registry has read its topic", status.offset.unsigned_abs()),
+            gauge(
+                "registry_ready",
+                "1 if the schema registry has loaded its topic and can read it",
+                status.is_current.into(),
+            ),
+            gauge(
+                "registry_offset",
+                "The offset up to which the registry has read its topic",
+                status.offset.unsigned_abs(),
+            ),
             gauge("registry_subjects", "Subjects with a version that is not deleted", counts.subjects as u64),
             gauge("registry_versions", "Versions that are not deleted", counts.versions as u64),
             gauge("registry_schemas", "Schema ids in all contexts", counts.schemas as u64),
-            gauge("registry_schema_bytes", "The size of the texts of these schemas", counts.schema_bytes as u64),
-            gauge("registry_skipped_records", "Records of the topic that could not be applied", status.skipped_records),
+            gauge(
+                "registry_schema_bytes",
+                "The size of the texts of these schemas",
+                counts.schema_bytes as u64,
+            ),
+            gauge(
+                "registry_skipped_records",
+                "Records of the topic that could not be applied",
+                status.skipped_records,
+            ),
             counter("registry_requests", "Requests to the schema registry", load(requests)),
-            counter("registry_changes", "Successful registrations, deletions and changes of settings", load(changes)),
-            counter("registry_denied_requests", "Requests without a valid login or without permission", load(denied)),
-            counter("registry_rejected_requests", "Requests with an incompatible schema or invalid input", load(rejected)),
+            counter(
+                "registry_changes",
+                "Successful registrations, deletions and changes of settings",
+                load(changes),
+            ),
+            counter(
+                "registry_denied_requests",
+                "Requests without a valid login or without permission",
+                load(denied),
+            ),
+            counter(
+                "registry_rejected_requests",
+                "Requests with an incompatible schema or invalid input",
+                load(rejected),
+            ),
             counter("registry_failed_requests", "Requests that ended with a server error", load(failed)),
-            counter("registry_write_conflicts", "Changes decided again because another node wrote first", status.conflicts),
+            counter(
+                "registry_write_conflicts",
+                "Changes decided again because another node wrote first",
+                status.conflicts,
+            ),
         ]
     }
 }

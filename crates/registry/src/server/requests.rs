@@ -80,14 +80,19 @@ impl Service {
         let resources = [format!("{} {target:.AUDITED_CHARS_MAX$}", request.method())];
         // Any page in a browser can post to this machine. The registry has no pages, so none of them is ours.
         let response = if request.headers().contains_key(header::ORIGIN) {
-            let error = RegistryError::new(40_301, "Changes from web pages are refused: the request has an Origin");
+            let error =
+                RegistryError::new(40_301, "Changes from web pages are refused: the request has an Origin");
             refuse(request.into_body(), error).await
         } else {
             self.route(caller.clone(), request).await
         };
         let status = response.status();
         let errors = i16::try_from(status.as_u16()).ok().filter(|_| !status.is_success());
-        caller.record(AuditEvent::Change { api: "SchemaRegistry", resources: &resources, errors: Some(errors.as_slice()) });
+        caller.record(AuditEvent::Change {
+            api: "SchemaRegistry",
+            resources: &resources,
+            errors: Some(errors.as_slice()),
+        });
         response
     }
 
