@@ -19,7 +19,7 @@ pub struct Decoder(Parsed);
 
 #[derive(Debug)]
 enum Parsed {
-    Avro(AvroDecoder),
+    Avro(Box<AvroDecoder>),
     Protobuf(ProtobufDecoder),
     /// JSON can be read without its schema, and is not validated against it.
     Json,
@@ -28,7 +28,7 @@ enum Parsed {
 impl Decoder {
     pub fn new(format: SchemaFormat, schema: &str, references: &References) -> Result<Self, SchemaError> {
         Ok(Self(match format {
-            SchemaFormat::Avro => Parsed::Avro(AvroDecoder::new(schema, references)?),
+            SchemaFormat::Avro => Parsed::Avro(Box::new(AvroDecoder::new(schema, references)?)),
             SchemaFormat::Protobuf => Parsed::Protobuf(ProtobufDecoder::new(schema, references)?),
             SchemaFormat::Json => Parsed::Json,
         }))

@@ -5,6 +5,8 @@
 
 mod avro_pairs;
 mod avro_verdicts;
+mod avro_pairs;
+mod avro_verdicts;
 mod faults;
 mod harness;
 #[path = "../security/pki.rs"]

@@ -81,7 +81,7 @@ impl<'a> Comparer<'a> {
                 self.path.pop();
             }
             (Type::Named(to), Type::Named(from)) if self.is_same_kind(reader, writer) => {
-                self.named(*to, *from)
+                self.named(*to, *from);
             }
             _ => {
                 let reader = self.reader.describe(reader);

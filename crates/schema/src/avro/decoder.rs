@@ -119,7 +119,7 @@ impl JsonText<'_> {
             (Value::String(text) | Value::Enum(_, text), ..) => self.string(text),
             (Value::Bytes(bytes) | Value::Fixed(_, bytes), ..) => self.binary(bytes, of),
             (Value::Union(index, value), Type::Union(branches), _) => {
-                self.value(value, &branches[*index as usize])
+                self.value(value, &branches[*index as usize]);
             }
             (Value::Array(values), Type::Array(items, _), _) => {
                 self.list(('[', ']'), values, |text, value| text.value(value, items));

@@ -159,6 +159,11 @@ fn problems_name_the_field() {
             "the reader's union [null, int] has no branch for the writer's string (MISSING_UNION_BRANCH)",
         ),
         (
+            order(r#"{"name":"a","type":"int","aliases":["b"]}"#),
+            order(&[field("a", r#""int""#), field("b", r#""int""#)].join(",")),
+            "by its aliases, the reader's field a matches both b and a of the writer (AMBIGUOUS_FIELD_ALIAS)",
+        ),
+        (
             symbols(r#""A""#),
             symbols(r#""A","B","C""#),
             "the reader's enum E has no default, and lacks the writer's B, C (MISSING_ENUM_SYMBOLS)",
