@@ -5,8 +5,6 @@
 
 mod avro_pairs;
 mod avro_verdicts;
-mod avro_pairs;
-mod avro_verdicts;
 mod faults;
 mod harness;
 #[path = "../security/pki.rs"]
