@@ -239,7 +239,7 @@ impl ExtensionNumbers {
 }
 
 /// Checks in an element of a serialized descriptor what the parser ensures for a text: that names are
-/// identifiers, and that no option holds text that has not been scanned.
+/// identifiers, that bytes are escaped, and that no option holds text that has not been scanned.
 pub(super) fn check_serialized(element: &DynamicMessage) -> Result<(), String> {
     let descriptor = element.descriptor();
     if descriptor.name().ends_with("Options") {
@@ -257,6 +257,14 @@ pub(super) fn check_serialized(element: &DynamicMessage) -> Result<(), String> {
             return Err(format!("{name:?} is not a valid name"));
         }
     }
+    let kind = element.get_field_by_name("type").and_then(|kind| kind.as_enum_number());
+    let default = element.get_field_by_name("default_value");
+    if let Some(default) = default.as_deref().and_then(Value::as_str)
+        && kind == Some(Type::Bytes.into())
+        && !is_escaped_bytes(default)
+    {
+        return Err(format!("{default:?} is not a valid default of bytes"));
+    }
     for (_, value) in element.fields() {
         let values = value.as_list().unwrap_or(std::slice::from_ref(value));
         values.iter().filter_map(Value::as_message).try_for_each(check_serialized)?;
@@ -267,4 +275,10 @@ pub(super) fn check_serialized(element: &DynamicMessage) -> Result<(), String> {
 fn is_identifier(name: &str) -> bool {
     name.starts_with(|first: char| !first.is_ascii_digit())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
+
+/// The pool panics on an octal escape above 255, and on a character in a hex escape that is not ASCII.
+fn is_escaped_bytes(text: &str) -> bool {
+    let escapes = text.replace("\\\\", "");
+    text.is_ascii() && !escapes.split('\\').skip(1).any(|rest| rest.starts_with(['4', '5', '6', '7']))
 }

@@ -177,7 +177,7 @@ impl Printer<'_> {
         loop {
             match pending.types.pop_front() {
                 Some(Slot::Message(message)) => {
-                    self.message(&format!("message {}", message.name()), &message)
+                    self.message(&format!("message {}", message.name()), &message);
                 }
                 Some(Slot::Extension) => {
                     let group = pending.extensions.iter().position(ExtensionDescriptor::is_group);

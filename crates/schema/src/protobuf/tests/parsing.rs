@@ -134,6 +134,12 @@ fn descriptors_that_no_text_expresses_are_refused() {
         },
         "not interpreted",
     );
+    for default in ["\\477", "\\xaé"] {
+        let mut file =
+            parsed("message M { optional bytes a = 1; }", &[]).file.file_descriptor_proto().clone();
+        file.message_type[0].field[0].default_value = Some(default.to_owned());
+        assert_refused(&serialized(&file), &[], "", "not a valid default");
+    }
     assert_refused(&schema.serialized()[..20], &[], "the base64 text is not a FileDescriptorProto", "");
 }
 

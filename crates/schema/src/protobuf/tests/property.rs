@@ -99,10 +99,10 @@ impl Model {
                 Place::Single if !self.is_proto2 => lines.push(format!("{kind} {field}")),
                 // A message that requires itself has no values.
                 Place::Required if self.is_proto2 && kind != name => {
-                    lines.push(format!("required {kind} {field}"))
+                    lines.push(format!("required {kind} {field}"));
                 }
                 Place::Single | Place::Optional | Place::Required => {
-                    lines.push(format!("optional {kind} {field}"))
+                    lines.push(format!("optional {kind} {field}"));
                 }
                 Place::Repeated => lines.push(format!("repeated {kind} {field}")),
                 Place::Map(key) => lines.push(format!("map<{key}, {kind}> {field}")),
@@ -204,7 +204,7 @@ fn meaning(value: &Value, other: &Kind, gaps: &mut Vec<Gap>) -> Meaning {
     };
     match &meaning {
         Meaning::Bytes(bytes) if *other == Kind::String && str::from_utf8(bytes).is_err() => {
-            gaps.push(Gap::NotUtf8)
+            gaps.push(Gap::NotUtf8);
         }
         Meaning::Integer(integer) if is_out_of_range(*integer, other) => gaps.push(Gap::OutOfRange),
         _ => {}
