@@ -12,6 +12,8 @@ use crate::limits::{COMPARISONS_MAX, JSON_SCHEMA_DEPTH_MAX};
 pub(super) const STEPS_PER_COMPARISON: usize = 25;
 /// The sizes in bytes with which compiling a pattern is tried. Each try costs steps in proportion.
 const REGEX_SIZES: [usize; 2] = [128 << 10, 16 << 20];
+/// Compiling a pattern recurses, on top of the levels of the schema.
+const REGEX_NESTING_MAX: u32 = 48;
 
 pub(super) struct Work {
     /// `None` once a limit has been reached. All results are then meaningless.
@@ -87,7 +89,7 @@ impl Work {
             if !self.spend(size / 64 + translated.len() * 16) {
                 break;
             }
-            match RegexBuilder::new(&translated).size_limit(size).build() {
+            match RegexBuilder::new(&translated).size_limit(size).nest_limit(REGEX_NESTING_MAX).build() {
                 Err(regex::Error::CompiledTooBig(_)) => {}
                 result => return result.ok(),
             }

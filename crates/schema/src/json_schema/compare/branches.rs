@@ -79,17 +79,11 @@ impl<'a> Comparison<'a> {
             return false;
         };
         // The whole `oneOf` may have become one branch, for example beside `null`.
-        if branches.iter().any(|edge| self.has_branches(edge.to) && self.check(edge.to, writer).is_empty()) {
+        if branches.iter().any(|edge| has_branches(self, edge.to) && self.check(edge.to, writer).is_empty()) {
             return false;
         }
         problems.nest(Place::Here, self.explain_unpaired(branches, writer, choice, branch));
         true
-    }
-
-    fn has_branches(&mut self, reader: NodeId) -> bool {
-        let graph = self.readers();
-        let nodes = self.work.closure(graph, &[reader], Slot::is_conjunct);
-        nodes.into_iter().any(|id| graph[id].has(Slot::OneOf) || graph[id].has(Slot::AnyOf))
     }
 
     /// Seeks a maximum matching by augmenting paths. Returns the index of a branch of the writer that stays alone.
@@ -156,12 +150,12 @@ impl<'a> Comparison<'a> {
         writer: &Writer,
         problems: &mut Problems,
     ) {
-        if branches.iter().any(|edge| self.check(edge.to, writer).is_empty()) {
+        if self.is_read_by_any(branches, writer) {
             return;
         }
         for member in writer.types.members() {
             let values = writer.only(member);
-            if branches.iter().any(|edge| self.check(edge.to, &values).is_empty()) {
+            if self.is_read_by_any(branches, &values) {
                 continue;
             }
             let closest = self.closest_branch(branches, &values);
@@ -174,6 +168,15 @@ impl<'a> Comparison<'a> {
             }
             return;
         }
+    }
+
+    /// Most branches keep their order, so the search starts where the last one ended.
+    fn is_read_by_any(&mut self, branches: &[Edge], writer: &Writer) -> bool {
+        let start = self.last_branches.get(&branches[0].to).copied().unwrap_or(0);
+        let mut indexes = (0..branches.len()).map(|at| (start + at) % branches.len());
+        let found = indexes.find(|at| self.check(branches[*at].to, writer).is_empty());
+        self.last_branches.insert(branches[0].to, found.unwrap_or(start));
+        found.is_some()
     }
 
     /// Among the branches that have a type of the writer, the one with the fewest problems. A different tag
@@ -231,4 +234,10 @@ impl<'a> Comparison<'a> {
             problems.nest(Place::Keyword(keyword), inner);
         }
     }
+}
+
+fn has_branches(comparison: &mut Comparison<'_>, reader: NodeId) -> bool {
+    let graph = comparison.readers();
+    let nodes = comparison.work.closure(graph, &[reader], Slot::is_conjunct);
+    nodes.into_iter().any(|id| graph[id].has(Slot::OneOf) || graph[id].has(Slot::AnyOf))
 }

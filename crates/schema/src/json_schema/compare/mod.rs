@@ -42,6 +42,7 @@ pub(super) fn problems(reader: &Graph, writer: &Graph, policy: Policy) -> Vec<In
         memo: BTreeMap::new(),
         successes: Vec::new(),
         equal: BTreeMap::new(),
+        last_branches: BTreeMap::new(),
     };
     let problems = comparison.check_all(Graph::ROOT, &[Graph::ROOT]);
     if comparison.work.is_exhausted() {
@@ -134,6 +135,8 @@ struct Comparison<'a> {
     successes: Vec<Pair>,
     /// Whether a node of the first graph and a node of the second are equal.
     equal: BTreeMap<[NodeId; 2], bool>,
+    /// By the first branch of an `anyOf` or `oneOf`, the index of the branch that last read a writer.
+    last_branches: BTreeMap<NodeId, usize>,
 }
 
 impl<'a> Comparison<'a> {

@@ -151,7 +151,7 @@ impl<'a> Builder<'a> {
             builder.locate(link.target.invalid(format!("$ref {} {reason}", shorten(text))), link.resource)
         };
         let Some(resource) = self.find_resource(uri, link.resource) else {
-            if Draft::from_uri(uri).is_some() {
+            if is_meta_schema(uri) {
                 return Ok(self.add_meta_schema(&fragment));
             }
             return Err(unresolved(self, "is not among the references of the schema, and is never fetched"));
@@ -209,6 +209,12 @@ impl<'a> Builder<'a> {
             None => error,
         }
     }
+}
+
+/// A draft's schema of schemas, or that of one of its vocabularies.
+fn is_meta_schema(uri: &str) -> bool {
+    let draft = uri.split_once("/meta/").map(|(draft, _)| format!("{draft}/schema"));
+    Draft::from_uri(draft.as_deref().unwrap_or(uri)).is_some()
 }
 
 fn split_fragment(uri: &str) -> (&str, &str) {

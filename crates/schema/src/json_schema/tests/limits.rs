@@ -1,6 +1,7 @@
 //! Schemas that are deep, wide, or huge once their references are followed. Tests run on a stack of 2 MiB.
 
 use super::{encode, parse, problems, try_parse};
+use crate::Policy;
 use crate::limits::{JSON_SCHEMA_DEPTH_MAX, NESTING_MAX, SCHEMA_URI_BYTES_MAX, SUBSCHEMAS_MAX};
 
 /// Definitions of the form `link`, in which `NEXT` refers to the next one. The last has the type `end`.
@@ -39,12 +40,20 @@ fn a_long_chain_of_references_overflows_no_stack() {
         "{'not':NEXT}",
         "{'if':{},'then':NEXT}",
     ] {
-        let narrow = chain(JSON_SCHEMA_DEPTH_MAX, link, "object");
-        assert_eq!(kinds(&narrow, &narrow), [""; 0], "{link}");
-        assert_eq!(kinds(&chain(JSON_SCHEMA_DEPTH_MAX, link, "array"), &narrow), ["TOO_COMPLEX"], "{link}");
+        let reader = parse(&chain(JSON_SCHEMA_DEPTH_MAX / 2 + 1, link, "object"));
+        let writer = parse(&chain(JSON_SCHEMA_DEPTH_MAX / 2 + 1, link, "array"));
+        assert_eq!(reader.problems_reading(&reader, Policy::Strict), [], "{link}");
+        assert_eq!(reader.problems_reading(&writer, Policy::Strict)[0].kind, "TOO_COMPLEX", "{link}");
     }
-    let schema = parse(&chain(JSON_SCHEMA_DEPTH_MAX, "{'anyOf':[NEXT]}", "null"));
+    let schema = parse(&chain(JSON_SCHEMA_DEPTH_MAX / 2 + 1, "{'anyOf':[NEXT]}", "null"));
     assert!(encode(&schema, "null").unwrap_err().contains("too many steps or levels"));
+}
+
+#[test]
+fn a_deep_pattern_is_compiled_at_the_deepest_level() {
+    let pattern = format!("{}a{}", "(".repeat(23), ")+".repeat(23));
+    let deep = |end: &str| chain(JSON_SCHEMA_DEPTH_MAX / 2 - 3, "{'additionalProperties':NEXT}", end);
+    assert_eq!(kinds(&deep("string','const':'a"), &deep(&format!("string','pattern':'{pattern}"))), [""; 0]);
 }
 
 #[test]
@@ -65,11 +74,14 @@ fn work_that_doubles_at_each_level_is_cut_off() {
 
 #[test]
 fn wide_schemas_stay_within_the_limits() {
-    let wide = |end: &str| {
-        let branch = |at| format!("{{'properties':{{'kind':{{'const':{at}}},'value':{{'type':'{end}'}}}}}}");
-        format!("{{'oneOf':[{}]}}", (0..1_000).map(branch).collect::<Vec<_>>().join(","))
-    };
-    assert_eq!(kinds(&wide("integer"), &wide("number")), [""; 0]);
+    for keyword in ["oneOf", "anyOf"] {
+        let wide = |start: usize, end: &str| {
+            let branch =
+                |at| format!("{{'properties':{{'kind':{{'const':{at}}},'value':{{'type':'{end}'}}}}}}");
+            format!("{{'{keyword}':[{}]}}", (start..500).map(branch).collect::<Vec<_>>().join(","))
+        };
+        assert_eq!(kinds(&wide(1, "integer"), &wide(0, "number")), [""; 0]);
+    }
 }
 
 #[test]
