@@ -17,7 +17,7 @@ pub(super) fn read(schema: &Json, draft: Draft) -> Result<Rules, InvalidSchema> 
         match keyword.as_str() {
             "type" => rules.types = rules.types & types(value)?,
             "enum" => {
-                limit_values(&mut rules, value.as_array().ok_or_else(|| not(keyword, value, "an array"))?)
+                limit_values(&mut rules, value.as_array().ok_or_else(|| not(keyword, value, "an array"))?);
             }
             "const" if draft >= Draft::V6 => limit_values(&mut rules, std::slice::from_ref(value)),
             "multipleOf" => {

@@ -40,10 +40,10 @@ pub(super) fn for_each_child(schema: &mut Value, visit: &mut dyn FnMut(&str, &mu
         let keyword = keyword.as_str();
         match value {
             Value::Array(list) if SCHEMA_LISTS.contains(&keyword) => {
-                list.iter_mut().for_each(|it| visit(keyword, it))
+                list.iter_mut().for_each(|it| visit(keyword, it));
             }
             Value::Object(map) if SCHEMA_MAPS.contains(&keyword) => {
-                map.values_mut().for_each(|it| visit(keyword, it))
+                map.values_mut().for_each(|it| visit(keyword, it));
             }
             _ if ONE_SCHEMA.contains(&keyword) => visit(keyword, value),
             _ => {}

@@ -197,6 +197,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: tests("klamm-tests", &["registry"], &["ten_thousand_pairs"]),
     },
     Campaign {
+        name: "json-schema",
+        what: "the verdicts and values of 5,000 generated pairs of JSON schemas, against the crate boon",
+        minutes: 2,
+        work: tests("klamm-schema", &[], &["many_compatible_readers"]),
+    },
+    Campaign {
         name: "protobuf",
         what: "the values of 10,000 pairs of Protobuf schemas, and 10,000 damaged schemas",
         minutes: 5,
