@@ -4,7 +4,8 @@
 #
 # From this machine: bootstrap.servers=127.0.0.1:9092,127.0.0.1:9093,127.0.0.1:9094
 # From other containers of this network: klamm-1:19092,klamm-2:19092,klamm-3:19092
-# The schema registry: http://127.0.0.1:8081 (also 8082 and 8083), and from other containers http://klamm-1:8081
+# The schema registry: schema.registry.url=http://127.0.0.1:8081,http://127.0.0.1:8082,http://127.0.0.1:8083
+# From other containers: http://klamm-1:8081,http://klamm-2:8082,http://klamm-3:8083
 # The console in a browser: http://127.0.0.1:8080
 # `down` keeps the data, `down --volumes` removes it.
 #
@@ -46,7 +47,6 @@ x-settings: &settings
   # To secure a running open cluster node by node, see docs/operate/tls-and-logins.md.
   KAFKA_KLAMM_NODE_TLS: ${KLAMM_NODE_TLS:-enforced}
   KAFKA_KLAMM_ADMIN_LISTENER: ${KLAMM_METRICS:-127.0.0.1}:9190
-  KAFKA_KLAMM_REGISTRY_LISTENER: 0.0.0.0:8081
 
 services:
   klamm-1:
@@ -58,26 +58,29 @@ services:
       <<: *settings
       KAFKA_NODE_ID: 1
       KAFKA_ADVERTISED_LISTENERS: INTERNAL://klamm-1:19092,HOST://127.0.0.1:9092
+      KAFKA_KLAMM_REGISTRY_LISTENER: 0.0.0.0:8081
 
   klamm-2:
     <<: *node
     hostname: klamm-2
-    ports: ["127.0.0.1:9093:9092", "127.0.0.1:8082:8081", "127.0.0.1::9190"]
+    ports: ["127.0.0.1:9093:9092", "127.0.0.1:8082:8082", "127.0.0.1::9190"]
     volumes: ["data-2:/var/lib/klamm", "secret:/run/klamm:ro"]
     environment:
       <<: *settings
       KAFKA_NODE_ID: 2
       KAFKA_ADVERTISED_LISTENERS: INTERNAL://klamm-2:19092,HOST://127.0.0.1:9093
+      KAFKA_KLAMM_REGISTRY_LISTENER: 0.0.0.0:8082
 
   klamm-3:
     <<: *node
     hostname: klamm-3
-    ports: ["127.0.0.1:9094:9092", "127.0.0.1:8083:8081", "127.0.0.1::9190"]
+    ports: ["127.0.0.1:9094:9092", "127.0.0.1:8083:8083", "127.0.0.1::9190"]
     volumes: ["data-3:/var/lib/klamm", "secret:/run/klamm:ro"]
     environment:
       <<: *settings
       KAFKA_NODE_ID: 3
       KAFKA_ADVERTISED_LISTENERS: INTERNAL://klamm-3:19092,HOST://127.0.0.1:9094
+      KAFKA_KLAMM_REGISTRY_LISTENER: 0.0.0.0:8083
 
   # Creates the cluster secret at the first start. With it, the nodes authenticate and encrypt their links.
   secret:

@@ -8,9 +8,15 @@ pub(crate) const DATA_THREAD: &str = "klamm-data";
 
 /// The starts of the names of the threads that outlive a panic. On those of the runtimes it ends one task, see
 /// [`essential`](klamm_broker::supervision::essential). A flush takes its log directory out of service, and
-/// a write its partition. The cleaner marks its log as uncleanable.
-const SURVIVORS: [&str; 5] =
-    [CONTROL_THREAD, DATA_THREAD, "klamm-flush", "klamm-disk", cleaner::THREAD_PREFIX];
+/// a write its partition. The cleaner marks its log as uncleanable. In the schema registry it fails one request.
+const SURVIVORS: [&str; 6] = [
+    CONTROL_THREAD,
+    DATA_THREAD,
+    klamm_registry::THREAD_NAME,
+    "klamm-flush",
+    "klamm-disk",
+    cleaner::THREAD_PREFIX,
+];
 
 /// Logs panics like everything else. A panic on any thread but the [`SURVIVORS`] stops the node: such a thread has one
 /// job, like the audit log, which would be left undone.
@@ -40,6 +46,7 @@ mod tests {
     async fn a_panic_of_the_audit_log_stops_the_node_and_one_of_a_request_or_a_compaction_does_not() {
         on_panic(DATA_THREAD);
         on_panic("klamm-cleaner-0");
+        on_panic(klamm_registry::THREAD_NAME);
         on_panic("klamm-audit");
         assert_eq!(panicked_part().await, "the thread klamm-audit");
     }

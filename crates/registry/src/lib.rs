@@ -1,4 +1,13 @@
-//! The schema registry.
+//! The schema registry, with the API and the topic of Confluent's.
+//!
+//! ```text
+//!   server ─▶ access (who calls) ─▶ routes ─▶ state (decides) ─▶ store (appends, and reads back into the state)
+//! ```
+//!
+//! **For:** serving schemas from a topic of any Kafka cluster ([`RegistryServer`]), and calling any registry ([`client`]).
+//! **Not for:** the rules of the formats, which are in `schema`.
+//!
+//! **Called by:** `node`, `cli`, `console`. **Calls:** `client`, `schema`.
 
 mod access;
 pub mod client;
@@ -8,7 +17,7 @@ mod state;
 mod store;
 
 pub use access::{BoxFuture, BrokerUsers, Credentials, LISTENER_NAME, LoginError, Permission, User, Users};
-pub use server::{Monitor, RegistryOptions, RegistryServer, RegistryTls, Sample, SampleKind};
+pub use server::{Monitor, RegistryOptions, RegistryServer, RegistryTls, Sample, SampleKind, THREAD_NAME};
 
 /// The `client.id` of the registry's connections to brokers.
 const CLIENT_ID: &str = "klamm-registry";

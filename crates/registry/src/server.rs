@@ -17,6 +17,7 @@ use crate::store::Store;
 pub use metrics::{Monitor, Sample, SampleKind};
 use requests::Service;
 
+pub const THREAD_NAME: &str = "klamm-registry";
 /// Two, so that schemas are served while a long list is encoded.
 const THREADS: usize = 2;
 /// Threads that parse and compare schemas, or check passwords.
@@ -76,7 +77,7 @@ impl RegistryServer {
         let RegistryOptions { bootstrap, security, topic, tls, users, audit } = options;
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(THREADS).max_blocking_threads(BLOCKING_THREADS_MAX);
-        let runtime = builder.thread_name("klamm-registry").enable_all().build()?;
+        let runtime = builder.thread_name(THREAD_NAME).enable_all().build()?;
         let handle = runtime.handle().clone();
         let _entered = handle.enter();
         let client =

@@ -119,9 +119,15 @@ impl Store {
             let replica = Arc::clone(&self.0.replica);
             let deciding = tokio::task::spawn_blocking(move || {
                 let copy = replica.read();
-                decide(&copy.state).map(|decision| (copy.state.with_repairs(decision), copy.end.clone()))
+                // While the topic is read again, the copy ends at an old offset, which brokers may no longer refuse.
+                let decided = replica.is_loaded().then(|| decide(&copy.state)).transpose();
+                decided.map(|decided| Some((copy.state.with_repairs(decided?), copy.end.clone())))
             });
-            let (decision, end) = deciding.await.map_err(|error| RegistryError::new(500, error))??;
+            let Some((decision, end)) = deciding.await.map_err(|error| RegistryError::new(500, error))??
+            else {
+                self.0.reader.catch_up(deadline).await?;
+                continue;
+            };
             if decision.records.is_empty() {
                 return Ok(decision.outcome);
             }

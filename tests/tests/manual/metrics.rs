@@ -37,7 +37,7 @@ struct Metric {
 
 #[tokio::test]
 async fn the_reference_of_metrics_is_up_to_date() {
-    let spec = ClusterSpec::default().with("offsets.topic.num.partitions", "1");
+    let spec = ClusterSpec::default().with_registry().with("offsets.topic.num.partitions", "1");
     let mut cluster = Cluster::start(&spec.with("log.cleaner.backoff.ms", "100")).await.unwrap();
     let shell = Shell::new(&cluster.endpoint(1).to_string());
     shell.run(LOAD, &[]).await.unwrap();

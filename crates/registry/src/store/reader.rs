@@ -61,8 +61,11 @@ impl Reader {
         Self { requests, progress }
     }
 
-    /// For how long all rounds have failed.
+    /// For how long all rounds have failed; without an end if the task has panicked.
     pub(super) fn failing_for(&self) -> Duration {
+        if self.progress.has_changed().is_err() {
+            return Duration::MAX;
+        }
         self.progress.borrow().failure.as_ref().map_or(Duration::ZERO, |failure| failure.since.elapsed())
     }
 

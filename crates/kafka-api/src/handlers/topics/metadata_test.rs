@@ -160,7 +160,7 @@ fn authorized_operations_are_returned_in_the_versions_that_have_them() {
     let request = MetadataRequest {
         include_cluster_authorized_operations: true,
         include_topic_authorized_operations: true,
-        ..quiet(&["orders"])
+        ..quiet(&["orders", "missing"])
     };
     for (version, cluster, topic) in
         [(7, i32::MIN, i32::MIN), (8, 8096, 3576), (10, 8096, 3576), (13, i32::MIN, 3576)]
@@ -169,6 +169,7 @@ fn authorized_operations_are_returned_in_the_versions_that_have_them() {
         let operations =
             (response.cluster_authorized_operations, response.topics[0].topic_authorized_operations);
         assert_eq!(operations, (cluster, topic), "version {version}");
+        assert_eq!(response.topics[1].topic_authorized_operations, topic, "version {version}");
     }
 }
 

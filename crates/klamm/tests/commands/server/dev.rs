@@ -104,6 +104,16 @@ fn what_a_local_cluster_prints_works_after_a_kill_and_at_the_second_start() {
     assert_eq!(first.paste("topic consume", "--timeout 60 --count 1"), "the first\n");
     assert!(first.paste("topic describe", "--timeout 60 --settings").contains("7654321"));
     assert!(!logs(dir.path()).contains("log may be truncated"), "{}", logs(dir.path()));
+    let schema = dir.path().join("order.avsc");
+    fs::write(&schema, "\"string\"").unwrap();
+    let bootstrap = first.words_after("bootstrap.servers=").remove(0);
+    let mut register = klamm();
+    register
+        .args(["schema", "register", "orders-value"])
+        .arg(schema)
+        .args(["--bootstrap-server", &bootstrap]);
+    let output = register.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
     first.paste("kill -9", "");
     wait_for("the report of the kill", || first.printed().contains("node 1 has ended"));
     first.paste("topic describe", PATIENT);
@@ -116,5 +126,11 @@ fn what_a_local_cluster_prints_works_after_a_kill_and_at_the_second_start() {
     assert_eq!(second.words_after("  http://"), metrics);
     second.paste("topic create", PATIENT);
     assert_eq!(second.paste("topic consume", "--timeout 60 --count 1"), "the first\n");
+    let registries = second.words_after("schema.registry.url=").remove(0);
+    assert_eq!(registries.split(',').count(), 3);
+    for url in registries.split(',') {
+        let port = url.strip_prefix("http://127.0.0.1:").unwrap().parse().unwrap();
+        wait_for(url, || klamm_tests::single_node::get(port, "/subjects").ends_with(r#"["orders-value"]"#));
+    }
     second.kill();
 }

@@ -191,6 +191,18 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["kafka_tools", "console"], &["the_recording_is", "apache_kafka_is_seen"]),
     },
     Campaign {
+        name: "registry",
+        what: "1,000 registrations of schemas while nodes are killed and paused, and registries beside Apache Kafka",
+        minutes: 3,
+        work: with_nodes(&["registry"], &["a_thousand_ids", "beside_apache_kafka"]),
+    },
+    Campaign {
+        name: "schemas",
+        what: "the start, the memory and the look-ups of a registry with 100,000 schemas",
+        minutes: 1,
+        work: with_nodes(&["registry"], &["a_hundred_thousand_schemas"]),
+    },
+    Campaign {
         name: "avro",
         what: "the verdicts on 10,000 pairs of Avro schemas, against Avro's Java library",
         minutes: 1,
