@@ -178,14 +178,21 @@ async fn a_node_applies_its_users_and_acls() {
     assert_eq!(api.with_tls(tls(pki, "alice")).get("/subjects").await.ok(), json!(["orders-value"]));
     assert!(api.with_tls(tls(pki, "foreign")).call("GET", "/subjects", None).await.is_err());
 
-    let guesser = api.with_login("eve", "guess");
+    let guesser = api.with_header("Authorization", "Bearer guess");
     let mut guesses = tokio::task::JoinSet::new();
     for _ in 0..40 {
         let mut connection = guesser.connect().await.unwrap();
-        guesses.spawn(async move { while connection.call("GET", "/", None).await.unwrap().status == 401 {} });
+        guesses.spawn(async move {
+            loop {
+                let status = connection.call("GET", "/", None).await.unwrap().status;
+                if status != 401 {
+                    return status;
+                }
+            }
+        });
     }
-    let blocked = tokio::time::timeout(PATIENCE, guesses.join_all()).await;
-    blocked.expect("an address that keeps failing is refused without a check");
+    let first = tokio::time::timeout(PATIENCE, guesses.join_next()).await;
+    assert_eq!(first.expect("an address that keeps failing is blocked").unwrap().unwrap(), 429);
 }
 
 #[tokio::test]
