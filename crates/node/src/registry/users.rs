@@ -96,7 +96,7 @@ fn exchange(login: &Login, config: &SaslConfig) -> Result<(Principal, Credential
     loop {
         match server.step(&message, config, Clock::start().wall())? {
             SaslStep::Continue(challenge) => {
-                message = client.step(&challenge)?.ok_or(SaslError::Malformed)?
+                message = client.step(&challenge)?.ok_or(SaslError::Malformed)?;
             }
             SaslStep::Done { user, credential, .. } => return Ok((Principal::user(&user), credential)),
         }
