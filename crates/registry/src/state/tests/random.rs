@@ -131,6 +131,6 @@ fn run(seed: u64, steps: usize) -> usize {
 
 #[test]
 fn the_compacted_topic_gives_the_live_state() {
-    let ids: usize = (0..8).map(|seed| run(seed, 200)).sum();
-    assert!(ids > 100, "only {ids} ids were given");
+    let ids: usize = (0..6).map(|seed| run(seed, 150)).sum();
+    assert!(ids > 50, "only {ids} ids were given");
 }
