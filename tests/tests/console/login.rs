@@ -34,6 +34,7 @@ async fn people_log_in_as_users_of_the_cluster() {
         .with("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256")
         .with("listener.name.secured.plain.sasl.jaas.config", &jaas)
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with_registry()
         .with("super.users", "User:ANONYMOUS;User:anna");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_ready().await.unwrap();
@@ -77,6 +78,17 @@ async fn people_log_in_as_users_of_the_cluster() {
     let access = console.get_as(&ben, "/access").await.body;
     assert!(access.contains("needs the ACL operation Describe") && !access.contains("User:ben"), "{access}");
     assert!(!console.get_as(&anna, "/topics/orders/settings").await.body.contains(" disabled"));
+
+    // The registry requires a login, too.
+    let schema =
+        [("subject", "orders-value"), ("kind", "AVRO"), ("schema", "\"int\""), ("operation", "save")];
+    assert_eq!(console.post_with(&anna, &token, "/new-schema", &schema).await.status, 303);
+    assert!(console.get_as(&anna, "/schemas").await.body.contains("orders-value"));
+    let schemas = console.get_as(&ben, "/schemas").await.body;
+    assert!(
+        schemas.contains("CLUSTER_AUTHORIZATION_FAILED") && !schemas.contains("orders-value"),
+        "{schemas}"
+    );
 
     let second = cookie(&log_in(&console, "anna", PASSWORD).await);
     assert_eq!(console.post_with(&second, &token, "/logout", &[]).await.status, 403);

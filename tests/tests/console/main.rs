@@ -10,6 +10,7 @@ mod measurement;
 mod pages;
 mod registry;
 mod scale;
+mod schemas;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

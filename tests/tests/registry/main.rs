@@ -5,6 +5,9 @@
 
 mod avro_pairs;
 mod avro_verdicts;
+mod clients;
+mod commands;
+mod exercise;
 mod faults;
 mod harness;
 #[path = "../security/pki.rs"]
@@ -14,3 +17,4 @@ mod routes;
 mod security;
 mod sizing;
 mod takeover;
+mod terminal;

@@ -19,7 +19,7 @@ use crate::harness::{Api, PATIENCE, Standalone, metric, numbered_schema, one_nod
 use crate::pki::Pki;
 
 const PASSWORD: &str = "geheimß:1";
-const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+pub(crate) const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
 /// A node whose only listener needs TLS and a login. `admin` may do everything, `alice` may write the topic `orders`,
 /// `bob` may read it, and `eve` may do nothing. `alice` is a SCRAM user, and `admin` and `eve` are PLAIN users.
@@ -177,6 +177,7 @@ async fn a_node_applies_its_users_and_acls() {
     secured.assert_audited("audit").await;
     assert_eq!(api.with_tls(tls(pki, "alice")).get("/subjects").await.ok(), json!(["orders-value"]));
     assert!(api.with_tls(tls(pki, "foreign")).call("GET", "/subjects", None).await.is_err());
+    crate::commands::assert_login_is_used(&secured.node.bootstrap(), pki, api).await;
 
     let guesser = api.with_header("Authorization", "Bearer guess");
     let mut guesses = tokio::task::JoinSet::new();

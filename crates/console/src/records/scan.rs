@@ -346,7 +346,7 @@ mod tests {
         let connecting = Connecting {
             bootstrap: Vec::new(),
             security: Default::default(),
-            schemas: Arc::default(),
+            schema_registry: None,
             loader: Loader::new(tokio::runtime::Handle::current()),
         };
         let app = App::new(&connecting, Default::default(), None);

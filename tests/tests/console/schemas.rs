@@ -1,0 +1,103 @@
+//! The console finds the cluster's own schema registry, and uses it.
+
+use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::node_process::binary;
+use klamm_types::TopicPartition;
+
+use super::browser::Browser;
+use super::{DRAWN, HOSTILE, produce};
+
+const MARKUP: &str = "</textarea><script>alert(1)</script>";
+
+fn schema(more_fields: &str) -> String {
+    let doc = serde_json::to_string(MARKUP).unwrap();
+    format!(
+        r#"{{"type":"record","name":"Order","doc":{doc},"fields":[{{"name":"text","type":"string"}}{more_fields}]}}"#
+    )
+}
+
+/// Sends the form for a new version, and returns the status and the page.
+async fn submit(browser: &Browser, operation: &str, schema: &str) -> (u16, String) {
+    let form = [("subject", "orders-value"), ("kind", "AVRO"), ("schema", schema), ("operation", operation)];
+    let page = browser.post("/new-schema", &form).await;
+    assert!(!page.body.contains(MARKUP), "{}", page.body);
+    (page.status, page.body)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_registry_of_the_cluster_is_found_and_used() {
+    let spec =
+        ClusterSpec { nodes: 1, ..ClusterSpec::default() }.with("log.retention.ms", "-1").with_registry();
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    cluster.wait_ready().await.unwrap();
+    let browser = Browser::open(cluster.bootstrap()).await;
+    browser.see("/topics", "href=\"/schemas\"").await;
+    browser.see("/schemas", "The registry has no schema yet").await;
+
+    versions_are_checked_saved_and_compared(&browser).await;
+    json_is_encoded_and_decoded(&browser, &cluster).await;
+
+    let mut read_only = tokio::process::Command::new(binary().unwrap());
+    read_only.args([
+        "schema",
+        "config",
+        "--mode",
+        "readonly",
+        "--bootstrap-server",
+        &cluster.endpoint(1).to_string(),
+    ]);
+    assert!(read_only.output().await.unwrap().status.success());
+    let (status, page) = submit(&browser, "save", &schema(r#",{"name":"n","type":"int","default":0}"#)).await;
+    assert!(status == 200 && page.to_lowercase().contains("read-only"), "{page}");
+    assert_eq!(browser.get("/schema?subject=orders-value&version=3").await.status, 404);
+}
+
+async fn versions_are_checked_saved_and_compared(browser: &Browser) {
+    assert!(submit(browser, "check", &schema("")).await.1.contains("It fits"));
+    assert_eq!(browser.get("/schema?subject=orders-value").await.status, 404, "a check saves nothing");
+    assert_eq!(submit(browser, "save", &schema("")).await.0, 303);
+    for operation in ["check", "save"] {
+        let (_, page) = submit(browser, operation, &schema(r#",{"name":"price","type":"int"}"#)).await;
+        let notice = page.split("rejects this version").nth(1).expect(&page).split("</div>").next().unwrap();
+        assert!(notice.contains("price"), "{notice}");
+        let (_, page) = submit(browser, operation, "{\r\n\"type\": ,").await;
+        assert!(page.contains("line 2, column"), "{page}");
+    }
+    assert_eq!(
+        submit(browser, "save", &schema(r#",{"name":"count","type":"int","default":1}"#)).await.0,
+        303
+    );
+    let page = browser.get("/schema?subject=orders-value").await.body;
+    assert!(page.contains("+       &quot;name&quot;: &quot;count&quot;"), "{page}");
+    assert!(page.contains("backward (global)") && page.contains("&lt;script&gt;alert(1)"), "{page}");
+    let form = browser.get("/new-schema?subject=orders-value").await.body;
+    assert!(!page.contains("<script>alert") && !form.contains("<script>alert"));
+}
+
+async fn json_is_encoded_and_decoded(browser: &Browser, cluster: &Cluster) {
+    assert_eq!(browser.post("/new-topic", &[("name", "orders"), ("partitions", "1")]).await.status, 303);
+    let form = browser.get("/topics/orders/produce").await.body;
+    assert!(form.contains("name=\"value_subject\" value=\"orders-value\""), "{form}");
+    assert!(form.contains("name=\"key_subject\" value=\"\""), "{form}");
+    let send = async |value: &str| {
+        browser.post("/topics/orders/produce", &[("value", value), ("value_subject", "orders-value")]).await
+    };
+    let refused = send(r#"{"text": "a", "count": "many"}"#).await;
+    let notice =
+        refused.body.split("does not fit").nth(1).expect(&refused.body).split("</p>").next().unwrap();
+    assert!(refused.status == 400 && notice.contains("count"), "{notice}");
+    assert_eq!(send("{\r\n\"text\": \"a\", \"count\": 2}").await.status, 303);
+    let bytes = browser.get("/topics/orders/download?p=0&o=0&part=value").await.body;
+    assert_eq!(bytes, "\0\0\0\0\x02\x02a\x04");
+    let page = browser.get("/topics/orders").await.body;
+    assert!(page.contains("avro 2") && page.contains("&quot;count&quot;:2"), "{page}");
+
+    // A time as a 64-bit number only looks like an id and data.
+    let at = TopicPartition::parse_dir_name("orders-0").unwrap();
+    produce(&cluster.admin(), &at, 1_000, HOSTILE, &1_765_000_000_000_i64.to_be_bytes()).await;
+    let page = browser.get("/topics/orders/record?p=0&o=1").await.body;
+    assert!(
+        page.contains("1765000000000") && page.contains(DRAWN) && !page.contains("Not decoded"),
+        "{page}"
+    );
+}
