@@ -220,6 +220,9 @@ async fn an_import_keeps_ids_versions_deletions_and_settings() {
     new.klamm(&import).await.assert(1, &["z/customer has the id 2, which another schema has here"]);
     assert_eq!(contents(&new).await, before);
     new.klamm("schema delete own --permanent --yes").await.text();
+    new.klamm("schema config --mode readonly").await.text();
+    new.klamm(&import).await.assert(1, &["is read-only here"]);
+    new.klamm("schema config --mode readwrite").await.text();
 
     new.klamm(&format!("{import} --dry-run"))
         .await

@@ -130,6 +130,18 @@ mod tests {
     }
 
     #[test]
+    fn a_password_that_tls_protects_stays_protected() {
+        let jaas = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b";"#;
+        let properties = [("security.protocol", "SASL_SSL"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", jaas)];
+        let properties = properties.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let security = ClientSecurity::from_properties(&properties).unwrap();
+        let sent = |url: &str| url.parse::<RegistryAddress>().unwrap().with_login_of(&security).authorization;
+        assert_eq!(sent("https://kafka-1:8081").as_deref(), Some("Basic YTpi"));
+        assert_eq!(sent("http://[::1]:8081").as_deref(), Some("Basic YTpi"));
+        assert_eq!(sent("http://kafka-1:8081"), None);
+    }
+
+    #[test]
     fn a_password_may_have_any_character() {
         for (written, meant) in
             [("a/b+c=", "a/b+c="), ("80/?# @", "80/?# @"), ("a%2Fb%40", "a/b@"), ("5%+1%", "5%+1%")]

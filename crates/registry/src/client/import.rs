@@ -27,6 +27,8 @@ pub enum ImportError {
     Target(#[from] RequestError),
     #[error("cannot copy version {version} of {subject}: {error}")]
     Version { subject: String, version: u32, error: RequestError },
+    #[error("{subject} is read-only here")]
+    ReadOnly { subject: String },
     #[error("version {version} of {subject} has the id {id}, which another schema has here")]
     IdTaken { subject: String, version: u32, id: u32 },
     #[error("version {version} of {subject} has the id {id} in the source, and the id {other} here")]
@@ -154,7 +156,15 @@ impl Import {
             }
         }
         let current = own_mode(target, &subject).await?;
+        let has_news = self.missing.range((subject.clone(), 0)..=(subject.clone(), u32::MAX)).next().is_some();
         let wanted = self.modes.entry(subject.clone()).or_default();
+        // The subject's mode IMPORT would lift the protection. One that an earlier import has copied is no protection.
+        if has_news && (current.is_none() || current != *wanted) {
+            let (mode, _) = target.setting(Setting::Mode, Some(&subject)).await?;
+            if mode.starts_with("READONLY") {
+                return Err(ImportError::ReadOnly { subject });
+            }
+        }
         // An import that was interrupted has left the mode IMPORT.
         *wanted = wanted.take().or_else(|| current.clone().filter(|mode| mode != IMPORT));
         if *wanted != current {

@@ -171,3 +171,43 @@ pub(super) fn encoded(name: &str) -> String {
     };
     name.bytes().map(byte).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    /// A node that answers its requests with these statuses. With 0 it closes the connection.
+    fn node(statuses: &'static [u16]) -> RegistryAddress {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for status in statuses {
+                let (mut stream, _) = listener.accept().unwrap();
+                BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+                if *status != 0 {
+                    write!(stream, "HTTP/1.1 {status} -\r\nContent-Length: 1\r\nConnection: close\r\n\r\n7").unwrap();
+                }
+            }
+        });
+        url.parse().unwrap()
+    }
+
+    #[tokio::test]
+    async fn the_next_node_is_tried_unless_a_deletion_may_have_happened() {
+        let nodes = vec![node(&[200, 0, 200]), node(&[200])];
+        let client = RegistryClient::from_nodes(node(&[0]), nodes, Duration::from_secs(60), None);
+        assert_eq!(client.get::<u8>("/").await, Ok(7));
+        let deletion = client.send(Method::DELETE, "/", None).await;
+        assert!(matches!(deletion, Err(RequestError::Unreachable { .. })), "{deletion:?}");
+    }
+
+    #[tokio::test]
+    async fn a_server_error_is_retried_and_a_refusal_is_not() {
+        let client = RegistryClient::from_nodes(node(&[500, 200, 409, 200]), Vec::new(), Duration::from_secs(60), None);
+        assert_eq!(client.get::<u8>("/").await, Ok(7));
+        assert!(matches!(client.get::<u8>("/").await, Err(RequestError::Rejected { status: 409, .. })));
+    }
+}
