@@ -42,7 +42,7 @@ async fn schemas_are_managed_and_used_on_the_command_line() {
     bytes_stay_exact_where_they_must(&terminal).await;
     settings_are_changed_and_subjects_deleted(&terminal).await;
 
-    let without_registry = Cluster::start(&one_node()).await.unwrap();
+    let without_registry = cluster.start_beside(&one_node(), binary().unwrap()).await.unwrap();
     let other = Terminal::new(&without_registry.endpoint(1));
     other.klamm("schema list").await.assert(1, &["no schema registry", "klamm.registry.listener"]);
     other.klamm("topic create orders").await.text();
@@ -190,7 +190,9 @@ async fn settings_are_changed_and_subjects_deleted(terminal: &Terminal) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_keeps_ids_versions_deletions_and_settings() {
-    let (source, target) = tokio::join!(start(one_node()), start(one_node()));
+    let source = start(one_node()).await;
+    let target = source.start_beside(&one_node().with_registry(), binary().unwrap()).await.unwrap();
+    Api::of(&target, 1).wait_ready().await;
     let old = terminal(&source);
     let new = terminal(&target);
     for arguments in [
