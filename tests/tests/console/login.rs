@@ -78,23 +78,25 @@ async fn people_log_in_as_users_of_the_cluster() {
     let access = console.get_as(&ben, "/access").await.body;
     assert!(access.contains("needs the ACL operation Describe") && !access.contains("User:ben"), "{access}");
     assert!(!console.get_as(&anna, "/topics/orders/settings").await.body.contains(" disabled"));
-
-    // The registry requires a login, too.
-    let schema =
-        [("subject", "orders-value"), ("kind", "AVRO"), ("schema", "\"int\""), ("operation", "save")];
-    assert_eq!(console.post_with(&anna, &token, "/new-schema", &schema).await.status, 303);
-    assert!(console.get_as(&anna, "/schemas").await.body.contains("orders-value"));
-    let schemas = console.get_as(&ben, "/schemas").await.body;
-    assert!(
-        schemas.contains("CLUSTER_AUTHORIZATION_FAILED") && !schemas.contains("orders-value"),
-        "{schemas}"
-    );
+    the_registry_is_used_as_the_user(&console, &anna, &token, &ben).await;
 
     let second = cookie(&log_in(&console, "anna", PASSWORD).await);
     assert_eq!(console.post_with(&second, &token, "/logout", &[]).await.status, 403);
 
     assert_eq!(console.post_with(&anna, &token, "/logout", &[]).await.status, 303);
     assert_eq!(console.get_as(&anna, "/topics").await.status, 303, "the session has ended");
+}
+
+async fn the_registry_is_used_as_the_user(console: &Browser, anna: &str, token: &str, ben: &str) {
+    let schema =
+        [("subject", "orders-value"), ("kind", "AVRO"), ("schema", "\"int\""), ("operation", "save")];
+    assert_eq!(console.post_with(anna, token, "/new-schema", &schema).await.status, 303);
+    assert!(console.get_as(anna, "/schemas").await.body.contains("orders-value"));
+    let schemas = console.get_as(ben, "/schemas").await.body;
+    assert!(
+        schemas.contains("CLUSTER_AUTHORIZATION_FAILED") && !schemas.contains("orders-value"),
+        "{schemas}"
+    );
 }
 
 /// A proxy with TLS passes on the browser's `Host` and `Origin`.

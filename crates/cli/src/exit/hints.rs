@@ -70,7 +70,9 @@ pub(super) fn for_import(error: &ImportError) -> &'static str {
         ImportError::Version { .. } => {
             "what was copied stays; run the command again once the cause is removed"
         }
-        ImportError::ReadOnly { .. } => "nothing was changed; `klamm schema config` shows and changes the mode",
+        ImportError::ReadOnly { .. } => {
+            "nothing was changed; `klamm schema config` shows and changes the mode"
+        }
         ImportError::IdTaken { .. } | ImportError::OtherId { .. } => {
             "import before schemas are registered here, or remove them with `klamm schema delete --permanent`"
         }

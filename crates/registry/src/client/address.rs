@@ -131,8 +131,10 @@ mod tests {
 
     #[test]
     fn a_password_that_tls_protects_stays_protected() {
-        let jaas = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b";"#;
-        let properties = [("security.protocol", "SASL_SSL"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", jaas)];
+        let jaas =
+            r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b";"#;
+        let properties =
+            [("security.protocol", "SASL_SSL"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", jaas)];
         let properties = properties.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let security = ClientSecurity::from_properties(&properties).unwrap();
         let sent = |url: &str| url.parse::<RegistryAddress>().unwrap().with_login_of(&security).authorization;

@@ -156,7 +156,8 @@ impl Import {
             }
         }
         let current = own_mode(target, &subject).await?;
-        let has_news = self.missing.range((subject.clone(), 0)..=(subject.clone(), u32::MAX)).next().is_some();
+        let has_news =
+            self.missing.range((subject.clone(), 0)..=(subject.clone(), u32::MAX)).next().is_some();
         let wanted = self.modes.entry(subject.clone()).or_default();
         // The subject's mode IMPORT would lift the protection. One that an earlier import has copied is no protection.
         if has_news && (current.is_none() || current != *wanted) {

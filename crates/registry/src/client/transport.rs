@@ -188,7 +188,8 @@ mod tests {
                 let (mut stream, _) = listener.accept().unwrap();
                 BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
                 if *status != 0 {
-                    write!(stream, "HTTP/1.1 {status} -\r\nContent-Length: 1\r\nConnection: close\r\n\r\n7").unwrap();
+                    write!(stream, "HTTP/1.1 {status} -\r\nContent-Length: 1\r\nConnection: close\r\n\r\n7")
+                        .unwrap();
                 }
             }
         });
@@ -206,7 +207,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_error_is_retried_and_a_refusal_is_not() {
-        let client = RegistryClient::from_nodes(node(&[500, 200, 409, 200]), Vec::new(), Duration::from_secs(60), None);
+        let client = RegistryClient::from_nodes(
+            node(&[500, 200, 409, 200]),
+            Vec::new(),
+            Duration::from_secs(60),
+            None,
+        );
         assert_eq!(client.get::<u8>("/").await, Ok(7));
         assert!(matches!(client.get::<u8>("/").await, Err(RequestError::Rejected { status: 409, .. })));
     }
