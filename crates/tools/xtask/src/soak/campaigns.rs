@@ -191,6 +191,36 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["kafka_tools", "console"], &["the_recording_is", "apache_kafka_is_seen"]),
     },
     Campaign {
+        name: "registry",
+        what: "1,000 registrations of schemas while nodes are killed and paused, and registries beside Apache Kafka",
+        minutes: 3,
+        work: with_nodes(&["registry"], &["a_thousand_ids", "beside_apache_kafka"]),
+    },
+    Campaign {
+        name: "schemas",
+        what: "the start, the memory and the look-ups of a registry with 100,000 schemas",
+        minutes: 1,
+        work: with_nodes(&["registry"], &["a_hundred_thousand_schemas"]),
+    },
+    Campaign {
+        name: "avro",
+        what: "the verdicts on 10,000 pairs of Avro schemas, against Avro's Java library",
+        minutes: 1,
+        work: tests("klamm-tests", &["registry"], &["ten_thousand_pairs"]),
+    },
+    Campaign {
+        name: "json-schema",
+        what: "the verdicts and values of 5,000 generated pairs of JSON schemas, against the crate boon",
+        minutes: 2,
+        work: tests("klamm-schema", &[], &["many_compatible_readers"]),
+    },
+    Campaign {
+        name: "protobuf",
+        what: "the values of 10,000 pairs of Protobuf schemas, and 10,000 damaged schemas",
+        minutes: 5,
+        work: tests("klamm-schema", &[], &["values_of_10_000_writers", "printed_for_10_000_seeds"]),
+    },
+    Campaign {
         name: "containers",
         what: "the files of deploy/, the packages, the dashboard and the image",
         minutes: 20,

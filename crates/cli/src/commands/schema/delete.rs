@@ -1,0 +1,86 @@
+//! `klamm schema delete`.
+
+use std::io::Write;
+
+use klamm_registry::client::{RegistryClient, RequestError};
+use serde::Serialize;
+
+use super::SharedArgs;
+use crate::exit::{Exit, Failure};
+use crate::input::ask::ConfirmArgs;
+use crate::output::columns::ids;
+use crate::output::{Format, json};
+
+/// What to delete.
+#[derive(Debug, clap::Args)]
+pub struct DeleteArgs {
+    /// The subject.
+    #[arg(value_name = "SUBJECT")]
+    subject: String,
+    /// Only this version. Default: all.
+    #[arg(long, value_name = "N")]
+    version: Option<u32>,
+    /// Also remove the ids, unless other subjects have them. Records with these ids can then no longer be decoded.
+    /// Without this option, consumers still get the schemas by their ids.
+    #[arg(long)]
+    permanent: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
+    /// Only show the versions that would be deleted.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    shared: SharedArgs,
+}
+
+/// The deleted versions, in JSON.
+#[derive(Serialize)]
+struct DeletedRow<'a> {
+    subject: &'a str,
+    versions: &'a [u32],
+    permanent: bool,
+    deleted: bool,
+}
+
+pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
+    if args.dry_run {
+        return Ok(());
+    }
+    let what = args.version.map_or_else(|| "all versions".to_owned(), |version| format!("version {version}"));
+    let how = if args.permanent { " permanently" } else { "" };
+    args.confirm.confirm(&format!("delete {what} of {}{how}?", args.subject), "confirm with --yes")
+}
+
+pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
+    let subject = &args.subject;
+    let registry = args.shared.client().await?;
+    let versions =
+        if args.dry_run { preview(&registry, args).await? } else { delete(&registry, args).await? };
+    let row = DeletedRow { subject, versions: &versions, permanent: args.permanent, deleted: !args.dry_run };
+    match args.shared.format() {
+        Format::Json => json::line(stdout, &row)?,
+        Format::Table => {
+            let noun = if versions.len() == 1 { "version" } else { "versions" };
+            let verb = if args.dry_run { "would be deleted" } else { "deleted" };
+            let how = if args.permanent { " permanently" } else { "" };
+            writeln!(stdout, "{subject} {noun} {} {verb}{how}", ids(&versions))?;
+        }
+    }
+    Ok(Exit::Done)
+}
+
+async fn preview(registry: &RegistryClient, args: &DeleteArgs) -> Result<Vec<u32>, RequestError> {
+    match args.version {
+        Some(version) => registry.version(&args.subject, Some(version)).await.map(|_| vec![version]),
+        None => registry.versions(&args.subject, args.permanent).await,
+    }
+}
+
+async fn delete(registry: &RegistryClient, args: &DeleteArgs) -> Result<Vec<u32>, RequestError> {
+    let soft = registry.delete(&args.subject, args.version, false).await;
+    // What is not found may be soft-deleted already.
+    if args.permanent && soft.as_ref().err().is_none_or(RequestError::is_not_found) {
+        return registry.delete(&args.subject, args.version, true).await;
+    }
+    soft
+}

@@ -1,0 +1,104 @@
+//! The registry as a pure state machine over the records of `_schemas`.
+//!
+//! Only [`State::apply`] changes the state. A request for a change reads it and returns a [`Decision`]: the records to
+//! append. The state is the same whether or not the topic was compacted before it was read, and every prefix of a
+//! decision's records leaves a valid state.
+//!
+//! Applying a record parses no schema. Stored schemas are parsed when a request is compared with them.
+
+mod compatibility;
+mod content;
+mod delete;
+mod error;
+mod identity;
+mod ids;
+mod name;
+mod read;
+mod record;
+mod register;
+mod replay;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(crate) use content::rules::{Metadata, RuleSet};
+pub(crate) use content::{Content, Reference};
+pub(crate) use error::RegistryError;
+pub(crate) use identity::Submission;
+pub(crate) use name::Name;
+pub(crate) use read::{Deleted, Selector};
+pub(crate) use record::Record;
+pub(crate) use settings::{Config, Level, Mode};
+
+/// The highest id and the highest version: clients hold them in signed 32-bit integers.
+pub(crate) const NUMBER_MAX: u32 = i32::MAX.unsigned_abs();
+
+/// Records to append, and the response to send once they are applied. There may be no records.
+#[derive(Debug)]
+#[must_use]
+pub(crate) struct Decision<T> {
+    pub records: Vec<Record>,
+    pub outcome: T,
+}
+
+/// Sizes, for metrics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Counts {
+    /// Subjects with a version that is not deleted.
+    pub subjects: usize,
+    /// Versions that are not deleted.
+    pub versions: usize,
+    /// Ids, of all contexts.
+    pub schemas: usize,
+    /// The texts of those.
+    pub schema_bytes: usize,
+}
+
+/// A schema under a subject.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Version {
+    pub subject: Name,
+    pub number: u32,
+    pub id: u32,
+    /// Soft-deleted. A hard-deleted version is not in the state.
+    pub is_deleted: bool,
+    pub content: Arc<Content>,
+}
+
+/// A subject and the number of one of its versions.
+type VersionKey = (Name, u32);
+
+#[derive(Debug, Default)]
+struct Subject {
+    /// In ascending order, and never empty.
+    versions: Vec<Version>,
+    live_count: usize,
+}
+
+/// What the records of `_schemas` say.
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    subjects: BTreeMap<Name, Subject>,
+    /// By the name of the context. An entry outlives its context, so that no id is given twice.
+    contexts: BTreeMap<Box<str>, ids::Context>,
+    /// For each version that is referred to, the versions that refer to it.
+    referrers: BTreeMap<VersionKey, Vec<VersionKey>>,
+    settings: settings::Settings,
+    spellings: record::spellings::Spellings,
+    live_subject_count: usize,
+    live_version_count: usize,
+}
+
+impl State {
+    pub(crate) fn counts(&self) -> Counts {
+        Counts {
+            subjects: self.live_subject_count,
+            versions: self.live_version_count,
+            schemas: self.contexts.values().map(ids::Context::schema_count).sum(),
+            schema_bytes: self.contexts.values().map(ids::Context::schema_bytes).sum(),
+        }
+    }
+}
