@@ -16,6 +16,7 @@ pub(crate) struct Args {
 
 /// The commands of the program.
 #[derive(Debug, Subcommand)]
+#[expect(clippy::large_enum_variant, reason = "a process has one")]
 pub(crate) enum Command {
     /// Run a node: a broker, a controller, or both.
     Server(ServerArgs),

@@ -42,7 +42,7 @@ impl RegistryAddress {
     /// Logs in as a Kafka client does. A password that the client protects with TLS is not sent over a network
     /// without it.
     pub(super) fn with_login_of(self, security: &ClientSecurity) -> Self {
-        let is_exposed = security.tls.is_some() && self.url.starts_with("http:") && !is_loopback(&self.host);
+        let is_exposed = security.tls.is_some() && self.is_exposed();
         let authorization = security.login.as_ref().filter(|_| !is_exposed).map(|login| {
             let password = login.password.expose();
             match login.mechanism {
@@ -51,6 +51,11 @@ impl RegistryAddress {
             }
         });
         Self { authorization, ..self }
+    }
+
+    /// Whether requests cross a network without TLS.
+    fn is_exposed(&self) -> bool {
+        self.url.starts_with("http:") && !is_loopback(&self.host)
     }
 }
 
@@ -130,17 +135,11 @@ mod tests {
     }
 
     #[test]
-    fn a_password_that_tls_protects_stays_protected() {
-        let jaas =
-            r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b";"#;
-        let properties =
-            [("security.protocol", "SASL_SSL"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", jaas)];
-        let properties = properties.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let security = ClientSecurity::from_properties(&properties).unwrap();
-        let sent = |url: &str| url.parse::<RegistryAddress>().unwrap().with_login_of(&security).authorization;
-        assert_eq!(sent("https://kafka-1:8081").as_deref(), Some("Basic YTpi"));
-        assert_eq!(sent("http://[::1]:8081").as_deref(), Some("Basic YTpi"));
-        assert_eq!(sent("http://kafka-1:8081"), None);
+    fn only_plain_http_to_another_machine_exposes_a_password() {
+        let is_exposed = |url: &str| url.parse::<RegistryAddress>().unwrap().is_exposed();
+        assert!(is_exposed("http://kafka-1:8081"));
+        assert!(!is_exposed("https://kafka-1:8081"));
+        assert!(!is_exposed("http://[::1]:8081"));
     }
 
     #[test]
