@@ -77,8 +77,8 @@ fn the_longer_log_of_a_majority_leads_and_the_shorter_one_stays_unverified() {
 
 #[test]
 fn a_replica_that_is_not_eligible_leads_only_if_it_continues_the_eligible_log() {
-    let cases: [(&[(i32, i64)], i64, i32); 5] = [
-        (&[(0, 0), (1, 5)], 10, 1),
+    let cases = [
+        (&[(0, 0), (1, 5)][..], 10, 1),
         (&[(0, 0), (1, 5), (2, 8)], 10, 1),
         (&[(0, 0), (1, 5)], 8, 3),
         (&[(0, 0)], 10, 3),
