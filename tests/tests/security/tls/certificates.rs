@@ -272,7 +272,7 @@ async fn a_node_starts_without_its_token_issuer_and_takes_tokens_when_that_is_ba
 async fn the_console_trusts_a_private_registry_and_never_shows_its_password() {
     let pki = Pki::new();
     let port = prepare_service(&pki);
-    pki.write("subjects", r#"["orders-value"]"#);
+    pki.write("subjects?deleted=false", r#"["orders-value"]"#);
     let console = NodeAddress { host: "127.0.0.1".to_owned(), port: ports::free(1).unwrap()[0] };
     let listener = console.to_string();
     let url = format!("https://anna:top/secret@127.0.0.1:{port}");
