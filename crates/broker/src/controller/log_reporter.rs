@@ -40,7 +40,8 @@ impl LogReporter {
     }
 
     async fn report(&self) {
-        let (mut said, mut said_at) = ((BrokerEpoch::NONE, Vec::new(), Vec::new()), Instant::now());
+        let mut said = (BrokerEpoch::NONE, Vec::new(), Vec::new());
+        let mut said_at = Instant::now();
         loop {
             self.replicas.leaderless_changed().await;
             let image = self.replicas.image();

@@ -132,7 +132,8 @@ impl State {
             self.referrers.entry(target).or_default().push(version.key());
         }
         let name = version.subject.clone();
-        let (number, is_deleted) = (version.number, version.is_deleted);
+        let number = version.number;
+        let is_deleted = version.is_deleted;
         let subject = self.subjects.entry(name.clone());
         let subject = subject.or_insert_with(|| Subject { versions: Vec::with_capacity(1), live_count: 0 });
         let position = subject.versions.partition_point(|held| held.number < number);
@@ -207,6 +208,7 @@ impl State {
 
 fn read_version(subject: &Name, number: u32, value: &[u8]) -> serde_json::Result<Version> {
     let value: SchemaValue<'_> = serde_json::from_slice(value)?;
-    let (id, is_deleted) = (value.id, value.deleted);
+    let id = value.id;
+    let is_deleted = value.deleted;
     Ok(Version { subject: subject.clone(), number, id, is_deleted, content: Arc::new(value.into_content()?) })
 }
