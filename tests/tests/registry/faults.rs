@@ -190,7 +190,7 @@ async fn ids_survive_a_killed_and_a_paused_leader() {
 #[ignore = "takes a minute, and needs an idle machine"]
 async fn a_thousand_ids_survive_killed_and_paused_leaders() {
     let gaps = registrations_survive_faults(10, 25).await;
-    assert!(gaps[gaps.len() / 2] < Duration::from_secs(1), "{gaps:?}");
+    assert!(gaps.iter().all(|gap| *gap < Duration::from_secs(1)), "{gaps:?}");
 }
 
 /// Three processes of `klamm registry` are paused in turns.

@@ -63,7 +63,7 @@ const PAUSE_MINUTES: usize = 10;
 pub struct Liveness {
     config: ControlConfig,
     sessions: BTreeMap<BrokerId, Session>,
-    fenced_on_evidence: VecDeque<Timestamp>,
+    fenced_on_evidence: Vec<(BrokerId, Timestamp)>,
     last_tick: Timestamp,
 }
 
@@ -145,7 +145,7 @@ impl Liveness {
     pub fn take_over(image: &MetadataImage, config: &ControlConfig, now: Timestamp) -> Self {
         let unfenced = image.cluster.brokers().filter(|broker| !broker.fenced);
         let sessions = unfenced.map(|broker| (broker.id, Session::new(broker.epoch, now))).collect();
-        Self { config: config.clone(), sessions, fenced_on_evidence: VecDeque::new(), last_tick: now }
+        Self { config: config.clone(), sessions, fenced_on_evidence: Vec::new(), last_tick: now }
     }
 
     /// Starts a session for a broker that registered under `epoch`.
@@ -287,7 +287,7 @@ impl Liveness {
         let is_unfenced = |id| image.cluster.broker(id).is_some_and(|known| !known.fenced);
         let is_confirmed = is_missed && reporter != broker && is_unfenced(reporter) && is_unfenced(broker);
         // If too many are down at once, no later check is needed: reports are repeated.
-        if is_confirmed && self.may_fence_another(image, now) { Suspicion::Dead } else { Suspicion::None }
+        if is_confirmed && self.may_fence(image, broker, now) { Suspicion::Dead } else { Suspicion::None }
     }
 
     /// Whether the reports of `reporter` are about the present. One that is or was just cut off has missed all others, and
@@ -307,7 +307,7 @@ impl Liveness {
             return Suspicion::Dead;
         }
         let is_fenced = image.cluster.broker(broker).is_none_or(|known| known.fenced);
-        if !is_fenced && !self.may_fence_another(image, now) {
+        if !is_fenced && !self.may_fence(image, broker, now) {
             return Suspicion::TooManyDown;
         }
         // Also if it is fenced already: this lets a new process with the same id register without waiting for the
@@ -317,16 +317,19 @@ impl Liveness {
     }
 
     /// Limits mistakes: within a second, evidence fences at most a minority of the active brokers, but always at
-    /// least one. Returns whether one more may be fenced, and counts it.
-    fn may_fence_another(&mut self, image: &MetadataImage, now: Timestamp) -> bool {
-        while self.fenced_on_evidence.front().is_some_and(|at| now.millis_since(*at) >= FENCING_WINDOW_MS) {
-            self.fenced_on_evidence.pop_front();
-        }
+    /// least one. Those that are back do not count. Returns whether `broker` may be fenced too, and counts it.
+    fn may_fence(&mut self, image: &MetadataImage, broker: BrokerId, now: Timestamp) -> bool {
+        let is_back = |id, at| {
+            image.cluster.broker(id).is_some_and(|known| !known.fenced)
+                && self.sessions.get(&id).is_some_and(|session| session.last_heartbeat > at)
+        };
+        self.fenced_on_evidence
+            .retain(|&(id, at)| now.millis_since(at) < FENCING_WINDOW_MS && !is_back(id, at));
         let fenced = self.fenced_on_evidence.len();
         let active = image.cluster.brokers().filter(|broker| !broker.fenced).count() + fenced;
         let may = fenced < (active.saturating_sub(1) / 2).max(1);
         if may {
-            self.fenced_on_evidence.push_back(now);
+            self.fenced_on_evidence.push((broker, now));
         }
         may
     }

@@ -481,6 +481,18 @@ fn evidence_fences_a_minority_at_a_time() {
 }
 
 #[test]
+fn a_broker_that_is_back_does_not_delay_the_fencing_of_another() {
+    let mut cluster = Cluster::new(3);
+    let epoch = cluster.epoch(1);
+    assert_eq!(cluster.find_dead(1, epoch), Suspicion::Dead);
+    cluster.fence(1);
+    cluster.now = cluster.now.plus_millis(100);
+    cluster.start(1);
+    let epoch = cluster.epoch(2);
+    assert_eq!(cluster.find_dead(2, epoch), Suspicion::Dead);
+}
+
+#[test]
 fn producer_ids_are_given_away_once() {
     let mut cluster = Cluster::new(2);
     for round in 0..3 {
