@@ -95,6 +95,19 @@ impl LinkState {
         self.dead = (failed_for >= DEAD_AFTER_MS).then_some(DeadLink { since, alarm });
     }
 
+    /// The time until the link is dead, if a ping has failed and no later one succeeds.
+    fn dies_in(&self, now: Timestamp) -> Option<Duration> {
+        let since = self.failing_since.filter(|_| self.dead.is_none())?;
+        Some(Duration::from_millis(u64::try_from(DEAD_AFTER_MS - now.millis_since(since)).unwrap_or(0)))
+    }
+
+    /// A connection may break just before the link counts as dead. Clients do not wait for the next ping to fail too.
+    fn on_time(&mut self, now: Timestamp) {
+        if self.dies_in(now) == Some(Duration::ZERO) {
+            self.dead = self.failing_since.map(|since| DeadLink { since, alarm: None });
+        }
+    }
+
     fn alarm(&self) -> Option<&str> {
         self.dead.as_ref()?.alarm.as_deref()
     }
@@ -127,11 +140,16 @@ impl LinkMonitor {
             links.retain(|peer, _| active.contains(peer));
             let dead = links.iter().filter_map(|(peer, link)| Some((peer.0, link.dead.clone()?))).collect();
             self.brokers.links.0.send_if_modified(|was| std::mem::replace(was, dead) != *was);
+            let next_death = links.values().filter_map(|link| link.dies_in(self.clock.now())).min();
             tokio::select! {
+                biased;
                 Some((peer, sent, result)) = pings.next() => {
                     if let Some(link) = links.get_mut(&peer) {
                         self.on_result(peer.0, link, sent, result);
                     }
+                }
+                () = tokio::time::sleep(next_death.unwrap_or_default()), if next_death.is_some() => {
+                    links.values_mut().for_each(|link| link.on_time(self.clock.now()));
                 }
                 _ = self.brokers.metadata.applied_past(applied), if active.is_empty() => {}
                 _ = ticks.tick(), if !active.is_empty() => {
@@ -268,5 +286,17 @@ mod tests {
         link.on_response(Duration::ZERO);
         fail(&mut link, 3_500);
         assert_eq!(link.dead, None);
+    }
+
+    #[test]
+    fn a_link_dies_in_time_while_the_next_ping_is_pending() {
+        let mut link = LinkState::default();
+        assert_eq!(link.dies_in(Timestamp(0)), None);
+        link.on_failure(Timestamp(0), Timestamp(700), "broker 2", "the connection broke".into());
+        link.on_time(Timestamp(999));
+        assert_eq!(link.dies_in(Timestamp(999)), Some(Duration::from_millis(1)));
+        link.on_time(Timestamp(1_000));
+        assert_eq!(link.dead, Some(DeadLink { since: Timestamp(0), alarm: None }));
+        assert_eq!(link.dies_in(Timestamp(1_000)), None);
     }
 }
