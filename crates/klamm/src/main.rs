@@ -8,6 +8,7 @@ mod console;
 mod dev;
 mod kafka_names;
 mod manual;
+mod memory;
 mod probe;
 mod recovery;
 #[cfg(test)]
@@ -24,10 +25,6 @@ use klamm_node::{CheckedSettings, NodeError, ServerOptions, Sources};
 
 use crate::args::{Args, Command, HealthArgs, ServerArgs};
 
-/// Batches and network buffers are large and short-lived, and are freed on other threads than they were made on.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// The exit code of a node that failed although its settings are right.
 const EXIT_FAILED: u8 = 1;
 /// The exit code if settings, directories or addresses must be changed before the node can start.
@@ -38,6 +35,7 @@ const EXIT_UNREACHABLE: u8 = 3;
 fn main() -> ExitCode {
     // Also for loads and the console, which may open more connections than the 256 that macOS allows at first.
     klamm_os::raise_open_files_limit();
+    memory::return_regularly();
     if let Some(exit) = by_name() {
         return exit;
     }
