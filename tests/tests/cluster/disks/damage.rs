@@ -484,18 +484,33 @@ async fn the_cost_of_checked_reads_and_of_the_scrub() {
     assert!(reads > 1.5, "old records were not checked: {reads:.2} reads of each byte");
     println!("checked reads keep {:.0} %: {checked:.0} of {unchecked:.0} MiB/s", 100.0 * checked / unchecked);
 
-    let mut latencies = [Vec::new(), Vec::new()];
-    for interval_ms in [0, 1000].repeat(5) {
-        let setting = format!("klamm.log.scrub.interval.ms={interval_ms}");
-        assert!(Verbs::at(&cluster, 1).run(&["config", "set", "brokers", &setting]).await.status.success());
-        let before = scrubbed_bytes(&cluster).await.unwrap();
-        let run = perf(&cluster, "perf produce --topic new --rate 2000 --duration 10").await;
-        let mib = (scrubbed_bytes(&cluster).await.unwrap() - before) >> 20;
-        let p99_ms = run["latency"]["p99_ms"].as_f64().unwrap();
-        println!("the scrub read {mib} MiB; the producer's p99 is {p99_ms} ms");
-        assert!(interval_ms == 0 || mib > 0, "the scrub has not run");
-        latencies[usize::from(interval_ms > 0)].push(p99_ms);
+    // Single passes differ by more than the scrub costs, so there are many short pairs, in alternating order.
+    let mut ratios = Vec::new();
+    for pair in 0..50 {
+        let mut p99_ms = [0.0; 2];
+        for is_scrubbing in [pair % 2 == 0, pair % 2 == 1] {
+            p99_ms[usize::from(is_scrubbing)] = producers_p99_ms(&cluster, is_scrubbing).await;
+        }
+        ratios.push(p99_ms[1] / p99_ms[0]);
     }
-    let [without, with] = latencies.map(median);
-    println!("the scrub changes the p99 by {:+.1} %: {without} to {with} ms", 100.0 * (with / without - 1.0));
+    ratios.sort_by(f64::total_cmp);
+    // Of 50 values, the 18th and the 33rd enclose the true median with a confidence of 96 %.
+    let [low, middle, high] = [17, 25, 32].map(|rank| 100.0 * (ratios[rank] - 1.0));
+    println!("the scrub changes the p99 by {middle:+.1} % ({low:+.1} to {high:+.1} %)");
+}
+
+async fn producers_p99_ms(cluster: &Cluster, is_scrubbing: bool) -> f64 {
+    let setting = format!("klamm.log.scrub.interval.ms={}", if is_scrubbing { 1000 } else { 0 });
+    assert!(Verbs::at(cluster, 1).run(&["config", "set", "brokers", &setting]).await.status.success());
+    let before = scrubbed_bytes(cluster).await.unwrap();
+    let begun = wait_for("the scrub runs", 60 * SECOND, async || {
+        let bytes = scrubbed_bytes(cluster).await?;
+        if !is_scrubbing || bytes > before { Ok(()) } else { Err(format!("{bytes} bytes")) }
+    });
+    begun.await.unwrap();
+    let run = perf(cluster, "perf produce --topic new --rate 2000 --duration 2").await;
+    let mib = (scrubbed_bytes(cluster).await.unwrap() - before) >> 20;
+    let p99_ms = run["latency"]["p99_ms"].as_f64().unwrap();
+    println!("the scrub read {mib} MiB; the producer's p99 is {p99_ms} ms");
+    p99_ms
 }
