@@ -1,6 +1,7 @@
 //! A producer that commits one transaction after the other, each with a record for every partition.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use klamm_client::{Cluster as Client, Connection};
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -26,7 +27,7 @@ impl Transactions {
     pub(super) async fn coordinated_by(client: &Client, coordinator: BrokerId) -> Self {
         for number in 0..100 {
             let producer = Self { client: client.clone(), id: format!("copier-{number}") };
-            if retry(async || producer.find().await).await == coordinator {
+            if retry("finding the coordinator", async || producer.find().await).await == coordinator {
                 return producer;
             }
         }
@@ -40,12 +41,14 @@ impl Transactions {
         commits: Arc<Mutex<Vec<Instant>>>,
         stop: CancellationToken,
     ) {
-        let mut producer = retry(async || self.init().await).await;
+        let mut producer = retry("starting a producer", async || self.init().await).await;
         while !stop.is_cancelled() {
             for partition in &at {
-                retry(async || self.write(producer, partition).await).await;
+                let name = format!("the write of {} to {partition}", self.id);
+                retry(&name, async || self.write(producer, partition).await).await;
             }
-            producer = retry(async || self.commit(producer).await).await;
+            producer =
+                retry(&format!("the commit of {}", self.id), async || self.commit(producer).await).await;
             commits.lock().push(Instant::now());
             sleep(SECOND / 20).await;
         }
@@ -103,8 +106,24 @@ impl Transactions {
     }
 }
 
-async fn retry<T>(step: impl AsyncFnMut() -> Result<T, String>) -> T {
-    wait_for("a step of a transaction", 60 * SECOND, step).await.unwrap()
+/// Prints the steps that stall, with the time and the error of each attempt.
+async fn retry<T>(name: &str, mut step: impl AsyncFnMut() -> Result<T, String>) -> T {
+    let began = Instant::now();
+    let mut errors: Vec<(String, Duration)> = Vec::new();
+    let done = wait_for(name, 60 * SECOND, async || {
+        let result = step().await;
+        if let Err(error) = &result
+            && errors.last().is_none_or(|(last, _)| last != error)
+        {
+            errors.push((error.clone(), began.elapsed()));
+        }
+        result
+    });
+    let done = done.await.unwrap();
+    if began.elapsed() > SECOND / 4 {
+        println!("{name} took {:.2?}: {errors:?}", began.elapsed());
+    }
+    done
 }
 
 fn check(code: i16) -> Result<(), String> {
