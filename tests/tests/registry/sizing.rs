@@ -2,11 +2,12 @@
 //! named by `KLAMM_BIN`, on an idle machine.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use klamm_tests::cluster::Cluster;
 use serde_json::json;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::harness::{Api, Standalone, create_topic, metric, one_node, produce};
@@ -14,7 +15,7 @@ use crate::harness::{Api, Standalone, create_topic, metric, one_node, produce};
 const SCHEMAS: usize = 100_000;
 const VERSIONS_PER_SUBJECT: usize = 10;
 const LOOK_UPS: usize = 100_000;
-const CONNECTIONS: usize = 8;
+const CONNECTIONS: usize = 50;
 /// The unit of the times in `/proc/PID/stat`.
 const TICK: Duration = Duration::from_millis(10);
 
@@ -47,17 +48,40 @@ fn processor_time(registry: &Standalone) -> Duration {
     TICK * times.map(|ticks| ticks.parse::<u32>().unwrap()).sum::<u32>()
 }
 
-/// Looks up ids from all over the registry, one after the other. Returns the time of each.
-async fn look_up(api: Api, first: usize, count: usize) -> Vec<Duration> {
+/// Successive indexes lead to ids from all over the registry.
+fn path(index: usize) -> String {
+    format!("/schemas/ids/{}", index * 7_919 % SCHEMAS + 1)
+}
+
+/// Looks up ids one after the other. Returns the time of each.
+async fn look_up(api: &Api, count: usize) -> Vec<Duration> {
     let mut connection = api.connect().await.unwrap();
     let mut times = Vec::with_capacity(count);
-    for index in first..first + count {
-        let path = format!("/schemas/ids/{}", index * 7_919 % SCHEMAS + 1);
+    for path in (0..count).map(path) {
         let sent = Instant::now();
         connection.call("GET", &path, None).await.unwrap().ok();
         times.push(sent.elapsed());
     }
     times
+}
+
+/// Keeps the registry busy, with one request at a time on each connection. It does not parse the bodies: a registry
+/// that waits for a slower client spends its time on falling asleep.
+fn saturate(api: &Api) {
+    let connect = |_| BufReader::new(TcpStream::connect(api.address.to_string()).unwrap());
+    let mut connections: Vec<_> = (0..CONNECTIONS).map(connect).collect();
+    for first in (0..LOOK_UPS).step_by(CONNECTIONS) {
+        for (index, connection) in (first..).zip(&mut connections) {
+            let request = format!("GET {} HTTP/1.1\r\nHost: localhost\r\n\r\n", path(index));
+            connection.get_mut().write_all(request.as_bytes()).unwrap();
+        }
+        for connection in &mut connections {
+            let mut head = connection.lines().map(Result::unwrap).take_while(|line| !line.is_empty());
+            assert_eq!(head.next().unwrap(), "HTTP/1.1 200 OK");
+            let length = head.filter_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).last();
+            connection.read_exact(&mut vec![0; length.unwrap()]).unwrap();
+        }
+    }
 }
 
 #[tokio::test]
@@ -74,7 +98,7 @@ async fn a_hundred_thousand_schemas_start_quickly_and_are_looked_up_fast() {
     let start = spawned.elapsed();
     println!("start: {start:.2?}, with {:.2?} of processor time", processor_time(&registry));
 
-    let mut times = look_up(registry.api.clone(), 0, LOOK_UPS / 5).await;
+    let mut times = look_up(&registry.api, LOOK_UPS / 5).await;
     times.sort_unstable();
     let p99 = times[times.len() * 99 / 100];
     println!("a look-up by id: median {:.0?}, p99 {p99:.0?}", times[times.len() / 2]);
@@ -82,9 +106,7 @@ async fn a_hundred_thousand_schemas_start_quickly_and_are_looked_up_fast() {
     // The client shares the machine, so the registry's processor time says what one core can do.
     let before = processor_time(&registry);
     let began = Instant::now();
-    let share = LOOK_UPS / CONNECTIONS;
-    let clients = (0..CONNECTIONS).map(|client| look_up(registry.api.clone(), client * share, share));
-    clients.collect::<JoinSet<_>>().join_all().await;
+    saturate(&registry.api);
     let rate = LOOK_UPS as f64 / (processor_time(&registry) - before).as_secs_f64();
     println!("{rate:.0} look-ups in a second of one core; {LOOK_UPS} took {:.2?}", began.elapsed());
 
