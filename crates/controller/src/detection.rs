@@ -19,22 +19,20 @@ pub(crate) use probe::{Probe, is_refused_twice, probe, probe_dying};
 pub(crate) struct DeadLeader {
     /// The term plus one; 0 for none.
     term_after: AtomicU64,
+    /// When this node last began to take its leader for dead, whatever the other voters thought.
+    pub(crate) suspected: LastContact,
     /// When this node last granted a pre-vote to a voter with a lower id.
     pub(crate) granted_to_lower_id: LastContact,
 }
 
 impl DeadLeader {
     fn set(&self, term: u64) {
+        self.suspected.note();
         self.term_after.store(term.saturating_add(1), Ordering::Release);
     }
 
     fn clear(&self) {
         self.term_after.store(0, Ordering::Release);
-    }
-
-    /// Whether this node takes its leader for dead, whatever the other voters think.
-    pub(crate) fn is_suspected(&self) -> bool {
-        self.term_after.load(Ordering::Acquire) > 0
     }
 
     /// Whether the leader before `term` is known to be dead.

@@ -20,6 +20,11 @@ impl LastContact {
     pub(crate) fn is_within(&self, duration: Duration) -> bool {
         self.0.lock().is_some_and(|last| last.elapsed() <= duration)
     }
+
+    pub(crate) fn is_after(&self, other: &Self) -> bool {
+        let other = *other.0.lock();
+        *self.0.lock() > other
+    }
 }
 
 /// Whether a quorum has acknowledged a message that this leader sent within `duration`.

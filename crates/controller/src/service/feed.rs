@@ -31,6 +31,9 @@ const EVENTS_AHEAD: usize = 4;
 const EVENT_BYTES_DEFAULT: usize = 1 << 20;
 /// The time without events after which a keep-alive is sent.
 const IDLE: Duration = Duration::from_millis(500);
+/// The time after which a controller without contact to the quorum ends a stream. Its follower may be fenced, and holds up
+/// its clients until another controller tells it so.
+const IDLE_WITHOUT_CONTACT: Duration = Duration::from_millis(100);
 
 type Event = pb::follow_event::Event;
 
@@ -109,7 +112,7 @@ impl QuorumContact {
         let acked = metrics.borrow_watched().last_quorum_acked;
         let acked = acked.is_some_and(|acked| acked.elapsed() <= self.lease);
         // A leader that has lost its link to this node goes on with the others, and fences the broker beside it.
-        acked || (self.contact.is_within(self.lease) && !self.dead_leader.is_suspected())
+        acked || (self.contact.is_within(self.lease) && self.contact.is_after(&self.dead_leader.suspected))
     }
 }
 
@@ -232,7 +235,8 @@ impl Feed {
 
     /// Waits for new entries, and sends keep-alives meanwhile.
     async fn wait(&mut self) -> Result<(), Option<Status>> {
-        match tokio::time::timeout(IDLE, self.committed.changed()).await {
+        let idle = if self.quorum.has_contact() { IDLE } else { IDLE_WITHOUT_CONTACT };
+        match tokio::time::timeout(idle, self.committed.changed()).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(Some(Status::unavailable("the controller has stopped"))),
             Err(_) if self.quorum.has_contact() => self.send_idle().await.map_err(|Disconnected| None),
