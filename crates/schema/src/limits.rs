@@ -18,9 +18,15 @@ pub const SUBSCHEMAS_MAX: usize = 50_000;
 pub const SCHEMA_URI_BYTES_MAX: usize = 1_024;
 /// The levels of subschemas that a comparison or a validation follows. Each `$ref` is a level too.
 pub const JSON_SCHEMA_DEPTH_MAX: usize = 400;
-/// The levels of braces in a Protobuf schema, with the values of its options. Its parser ends messages at 31.
+/// The levels of braces in a Protobuf schema, with the values of its options.
 pub const PROTOBUF_NESTING_MAX: usize = 48;
+/// The levels of messages and groups, as in `protoc` and `protox`.
+pub const PROTOBUF_MESSAGE_NESTING_MAX: usize = 31;
 /// The full name of a Protobuf package, message, enum or service.
 pub const PROTOBUF_NAME_BYTES_MAX: usize = 512;
 /// The reserved ranges and extension ranges of one Protobuf message or enum.
 pub const PROTOBUF_RANGES_MAX: usize = 1_000;
+
+#[cfg(test)]
+#[path = "limits_test.rs"]
+mod tests;

@@ -1,7 +1,5 @@
 //! Parsing, printing and comparing schemas.
 
-use std::time::{Duration, Instant};
-
 use crate::limits::{NESTING_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use crate::{Decoder, Policy, References, Schema, SchemaFormat};
 
@@ -208,8 +206,7 @@ fn limits_lie_above_real_schemas() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "the test measures time")]
-fn limits_refuse_within_100_ms() {
+fn schemas_beyond_the_limits_are_refused() {
     let none = References::new();
     let many = (0..=REFERENCES_MAX).map(|at| (format!("R{at}"), record(&format!("R{at}"), ""))).collect();
     let deep_at_the_end = " ".repeat(SCHEMA_BYTES_MAX - 1_000) + &"[".repeat(1_000);
@@ -220,14 +217,8 @@ fn limits_refuse_within_100_ms() {
         (ORDER.to_owned(), &many, "the limit is 1000"),
         (record(&"n".repeat(600), ""), &none, "more than 512 bytes"),
     ] {
-        // Other tests compete for the processor, so one fast attempt is enough.
-        let is_fast = (0..20).any(|_| {
-            let start = Instant::now();
             let error = Schema::parse(SchemaFormat::Avro, &text, references).unwrap_err();
             assert!(error.message.contains(expected), "{error}");
-            start.elapsed() < Duration::from_millis(100)
-        });
-        assert!(is_fast, "{expected}");
     }
 }
 

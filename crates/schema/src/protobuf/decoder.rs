@@ -14,14 +14,13 @@ pub(crate) struct ProtobufDecoder {
 
 impl ProtobufDecoder {
     pub(crate) fn new(schema: &str, references: &References) -> Result<Self, SchemaError> {
-        Ok(Self { file: load(schema, references)? })
+        Ok(Self { file: load(schema, references)?.file })
     }
 
     /// `indexes` begins with the path to the message's type; `data` follows it, or is separate.
     pub(crate) fn decode(&self, indexes: &[u8], data: Option<&[u8]>) -> Result<String, DecodeError> {
         let (path, rest) = path(indexes).ok_or(DecodeError::DamagedMessagePath)?;
-        let descriptor = self.message(&path).ok_or(DecodeError::UnknownMessage { path })?;
-        let message = DynamicMessage::decode(descriptor, data.unwrap_or(rest))?;
+        let message = self.message(path, data.unwrap_or(rest))?;
         let options = SerializeOptions::new()
             .stringify_64_bit_integers(false)
             .use_proto_field_name(true)
@@ -39,13 +38,24 @@ impl ProtobufDecoder {
         Ok(text)
     }
 
-    fn message(&self, path: &[usize]) -> Option<MessageDescriptor> {
+    /// Python's serializer counts the entry types of maps among the nested messages. JavaScript's does not, nor does
+    /// Java's with `normalize.schemas`. If a path leads to two types, the data decides; the first way wins a tie.
+    fn message(&self, path: Vec<usize>, data: &[u8]) -> Result<DynamicMessage, DecodeError> {
+        let mut types: Vec<_> =
+            [true, false].into_iter().filter_map(|counts_entries| self.find(&path, counts_entries)).collect();
+        types.dedup();
+        let attempts = types.into_iter().map(|descriptor| DynamicMessage::decode(descriptor, data));
+        let best = attempts.min_by_key(|attempt| attempt.as_ref().map_or(usize::MAX, unknown_fields));
+        Ok(best.ok_or(DecodeError::UnknownMessage { path })??)
+    }
+
+    fn find(&self, path: &[usize], counts_entries: bool) -> Option<MessageDescriptor> {
         let (first, inner) = path.split_first()?;
         let outer = self.file.messages().nth(*first)?;
         inner.iter().try_fold(outer, |message, index| {
-            // Python's serializer counts the entry types of maps, JavaScript's does not. No record is an entry.
-            let counted = message.child_messages().nth(*index).filter(|child| !child.is_map_entry());
-            counted.or_else(|| message.child_messages().filter(|child| !child.is_map_entry()).nth(*index))
+            let mut counted = message.child_messages().filter(|child| counts_entries || !child.is_map_entry());
+            // No record is an entry.
+            counted.nth(*index).filter(|child| !child.is_map_entry())
         })
     }
 }

@@ -14,6 +14,7 @@ use super::built_in::{self, CONFLUENT_META};
 use super::print::{Style, print};
 use super::scan::scan;
 use super::shape::{ExtensionNumbers, check_file, check_serialized, tag};
+use super::undeclared::Undeclared;
 use crate::decoder::References;
 use crate::error::{InvalidSchema, Position};
 use crate::limits::REFERENCES_MAX;
@@ -24,7 +25,12 @@ const ROOT: &str = "default";
 /// Errors quote tokens, which may be as long as the schema.
 const MESSAGE_BYTES_MAX: usize = 400;
 
-pub(super) fn load(text: &str, references: &References) -> Result<FileDescriptor, InvalidSchema> {
+pub(super) struct Loaded {
+    pub(super) file: FileDescriptor,
+    pub(super) undeclared: Undeclared,
+}
+
+pub(super) fn load(text: &str, references: &References) -> Result<Loaded, InvalidSchema> {
     if text.trim().is_empty() {
         return Err(InvalidSchema::at(Position::START, "the schema is empty"));
     }
@@ -132,11 +138,17 @@ impl Source {
     fn decode(name: &str, bytes: &[u8]) -> Result<Self, String> {
         let damaged = |error| format!("the base64 text is not a FileDescriptorProto: {error}");
         let mut descriptor = FileDescriptorProto::decode(bytes).map_err(damaged)?;
+        // As in Confluent's registry, a file of an edition becomes one of proto2, with its features as options.
+        let is_edition = descriptor.syntax.take_if(|syntax| syntax == "editions").is_some();
         check_file(&descriptor).map_err(|flaw| flaw.message)?;
         descriptor.name = Some(name.to_owned());
         let mut whole = DynamicMessage::decode(descriptor.descriptor(), bytes).map_err(damaged)?;
         whole.set_field_by_name("name", Value::String(name.to_owned()));
         whole.clear_field_by_name("source_code_info");
+        if is_edition {
+            whole.clear_field_by_name("syntax");
+            whole.clear_field_by_name("edition");
+        }
         check_serialized(&whole)?;
         Ok(Self { descriptor, serialized: Some(whole.encode_to_vec()), ..Self::default() })
     }
@@ -161,13 +173,18 @@ impl Source {
         Ok(source)
     }
 
-    fn add_to(&self, pool: &mut DescriptorPool) -> Result<FileDescriptor, InvalidSchema> {
-        let added = match &self.serialized {
-            Some(bytes) => pool.decode_file_descriptor_proto(bytes.as_slice()),
-            None => pool.add_file_descriptor_proto(self.descriptor.clone()),
+    fn add_to(&self, pool: &mut DescriptorPool) -> Result<Loaded, InvalidSchema> {
+        let mut undeclared = Undeclared::default();
+        let added = if let Some(bytes) = &self.serialized {
+            pool.decode_file_descriptor_proto(bytes.as_slice())
+        } else {
+            let mut descriptor = self.descriptor.clone();
+            undeclared = Undeclared::take(&mut descriptor, pool);
+            pool.add_file_descriptor_proto(descriptor)
         };
-        added.map_err(|error| self.error(error.path().unwrap_or_default(), &error.to_string()))?;
-        Ok(pool.get_file_by_name(self.descriptor.name()).expect("the file has just been added"))
+        added.map_err(|error| self.error(&undeclared.original_path(error.path().unwrap_or_default()), &error.to_string()))?;
+        let file = pool.get_file_by_name(self.descriptor.name()).expect("the file has just been added");
+        Ok(Loaded { file, undeclared })
     }
 
     fn claim_numbers(&self, numbers: &mut ExtensionNumbers) -> Result<(), InvalidSchema> {
@@ -203,7 +220,7 @@ fn syntax_error(name: &str, text: &str, error: &protox::Error) -> InvalidSchema 
     };
     let message = error.to_string();
     let message = match text.as_bytes().get(offset) {
-        _ if message.ends_with("found 'edition'") => "editions are not supported; use proto2 or proto3",
+        _ if message.ends_with("found 'edition'") => "editions are not supported in a text; use proto2 or proto3",
         // `protox` has one message for these two errors.
         Some(b'"' | b'\'') if message == "invalid group name" => "an import must be a plain relative path",
         _ => &message,

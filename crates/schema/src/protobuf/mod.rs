@@ -10,6 +10,7 @@ mod scan;
 mod shape;
 #[cfg(test)]
 mod tests;
+mod undeclared;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -33,16 +34,16 @@ pub(crate) struct ProtobufSchema {
 impl ProtobufSchema {
     /// `text` and each reference is a `.proto` file, or a `FileDescriptorProto` in base64.
     pub(crate) fn parse(text: &str, references: &References) -> Result<Self, InvalidSchema> {
-        let file = load::load(text, references)?;
-        let text = print::print(&file, Style::Plain);
-        let normalized = print::print(&file, Style::Normalized);
+        let loaded = load::load(text, references)?;
+        let text = print::print(&loaded, Style::Plain);
+        let normalized = print::print(&loaded, Style::Normalized);
         // A registry stores one of these texts, and must be able to parse it again.
         let size = text.len().max(normalized.len());
         if size > SCHEMA_BYTES_MAX {
             let message = format!("the printed schema has {size} bytes; the limit is {SCHEMA_BYTES_MAX}");
             return Err(InvalidSchema::too_large(message));
         }
-        Ok(Self { file, text, normalized })
+        Ok(Self { file: loaded.file, text, normalized })
     }
 
     /// Indented and without comments.
@@ -76,6 +77,12 @@ fn qualified(scope: &str, name: &str) -> String {
 /// The rest of `full_name` after the package or message `scope`.
 fn relative<'a>(scope: &str, full_name: &'a str) -> Option<&'a str> {
     if scope.is_empty() { Some(full_name) } else { full_name.strip_prefix(scope)?.strip_prefix('.') }
+}
+
+/// `scope` and the scopes around it, from the inside to the empty one.
+fn scopes(scope: &str) -> impl Iterator<Item = &str> {
+    let outer = scope.rmatch_indices('.').map(|(end, _)| &scope[..end]);
+    std::iter::once(scope).chain(outer).chain([""])
 }
 
 /// The field's oneof, unless that only stands for the label `optional` of proto3.

@@ -1,7 +1,7 @@
 //! Prepares a text for the parser in one pass without recursion: blanks its comments and checks its nesting.
 
 use crate::error::{InvalidSchema, Position};
-use crate::limits::{PROTOBUF_NAME_BYTES_MAX, PROTOBUF_NESTING_MAX};
+use crate::limits::{PROTOBUF_MESSAGE_NESTING_MAX, PROTOBUF_NAME_BYTES_MAX, PROTOBUF_NESTING_MAX};
 
 /// The parser copies the options of an `extensions` statement to each of its ranges.
 const RANGES_WITH_OPTIONS_MAX: usize = 8;
@@ -71,6 +71,15 @@ fn token_end(bytes: &[u8], start: usize) -> usize {
     end
 }
 
+/// How much has been read of what begins a message or a group.
+#[derive(Clone, Copy, Default)]
+enum Header {
+    #[default]
+    Nothing,
+    Keyword,
+    Name,
+}
+
 #[derive(Default)]
 struct Nesting {
     braces: usize,
@@ -88,6 +97,9 @@ struct Nesting {
     option_braces: usize,
     /// The ranges so far, inside an `extensions` statement.
     ranges: Option<usize>,
+    /// The value of `braces` inside each open message or group.
+    messages: Vec<usize>,
+    header: Header,
 }
 
 impl Nesting {
@@ -120,7 +132,28 @@ impl Nesting {
         if self.braces + self.option_dots > PROTOBUF_NESTING_MAX || self.brackets > PROTOBUF_NESTING_MAX {
             return Err(format!("the schema is nested more than {PROTOBUF_NESTING_MAX} levels deep"));
         }
+        self.count_messages(token)?;
         self.count_ranges(token)
+    }
+
+    /// The parser has this limit too, but reads a large text for much longer before it says so.
+    fn count_messages(&mut self, token: &[u8]) -> Result<(), String> {
+        self.messages.pop_if(|inside| *inside > self.braces);
+        self.header = match (token, self.header) {
+            (b"{", Header::Name) => {
+                self.messages.push(self.braces);
+                Header::Nothing
+            }
+            (b";" | b"{" | b"}" | b"[" | b":", _) => Header::Nothing,
+            (_, Header::Keyword) if is_word(token[0]) => Header::Name,
+            (_, Header::Name) => Header::Name,
+            (b"message" | b"group", _) => Header::Keyword,
+            _ => Header::Nothing,
+        };
+        if self.messages.len() > PROTOBUF_MESSAGE_NESTING_MAX {
+            return Err(format!("messages are nested more than {PROTOBUF_MESSAGE_NESTING_MAX} levels deep"));
+        }
+        Ok(())
     }
 
     fn count_ranges(&mut self, token: &[u8]) -> Result<(), String> {

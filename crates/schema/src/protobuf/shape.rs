@@ -22,10 +22,15 @@ pub(super) mod tag {
     pub(in crate::protobuf) const FILE_ENUM: i32 = 5;
     pub(in crate::protobuf) const FILE_SERVICE: i32 = 6;
     pub(in crate::protobuf) const FILE_EXTENSION: i32 = 7;
+    pub(in crate::protobuf) const MESSAGE_FIELD: i32 = 2;
     pub(in crate::protobuf) const MESSAGE_MESSAGE: i32 = 3;
     pub(in crate::protobuf) const MESSAGE_ENUM: i32 = 4;
     pub(in crate::protobuf) const MESSAGE_EXTENSION_RANGE: i32 = 5;
     pub(in crate::protobuf) const MESSAGE_EXTENSION: i32 = 6;
+    pub(in crate::protobuf) const MESSAGE_ONEOF: i32 = 8;
+    pub(in crate::protobuf) const ENUM_VALUE: i32 = 2;
+    pub(in crate::protobuf) const SERVICE_METHOD: i32 = 2;
+    pub(in crate::protobuf) const UNINTERPRETED_OPTION: i32 = 999;
 }
 
 /// What is wrong, and the path to the element in the file's descriptor.
@@ -166,7 +171,6 @@ fn has_key_and_value(entry: &DescriptorProto) -> bool {
 /// Clients may register their own `descriptor.proto`. The pool writes options by that definition and reads them
 /// by the standard one, so the two must agree where both define a number.
 fn keeps_standard_options(name: &str, message: &DescriptorProto) -> bool {
-    const UNINTERPRETED_OPTION: i32 = 999;
     let standard = DescriptorPool::global().get_message_by_name(name);
     let Some(standard) = standard.filter(|_| name.ends_with("Options")) else { return true };
     let agrees = |field: &FieldDescriptorProto| {
@@ -186,7 +190,7 @@ fn keeps_standard_options(name: &str, message: &DescriptorProto) -> bool {
         && message.extension_range.iter().all(|range| {
             let numbers = range.start()..range.end();
             let mut known = standard.fields().map(|field| field.number().cast_signed());
-            !numbers.contains(&UNINTERPRETED_OPTION) && !known.any(|number| numbers.contains(&number))
+            !numbers.contains(&tag::UNINTERPRETED_OPTION) && !known.any(|number| numbers.contains(&number))
         })
 }
 

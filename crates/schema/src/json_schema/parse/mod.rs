@@ -53,14 +53,13 @@ enum Shape {
 }
 
 pub(super) fn graph(root: &Json, references: &References) -> Result<Graph, InvalidSchema> {
-    let mut documents = Vec::new();
-    for (name, text) in references {
-        documents.push((name.as_str(), Json::parse(text).map_err(|error| error.in_reference(name))?));
-    }
+    // Each reference is parsed only when its turn comes, so that the limit on subschemas ends the work early.
+    let mut documents = vec![None; references.len()];
     let mut builder = Builder::default();
     let draft = Draft::named_by(root).unwrap_or(Draft::V7);
     builder.add_document(None, root, draft)?;
-    for (name, json) in &documents {
+    for ((name, text), document) in references.iter().zip(&mut documents) {
+        let json = document.insert(Json::parse(text).map_err(|error| error.in_reference(name))?);
         let draft = Draft::named_by(json).unwrap_or(draft);
         builder.add_document(Some(name), json, draft).map_err(|error| error.in_reference(name))?;
     }

@@ -7,12 +7,14 @@ use prost_reflect::{
 };
 
 use super::names::{Names, entry_name, json_name};
-use super::options::{assignments, literal, quoted};
+use super::options::{literal, quoted};
 
 pub(super) struct Field {
     proto: FieldDescriptorProto,
     kind: Kind,
-    options: DynamicMessage,
+    pub(super) options: DynamicMessage,
+    /// The path in the file's descriptor.
+    pub(super) path: Vec<i32>,
     default: Option<Value>,
     /// The type that the declaration itself defines.
     pub(super) implied: Option<Implied>,
@@ -42,7 +44,7 @@ impl Field {
             _ => None,
         };
         let default = proto.default_value.is_some().then(|| Value::default_value_for_field(field));
-        Self { proto, kind, options: field.options(), default, implied }
+        Self { proto, kind, options: field.options(), path: field.path().to_vec(), default, implied }
     }
 
     pub(super) fn of_extension(extension: &ExtensionDescriptor) -> Self {
@@ -50,11 +52,11 @@ impl Field {
         let kind = extension.kind();
         let implied = kind.as_message().filter(|_| extension.is_group()).cloned().map(Implied::Group);
         let default = proto.default_value.is_some().then(|| Value::default_value_for_extension(extension));
-        Self { proto, kind, options: extension.options(), default, implied }
+        Self { proto, kind, options: extension.options(), path: extension.path().to_vec(), default, implied }
     }
 
     /// All that comes before the semicolon, or before the body of a group.
-    pub(super) fn declaration(&self, names: &Names, scope: &str, syntax: Syntax) -> String {
+    pub(super) fn declaration(&self, names: &Names, scope: &str, syntax: Syntax, assignments: Vec<String>) -> String {
         let proto = &self.proto;
         let label = match proto.label() {
             Label::Repeated => "repeated ",
@@ -77,7 +79,7 @@ impl Field {
         if proto.json_name.as_ref().is_some_and(|name| *name != json_name(proto.name())) {
             options.push(format!("json_name = {}", quoted(proto.json_name())));
         }
-        options.extend(assignments(&self.options, names, scope));
+        options.extend(assignments);
         format!("{start} = {}{}", proto.number(), bracketed(&options))
     }
 

@@ -17,9 +17,11 @@ use prost_reflect::{
 
 use self::field::{Field, Implied, bracketed};
 use self::names::Names;
-use self::options::{assignments, quoted};
+use self::options::{as_written, assignments, quoted};
 use super::declared_oneof;
+use super::load::Loaded;
 use super::shape::tag;
+use super::undeclared::Undeclared;
 
 const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
 
@@ -31,15 +33,16 @@ pub(super) enum Style {
     Normalized,
 }
 
-pub(super) fn print(file: &FileDescriptor, style: Style) -> String {
+pub(super) fn print(Loaded { file, undeclared }: &Loaded, style: Style) -> String {
     let names = Names::new(file, style);
-    let mut printer = Printer { file, names, style, text: String::new(), depth: 0, whole_file: None };
+    let mut printer = Printer { file, undeclared, names, style, text: String::new(), depth: 0, whole_file: None };
     printer.file();
     printer.text
 }
 
 struct Printer<'a> {
     file: &'a FileDescriptor,
+    undeclared: &'a Undeclared,
     names: Names,
     style: Style,
     text: String,
@@ -95,7 +98,7 @@ impl Printer<'_> {
             self.line(&format!("package {package};"));
         }
         self.paragraph(&self.imports());
-        let options = assignments(&file.options(), &self.names, package);
+        let options = self.assignments(&file.options(), &[], package);
         self.paragraph(&options.iter().map(|option| format!("option {option};")).collect::<Vec<_>>());
         let pending = Pending::new(package, file.messages().collect(), file.extensions().collect(), &[]);
         self.rest(pending, &file.enums().collect::<Vec<_>>());
@@ -124,7 +127,7 @@ impl Printer<'_> {
         let scope = message.full_name();
         let proto = message.descriptor_proto();
         self.open(header);
-        self.options(&message.options(), scope);
+        self.options(&message.options(), message.path(), scope);
         let ranges = proto.reserved_range.iter().map(|range| (range.start(), range.end() - 1));
         self.reserved(ranges.collect(), last_number(message), &proto.reserved_name);
         self.extension_ranges(message);
@@ -138,7 +141,7 @@ impl Printer<'_> {
             }
             if let Some(oneof) = oneof {
                 self.open(&format!("oneof {}", oneof.name()));
-                self.options(&oneof.options(), scope);
+                self.options(&oneof.options(), oneof.path(), scope);
             }
             for field in fields {
                 self.field(field, scope);
@@ -199,7 +202,8 @@ impl Printer<'_> {
     }
 
     fn field(&mut self, field: &Field, scope: &str) {
-        let declaration = field.declaration(&self.names, scope, self.file.syntax());
+        let options = self.assignments(&field.options, &field.path, scope);
+        let declaration = field.declaration(&self.names, scope, self.file.syntax(), options);
         match &field.implied {
             Some(Implied::Group(group)) => self.message(&declaration, group),
             _ => self.line(&format!("{declaration};")),
@@ -223,7 +227,8 @@ impl Printer<'_> {
         let mut ranges = Vec::new();
         for (index, range) in (0..).zip(&message.descriptor_proto().extension_range) {
             let options = range.options.as_ref().and_then(|_| self.range_options(message, index));
-            let options = options.map(|options| assignments(&options, &self.names, message.full_name()));
+            let path = [message.path(), &[tag::MESSAGE_EXTENSION_RANGE, index]].concat();
+            let options = options.map(|options| self.assignments(&options, &path, message.full_name()));
             ranges.push(((range.start(), range.end() - 1), bracketed(&options.unwrap_or_default())));
         }
         self.sort(&mut ranges);
@@ -258,7 +263,7 @@ impl Printer<'_> {
     fn enumeration(&mut self, enumeration: &EnumDescriptor, scope: &str) {
         let proto = enumeration.enum_descriptor_proto();
         self.open(&format!("enum {}", enumeration.name()));
-        self.options(&enumeration.options(), scope);
+        self.options(&enumeration.options(), enumeration.path(), scope);
         let ranges = proto.reserved_range.iter().map(|range| (range.start(), range.end()));
         self.reserved(ranges.collect(), i32::MAX, &proto.reserved_name);
         let mut constants: Vec<_> = enumeration.values().collect();
@@ -268,7 +273,7 @@ impl Printer<'_> {
             others.sort_by_key(prost_reflect::EnumValueDescriptor::number);
         }
         for constant in constants {
-            let options = bracketed(&assignments(&constant.options(), &self.names, scope));
+            let options = bracketed(&self.assignments(&constant.options(), constant.path(), scope));
             self.line(&format!("{} = {}{options};", constant.name(), constant.number()));
         }
         self.close();
@@ -277,7 +282,7 @@ impl Printer<'_> {
     fn service(&mut self, service: &ServiceDescriptor) {
         let scope = service.full_name();
         self.open(&format!("service {}", service.name()));
-        self.options(&service.options(), scope);
+        self.options(&service.options(), service.path(), scope);
         let methods: BTreeSet<_> = service.methods().map(|method| method.name().to_owned()).collect();
         for method in service.methods() {
             let side = |is_stream: bool, message: MessageDescriptor| {
@@ -290,11 +295,11 @@ impl Printer<'_> {
             let output = side(method.is_server_streaming(), method.output());
             let header = format!("rpc {}({input}) returns ({output})", method.name());
             let options = method.options();
-            if assignments(&options, &self.names, scope).is_empty() {
+            if self.assignments(&options, method.path(), scope).is_empty() {
                 self.line(&format!("{header};"));
             } else {
                 self.open(&header);
-                self.options(&options, scope);
+                self.options(&options, method.path(), scope);
                 self.close();
             }
         }
@@ -314,8 +319,20 @@ impl Printer<'_> {
         }
     }
 
-    fn options(&mut self, options: &DynamicMessage, scope: &str) {
-        for option in assignments(options, &self.names, scope) {
+    /// The options of the element at `path`. The undeclared ones come last.
+    fn assignments(&self, options: &DynamicMessage, path: &[i32], scope: &str) -> Vec<String> {
+        let mut undeclared: Vec<_> = self.undeclared.of(path).map(as_written).collect();
+        if self.style == Style::Normalized {
+            // The values of a repeated option keep their order.
+            undeclared.sort_by(|a, b| a.0.cmp(&b.0));
+        }
+        let mut all = assignments(options, &self.names, scope);
+        all.extend(undeclared.into_iter().map(|(name, value)| format!("{name} = {value}")));
+        all
+    }
+
+    fn options(&mut self, options: &DynamicMessage, path: &[i32], scope: &str) {
+        for option in self.assignments(options, path, scope) {
             self.line(&format!("option {option};"));
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use prost_reflect::{DescriptorPool, FileDescriptor, Kind};
 
 use super::Style;
-use crate::protobuf::{qualified, relative};
+use crate::protobuf::{qualified, relative, scopes};
 
 /// At the start of a type's name, the parser takes these for something else.
 const KEYWORDS: &str = "bool bytes double enum extend extensions fixed32 fixed64 float group int32 int64 map \
@@ -68,12 +68,6 @@ impl Names {
             || self.pool.get_message_by_name(full_name).is_some()
             || self.pool.get_enum_by_name(full_name).is_some()
     }
-}
-
-/// `scope` and the scopes around it, from the inside to the empty one.
-fn scopes(scope: &str) -> impl Iterator<Item = &str> {
-    let outer = scope.rmatch_indices('.').map(|(end, _)| &scope[..end]);
-    std::iter::once(scope).chain(outer).chain([""])
 }
 
 /// The JSON name that a field has without the option `json_name`.

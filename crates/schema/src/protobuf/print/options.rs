@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use prost_reflect::prost_types::UninterpretedOption;
 use prost_reflect::{DynamicMessage, Kind, Value};
 
 use super::names::Names;
@@ -17,6 +18,23 @@ pub(super) fn assignments(options: &DynamicMessage, names: &Names, scope: &str) 
         assignments.extend(elements(&kind, value).iter().map(|element| format!("{name} = {element}")));
     }
     assignments
+}
+
+/// An option whose type is not known, as its name and its value.
+pub(super) fn as_written(option: &UninterpretedOption) -> (String, String) {
+    let parts = option.name.iter().map(|part| {
+        if part.is_extension { format!("({})", part.name_part) } else { part.name_part.clone() }
+    });
+    let string = |bytes| std::str::from_utf8(bytes).map_or_else(|_| quoted_bytes(bytes), quoted);
+    let values = [
+        option.identifier_value.clone(),
+        option.positive_int_value.map(|number| number.to_string()),
+        option.negative_int_value.map(|number| number.to_string()),
+        option.double_value.map(|number| literal(&Kind::Double, &Value::F64(number))),
+        option.string_value.as_deref().map(string),
+        option.aggregate_value.as_ref().map(|tokens| format!("{{ {tokens} }}")),
+    ];
+    (parts.collect::<Vec<_>>().join("."), values.into_iter().flatten().collect())
 }
 
 /// The texts of the elements of a list or map, or the text of a single value.

@@ -37,6 +37,23 @@ fn indexes_name_the_message() {
 }
 
 #[test]
+fn the_data_decides_between_two_ways_to_count_nested_types() {
+    let text = proto3(
+        "message M { map<string, int32> m = 1; message A { int32 a = 1; int32 x = 3; }
+         message B { string b = 1; int32 c = 2; int32 y = 3; } }",
+    );
+    let decoder = ProtobufDecoder::new(&text, &References::new()).unwrap();
+    let decode = |index: u8, data: &[u8]| decoder.decode(&[4, 0, 2 * index], Some(data)).unwrap();
+    // Python's serializer gives A and B the indexes 1 and 2, JavaScript's 0 and 1.
+    for index in [1, 0] {
+        assert_eq!(decode(index, &[8, 7]), r#"{"a":7,"x":0}"#);
+        assert_eq!(decode(index + 1, &[10, 1, b'z']), r#"{"b":"z","c":0,"y":0}"#);
+        assert_eq!(decode(index + 1, &[16, 7]), r#"{"b":"","c":7,"y":0}"#);
+    }
+    assert_eq!(decode(1, &[24, 7]), r#"{"a":0,"x":7}"#, "the data fits both types");
+}
+
+#[test]
 fn errors_name_the_field() {
     let schema = parsed(SCHEMA, &[]);
     let deep = format!("{}{{\"nope\":1}}{}", r#"{"lines":[{"next":"#.repeat(42), "}]}".repeat(42));

@@ -47,6 +47,73 @@ fn the_options_of_confluent_need_no_import() {
 }
 
 #[test]
+fn undeclared_options_are_kept_in_the_text() {
+    let text = r#"syntax = "proto2";
+package p;
+
+option java_package = "p";
+option (z.file).a = "é\n";
+option php_generic_services = true;
+
+message M {
+  option (message) = { a : [ 1 , - 2.5 ] b { c : "x" } };
+  extensions 10 to 20 [(range) = 1];
+  optional int32 a = 1 [deprecated = true, (field) = -1, (field) = 1e999];
+  map<string, M> b = 2 [(.map) = "\377"];
+  oneof o {
+    option (oneof) = 1.5;
+    int32 c = 3;
+  }
+  enum E {
+    option (enum) = A;
+    B = 1 [(constant) = 1];
+    A = 0 [(constant) = 0];
+  }
+}
+
+extend M {
+  optional int32 d = 10 [(extension) = 1];
+}
+
+service S {
+  option (service) = 1;
+  rpc Get(M) returns (M) {
+    option (method) = 1;
+  }
+}
+"#;
+    let schema = parsed(text, &[]);
+    assert_eq!(schema.text(), text);
+    assert_eq!(parsed(&schema.normalized(), &[]).normalized(), schema.normalized());
+    assert!(!parsed(&schema.serialized(), &[]).text().contains("(field)"));
+    let user = parsed("import 'p'; message User { optional p.M m = 1; }", &[("p", text)]);
+    assert_eq!(user.encode(r#"{"m":{"a":1}}"#, None).unwrap(), [0, 10, 2, 8, 1]);
+}
+
+#[test]
+fn an_option_is_declared_only_by_a_file_in_reach() {
+    let declaring = "package a; import 'google/protobuf/descriptor.proto';
+        extend google.protobuf.FileOptions { optional int32 n = 5000; }";
+    let files = [("a", declaring), ("public", "import public 'a';"), ("private", "import 'a';")];
+    let text = |import: &str| format!("package a.b; import '{import}'; option (other) = 1; option (n) = 'x';");
+    assert_refused(&text("a"), &files, "line 1", "int32");
+    assert_refused(&text("public"), &files, "line 1", "int32");
+    assert!(parsed(&text("private"), &files).text().contains(r#"option (n) = "x";"#));
+}
+
+#[test]
+fn a_descriptor_of_an_edition_finds_the_text_that_confluent_stores() {
+    let stored = "option features = {\n  field_presence: IMPLICIT\n};\n
+        message M {\n  optional int32 a = 1 [features = {\n    field_presence: EXPLICIT\n  }];\n}\n";
+    let schema = parsed(stored, &[]);
+    assert!(schema.text().contains("[features = { field_presence: EXPLICIT }]"), "{}", schema.text());
+    let mut descriptor = BASE64_STANDARD.decode(schema.serialized()).unwrap();
+    // The fields `syntax` and `edition`, with the number of the edition 2023.
+    descriptor.extend(b"\x62\x08editions\x70\xe8\x07");
+    assert_eq!(parsed(&BASE64_STANDARD.encode(descriptor), &[]).text(), schema.text());
+}
+
+#[test]
 fn errors_have_line_and_column() {
     let cases = [
         ("message M {\n  int32 a = ;\n}", "line 3, column 13", "expected"),
@@ -54,7 +121,8 @@ fn errors_have_line_and_column() {
         ("message M {\r\n  /* é */ Other a = 1;\r\n}", "line 3, column 11", "'Other' is not defined"),
         ("message M {\n  int32 a = 1;\n  int32 b = 1;\n}", "line 4, column 13", "already used"),
         ("message M {\n  map<string, Other> a = 1;\n}", "line 2, column 1", "'Other' is not defined"),
-        ("message M {\n  int32 a = 1 [(unknown) = 1];\n}", "line 3, column 16", "unknown"),
+        ("message M {\n  int32 a = 1 [deprecated = 1];\n}", "line 3, column 16", "deprecated"),
+        ("option (a) = 1;\noption b = 1;\noption java_package = 1;", "line 4, column 1", "java_package"),
         ("message M {\n  int32 a = 1;\n", "line 3, column 15", "end of file"),
         ("message M {} /* open", "line 2, column 14", "no end"),
         ("\n import \"/etc/passwd\";", "line 3, column 9", "relative path"),
@@ -121,7 +189,7 @@ fn descriptors_that_no_text_expresses_are_refused() {
         change(&mut file);
         assert_refused(&serialized(&file), &[], "", part);
     };
-    refused(|file| file.syntax = Some("editions".to_owned()), "'editions' is not supported");
+    refused(|file| file.syntax = Some("proto4".to_owned()), "'proto4' is not supported");
     refused(|file| file.syntax = Some("proto3".to_owned()), "the descriptor is not valid");
     refused(|file| file.message_type[0].field[0].name = Some("a = 2; M b".to_owned()), "not a valid name");
     refused(|file| file.message_type[0].field[0].set_type(Type::Group), "no type of its own");
@@ -163,7 +231,7 @@ fn nesting_is_accepted_up_to_the_limit() {
     }
     let lists = format!("{declared} option (r) = {{ s: {} }};", "[".repeat(100_000));
     for text in
-        [messages(50_000), option(0, 100_000), option(1000, 1), option(21, PROTOBUF_NESTING_MAX - 20), lists]
+        [messages(32), messages(50_000), option(0, 100_000), option(1000, 1), option(21, PROTOBUF_NESTING_MAX - 20), lists]
     {
         assert_refused(&text, &[], "line ", "levels deep");
     }

@@ -203,6 +203,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["registry"], &["a_hundred_thousand_schemas"]),
     },
     Campaign {
+        name: "schema-limits",
+        what: "the time to refuse schemas that exceed a limit, in all three formats",
+        minutes: 1,
+        work: tests("klamm-schema", &[], &["limits_refuse_within"]),
+    },
+    Campaign {
         name: "avro",
         what: "the verdicts on 10,000 pairs of Avro schemas, against Avro's Java library",
         minutes: 1,
