@@ -53,7 +53,7 @@ package p;
 
 option java_package = "p";
 option (z.file).a = "é\n";
-option php_generic_services = true;
+option plain = true;
 
 message M {
   option (message) = { a : [ 1 , - 2.5 ] b { c : "x" } };
