@@ -2,8 +2,6 @@
 //!
 //! `serde_json` checks the syntax and decodes the strings. Its `Value` keeps none of the three.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::fmt::Write as _;
 
 use serde::de::IgnoredAny;
@@ -207,6 +205,21 @@ fn syntax_error(error: &serde_json::Error, text: &str, start: Position) -> Inval
     InvalidSchema::at(start.after(&text.as_bytes()[..offset.min(text.len())]), format!("not JSON: {message}"))
 }
 
+/// A repeated key keeps its first place and its last value.
+fn merge_repeated_keys(members: &mut Vec<(String, Json)>) {
+    let mut places: Vec<_> = (0..members.len()).collect();
+    places.sort_by(|a, b| members[*a].0.cmp(&members[*b].0));
+    let mut is_repeated = vec![false; members.len()];
+    for pair in places.windows(2).rev() {
+        if members[pair[0]].0 == members[pair[1]].0 {
+            members.swap(pair[0], pair[1]);
+            is_repeated[pair[1]] = true;
+        }
+    }
+    let mut is_repeated = is_repeated.into_iter();
+    members.retain(|_| is_repeated.next() == Some(false));
+}
+
 /// Walks over a text whose syntax is valid.
 struct Reader<'a> {
     rest: &'a str,
@@ -243,25 +256,23 @@ impl<'a> Reader<'a> {
 
     fn members(&mut self) -> Result<Vec<(String, Json)>, InvalidSchema> {
         let mut members = Vec::new();
-        let mut places = BTreeMap::new();
         self.take(1);
         while self.next_token() != Some(b'}') {
             let key = self.string()?;
-            let member = (key.clone(), self.value()?);
-            match places.entry(key) {
-                Entry::Occupied(place) => members[*place.get()] = member,
-                Entry::Vacant(place) => {
-                    place.insert(members.len());
-                    members.push(member);
-                }
-            }
+            members.push((key, self.value()?));
         }
         self.take(1);
+        merge_repeated_keys(&mut members);
         Ok(members)
     }
 
     /// Fails for half of a surrogate pair, which the check of the syntax lets pass.
     fn string(&mut self) -> Result<String, InvalidSchema> {
+        let length = self.rest.bytes().skip(1).position(|byte| matches!(byte, b'"' | b'\\'));
+        // Most strings have no escapes.
+        if let Some(length) = length.filter(|length| self.rest.as_bytes()[length + 1] == b'"') {
+            return Ok(self.take(length + 2)[1..=length].to_owned());
+        }
         let mut strings = serde_json::Deserializer::from_str(self.rest).into_iter::<String>();
         let string =
             strings.next().transpose().map_err(|error| syntax_error(&error, self.rest, self.position))?;
@@ -298,6 +309,7 @@ mod tests {
         assert_eq!(json.compact(), r#"{"z":2.0,"é":[1E400,-0,"a\u001F/"],"a":{}}"#);
         assert_eq!(json.sorted().compact(), r#"{"a":{},"z":2.0,"é":[1E400,-0,"a\u001F/"]}"#);
         assert_eq!(json.get("é").unwrap().position, Position { line: 2, column: 7 });
+        assert_eq!(Json::parse(r#"{"a":1,"":"","a":2,"a":3}"#).unwrap().compact(), r#"{"a":3,"":""}"#);
         assert_eq!(Json::parse(&json.pretty()).unwrap(), json);
         assert_eq!(Json::parse("[{\"a\":null}]").unwrap().pretty(), "[\n  {\n    \"a\": null\n  }\n]");
     }

@@ -1,11 +1,12 @@
 //! How long the refusal of a schema takes that exceeds a limit on size, nesting or references.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
+use rustix::time::{ClockId, clock_gettime};
 
 use super::{REFERENCED_BYTES_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX, SUBSCHEMAS_MAX};
 use crate::{References, Schema, SchemaFormat};
@@ -104,12 +105,16 @@ fn json_schema() -> Vec<Case> {
     cases
 }
 
-#[expect(clippy::disallowed_methods, reason = "the test measures time")]
+/// Parsing waits for nothing, and the processor time does not count what other programs do meanwhile.
+fn processor_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap()
+}
+
 fn time_to_refuse(format: SchemaFormat, (what, text, references, expected): &Case) -> Duration {
-    let start = Instant::now();
+    let start = processor_time();
     let error = Schema::parse(format, text, references).map(drop).unwrap_err();
     assert!(error.message.contains(expected), "{what}: {error}");
-    start.elapsed()
+    processor_time().saturating_sub(start)
 }
 
 #[test]
@@ -120,8 +125,7 @@ fn limits_refuse_within_100_ms() {
         [(SchemaFormat::Avro, avro()), (SchemaFormat::Protobuf, protobuf()), (SchemaFormat::Json, json_schema())]
     {
         for case in cases {
-            // Other programs compete for the processor, so the fastest attempt counts.
-            let time = (0..10).map(|_| time_to_refuse(format, &case)).min().unwrap();
+            let time = (0..3).map(|_| time_to_refuse(format, &case)).min().unwrap();
             let line = format!("{}, {}: {time:.1?}", format.schema_type(), case.0);
             println!("{line}");
             if time >= Duration::from_millis(100) {

@@ -171,8 +171,8 @@ fn has_key_and_value(entry: &DescriptorProto) -> bool {
 /// Clients may register their own `descriptor.proto`. The pool writes options by that definition and reads them
 /// by the standard one, so the two must agree where both define a number.
 fn keeps_standard_options(name: &str, message: &DescriptorProto) -> bool {
-    let standard = DescriptorPool::global().get_message_by_name(name);
-    let Some(standard) = standard.filter(|_| name.ends_with("Options")) else { return true };
+    let standard = name.ends_with("Options").then(|| DescriptorPool::global().get_message_by_name(name));
+    let Some(standard) = standard.flatten() else { return true };
     let agrees = |field: &FieldDescriptorProto| {
         let Some(known) = standard.get_field(field.number().cast_unsigned()) else { return true };
         let proto = known.field_descriptor_proto();
