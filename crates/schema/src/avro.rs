@@ -1,8 +1,8 @@
 //! Avro: schemas, their compatibility, and values as JSON text.
 //!
 //! Schemas are read and printed by the rules of `org.apache.avro`, since producers register what that library accepts.
-//! The parser of `apache-avro` refuses some of these schemas, drops properties and reports no positions. It gets only
-//! the structure of a schema, to decode values.
+//! `apache-avro` gets only the structure of a schema, to decode values. The reasons are in
+//! `docs/internals/decisions/0023-own-parser-of-avro.md`.
 
 mod comparer;
 mod decoder;

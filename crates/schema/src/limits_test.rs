@@ -47,13 +47,18 @@ fn sizes(small: &str, large: &str) -> Vec<Case> {
 
 fn avro() -> Vec<Case> {
     let fields = filled(|at| format!(r#"{{"name":"f{at}","type":["null","string"],"default":null}},"#));
-    let ending = |of: &str| format!(r#"{{"type":"record","name":"R","fields":[{fields}{{"name":"z","type":{of}}}]}}"#);
+    let ending =
+        |of: &str| format!(r#"{{"type":"record","name":"R","fields":[{fields}{{"name":"z","type":{of}}}]}}"#);
     let array = r#"{"type":"array","items":"#;
     let long_name = format!(r#"{{"type":"fixed","size":1,"name":"{}"}}"#, "n".repeat(600));
     let mut cases = sizes(r#""int""#, &ending(r#""int""#));
     cases.extend([
         alone("nesting", array.repeat(40_000), "more than 128 levels"),
-        alone("nesting at the end", ending(&(array.repeat(200) + "1" + &"}".repeat(200))), "more than 128 levels"),
+        alone(
+            "nesting at the end",
+            ending(&(array.repeat(200) + "1" + &"}".repeat(200))),
+            "more than 128 levels",
+        ),
         alone("a name at the end", ending(&long_name), "more than 512 bytes"),
     ]);
     cases
@@ -74,7 +79,12 @@ fn protobuf() -> Vec<Case> {
         alone("nesting of groups at the end", large.clone() + &groups, "more than 31 levels"),
         alone("nesting of an option at the end", large.clone() + &option, "more than 48 levels"),
         alone("nesting at the end of a descriptor", deep_descriptor(), "levels deep"),
-        ("nesting in a reference", "import \"0\";".to_owned(), copies(1, &(large + &messages(32))), "levels deep"),
+        (
+            "nesting in a reference",
+            "import \"0\";".to_owned(),
+            copies(1, &(large + &messages(32))),
+            "levels deep",
+        ),
         ("public imports", both(REFERENCES_MAX), doubling, "public imports"),
     ]);
     cases
@@ -121,9 +131,11 @@ fn time_to_refuse(format: SchemaFormat, (what, text, references, expected): &Cas
 #[ignore = "measures time, in an optimised build"]
 fn limits_refuse_within_100_ms() {
     let mut slow = Vec::new();
-    for (format, cases) in
-        [(SchemaFormat::Avro, avro()), (SchemaFormat::Protobuf, protobuf()), (SchemaFormat::Json, json_schema())]
-    {
+    for (format, cases) in [
+        (SchemaFormat::Avro, avro()),
+        (SchemaFormat::Protobuf, protobuf()),
+        (SchemaFormat::Json, json_schema()),
+    ] {
         for case in cases {
             let time = (0..3).map(|_| time_to_refuse(format, &case)).min().unwrap();
             let line = format!("{}, {}: {time:.1?}", format.schema_type(), case.0);

@@ -217,8 +217,8 @@ fn schemas_beyond_the_limits_are_refused() {
         (ORDER.to_owned(), &many, "the limit is 1000"),
         (record(&"n".repeat(600), ""), &none, "more than 512 bytes"),
     ] {
-            let error = Schema::parse(SchemaFormat::Avro, &text, references).unwrap_err();
-            assert!(error.message.contains(expected), "{error}");
+        let error = Schema::parse(SchemaFormat::Avro, &text, references).unwrap_err();
+        assert!(error.message.contains(expected), "{error}");
     }
 }
 

@@ -53,7 +53,8 @@ impl ProtobufDecoder {
         let (first, inner) = path.split_first()?;
         let outer = self.file.messages().nth(*first)?;
         inner.iter().try_fold(outer, |message, index| {
-            let mut counted = message.child_messages().filter(|child| counts_entries || !child.is_map_entry());
+            let mut counted =
+                message.child_messages().filter(|child| counts_entries || !child.is_map_entry());
             // No record is an entry.
             counted.nth(*index).filter(|child| !child.is_map_entry())
         })

@@ -182,7 +182,9 @@ impl Source {
             undeclared = Undeclared::take(&mut descriptor, pool);
             pool.add_file_descriptor_proto(descriptor)
         };
-        added.map_err(|error| self.error(&undeclared.original_path(error.path().unwrap_or_default()), &error.to_string()))?;
+        added.map_err(|error| {
+            self.error(&undeclared.original_path(error.path().unwrap_or_default()), &error.to_string())
+        })?;
         let file = pool.get_file_by_name(self.descriptor.name()).expect("the file has just been added");
         Ok(Loaded { file, undeclared })
     }
@@ -220,7 +222,9 @@ fn syntax_error(name: &str, text: &str, error: &protox::Error) -> InvalidSchema 
     };
     let message = error.to_string();
     let message = match text.as_bytes().get(offset) {
-        _ if message.ends_with("found 'edition'") => "editions are not supported in a text; use proto2 or proto3",
+        _ if message.ends_with("found 'edition'") => {
+            "editions are not supported in a text; use proto2 or proto3"
+        }
         // `protox` has one message for these two errors.
         Some(b'"' | b'\'') if message == "invalid group name" => "an import must be a plain relative path",
         _ => &message,

@@ -35,8 +35,9 @@ impl Undeclared {
         };
         for element in walk.elements {
             let name = format!("google.protobuf.{}Options", element.kind);
-            let standard =
-                pool.get_message_by_name(&name).or_else(|| DescriptorPool::global().get_message_by_name(&name));
+            let standard = pool
+                .get_message_by_name(&name)
+                .or_else(|| DescriptorPool::global().get_message_by_name(&name));
             for (index, option) in (0..).zip(std::mem::take(element.options)) {
                 let is_declared = option.name.first().is_none_or(|first| {
                     let name = first.name_part.as_str();
@@ -45,7 +46,9 @@ impl Undeclared {
                         None if first.is_extension => {
                             scopes(&element.scope).any(|scope| is_extension(&qualified(scope, name)))
                         }
-                        None => standard.as_ref().is_some_and(|known| known.get_field_by_name(name).is_some()),
+                        None => {
+                            standard.as_ref().is_some_and(|known| known.get_field_by_name(name).is_some())
+                        }
                     }
                 });
                 if is_declared {
@@ -136,7 +139,13 @@ impl<'a> Walk<'a> {
                 note!(self, "Oneof", oneof, joined(&path, &[tag::MESSAGE_ONEOF, index]), scope);
             }
             for (index, range) in (0..).zip(&mut message.extension_range) {
-                note!(self, "ExtensionRange", range, joined(&path, &[tag::MESSAGE_EXTENSION_RANGE, index]), scope);
+                note!(
+                    self,
+                    "ExtensionRange",
+                    range,
+                    joined(&path, &[tag::MESSAGE_EXTENSION_RANGE, index]),
+                    scope
+                );
             }
             self.fields(&mut message.field, &joined(&path, &[tag::MESSAGE_FIELD]), &scope);
             self.fields(&mut message.extension, &joined(&path, &[tag::MESSAGE_EXTENSION]), &scope);

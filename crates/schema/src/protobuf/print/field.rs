@@ -56,7 +56,13 @@ impl Field {
     }
 
     /// All that comes before the semicolon, or before the body of a group.
-    pub(super) fn declaration(&self, names: &Names, scope: &str, syntax: Syntax, assignments: Vec<String>) -> String {
+    pub(super) fn declaration(
+        &self,
+        names: &Names,
+        scope: &str,
+        syntax: Syntax,
+        assignments: Vec<String>,
+    ) -> String {
         let proto = &self.proto;
         let label = match proto.label() {
             Label::Repeated => "repeated ",

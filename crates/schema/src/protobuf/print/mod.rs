@@ -35,7 +35,8 @@ pub(super) enum Style {
 
 pub(super) fn print(Loaded { file, undeclared }: &Loaded, style: Style) -> String {
     let names = Names::new(file, style);
-    let mut printer = Printer { file, undeclared, names, style, text: String::new(), depth: 0, whole_file: None };
+    let mut printer =
+        Printer { file, undeclared, names, style, text: String::new(), depth: 0, whole_file: None };
     printer.file();
     printer.text
 }

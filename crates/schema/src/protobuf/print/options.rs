@@ -22,9 +22,10 @@ pub(super) fn assignments(options: &DynamicMessage, names: &Names, scope: &str) 
 
 /// An option whose type is not known, as its name and its value.
 pub(super) fn as_written(option: &UninterpretedOption) -> (String, String) {
-    let parts = option.name.iter().map(|part| {
-        if part.is_extension { format!("({})", part.name_part) } else { part.name_part.clone() }
-    });
+    let parts = option
+        .name
+        .iter()
+        .map(|part| if part.is_extension { format!("({})", part.name_part) } else { part.name_part.clone() });
     let string = |bytes| std::str::from_utf8(bytes).map_or_else(|_| quoted_bytes(bytes), quoted);
     let values = [
         option.identifier_value.clone(),

@@ -95,7 +95,8 @@ fn an_option_is_declared_only_by_a_file_in_reach() {
     let declaring = "package a; import 'google/protobuf/descriptor.proto';
         extend google.protobuf.FileOptions { optional int32 n = 5000; }";
     let files = [("a", declaring), ("public", "import public 'a';"), ("private", "import 'a';")];
-    let text = |import: &str| format!("package a.b; import '{import}'; option (other) = 1; option (n) = 'x';");
+    let text =
+        |import: &str| format!("package a.b; import '{import}'; option (other) = 1; option (n) = 'x';");
     assert_refused(&text("a"), &files, "line 1", "int32");
     assert_refused(&text("public"), &files, "line 1", "int32");
     assert!(parsed(&text("private"), &files).text().contains(r#"option (n) = "x";"#));
@@ -230,9 +231,14 @@ fn nesting_is_accepted_up_to_the_limit() {
         assert_eq!(parsed(&schema.serialized(), &[]).text(), schema.text());
     }
     let lists = format!("{declared} option (r) = {{ s: {} }};", "[".repeat(100_000));
-    for text in
-        [messages(32), messages(50_000), option(0, 100_000), option(1000, 1), option(21, PROTOBUF_NESTING_MAX - 20), lists]
-    {
+    for text in [
+        messages(32),
+        messages(50_000),
+        option(0, 100_000),
+        option(1000, 1),
+        option(21, PROTOBUF_NESTING_MAX - 20),
+        lists,
+    ] {
         assert_refused(&text, &[], "line ", "levels deep");
     }
     for depth in [60, 99, 150] {
