@@ -207,6 +207,9 @@ fn syntax_error(error: &serde_json::Error, text: &str, start: Position) -> Inval
 
 /// A repeated key keeps its first place and its last value.
 fn merge_repeated_keys(members: &mut Vec<(String, Json)>) {
+    if members.len() < 2 {
+        return;
+    }
     let mut places: Vec<_> = (0..members.len()).collect();
     places.sort_by(|a, b| members[*a].0.cmp(&members[*b].0));
     let mut is_repeated = vec![false; members.len()];
@@ -286,11 +289,14 @@ impl<'a> Reader<'a> {
         self.rest.as_bytes().first().copied()
     }
 
-    fn take_while(&mut self, is_wanted: fn(u8) -> bool) -> &'a str {
+    fn take_while(&mut self, is_wanted: impl Fn(u8) -> bool) -> &'a str {
         self.take(self.rest.bytes().position(|byte| !is_wanted(byte)).unwrap_or(self.rest.len()))
     }
 
     fn take(&mut self, count: usize) -> &'a str {
+        if count == 0 {
+            return "";
+        }
         let (taken, rest) = self.rest.split_at(count);
         self.rest = rest;
         self.position = self.position.after(taken.as_bytes());
