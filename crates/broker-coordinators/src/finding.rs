@@ -125,7 +125,11 @@ impl<S: Shard> Finder<'_, S> {
         if leadership.leader == peers.identity.node_id() {
             return self.runtime.serves(leadership.partition, leadership.epoch).await;
         }
-        self.ask(peers, leadership).await.unwrap_or(true)
+        tokio::select! {
+            biased;
+            () = peers.links.died(leadership.leader) => true,
+            serves = self.ask(peers, leadership) => serves.unwrap_or(true),
+        }
     }
 
     async fn ask(&self, peers: &BrokerPeers, leadership: Leadership) -> Option<bool> {
