@@ -117,6 +117,7 @@ impl Log {
                 cleaned_by_others: AtomicI64::new(0),
                 removed_end: AtomicI64::new(0),
                 outdated_end: AtomicI64::new(0),
+                sparse_end: AtomicI64::new(0),
                 last_append: AtomicI64::new(state.active.created.0),
                 unflushed_since: (AtomicI64::new(i64::MAX), AtomicI64::new(i64::MAX)),
                 truncations: AtomicU64::new(0),

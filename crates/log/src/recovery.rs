@@ -36,7 +36,7 @@ use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
 use crate::log::{Log, ProducerLimits, RecoveredState};
 use crate::producers::{Producers, rebuild_producers};
-use crate::read::offsets::DamagedRange;
+use crate::read::offsets::{DamagedRange, Offsets};
 use crate::read::reader::LogReader;
 use crate::segment::scan::BatchScanner;
 use crate::segment::{MaxTimestamp, Segment};
@@ -174,6 +174,7 @@ impl Log {
             recovery_point: options.flush_point.offset().min(tail.log_end),
         });
         *log.flush.segment_list.lock() = StoredList { content: None, is_expected: is_list_expected };
+        Offsets::store(&log.offsets.sparse_end, tail.sparse_end);
         finish_opening(&log, list, replayed_from, is_new)?;
         // A last batch that is newer than the stored epochs was reported as damage.
         if let Some(offset) = tail.foreign_batch.or(report.damage.last().map(|range| range.start)) {
@@ -232,6 +233,7 @@ fn list_files(
     };
     listing.flushed_end =
         list.as_ref().map_or(Offset::ZERO, SegmentList::flushed_end).max(options.flush_point.offset());
+    listing.sparse_end = list.as_ref().map_or(Offset::ZERO, |list| list.sparse_end);
     let first = listing.segments.first().map(|first| first.base_offset);
     let list = match list {
         Some(list) => FoundList::Sound(list),

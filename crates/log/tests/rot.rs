@@ -152,6 +152,36 @@ fn after_the_recovery_point_a_batch_whose_offset_or_epoch_jumps_is_cut_with_the_
 }
 
 #[test]
+fn after_the_recovery_point_a_last_batch_with_a_wrong_base_offset_is_cut() {
+    let (written, size) = twenty();
+    let (log, _) = written.open();
+    append(&log, batch(1)).unwrap();
+    append(&log, batch(1)).unwrap();
+    log.flush().unwrap();
+    for bit in 0..64 {
+        let disk = written.copy();
+        disk.flip(FIRST_LOG, size * 21 + bit / 8, 1 << (bit % 8));
+        let (log, report) = disk.open();
+        assert_eq!((log.log_end_offset(), report.truncated_bytes), (Offset(21), size), "bit {bit}");
+        assert!(report.cut_may_have_been_flushed, "bit {bit}");
+    }
+}
+
+#[test]
+fn a_flushed_last_batch_that_was_copied_after_a_gap_survives_power_cuts() {
+    let (mut disk, _) = twenty();
+    let (log, _) = disk.open();
+    let copied = batch(1).base_offset(Offset(21)).leader_epoch(LeaderEpoch(1)).build().unwrap();
+    log.append_as_follower(&copied, NOW).unwrap();
+    log.flush().unwrap();
+    for _ in 0..2 {
+        disk.fs = disk.fs.crash_point().power_cut(&CrashPlan::nothing_pending());
+        let (log, report) = disk.open();
+        assert_eq!((log.log_end_offset(), report.truncated_bytes), (Offset(22), 0));
+    }
+}
+
+#[test]
 fn a_batch_within_a_record_is_not_taken_for_one_of_the_log() {
     let written = Disk::new(LogConfig::default());
     let (log, _) = written.open();

@@ -11,6 +11,7 @@
 //!   incomplete 90                         the producer state after this offset was replayed across damage
 //!   removed 800                           compaction has removed tombstones or markers below this offset
 //!   outdated 700                          the files are older than a compaction up to this offset
+//!   sparse 1                              segments that begin below this offset were copied with gaps
 //!   checksum 305419896
 //! ```
 //!
@@ -50,6 +51,7 @@ pub(crate) struct SegmentList {
     pub(crate) incomplete_from: Option<Offset>,
     pub(crate) removed_end: Offset,
     pub(crate) outdated_end: Offset,
+    pub(crate) sparse_end: Offset,
 }
 
 /// The state of the file.
@@ -129,6 +131,7 @@ impl SegmentList {
                 ("incomplete", &[from]) => list.incomplete_from = Some(Offset(from)),
                 ("removed", &[end]) => list.removed_end = Offset(end),
                 ("outdated", &[end]) => list.outdated_end = Offset(end),
+                ("sparse", &[end]) => list.sparse_end = Offset(end),
                 // A later version may add kinds of lines.
                 _ => {}
             }
@@ -159,6 +162,9 @@ impl SegmentList {
         }
         if self.outdated_end > Offset::ZERO {
             line(format_args!("outdated {}", self.outdated_end));
+        }
+        if self.sparse_end > Offset::ZERO {
+            line(format_args!("sparse {}", self.sparse_end));
         }
         format!("{text}checksum {}\n", crc32c::crc32c(text.as_bytes()))
     }
@@ -264,6 +270,7 @@ impl LogFlusher<'_> {
             incomplete_from: *self.incomplete_from.lock(),
             removed_end: Offsets::load(&self.offsets.removed_end),
             outdated_end: Offsets::load(&self.offsets.outdated_end),
+            sparse_end: Offsets::load(&self.offsets.sparse_end),
             ..SegmentList::default()
         };
         for pair in segments.windows(2).take_while(|pair| pair[1].base_offset() <= durable_end) {
@@ -303,6 +310,7 @@ mod tests {
             incomplete_from: Some(Offset(5)),
             removed_end: Offset(8),
             outdated_end: Offset(9),
+            sparse_end: Offset(6),
         };
         let text = list.render();
         assert_eq!(SegmentList::parse(&text).as_ref(), Some(&list));

@@ -23,6 +23,8 @@ pub(crate) struct Offsets {
     pub(crate) removed_end: AtomicI64,
     /// The files are of an old copy, and the lost ones were compacted up to here; 0 if they are not.
     pub(crate) outdated_end: AtomicI64,
+    /// Batches were appended with a gap before them only to segments that begin below this offset.
+    pub(crate) sparse_end: AtomicI64,
     /// When something was last appended, in milliseconds of wall-clock time.
     pub(crate) last_append: AtomicI64,
     /// The offset and the time of the first append after the last flush. `flush.ms` counts from then.

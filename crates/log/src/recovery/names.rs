@@ -23,6 +23,8 @@ pub(super) struct Listing {
     pub(super) has_segment_list: bool,
     /// Everything below was flushed, according to the recovery point or the segment list.
     pub(super) flushed_end: Offset,
+    /// Segments that begin below this offset were copied with gaps, according to the segment list.
+    pub(super) sparse_end: Offset,
 }
 
 /// A segment as its files' names and sizes show it.

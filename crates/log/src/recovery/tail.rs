@@ -56,6 +56,8 @@ pub(super) struct Tail {
     /// The base offset of the segment whose aborted transactions must be found again, including those below the flush
     /// point.
     pub(super) txns_lost_from: Option<Offset>,
+    /// Segments that begin below this offset may have gaps after the flush point.
+    pub(super) sparse_end: Offset,
 }
 
 pub(super) fn pass(
@@ -75,6 +77,7 @@ pub(super) fn pass(
         segments: &segments,
         options,
         flushed_end: listing.flushed_end,
+        sparse_end: listing.sparse_end,
         report,
         epochs: Vec::new(),
         touched: Vec::new(),
@@ -94,11 +97,11 @@ pub(super) fn pass(
     let active_segment = &kept[kept.len() - 1];
     let active = ActiveSegment::load(active_segment, options.now)?;
     active_segment.set_max_timestamp(active.max_timestamp);
-    let Walk { expected: log_end, mut epochs, touched, txns_lost_from, .. } = walk;
+    let Walk { expected: log_end, mut epochs, touched, txns_lost_from, sparse_end, .. } = walk;
     let foreign = epochs.iter().find(|run| run.contradicts(stored_epochs.as_ref()));
     let foreign_batch = foreign.map(|run| run.entry.start_offset).filter(|start| *start < flush_point);
     epochs.retain(|run| !run.is_stray(stored_epochs.as_ref(), flush_point));
-    Ok(Tail { segments: kept, active, log_end, epochs, foreign_batch, touched, txns_lost_from })
+    Ok(Tail { segments: kept, active, log_end, epochs, foreign_batch, touched, txns_lost_from, sparse_end })
 }
 
 /// Disks write and lose no less than this at a time.
@@ -133,6 +136,8 @@ struct Walk<'a> {
     options: &'a OpenOptions,
     /// The batches below were flushed. Their indexes are known to be durable only below the flush point.
     flushed_end: Offset,
+    /// See [`Tail::sparse_end`].
+    sparse_end: Offset,
     report: &'a mut RecoveryReport,
     epochs: Vec<EpochRun>,
     touched: Vec<Arc<Segment>>,
@@ -215,7 +220,8 @@ impl Walk<'_> {
         };
         let mut batches = SoundScanner::new(file.as_ref(), start..size, fit, BatchScanner::BULK_BUFFER)
             .promised(promise, self.stored_epochs)
-            .with_epochs_below(self.options.flush_point.offset());
+            .with_epochs_below(self.options.flush_point.offset())
+            .dense(next_base.is_none() && segment.base_offset() >= self.sparse_end);
         let mut is_damaged = false;
         while let Some(next) = batches.next().describe("read", &segment.log().path())? {
             match next {
@@ -256,6 +262,9 @@ impl Walk<'_> {
             self.epoch = header.leader_epoch();
             let entry = EpochEntry { epoch: self.epoch, start_offset: header.base_offset() };
             self.epochs.push(EpochRun { entry, end: header.next_offset(), batches: 0 });
+        }
+        if header.base_offset() > self.expected.max(self.flushed_end) {
+            self.sparse_end.advance_to(segment.base_offset().next());
         }
         self.expected = header.next_offset();
         if let Some(run) = self.epochs.last_mut() {

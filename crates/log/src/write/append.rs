@@ -309,6 +309,7 @@ impl LogWriter<'_> {
         self.dir.log_dir.take_room(bytes).map_err(|error| self.write_error(error))?;
         self.maybe_roll(bytes, ready, now)?;
         let active = self.active_segment();
+        self.note_gaps(&active, ready);
         self.preallocate(&active, bytes);
         if let Err(error) = active.write(records) {
             return Err(self.write_error(error));
@@ -333,6 +334,17 @@ impl LogWriter<'_> {
         Offsets::store(&self.offsets.log_end, last.header.next_offset());
         self.check_invariants();
         Ok(())
+    }
+
+    /// Has the next flush record in the segment list that `active` has gaps, if these batches bring its first one.
+    fn note_gaps(&self, active: &Segment, ready: &[Ready]) {
+        let ends = ready.iter().map(|batch| batch.header.next_offset());
+        let expected = std::iter::once(self.log_end_offset().max(active.base_offset())).chain(ends);
+        let has_gap = ready.iter().zip(expected).any(|(batch, end)| batch.header.base_offset() > end);
+        if has_gap && active.base_offset() >= Offsets::load(&self.offsets.sparse_end) {
+            Offsets::store(&self.offsets.sparse_end, active.base_offset().next());
+            self.flush.lock().became_sparse = true;
+        }
     }
 
     /// Allocates disk blocks ahead of an append of `bytes`, if it is time for that. The write reports any error.

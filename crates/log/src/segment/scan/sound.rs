@@ -107,6 +107,8 @@ pub(crate) struct SoundScanner<'f> {
     is_done: bool,
     /// The first batch is known to be where it should, though nothing is known of what comes before it.
     is_start_known: bool,
+    /// No batch after the flush point was flushed with a gap before it.
+    is_dense: bool,
     budget: u64,
 }
 
@@ -133,6 +135,7 @@ impl<'f> SoundScanner<'f> {
             ready: VecDeque::with_capacity(3),
             is_done: false,
             is_start_known: false,
+            is_dense: false,
             budget: range.end.saturating_mul(SEARCH_FACTOR).saturating_add(SEARCH_FLOOR),
         }
     }
@@ -155,6 +158,13 @@ impl<'f> SoundScanner<'f> {
     /// Trusts the base offset of the first batch, because an index entry has it, too.
     pub(crate) fn starting_known(mut self, is_known: bool) -> Self {
         self.is_start_known = is_known;
+        self
+    }
+
+    /// Takes a last batch after the flush point for a torn one if it follows a gap. No neighbour confirms its base
+    /// offset, and with a wrong one this would be the longest log of its partition.
+    pub(crate) fn dense(mut self, is_dense: bool) -> Self {
+        self.is_dense = is_dense;
         self
     }
 
@@ -215,6 +225,10 @@ impl<'f> SoundScanner<'f> {
     fn settle_last(&mut self) {
         match self.held.take() {
             Some(held) if self.is_displaced(&held.header) => self.report(&held),
+            Some(held) if self.follows_unknown_gap(&held.header) => {
+                self.ready.push_back(Sound::Torn { position: held.position, followed: false });
+                self.is_done = true;
+            }
             held => {
                 self.held = held;
                 self.settle();
@@ -239,6 +253,10 @@ impl<'f> SoundScanner<'f> {
             && (base.0 ^ expected.0).count_ones() == 1
             && expected.checked_plus(i64::from(header.last_offset_delta()) + 1) == Some(promised);
         is_moved || header.last_offset() < promised.min(self.epochs_end) && self.is_foreign(header)
+    }
+
+    fn follows_unknown_gap(&self, header: &BatchHeader) -> bool {
+        self.is_dense && !self.is_promised(self.fit.expected) && header.base_offset() > self.fit.expected
     }
 
     /// Whether the batch is of a newer leader epoch than the batches before it and than the stored ones say.
@@ -322,6 +340,9 @@ impl<'f> SoundScanner<'f> {
             }
         }
         self.settle_last();
+        if self.is_done {
+            return Ok(());
+        }
         if !self.is_rot(found.is_some()) {
             self.ready.push_back(Sound::Torn { position, followed: found.is_some() });
             self.is_done = true;
