@@ -3,6 +3,7 @@
 //! Damage to the newest records of such a replica looks like a torn write, so it may lack acknowledged records without
 //! knowing. The other replicas would drop them if it led. So the brokers report their logs, and the election waits
 //! until a majority of the replicas are eligible and have reported, or all have reported, or the wait has lasted too long.
+//! The wait does not begin while fewer replicas have reported than `acks=all` needs: a leader could acknowledge nothing.
 //!
 //! Eligible replicas agree on everything committed, so the longest log of the newest epoch among them has all committed
 //! records that any of them has. With `min.insync.replicas=1` only one replica is eligible, although others may have been
@@ -82,7 +83,12 @@ impl ReplicationControl<'_> {
         let is_missing = |broker: &BrokerId| log_of(broker).is_none() && self.is_awaited(*broker, located);
         let is_enough =
             eligible.len() * 2 > partition.replicas.len() || !partition.replicas.iter().any(is_missing);
-        if !is_enough && eligible.iter().all(|(_, log)| now.millis_since(log.since) < COMPARISON_WAIT_MS) {
+        let waiting = |logs: &[(BrokerId, &ComparedLog)]| {
+            logs.iter().filter(|(_, log)| now.millis_since(log.since) >= COMPARISON_WAIT_MS).count()
+        };
+        let has_waited = waiting(&eligible) > 0
+            && waiting(&eligible) + waiting(&others) >= partition.effective_min_isr(located.min_isr);
+        if !is_enough && !has_waited {
             return None;
         }
         // Among equals this finds the first replica, which is the preferred leader.

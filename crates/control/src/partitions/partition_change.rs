@@ -1,9 +1,12 @@
 //! Computes the record that changes a partition from one state to another.
 
 use klamm_metadata::{LeaderRecovery, MetadataRecord, PartitionChanged, PartitionRegistration};
-use klamm_types::{BrokerId, PartitionId, TopicId, mutant};
+use klamm_types::{BrokerId, LeaderEpoch, PartitionId, TopicId, mutant};
 
 use crate::partitions::invariants::check_partition;
+
+/// Leader epochs come in blocks of this size. The upper half of each block is reserved.
+const EPOCH_BLOCK: i32 = 128;
 
 /// Which leader the builder may elect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,6 +50,8 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     pub(crate) always: bool,
     /// Whether unclean elections are recorded: from `metadata.version` 2 on.
     pub(crate) remembers_unclean: bool,
+    /// Whether some leader epochs are [reserved](next_leader_epoch): from the level on that allows restoring a copy.
+    pub(crate) reserves_epochs: bool,
     /// `min.insync.replicas` changed: clear the ELR, which was chosen under the old minimum (KIP-966).
     pub(crate) forget_elr: bool,
     /// Brokers that serve already, but that clients may not reach for a moment. They are elected only if no other
@@ -223,13 +228,52 @@ impl PartitionChangeBuilder<'_> {
         }
         let removed = old.replicas.iter().any(|replica| !target.replicas.contains(replica));
         if target.leader != old.leader || removed {
-            target.leader_epoch =
-                old.leader_epoch.next().expect("epochs-only-grow: leader epochs are used up");
+            let is_alone = target.isr.len() < target.effective_min_isr(self.min_isr);
+            let next = match self.reserves_epochs {
+                true => next_leader_epoch(old.leader_epoch, target.leader.filter(|_| is_alone)),
+                false => old.leader_epoch.next(),
+            };
+            target.leader_epoch = next.expect("epochs-only-grow: leader epochs are used up");
         }
         target.partition_epoch =
             old.partition_epoch.next().expect("epochs-only-grow: partition epochs are used up");
         assert!(target.leader_epoch >= old.leader_epoch, "epochs-only-grow: a leader epoch falls");
         assert!(target.partition_epoch > old.partition_epoch, "epochs-only-grow: a partition epoch stays");
         Some(())
+    }
+}
+
+/// The epoch after `old`. A leader whose ISR is below its minimum, `alone`, gets one that is reserved for its broker id.
+///
+/// A controller that runs from an older copy of its disk may elect such a leader, which then takes `acks=1` writes.
+/// If another broker had led in the same epoch in the lost history, replication could not tell their records apart.
+fn next_leader_epoch(old: LeaderEpoch, alone: Option<BrokerId>) -> Option<LeaderEpoch> {
+    let half = EPOCH_BLOCK / 2;
+    let next = old.next()?.0;
+    let wanted = match alone {
+        Some(leader) => half + leader.0.rem_euclid(half),
+        None if next % EPOCH_BLOCK < half => next % EPOCH_BLOCK,
+        None => 0,
+    };
+    next.checked_add((wanted - next).rem_euclid(EPOCH_BLOCK)).map(LeaderEpoch)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_that_is_alone_shares_its_epoch_with_no_other() {
+        let epochs = |alone: Option<i32>| -> Vec<_> {
+            let next = |old| next_leader_epoch(LeaderEpoch(old), alone.map(BrokerId)).unwrap().0;
+            (0..400).map(next).collect()
+        };
+        let kinds = [epochs(None), epochs(Some(0)), epochs(Some(1)), epochs(Some(1_003))];
+        for (i, kind) in kinds.iter().enumerate() {
+            assert!(kind.iter().zip(0..).all(|(next, old)| (old + 1..=old + EPOCH_BLOCK).contains(next)));
+            assert!(kinds[..i].iter().flatten().all(|other| !kind.contains(other)));
+        }
+        assert_eq!(kinds[0][..3], [1, 2, 3]);
+        assert_eq!(next_leader_epoch(LeaderEpoch(i32::MAX - 1), None), None);
     }
 }

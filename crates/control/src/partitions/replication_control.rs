@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use klamm_metadata::{
-    METADATA_VERSION, MetadataImage, MetadataRecord, PartitionRegistration, TopicImage, UNCLEAN_EPOCH_LEVEL,
-    UNVERIFIED_ELR_LEVEL,
+    HISTORY_LEVEL, METADATA_VERSION, MetadataImage, MetadataRecord, PartitionRegistration, TopicImage,
+    UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL,
 };
 use klamm_types::{BrokerId, PartitionId, TopicId};
 
@@ -94,6 +94,7 @@ impl<'a> ReplicationControl<'a> {
             crashed: None,
             always: false,
             remembers_unclean: self.image.features.level(METADATA_VERSION) >= UNCLEAN_EPOCH_LEVEL,
+            reserves_epochs: self.image.features.level(METADATA_VERSION) >= HISTORY_LEVEL,
             forget_elr: false,
             newcomers: &[],
             offline: registration.replicas.iter().copied().filter(is_offline).collect(),

@@ -106,10 +106,24 @@ fn the_wait_begins_with_the_report_of_an_eligible_replica_and_ends() {
     assert_eq!(reports.report(1, &[(0, 0)], 5), None);
     reports.restart(2);
     assert_eq!(reports.report(2, &[(0, 0)], 8), None);
+    assert_eq!(reports.report(1, &[(0, 0)], 5), None);
     reports.pass(14_999);
     assert_eq!(reports.report(2, &[(0, 0)], 8), None);
     reports.pass(1);
     assert_eq!(reports.report(2, &[(0, 0)], 8), Some((2, RecoveryKind::TimedOut)));
+}
+
+#[test]
+fn a_replica_that_could_acknowledge_nothing_alone_waits_for_another() {
+    let mut reports = crashed(2, &[1, 2, 3]);
+    reports.restart(2);
+    assert_eq!(reports.report(2, &[(0, 0)], 8), None);
+    reports.pass(600_000);
+    assert_eq!(reports.report(2, &[(0, 0)], 8), None);
+    reports.restart(1);
+    assert_eq!(reports.report(1, &[(0, 0)], 10), None, "3 may have been started with it");
+    reports.pass(15_000);
+    assert_eq!(reports.report(1, &[(0, 0)], 10), Some((1, RecoveryKind::TimedOut)));
 }
 
 #[test]

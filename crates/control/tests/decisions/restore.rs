@@ -200,6 +200,34 @@ fn a_history_stays_after_its_brokers_and_its_controller_have_restarted() {
 }
 
 #[test]
+fn a_history_stays_after_a_broker_that_was_only_paused_has_stopped_in_order() {
+    let mut cluster = cluster();
+    cluster.topic("other", 1, &[&[1, 2, 3]]);
+    let copy = cluster.image.clone();
+    cluster.fence(3);
+    let lost = restore(&mut cluster, &copy);
+    assert!(!cluster.heartbeat(3).fenced);
+    (1..=2).for_each(|id| cluster.fence(id));
+    cluster.heartbeat_as(3, cluster.epoch(3), false, true).unwrap();
+    take_over(&mut cluster);
+    assert_eq!(offer(&mut cluster, &lost), Err(RestoreError::AnotherLeader { leader: b(3) }));
+}
+
+#[test]
+fn a_broker_that_leads_alone_in_the_copy_has_an_epoch_of_its_own() {
+    let mut cluster = cluster();
+    (1..=3).for_each(|id| cluster.fence(id));
+    let copy = cluster.image.clone();
+    cluster.start(2);
+    let first = cluster.partition("t", 0);
+    restore(&mut cluster, &copy);
+    cluster.start(3);
+    let second = cluster.partition("t", 0);
+    assert_eq!((first.leader, second.leader), (Some(b(2)), Some(b(3))));
+    assert_ne!(first.leader_epoch, second.leader_epoch);
+}
+
+#[test]
 fn a_recovered_quorum_has_a_new_id_and_names_the_lost_one() {
     let mut cluster = cluster();
     let lost = QuorumId([1; 16]);

@@ -170,8 +170,9 @@ impl TopicsImage {
         new.check().map_err(|source| ReplayError::BadPartition { topic, partition, source })?;
         let loses_replica = slot.replicas.iter().any(|replica| !new.replicas.contains(replica));
         let raised = slot.leader != new.leader || loses_replica;
-        let next = if raised { slot.leader_epoch.next() } else { Some(slot.leader_epoch) };
-        if slot.partition_epoch.next() != Some(partition_epoch) || next != Some(leader_epoch) {
+        let follows =
+            if raised { leader_epoch > slot.leader_epoch } else { leader_epoch == slot.leader_epoch };
+        if slot.partition_epoch.next() != Some(partition_epoch) || !follows {
             let known = (slot.leader_epoch, slot.partition_epoch);
             return Err(ReplayError::PartitionEpochs {
                 topic,
