@@ -136,11 +136,8 @@ impl LogFlusher<'_> {
         };
         self.dir.log_dir.check()?;
         self.flush.lock().sealed.splice(..0, postponed);
-        if work.became_sparse {
-            self.put_segment_list(end, Offset::ZERO)?;
-            self.dir.sync()?;
-        } else if !work.sealed.is_empty() || !work.snapshots.is_empty() {
-            // After a roll or for a checkpoint.
+        // After a roll or for a checkpoint.
+        if !work.sealed.is_empty() || !work.snapshots.is_empty() {
             self.put_segment_list(end, Offset::ZERO)?;
         }
         self.publish_flushed(end, tail);
@@ -239,7 +236,6 @@ impl LogFlusher<'_> {
         unflushed.snapshots.extend(newer.snapshots);
         unflushed.epochs_changed |= newer.epochs_changed;
         unflushed.created |= newer.created;
-        unflushed.became_sparse |= newer.became_sparse;
         error
     }
 

@@ -27,8 +27,6 @@ pub(crate) struct Unflushed {
     pub(crate) epochs_changed: bool,
     /// The log is new: its directory and its topic id are not durable yet.
     pub(crate) created: bool,
-    /// A segment got its first gap. Recovery accepts a last batch after a gap only if the segment list says so.
-    pub(crate) became_sparse: bool,
 }
 
 impl Unflushed {
@@ -45,12 +43,12 @@ impl Unflushed {
     /// Whether records are durable only with this work. New leader epochs may wait for a checkpoint, because recovery
     /// finds them in the batches after the recovery point.
     pub(crate) fn is_urgent(&self) -> bool {
-        !self.sealed.is_empty() || !self.snapshots.is_empty() || self.created || self.became_sparse
+        !self.sealed.is_empty() || !self.snapshots.is_empty() || self.created
     }
 
     /// Whether there is nothing to do but to make the log's existence durable.
     pub(crate) fn is_blank(&self) -> bool {
-        self.sealed.is_empty() && self.snapshots.is_empty() && !self.epochs_changed && !self.became_sparse
+        self.sealed.is_empty() && self.snapshots.is_empty() && !self.epochs_changed
     }
 }
 

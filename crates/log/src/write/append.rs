@@ -10,7 +10,7 @@ use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, mut
 
 use crate::config::LogConfig;
 use crate::disk::room::can_spare;
-use crate::error::{AppendError, ProducerError};
+use crate::error::{AppendError, ProducerError, StorageError};
 use crate::log::Log;
 use crate::producers::{BatchMetadata, Producers, SequenceCheck, TransactionGuard};
 use crate::read::offsets::Offsets;
@@ -309,7 +309,7 @@ impl LogWriter<'_> {
         self.dir.log_dir.take_room(bytes).map_err(|error| self.write_error(error))?;
         self.maybe_roll(bytes, ready, now)?;
         let active = self.active_segment();
-        self.note_gaps(&active, ready);
+        self.note_gaps(&active, ready).map_err(|error| self.write_error(error))?;
         self.preallocate(&active, bytes);
         if let Err(error) = active.write(records) {
             return Err(self.write_error(error));
@@ -336,15 +336,18 @@ impl LogWriter<'_> {
         Ok(())
     }
 
-    /// Has the next flush record in the segment list that `active` has gaps, if these batches bring its first one.
-    fn note_gaps(&self, active: &Segment, ready: &[Ready]) {
+    /// Records in the segment list that `active` has gaps, before its first one is written. Recovery would otherwise
+    /// take a last batch after a gap for a damaged one.
+    fn note_gaps(&self, active: &Segment, ready: &[Ready]) -> Result<(), StorageError> {
         let ends = ready.iter().map(|batch| batch.header.next_offset());
         let expected = std::iter::once(self.log_end_offset().max(active.base_offset())).chain(ends);
         let has_gap = ready.iter().zip(expected).any(|(batch, end)| batch.header.base_offset() > end);
         if has_gap && active.base_offset() >= Offsets::load(&self.offsets.sparse_end) {
             Offsets::store(&self.offsets.sparse_end, active.base_offset().next());
-            self.flush.lock().became_sparse = true;
+            let _running = self.flush.exclude();
+            self.flusher().sync_segment_list(Offset::ZERO)?;
         }
+        Ok(())
     }
 
     /// Allocates disk blocks ahead of an append of `bytes`, if it is time for that. The write reports any error.
