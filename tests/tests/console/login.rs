@@ -93,10 +93,9 @@ async fn the_registry_is_used_as_the_user(console: &Browser, anna: &str, token: 
     assert_eq!(console.post_with(anna, token, "/new-schema", &schema).await.status, 303);
     assert!(console.get_as(anna, "/schemas").await.body.contains("orders-value"));
     let schemas = console.get_as(ben, "/schemas").await.body;
-    assert!(
-        schemas.contains("CLUSTER_AUTHORIZATION_FAILED") && !schemas.contains("orders-value"),
-        "{schemas}"
-    );
+    assert!(schemas.contains("Subject contains") && !schemas.contains("orders-value"), "{schemas}");
+    let subject = console.get_as(ben, "/schema?subject=orders-value").await.body;
+    assert!(subject.contains("User:ben is denied"), "{subject}");
 }
 
 /// A proxy with TLS passes on the browser's `Host` and `Origin`.

@@ -9,7 +9,7 @@ use klamm_tests::node_process::binary;
 use klamm_tests::{ports, tools};
 use serde_json::{Value, json};
 
-use crate::harness::{Api, one_node, start};
+use crate::harness::{Api, one_node, produce, start};
 use crate::pki::Pki;
 use crate::security::PLAIN;
 use crate::terminal::{Terminal, registry_url};
@@ -52,6 +52,8 @@ async fn schemas_are_managed_and_used_on_the_command_line() {
     let told =
         other.klamm(&format!("topic consume orders --schema-registry {}", registry_url(&cluster, 1))).await;
     assert_eq!(told.text(), "{\"id\":1}\n");
+    let nodes = format!("http://127.0.0.1:{},{}", ports::free(1).unwrap()[0], registry_url(&cluster, 1));
+    other.klamm(&format!("schema list --schema-registry {nodes}")).await.assert(0, &["orders-value"]);
 
     let closed = format!("--schema-registry http://anna:secret@127.0.0.1:{}", ports::free(1).unwrap()[0]);
     let list = other.klamm(&format!("schema list {closed}")).await;
@@ -170,6 +172,7 @@ async fn settings_are_changed_and_subjects_deleted(terminal: &Terminal) {
     assert_eq!(config("--mode readonly --dry-run").await, ["BACKWARD registry", "READWRITE registry"]);
     assert_eq!(config("--compatibility none --mode readonly").await, ["NONE subject", "READONLY subject"]);
     klamm("register orders-value incompatible.avsc").await.assert(1, &["klamm schema config"]);
+    klamm("check orders-value incompatible.avsc").await.assert(0, &["its mode is READONLY"]);
     assert_eq!(
         config("--compatibility default --mode default").await,
         ["BACKWARD registry", "READWRITE registry"]
@@ -178,8 +181,15 @@ async fn settings_are_changed_and_subjects_deleted(terminal: &Terminal) {
 
     klamm("delete orders-value").await.assert(2, &["--yes"]);
     klamm("delete orders-value --dry-run").await.assert(0, &["versions 1,2 would be deleted"]);
-    klamm("delete shop/customer.proto --yes").await.assert(1, &["refer"]);
+    for option in ["--dry-run", "--yes"] {
+        let outcome = klamm(&format!("delete shop/customer.proto {option}")).await;
+        outcome.assert(1, &["lines-value version 1 refers to version 1"]);
+    }
+    terminal.klamm("topic delete _schemas --dry-run").await.assert(0, &["the only copy of the schemas"]);
     klamm("delete orders-value --version 2 --yes").await.assert(0, &["version 2 deleted"]);
+    klamm("delete orders-value --version 2 --yes").await.assert(1, &["--permanent"]);
+    assert_eq!(config("--mode import").await[1], "IMPORT subject");
+    config("--mode default").await;
     assert_eq!(klamm("list orders-value --json").await.rows().len(), 1);
     assert_eq!(klamm("list orders-value --deleted --json").await.rows()[1]["deleted"], true);
     terminal.klamm("topic consume orders").await.assert(0, &["\"note\":\"Zoë\""]);
@@ -242,6 +252,30 @@ async fn an_import_keeps_ids_versions_deletions_and_settings() {
     new.klamm("schema register next customer.avsc").await.assert(0, &["with id 7"]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_names_broken_subjects_before_it_changes_anything() {
+    let source = start(one_node()).await;
+    let target = source.start_beside(&one_node().with_registry(), binary().unwrap()).await.unwrap();
+    Api::of(&target, 1).wait_ready().await;
+    terminal(&source).klamm("schema register a-value first.avsc").await.text();
+    let dangling = json!([{"name": "Gone", "subject": "gone", "version": 1}]);
+    let broken = [(2, "dangling", "\"Gone\"", dangling), (3, "junk", "{", json!([]))];
+    let records = broken.into_iter().map(|(id, subject, schema, references)| {
+        let key = json!({"keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1});
+        let value =
+            json!({"subject": subject, "version": 1, "id": id, "schema": schema, "references": references});
+        (key.to_string(), Some(value.to_string()))
+    });
+    produce(&source.client(), records).await;
+
+    let new = terminal(&target);
+    let import = format!("schema import {}", registry_url(&source, 1));
+    new.klamm(&format!("{import} --dry-run")).await.assert(1, &["dangling", "version 1 of gone", "--skip"]);
+    new.klamm(&format!("{import} --skip dangling")).await.assert(1, &["junk cannot be copied", "line 1"]);
+    assert!(new.klamm("schema list --json").await.rows().is_empty());
+    new.klamm(&format!("{import} --skip dangling --skip junk")).await.assert(0, &["1 imported"]);
+}
+
 /// On a node with TLS and logins, where `admin` may do everything and `alice` may only write `orders`.
 pub(crate) async fn assert_login_is_used(bootstrap: &str, pki: &Pki, api: &Api) {
     let terminal = Terminal::new(&bootstrap);
@@ -259,7 +293,8 @@ pub(crate) async fn assert_login_is_used(bootstrap: &str, pki: &Pki, api: &Api) 
     let properties = properties.replace("=PLAIN", "=SCRAM-SHA-256").replace("\"admin\"", "\"alice\"");
     terminal.save("alice", properties.replace(PLAIN, scram));
     let list = "schema list --command-config alice";
-    terminal.klamm(list).await.assert(1, &["CLUSTER_AUTHORIZATION_FAILED", "--schema-registry"]);
+    let untrusted = format!("{list} --schema-registry https://{}", api.address);
+    terminal.klamm(&untrusted).await.assert(3, &["--schema-registry-truststore"]);
     let told = format!(
         "{list} --schema-registry https://{} --schema-registry-truststore {}",
         api.address,
@@ -267,6 +302,7 @@ pub(crate) async fn assert_login_is_used(bootstrap: &str, pki: &Pki, api: &Api) 
     );
     let listed = terminal.klamm(&told).await.text();
     assert!(listed.contains("orders-value") && !listed.contains("payments-value"), "{listed}");
+    assert_eq!(terminal.klamm(list).await.text(), listed);
 }
 
 /// All versions and settings.

@@ -131,6 +131,15 @@ impl Secured {
         assert_eq!(eve.get("/subjects").await.ok(), json!([]));
         assert_eq!(eve.get(&format!("/schemas/ids/{own}")).await.status, 403);
         assert_eq!(admin.get("/subjects").await.ok(), json!(["orders-value", "shop.Hidden"]));
+
+        let secret = admin.register("salaries-value", &numbered_schema(4)).await.ok()["id"].clone();
+        let denial = alice.get(&format!("/schemas/ids/{secret}")).await;
+        assert!(denial.status == 403 && !denial.body.to_string().contains("salaries"), "{denial:?}");
+        admin.put("/mode/orders-key", &json!({"mode": "IMPORT"})).await.ok();
+        let last_id = json!({"schema": "\"int\"", "id": i32::MAX});
+        assert_eq!(alice.register("orders-key", &last_id).await.code(), 40_301);
+        admin.delete("/mode/orders-key").await.ok();
+        assert_references_are_shared(&admin, &alice, &eve).await;
     }
 
     async fn assert_audited(&self, file: &str) {
@@ -156,6 +165,33 @@ impl Secured {
             audited.await.unwrap();
         }
     }
+}
+
+/// A user of a topic reads the versions that its schemas refer to, and nothing else of their subject.
+async fn assert_references_are_shared(admin: &Api, alice: &Api, eve: &Api) {
+    admin.register("shop.Hidden", &numbered_schema(5)).await.ok();
+    let using = |version: i32| json!({"schema": r#"["R"]"#, "references": [{"name": "R", "subject": "shop.Hidden", "version": version}]});
+    assert_eq!(alice.register("orders-key", &using(1)).await.code(), 40_301);
+    let id = admin.register("orders-key", &using(1)).await.ok()["id"].clone();
+
+    alice.get("/subjects/shop.Hidden/versions/1?deleted=true").await.ok();
+    alice.post("/subjects/shop.Hidden", &numbered_schema(2)).await.ok();
+    assert_eq!(alice.register("orders-key", &using(1)).await.ok()["id"], id);
+    let resolved = alice.get(&format!("/schemas/ids/{id}/schema?format=resolved")).await.ok();
+    assert_eq!(resolved, json!([{"type": "record", "name": "R", "doc": "2", "fields": []}]));
+    let denied = [
+        eve.get("/subjects/shop.Hidden/versions/1").await,
+        eve.post("/subjects/shop.Hidden", &numbered_schema(2)).await,
+        alice.get("/subjects/shop.Hidden/versions/2").await,
+        alice.get("/subjects/shop.Hidden/versions/latest").await,
+        alice.get("/subjects/shop.Hidden/versions/1/referencedby").await,
+        alice.post("/subjects/shop.Hidden", &numbered_schema(5)).await,
+        alice.post("/subjects/shop.Hidden", &numbered_schema(6)).await,
+        alice.register("orders-key", &using(2)).await,
+        alice.register("orders-key", &using(-1)).await,
+    ];
+    assert!(denied.iter().all(|reply| reply.status == 403), "{denied:#?}");
+    admin.delete("/subjects/orders-key").await.ok();
 }
 
 /// With the certificate in the file `own`, unless that is empty.

@@ -41,13 +41,20 @@ pub(super) fn for_produce(error: &ProduceError) -> &'static str {
 
 pub(super) fn for_registry(error: &RequestError) -> &'static str {
     match error {
-        RequestError::Unreachable { .. } | RequestError::NotRegistry { .. } => {
+        RequestError::Unreachable { reason, .. } if reason.contains("certificate") => {
+            "--schema-registry-truststore names the certificates to trust for --schema-registry"
+        }
+        RequestError::Unreachable { .. }
+        | RequestError::NotRegistry { .. }
+        | RequestError::Rejected { status: 404, code: 0, .. } => {
             "does a schema registry listen there? --schema-registry names another"
         }
         RequestError::Unusable { .. } => "`klamm schema get` shows it",
         RequestError::Rejected { status, code, .. } => match (status, code) {
             (401, _) => "log in with --command-config, or with USER:PASSWORD@ in the address of the registry",
             (403, _) => "ask an administrator for the permission",
+            (_, 40402) => "`klamm schema list SUBJECT --deleted` shows the versions",
+            (_, 40404 | 40406) => "--permanent does that",
             (404, _) => "`klamm schema list` shows the subjects that exist; `klamm schema register` adds one",
             (409, _) => {
                 "`klamm schema diff` shows the change; `klamm schema config` shows the compatibility level"
@@ -70,6 +77,7 @@ pub(super) fn for_import(error: &ImportError) -> &'static str {
         ImportError::Version { .. } => {
             "what was copied stays; run the command again once the cause is removed"
         }
+        ImportError::Invalid { .. } => "nothing was changed; --skip SUBJECT leaves it out",
         ImportError::ReadOnly { .. } => {
             "nothing was changed; `klamm schema config` shows and changes the mode"
         }

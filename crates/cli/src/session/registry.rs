@@ -11,7 +11,8 @@ use crate::exit::Failure;
 /// Which schema registry.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RegistryArgs {
-    /// The schema registry: http://[USER:PASSWORD@]HOST:PORT. Default: the one that the brokers serve.
+    /// The schema registry: http://[USER:PASSWORD@]HOST:PORT, or several nodes separated by commas. Default: the one
+    /// that the brokers serve.
     #[arg(long, value_name = "URL")]
     // Parsed later, since an error of the argument parser would repeat the password.
     schema_registry: Option<String>,

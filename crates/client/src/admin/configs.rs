@@ -173,6 +173,19 @@ impl ConfigEntry {
         Ok(entries.collect())
     }
 
+    /// Returns one setting of a broker, if the broker knows it.
+    pub async fn of_broker(admin: &Admin, id: BrokerId, name: &str) -> Result<Option<Self>, ClientError> {
+        let (resource_type, resource_name) = ConfigResource::Broker(id).to_wire();
+        let configuration_keys = Some(vec![name.to_owned()]);
+        let request = DescribeConfigsRequest {
+            resources: vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys }],
+            include_synonyms: false,
+            include_documentation: false,
+        };
+        let entries = entries(admin.cluster.broker(id).await?.call(&request).await?)?;
+        Ok(entries.into_iter().find(|entry| entry.name == name))
+    }
+
     fn from_wire(config: DescribeConfigsResourceResult) -> Self {
         Self {
             name: config.name,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use klamm_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
@@ -17,7 +18,15 @@ use crate::handlers::configs::alarms;
 
 /// Kafka's numbers of resource types in these requests.
 const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
 const GROUP: i8 = 32;
+
+/// Whether only the address of a broker's schema registry is requested. Like the brokers' own addresses in Metadata, it
+/// needs no permission: the registry checks its users itself.
+fn is_registry_address(resource: &DescribeConfigsResource) -> bool {
+    resource.resource_type == BROKER
+        && matches!(resource.configuration_keys.as_deref(), Some([key]) if key == "klamm.registry.listener")
+}
 
 fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) -> bool {
     match kind {
@@ -43,7 +52,8 @@ fn code_of(kind: i8) -> i16 {
 impl Authorize for DescribeConfigsRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<DescribeConfigsResponse> {
         let denied = remove_denied(&mut self.resources, |one| {
-            is_allowed(access, Operation::DescribeConfigs, one.resource_type, &one.resource_name)
+            is_registry_address(one)
+                || is_allowed(access, Operation::DescribeConfigs, one.resource_type, &one.resource_name)
         });
         Decision::without(denied, |response: &mut DescribeConfigsResponse, denied| {
             response.results.extend(denied.into_iter().map(|one| DescribeConfigsResult {
@@ -82,4 +92,25 @@ macro_rules! alter {
 alter! {
     AlterConfigsRequest AlterConfigsResponse alter_configs_response;
     IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse incremental_alter_configs_response;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_address_of_the_registry_needs_no_permission() {
+        let is_free = |resource_type, keys: Option<&[&str]>| {
+            let configuration_keys = keys.map(|keys| keys.iter().map(ToString::to_string).collect());
+            let resource_name = "1".to_owned();
+            is_registry_address(&DescribeConfigsResource { resource_type, resource_name, configuration_keys })
+        };
+        let listener = "klamm.registry.listener";
+        assert!(is_free(BROKER, Some(&[listener])));
+        assert!(!is_free(TOPIC, Some(&[listener])));
+        assert!(!is_free(BROKER, Some(&[listener, "log.dirs"])));
+        assert!(!is_free(BROKER, Some(&["log.dirs"])));
+        assert!(!is_free(BROKER, Some(&[])));
+        assert!(!is_free(BROKER, None));
+    }
 }

@@ -10,7 +10,8 @@ use base64::prelude::BASE64_STANDARD;
 use klamm_client::{ClientSecurity, HttpsTrust, SaslMechanism, Secret, Store, TlsError};
 use ureq::http;
 
-/// Where a registry is, and how to log in: `http://[USER:PASSWORD@]HOST:PORT`.
+/// Where a registry is, and how to log in: `http://[USER:PASSWORD@]HOST:PORT`. Commas separate the addresses of
+/// several nodes.
 #[derive(Clone)]
 pub struct RegistryAddress {
     /// Without the login, and without a slash at the end.
@@ -18,6 +19,8 @@ pub struct RegistryAddress {
     pub(super) host: String,
     pub(super) authorization: Option<String>,
     pub(super) trust: HttpsTrust,
+    /// The nodes after the first.
+    pub(super) others: Vec<Self>,
 }
 
 impl RegistryAddress {
@@ -35,8 +38,9 @@ impl RegistryAddress {
         Ok(address)
     }
 
+    /// Whether every node has one.
     pub fn has_login(&self) -> bool {
-        self.authorization.is_some()
+        self.authorization.is_some() && self.others.iter().all(Self::has_login)
     }
 
     /// Logs in as a Kafka client does. A password that the client protects with TLS is not sent over a network
@@ -79,7 +83,23 @@ pub enum RegistryAddressError {
 impl FromStr for RegistryAddress {
     type Err = RegistryAddressError;
 
-    fn from_str(text: &str) -> Result<Self, RegistryAddressError> {
+    fn from_str(mut text: &str) -> Result<Self, RegistryAddressError> {
+        // A password may have commas too.
+        let starts_address =
+            |rest: &str| ["http://", "https://"].iter().any(|scheme| rest.starts_with(scheme));
+        let mut others = Vec::new();
+        while let Some((comma, _)) =
+            text.rmatch_indices(',').find(|(comma, _)| starts_address(text[comma + 1..].trim_start()))
+        {
+            others.insert(0, Self::of_node(&text[comma + 1..])?);
+            text = &text[..comma];
+        }
+        Ok(Self { others, ..Self::of_node(text)? })
+    }
+}
+
+impl RegistryAddress {
+    fn of_node(text: &str) -> Result<Self, RegistryAddressError> {
         let text = text.trim().trim_end_matches('/');
         let (scheme, rest) = text.split_once("://").ok_or(RegistryAddressError::Malformed)?;
         // A password may have any character, also `/`, so the last `@` ends the login.
@@ -96,7 +116,7 @@ impl FromStr for RegistryAddress {
         }
         let host = authority.host().trim_matches(['[', ']']).to_owned();
         let authorization = login.map(|login| basic(&percent_decoded(login)));
-        Ok(Self { url, host, authorization, trust: HttpsTrust::default() })
+        Ok(Self { url, host, authorization, trust: HttpsTrust::default(), others: Vec::new() })
     }
 }
 
@@ -132,6 +152,18 @@ mod tests {
         for bad in ["registry:8081", "ftp://registry", "http://", "http://a b", "http://anna:se/cret"] {
             assert!(matches!(bad.parse::<RegistryAddress>(), Err(RegistryAddressError::Malformed)), "{bad}");
         }
+    }
+
+    #[test]
+    fn commas_separate_nodes_with_their_own_logins() {
+        let address: RegistryAddress =
+            "http://anna:a,b@one:1/,http://two:2, https://three:3".parse().unwrap();
+        assert_eq!(
+            format!("{address:?} {:?}", address.others),
+            "http://one:1 [http://two:2, https://three:3]"
+        );
+        assert_eq!(address.authorization, Some(basic(b"anna:a,b")));
+        assert!(address.others.iter().all(|node| !node.has_login()) && !address.has_login());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use klamm_client::{Admin, ClientError, Cluster, ConfigResource, HttpsTrust, NodeAddress};
+use klamm_client::{Admin, ClientError, Cluster, ConfigEntry, HttpsTrust, NodeAddress};
 use klamm_types::{BrokerId, format_address};
 use tokio::time::timeout;
 
@@ -41,9 +41,12 @@ pub async fn find_registry(
     if let Some(mut address) = address {
         if !address.has_login() && security.login.is_some() {
             let brokers = brokers(cluster).await?;
-            if brokers.iter().any(|(_, broker)| is_same_host(&broker.host, &address.host)) {
-                address = address.with_login_of(security);
-            }
+            let log_in = |node: RegistryAddress| {
+                let is_broker = brokers.iter().any(|(_, broker)| is_same_host(&broker.host, &node.host));
+                if is_broker && node.authorization.is_none() { node.with_login_of(security) } else { node }
+            };
+            address.others = address.others.into_iter().map(log_in).collect();
+            address = log_in(address);
         }
         return Ok(Some(RegistryClient::new(address, request_timeout)));
     }
@@ -94,8 +97,8 @@ async fn nodes(cluster: &Cluster) -> Result<Vec<RegistryAddress>, DiscoveryError
 }
 
 async fn node_of(admin: &Admin, id: BrokerId, host: &str) -> Result<Option<RegistryAddress>, DiscoveryError> {
-    let settings = admin.describe_configs(&ConfigResource::Broker(id)).await?;
-    let listener = settings.into_iter().find(|entry| entry.name == LISTENER_SETTING);
+    // Every user may ask for this setting alone.
+    let listener = ConfigEntry::of_broker(admin, id, LISTENER_SETTING).await?;
     listener.and_then(|entry| entry.value).map_or(Ok(None), |listener| address_of(&listener, host))
 }
 

@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use super::messages::{Setting, StoredSchema, context_of};
 use super::requests::found;
 use super::transport::{RegistryClient, RequestError, encoded};
+use crate::state::Name;
 
 /// The mode in which a registry accepts ids.
 const IMPORT: &str = "IMPORT";
@@ -27,6 +28,8 @@ pub enum ImportError {
     Target(#[from] RequestError),
     #[error("cannot copy version {version} of {subject}: {error}")]
     Version { subject: String, version: u32, error: RequestError },
+    #[error("{} cannot be copied: {reason}", subject.escape_debug())]
+    Invalid { subject: String, reason: String },
     #[error("{subject} is read-only here")]
     ReadOnly { subject: String },
     #[error("version {version} of {subject} has the id {id}, which another schema has here")]
@@ -53,11 +56,18 @@ pub struct Import {
 }
 
 impl Import {
-    /// Reads both registries, and changes nothing.
-    pub async fn plan(source: &RegistryClient, target: &RegistryClient) -> Result<Self, ImportError> {
-        let mut import = Self::read(source).await.map_err(ImportError::Source)?;
+    /// Reads both registries, and changes nothing. The subjects in `skipped` are left out.
+    pub async fn plan(
+        source: &RegistryClient,
+        target: &RegistryClient,
+        skipped: &[String],
+    ) -> Result<Self, ImportError> {
+        let mut import = Self::read(source, skipped).await.map_err(ImportError::Source)?;
         for subject in import.modes.keys().cloned().collect::<Vec<_>>() {
             import.compare_subject(source, target, subject).await?;
+        }
+        for key in &import.missing {
+            import.check_version(source, target, &import.versions[key]).await?;
         }
         Ok(import)
     }
@@ -92,10 +102,10 @@ impl Import {
         result
     }
 
-    async fn read(source: &RegistryClient) -> Result<Self, RequestError> {
+    async fn read(source: &RegistryClient, skipped: &[String]) -> Result<Self, RequestError> {
         let mut import = Self::default();
         let mut configured = BTreeSet::from([None]);
-        for subject in source.subjects(true).await? {
+        for subject in all_subjects(source).await?.into_iter().filter(|subject| !skipped.contains(subject)) {
             let live = source.live_versions(&subject).await?;
             for version in found(source.versions(&subject, true).await)?.unwrap_or_default() {
                 let mut schema = source.version(&subject, Some(version)).await?;
@@ -121,6 +131,32 @@ impl Import {
             }
         }
         Ok(import)
+    }
+
+    /// Refuses a version that the target would refuse. Registries hold some that they would no longer accept.
+    async fn check_version(
+        &self,
+        source: &RegistryClient,
+        target: &RegistryClient,
+        schema: &StoredSchema,
+    ) -> Result<(), ImportError> {
+        let invalid = |reason: String| ImportError::Invalid { subject: schema.subject.clone(), reason };
+        Name::new(&schema.subject).check_subject().map_err(|error| invalid(error.message))?;
+        let version = schema.version;
+        for (subject, number) in
+            referenced(schema).filter(|key| key.1 > 0 && !self.versions.contains_key(key))
+        {
+            if found(target.version(&subject, Some(number)).await)?.is_none() {
+                let reason =
+                    format!("version {version} refers to version {number} of {subject}, which is missing");
+                return Err(invalid(reason));
+            }
+        }
+        match source.parsed(schema).await {
+            Err(RequestError::Unusable { reason }) => Err(invalid(format!("version {version}: {reason}"))),
+            // Only the target has a reference.
+            parsed => found(parsed).map(drop).map_err(ImportError::Source),
+        }
     }
 
     async fn compare_subject(
@@ -229,14 +265,32 @@ impl Import {
                 && visited.insert(key.clone())
             {
                 stack.push((key, true));
-                for reference in schema.references() {
-                    let subject = reference.qualified_subject(&schema.subject);
-                    let subject = subject.strip_prefix(":.:").unwrap_or(&subject).to_owned();
-                    stack.push(((subject, u32::try_from(reference.version).unwrap_or_default()), false));
-                }
+                stack.extend(referenced(schema).map(|key| (key, false)));
             }
         }
         order
+    }
+}
+
+/// The versions that a schema refers to. The number 0 stands for the latest.
+fn referenced(schema: &StoredSchema) -> impl Iterator<Item = Key> {
+    schema.references().iter().map(|reference| {
+        let subject = reference.qualified_subject(&schema.subject);
+        let subject = subject.strip_prefix(":.:").unwrap_or(&subject).to_owned();
+        (subject, u32::try_from(reference.version).unwrap_or_default())
+    })
+}
+
+/// Confluent's registry can be set to cut its list off, and other registries ignore `offset`.
+async fn all_subjects(registry: &RegistryClient) -> Result<BTreeSet<String>, RequestError> {
+    let mut subjects = BTreeSet::new();
+    loop {
+        let known = subjects.len();
+        subjects
+            .extend(registry.get::<Vec<String>>(&format!("/subjects?deleted=true&offset={known}")).await?);
+        if subjects.len() == known {
+            return Ok(subjects);
+        }
     }
 }
 
@@ -284,6 +338,20 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_list_that_is_cut_off_is_read_to_its_end() {
+        let page = async |uri: axum::http::Uri| {
+            let offset: usize = uri.query().unwrap().rsplit_once('=').unwrap().1.parse().unwrap();
+            json!(["a", "b", "c", "d", "e"].iter().skip(offset).take(2).collect::<Vec<_>>()).to_string()
+        };
+        let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", socket.local_addr().unwrap()).parse().unwrap();
+        tokio::spawn(axum::serve(socket, axum::Router::new().fallback(page)).into_future());
+        let source =
+            RegistryClient::from_nodes(address, Vec::new(), std::time::Duration::from_secs(60), None);
+        assert_eq!(Vec::from_iter(all_subjects(&source).await.unwrap()), ["a", "b", "c", "d", "e"]);
+    }
 
     #[test]
     fn a_version_comes_after_its_references() {

@@ -129,6 +129,23 @@ impl RegistryClient {
         self.get(&format!("/schemas/ids/{id}/versions")).await
     }
 
+    /// The live versions that refer to this one, as far as the user may read them.
+    pub async fn referrers(&self, subject: &str, version: u32) -> Result<Vec<Usage>, RequestError> {
+        let ids: Vec<u32> =
+            self.get(&format!("/subjects/{}/versions/{version}/referencedby", encoded(subject))).await?;
+        let mut referrers = Vec::new();
+        for id in ids {
+            match self
+                .get::<Vec<Usage>>(&format!("/schemas/ids/{id}/versions?subject={}", encoded(subject)))
+                .await
+            {
+                Err(RequestError::Rejected { status: 403 | 404, .. }) => {}
+                usages => referrers.extend(usages?),
+            }
+        }
+        Ok(referrers)
+    }
+
     /// The value that applies to a subject or to the registry, and whether it is set there and not inherited.
     pub async fn setting(
         &self,
@@ -221,7 +238,8 @@ impl RegistryClient {
         value: &str,
     ) -> Result<(), RequestError> {
         let fields = Map::from_iter([(setting.name().to_owned(), value.into())]);
-        self.put_settings(setting, subject, &fields, false).await
+        // Without `force`, this mode would remove soft-deleted versions.
+        self.put_settings(setting, subject, &fields, value == "IMPORT").await
     }
 
     /// With `force`, a subject that has versions can get the mode `IMPORT`.

@@ -65,8 +65,9 @@ struct Shared {
 
 impl RegistryClient {
     /// A request may take `timeout`.
-    pub fn new(address: RegistryAddress, timeout: Duration) -> Self {
-        Self::from_nodes(address, Vec::new(), timeout, ureq::Proxy::try_from_env())
+    pub fn new(mut address: RegistryAddress, timeout: Duration) -> Self {
+        let others = std::mem::take(&mut address.others);
+        Self::from_nodes(address, others, timeout, ureq::Proxy::try_from_env())
     }
 
     /// All nodes are trusted as `first` is.

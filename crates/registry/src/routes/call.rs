@@ -8,7 +8,7 @@ use axum::http::Uri;
 use tokio::sync::OnceCell;
 
 use crate::access::{Caller, Operation};
-use crate::state::{Deleted, Name, RegistryError, State, Submission, Version};
+use crate::state::{Deleted, Name, RegistryError, Selector, State, Submission, Version};
 use crate::store::Store;
 
 pub(super) struct Call {
@@ -50,8 +50,8 @@ impl Call {
         if self.flag("deletedOnly") { Deleted::Only } else { self.deleted() }
     }
 
-    pub(super) fn wants_serialized(&self) -> bool {
-        self.parameters("format").any(|format| format.eq_ignore_ascii_case("serialized"))
+    pub(super) fn wants_format(&self, wanted: &str) -> bool {
+        self.parameters("format").any(|format| format.eq_ignore_ascii_case(wanted))
     }
 
     /// The part of a list that `offset` and `limit` ask for. A negative limit is none.
@@ -92,11 +92,40 @@ impl Call {
 
     /// The subject that a segment of the path leads to, if the caller may do `operation` with it.
     pub(super) async fn subject(&self, segment: &str, operation: Operation) -> Result<Name, RegistryError> {
-        // A stale state may lack the alias.
-        let _ = self.catch_up().await;
-        let subject = self.store.read().settings().follow_alias(self.name(segment));
+        let subject = self.unchecked_subject(segment).await;
         self.caller.require(operation, Some(subject.as_str())).await?;
         Ok(subject)
+    }
+
+    /// The subject that a segment of the path leads to. The caller's rights are not checked.
+    pub(super) async fn unchecked_subject(&self, segment: &str) -> Name {
+        // A stale state may lack the alias.
+        let _ = self.catch_up().await;
+        self.store.read().settings().follow_alias(self.name(segment))
+    }
+
+    /// Refuses unless the caller may read the subject, or a schema that refers to the version with this number.
+    /// Records cannot be decoded without the references of their schema.
+    pub(super) async fn require_version(
+        &self,
+        subject: &Name,
+        number: Option<u32>,
+    ) -> Result<(), RegistryError> {
+        if !self.caller.readable(vec![subject.to_string()]).await?.is_empty() {
+            return Ok(());
+        }
+        if let Some(number) = number {
+            let used = subject.clone();
+            let dependent = move |state: &State| {
+                let version = state.version(&used, Selector::Number(number), Deleted::Included);
+                Ok(version.map(|version| version.dependent_subjects(state)).unwrap_or_default())
+            };
+            let users = self.ask_slowly(dependent).await?;
+            if !users.is_empty() && !self.caller.readable(users).await?.is_empty() {
+                return Ok(());
+            }
+        }
+        self.caller.require(Operation::Read, Some(subject.as_str())).await
     }
 
     /// Leaves out the versions of subjects that the caller may not read.
@@ -124,9 +153,9 @@ impl Call {
                 "the body must be JSON with the schema as a string: {error}"
             ))
         })?;
-        let referenced = submission.references.iter().map(|reference| subject.resolve(&reference.subject));
-        for name in referenced.collect::<BTreeSet<_>>() {
-            self.caller.require(Operation::Read, Some(name.as_str())).await?;
+        let referenced = submission.references.iter().map(|reference| reference.target(subject));
+        for (name, number) in referenced.collect::<BTreeSet<_>>() {
+            self.require_version(&name, Some(number)).await?;
         }
         Ok(Submission { normalize: self.flag("normalize"), force: self.flag("force"), ..submission })
     }

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderValue};
 use axum::response::{IntoResponse, Response};
-use klamm_schema::{SchemaFormat, SchemaId};
+use klamm_schema::{Schema, SchemaFormat, SchemaId};
 use serde::Serialize;
 
 use super::call::{Call, blocking};
@@ -80,22 +80,25 @@ impl<'a> SchemaBody<'a> {
 
     /// The response, with the text in the format that the request asks for.
     pub(super) async fn respond(self, call: &Call, version: &Version) -> Result<Response, RegistryError> {
-        let serialized = serialized(call, version).await?;
-        Ok(json(&SchemaBody { schema: serialized.as_deref().unwrap_or(self.schema), ..self }))
+        let formatted = formatted(call, version).await?;
+        Ok(json(&SchemaBody { schema: formatted.as_deref().unwrap_or(self.schema), ..self }))
     }
 }
 
 /// Only the text, in the format that the request asks for.
 pub(super) async fn text(call: &Call, version: &Version) -> Result<Response, RegistryError> {
-    let text = serialized(call, version).await?.unwrap_or_else(|| version.content.text.to_string());
+    let text = formatted(call, version).await?.unwrap_or_else(|| version.content.text.to_string());
     Ok(bare(text.into_bytes()))
 }
 
-async fn serialized(call: &Call, version: &Version) -> Result<Option<String>, RegistryError> {
-    if version.content.format != SchemaFormat::Protobuf || !call.wants_serialized() {
-        return Ok(None);
-    }
+/// `None` if the stored text is wanted.
+async fn formatted(call: &Call, version: &Version) -> Result<Option<String>, RegistryError> {
+    let print: fn(&Schema) -> Option<String> = match version.content.format {
+        SchemaFormat::Protobuf if call.wants_format("serialized") => Schema::serialized,
+        SchemaFormat::Avro if call.wants_format("resolved") => Schema::self_contained,
+        _ => return Ok(None),
+    };
     let store = call.store.clone();
     let version = version.clone();
-    blocking(move || Ok(store.read().parse(&version.subject, &version.content)?.serialized())).await
+    blocking(move || Ok(print(&store.read().parse(&version.subject, &version.content)?))).await
 }

@@ -80,7 +80,13 @@ async fn any_readable(call: &Call, versions: Vec<Version>) -> Result<Vec<Version
     if !readable.is_empty() {
         return Ok(readable);
     }
-    call.caller.require(Operation::Read, Some(first.subject.as_str())).await?;
+    call.caller.require(Operation::Read, Some(first.subject.as_str())).await.map_err(|mut error| {
+        if error.status() == 403 {
+            // The denial would name a topic that the caller may not see.
+            "The user may read no subject that has this schema".clone_into(&mut error.message);
+        }
+        error
+    })?;
     Ok(vec![first])
 }
 

@@ -78,6 +78,12 @@ pub(super) async fn mode(call: &Call, method: &str, segment: Option<&str>) -> Re
                 RegistryError::new(42204, message)
             })?;
             let force = call.flag("force");
+            if mode == Mode::Import && !force {
+                // It removes the soft-deleted versions.
+                call.caller
+                    .require(Operation::Delete, Some(scope.as_str()).filter(|_| !scope.is_context()))
+                    .await?;
+            }
             call.store.write(move |state| state.set_mode(&scope, mode, force)).await?;
             mode
         }

@@ -28,6 +28,7 @@ pub(super) async fn serve(call: &Call, method: &str, path: &[&str]) -> Reply {
         }
         ("GET", [subject, "versions", version, "referencedby"]) => {
             let version = find_version(call, subject, version.parse()?, Deleted::Included).await?;
+            call.caller.require(Operation::Read, Some(version.subject.as_str())).await?;
             let state = call.store.read();
             let referrers = state.referrers(&version).filter(|referrer| !referrer.is_deleted);
             let ids: BTreeSet<u32> = referrers.map(|referrer| referrer.id).collect();
@@ -74,7 +75,9 @@ async fn find_version(
     selector: Selector,
     deleted: Deleted,
 ) -> Result<Version, RegistryError> {
-    let subject = call.subject(segment, Operation::Read).await?;
+    let subject = call.unchecked_subject(segment).await;
+    let number = if let Selector::Number(number) = selector { Some(number) } else { None };
+    call.require_version(&subject, number).await?;
     let find = |state: &State| {
         let found = state.version(&subject, selector, deleted).or_else(|error| match selector {
             Selector::Number(number) if state.stored_versions(&subject).is_empty() => {
@@ -107,10 +110,14 @@ async fn latest_with_metadata(call: &Call, subject: &str) -> Reply {
 }
 
 async fn look_up(call: &Call, subject: &str) -> Reply {
-    let subject = call.subject(subject, Operation::Read).await?;
+    let subject = call.unchecked_subject(subject).await;
     let submission = call.submission(&subject).await?;
     let deleted = call.deleted();
-    let version = call.ask_slowly(move |state| state.look_up(&subject, submission, deleted)).await?;
+    let searched = subject.clone();
+    let found = call.ask_slowly(move |state| state.look_up(&searched, submission, deleted)).await;
+    // Serializers look up the references of their schema.
+    call.require_version(&subject, found.as_ref().ok().map(|version| version.number)).await?;
+    let version = found?;
     SchemaBody::of_version(&version).respond(call, &version).await
 }
 
@@ -120,6 +127,10 @@ async fn register(call: &Call, subject: &str) -> Reply {
     if submission.force {
         // It has the effect of the level NONE.
         call.caller.require(Operation::Configure, Some(subject.as_str())).await?;
+    }
+    if submission.id > 0 {
+        // All subjects of a context share its ids, and after the highest one there is no next.
+        call.caller.require(Operation::Write, None).await?;
     }
     let version = call.store.write(move |state| state.register(&subject, submission.clone())).await?;
     SchemaBody { subject: None, ..SchemaBody::of_version(&version) }.respond(call, &version).await

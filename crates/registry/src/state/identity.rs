@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 
 use klamm_schema::limits::{REFERENCED_BYTES_MAX, REFERENCES_MAX};
-use klamm_schema::{References, Schema, SchemaFormat};
+use klamm_schema::{InvalidSchema, References, Schema, SchemaFormat};
 use serde::Deserialize;
 
 use super::content::fingerprint::fingerprint;
@@ -130,7 +130,8 @@ fn complete(state: &State, subject: &Name, submission: &mut Submission) -> Resul
     if submission.schema.trim().is_empty() {
         let has_change = submission.metadata.is_some() || submission.rule_set.is_some();
         let latest = state.live_versions(subject).next().filter(|_| has_change);
-        let content = &latest.ok_or_else(|| RegistryError::invalid_schema("Empty schema"))?.content;
+        let empty = || RegistryError::invalid_schema("Empty schema: the field \"schema\" has no text");
+        let content = &latest.ok_or_else(empty)?.content;
         submission.schema = content.text.to_string();
         content.format.schema_type().clone_into(&mut submission.schema_type);
         submission.references.clone_from(&content.attributes.references);
@@ -140,6 +141,16 @@ fn complete(state: &State, subject: &Name, submission: &mut Submission) -> Resul
         reference.version = latest.map_err(|_| missing_reference(reference))?.number.cast_signed();
     }
     Ok(())
+}
+
+fn with_remedy(fault: InvalidSchema, remedy: &str) -> RegistryError {
+    let error = RegistryError::from(fault);
+    RegistryError::new(error.code, format!("{error}; {remedy}"))
+}
+
+/// Whether a text that is no Avro schema looks like Protobuf or JSON Schema.
+fn has_other_format(text: &str) -> bool {
+    ["message ", "\"properties\"", "\"$schema\""].iter().any(|word| text.contains(word))
 }
 
 fn digest(text: &str) -> u32 {
@@ -167,7 +178,9 @@ impl<'a> Candidate<'a> {
             submission;
         let format = match schema_type.as_str() {
             "" => SchemaFormat::Avro,
-            name => name.parse().map_err(RegistryError::invalid_schema)?,
+            name => name.parse().map_err(|error| {
+                RegistryError::invalid_schema(format!("{error}; schemaType is AVRO, PROTOBUF or JSON"))
+            })?,
         };
         let config = state.settings.config(subject);
         let normalize = submission.normalize || config.normalize == Some(true);
@@ -180,7 +193,13 @@ impl<'a> Candidate<'a> {
             Ok(schema) => (schema, None),
             Err(fault) if format != SchemaFormat::Avro => return Err(fault.into()),
             Err(fault) => match Schema::parse_stored(format, &submitted, &texts) {
-                Ok(schema) => (schema, Some(fault.into())),
+                Ok(schema) if config.validate_new_schemas == Some(false) => (schema, None),
+                Ok(schema) => {
+                    (schema, Some(with_remedy(fault, "the config validateNewSchemas=false allows this")))
+                }
+                Err(_) if schema_type.is_empty() && has_other_format(&submitted) => {
+                    return Err(with_remedy(fault, "without schemaType, a schema is read as Avro"));
+                }
                 Err(_) => return Err(fault.into()),
             },
         };

@@ -104,7 +104,7 @@ impl Name {
     }
 
     /// Refuses a name that must not get versions.
-    pub(super) fn check_subject(&self) -> Result<(), RegistryError> {
+    pub(crate) fn check_subject(&self) -> Result<(), RegistryError> {
         if self.is_context() { Err(self.invalid("it names only a context")) } else { self.check() }
     }
 

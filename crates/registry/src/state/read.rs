@@ -1,5 +1,6 @@
 //! Questions about subjects, versions and ids.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -51,7 +52,7 @@ impl FromStr for Selector {
 
 impl Reference {
     /// The version that this reference of a schema under `subject` names.
-    pub(super) fn target(&self, subject: &Name) -> VersionKey {
+    pub(crate) fn target(&self, subject: &Name) -> VersionKey {
         (subject.resolve(&self.subject), u32::try_from(self.version).unwrap_or(0))
     }
 }
@@ -59,6 +60,20 @@ impl Reference {
 impl Version {
     pub(super) fn key(&self) -> VersionKey {
         (self.subject.clone(), self.number)
+    }
+
+    /// The subjects with a version that refers to this one, directly or indirectly. Soft-deleted versions count, since
+    /// their ids are still served.
+    pub(crate) fn dependent_subjects(&self, state: &State) -> Vec<String> {
+        let mut found = BTreeSet::new();
+        let mut unexpanded = vec![self.key()];
+        while let Some(key) = unexpanded.pop() {
+            let referrers = state.referrers.get(&key).into_iter().flatten();
+            unexpanded.extend(referrers.filter(|referrer| found.insert(*referrer)).cloned());
+        }
+        let mut subjects: Vec<_> = found.into_iter().map(|(subject, _)| subject.to_string()).collect();
+        subjects.dedup();
+        subjects
     }
 
     pub(super) fn targets(&self) -> impl Iterator<Item = VersionKey> {

@@ -72,9 +72,10 @@ config! {
     /// The subject that requests for this one reach instead.
     alias: String,
     normalize: bool,
-    /// Stored for Confluent's tools, as are the next two.
-    validate_fields: bool,
+    /// `false` allows new Avro schemas with invalid names and defaults.
     validate_new_schemas: bool,
+    /// Stored for Confluent's tools, as is the next.
+    validate_fields: bool,
     validate_rules: bool,
     compatibility_level: Level,
     compatibility_policy: String,

@@ -3,10 +3,12 @@
 use std::io::Write;
 use std::path::PathBuf;
 
+use klamm_registry::client::Setting;
 use serde::Serialize;
 
 use super::SharedArgs;
 use super::file::FileArgs;
+use crate::commands::say;
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, json};
 
@@ -51,6 +53,12 @@ pub(super) async fn run(args: &CheckArgs, stdout: &mut impl Write) -> Result<Exi
             writeln!(stdout, "not compatible with {subject}:")?;
             reasons.iter().try_for_each(|reason| writeln!(stdout, "  {reason}"))?;
         }
+    }
+    // Not a failure: schemas are often checked against a read-only copy of a registry.
+    if let Ok((mode, _)) = registry.setting(Setting::Mode, Some(subject)).await
+        && (mode.starts_with("READONLY") || mode == "IMPORT")
+    {
+        say(&format!("{subject} takes no new version now, since its mode is {mode}"));
     }
     Ok(if result.is_compatible { Exit::Done } else { Exit::Failed })
 }

@@ -6,6 +6,7 @@ use klamm_registry::client::{RegistryClient, RequestError};
 use serde::Serialize;
 
 use super::SharedArgs;
+use crate::commands::say;
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
 use crate::output::columns::ids;
@@ -54,8 +55,16 @@ pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
 pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let subject = &args.subject;
     let registry = args.shared.client().await?;
-    let versions =
-        if args.dry_run { preview(&registry, args).await? } else { delete(&registry, args).await? };
+    let versions = if args.dry_run { preview(&registry, args).await } else { delete(&registry, args).await };
+    let may_be_referenced = match &versions {
+        Ok(_) => args.dry_run,
+        Err(error) => matches!(error, RequestError::Rejected { code: 42206, .. }),
+    };
+    if may_be_referenced && name_referrers(&registry, args).await? {
+        say(&format!("{subject} cannot be deleted: first delete the versions that refer to it"));
+        return Ok(Exit::Failed);
+    }
+    let versions = versions?;
     let row = DeletedRow { subject, versions: &versions, permanent: args.permanent, deleted: !args.dry_run };
     match args.shared.format() {
         Format::Json => json::line(stdout, &row)?,
@@ -74,6 +83,24 @@ async fn preview(registry: &RegistryClient, args: &DeleteArgs) -> Result<Vec<u32
         Some(version) => registry.version(&args.subject, Some(version)).await.map(|_| vec![version]),
         None => registry.versions(&args.subject, args.permanent).await,
     }
+}
+
+/// Prints the live versions that prevent the deletion, and returns whether there are any.
+async fn name_referrers(registry: &RegistryClient, args: &DeleteArgs) -> Result<bool, RequestError> {
+    let subject = &args.subject;
+    let mut is_referenced = false;
+    for version in preview(registry, args).await? {
+        for referrer in registry.referrers(subject, version).await? {
+            if args.version.is_some() || referrer.subject != *subject {
+                say(&format!(
+                    "{} version {} refers to version {version}",
+                    referrer.subject, referrer.version
+                ));
+                is_referenced = true;
+            }
+        }
+    }
+    Ok(is_referenced)
 }
 
 async fn delete(registry: &RegistryClient, args: &DeleteArgs) -> Result<Vec<u32>, RequestError> {

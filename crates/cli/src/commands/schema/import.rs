@@ -22,6 +22,9 @@ pub struct ImportArgs {
     /// The password of that file.
     #[arg(long, value_name = "PASSWORD", requires = "source_truststore")]
     source_truststore_password: Option<String>,
+    /// Leave out this subject; may be repeated.
+    #[arg(long, value_name = "SUBJECT")]
+    skip: Vec<String>,
     /// Only count what would be copied, and look for conflicts.
     #[arg(long)]
     dry_run: bool,
@@ -47,7 +50,7 @@ pub(super) async fn run(args: &ImportArgs, stdout: &mut impl Write) -> Result<Ex
         })?;
     let source = RegistryClient::new(source, args.shared.connect.timeout());
     let target = args.shared.client().await?;
-    let import = Import::plan(&source, &target).await?;
+    let import = Import::plan(&source, &target, &args.skip).await?;
     if !args.dry_run {
         import.run(&target).await?;
     }

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use klamm_protocol::ErrorCode;
+use klamm_registry::RegistryOptions;
 use serde::Serialize;
 
 use super::{complain, say};
@@ -39,6 +40,11 @@ struct DeletedRow<'a> {
 }
 
 pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
+    if args.names.iter().any(|name| name == RegistryOptions::TOPIC) {
+        say(
+            "_schemas is the only copy of the schemas: without it, records that have a schema cannot be decoded",
+        );
+    }
     if args.dry_run {
         return Ok(());
     }

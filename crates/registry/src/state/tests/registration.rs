@@ -257,3 +257,43 @@ fn a_version_in_a_path_is_a_positive_number_or_latest() {
         assert_eq!(code(text.parse::<Selector>()), 42202, "{text}");
     }
 }
+
+#[test]
+fn invalid_avro_names_and_defaults_need_the_config() {
+    let mut registry = Registry::default();
+    let text = r#"{"type":"record","name":"R","namespace":"db-1","fields":[{"name":"a","type":"int","default":"0"}]}"#;
+    let refusal = registry.register("s", json!({"schema": text})).unwrap_err();
+    assert!(refusal.code == 42201 && refusal.message.contains("validateNewSchemas=false"), "{refusal}");
+    registry.configure("s", json!({"validateNewSchemas": false})).unwrap();
+    assert_eq!(registry.register("s", json!({"schema": text})), Ok((1, 1)));
+    assert_eq!(code(registry.register("other", json!({"schema": text}))), 42201);
+    assert_eq!(code(registry.register("s", json!({"schema": "{"}))), 42201);
+    assert_eq!(code(registry.register("s", record(&["b"]))), 409);
+}
+
+#[test]
+fn a_missing_or_unknown_format_is_explained() {
+    let mut registry = Registry::default();
+    for (body, expected) in [
+        (json!({"schema": "message M {}"}), "without schemaType"),
+        (json!({"schema": r#"{"type":"object","properties":{}}"#}), "without schemaType"),
+        (json!({"schema": "\"int\"", "schemaType": "avro"}), "AVRO, PROTOBUF or JSON"),
+        (json!({"type": "record"}), "the field \"schema\""),
+    ] {
+        let refusal = registry.register("s", body).unwrap_err();
+        assert!(refusal.code == 42201 && refusal.message.contains(expected), "{refusal}");
+    }
+}
+
+#[test]
+fn a_version_is_used_by_its_direct_and_indirect_referrers() {
+    let mut registry = Registry::default();
+    registry.register("a", record(&["x"])).unwrap();
+    registry.register("a", record(&["x", "y?"])).unwrap();
+    registry.register("b", referrer("B", "R", "a", 1)).unwrap();
+    registry.register("c", referrer("C", "B", "b", 1)).unwrap();
+    registry.soft_delete_subject("c").unwrap();
+    let versions = registry.state.stored_versions(&Name::new("a"));
+    assert_eq!(versions[0].dependent_subjects(&registry.state), ["b", "c"]);
+    assert!(versions[1].dependent_subjects(&registry.state).is_empty());
+}
