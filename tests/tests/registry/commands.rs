@@ -132,6 +132,14 @@ async fn records_are_encoded_and_decoded(terminal: &Terminal) {
     assert_eq!((&rows[0]["key_decoded"], &rows[0]["value_schema_id"]), (&json!("a"), &json!(2)));
     assert_eq!(rows[0]["value_decoded"], json!({"id": 9_007_199_254_740_993_u64, "note": "Zoë"}));
     assert_eq!(rows[1].get("value_decoded"), None);
+
+    terminal.klamm("topic create trial").await.text();
+    terminal.klamm("schema register :.test:trial-value incompatible.avsc").await.text();
+    let sent =
+        terminal.klamm_with("topic produce trial --schema :.test:trial-value", r#"{"price":2.5}"#).await;
+    let (_, advice) = sent.stderr.split_once("read these records with ").unwrap();
+    let read = terminal.klamm(&format!("topic consume trial {}", advice.lines().next().unwrap())).await;
+    assert_eq!(read.text(), "{\"price\":2.5}\n");
 }
 
 async fn bytes_stay_exact_where_they_must(terminal: &Terminal) {

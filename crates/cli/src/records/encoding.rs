@@ -6,6 +6,7 @@ use klamm_registry::client::{Encoder, subject_of};
 use klamm_schema::RecordPart;
 use klamm_types::TopicName;
 
+use crate::commands::say;
 use crate::exit::Failure;
 use crate::session::registry::RegistryArgs;
 
@@ -55,6 +56,17 @@ impl EncodingArgs {
         if let Some(name) = &self.schema {
             let subject = subject(name, RecordPart::Value);
             encoder.value = Some(Encoder::load(&registry, &subject, self.schema_version).await?);
+        }
+        for name in [&self.key_schema, &self.schema].into_iter().flatten().flatten() {
+            if let Some((context, _)) = name.strip_prefix(":.").and_then(|rest| rest.split_once(':'))
+                && !context.is_empty()
+            {
+                say(&format!(
+                    "the id of {name} may mean another schema outside its context: read these records with \
+                     --schema-registry {}/contexts/.{context}",
+                    registry.url()
+                ));
+            }
         }
         Ok(encoder)
     }
