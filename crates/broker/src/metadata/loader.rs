@@ -326,6 +326,9 @@ impl Follower {
         self.needs_snapshot = false;
         if let Some(store) = &self.store {
             store.offer(&step.image);
+            if step.delta.created_topics().count() > 0 {
+                store.write_for_new_topic().await;
+            }
         }
         self.cache.publish(Arc::clone(&step.image));
         for publisher in &mut self.publishers {

@@ -1,6 +1,7 @@
 //! Keeps the newest image that this broker has applied, also on its disk, for a quorum that loses it.
 //!
-//! The broker never starts from this copy and does not wait for its writes, so a slow disk delays no election.
+//! The broker never starts from this copy. It waits for a write only before it hosts a new topic, so a slow disk delays
+//! no election.
 
 use std::io;
 use std::sync::Arc;
@@ -23,6 +24,10 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_FACTOR: u32 = 9;
 /// The longest pause, which is also that after a failed write.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// How long a new topic waits for the write.
+const CREATION_TIMEOUT: Duration = Duration::from_millis(200);
+/// With more partitions, a write for each new topic would slow the creation of many.
+const CREATION_PARTITIONS_MAX: usize = 2_000;
 /// How long a shutdown waits for the last write.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The minimum time between two log lines about failed writes.
@@ -96,6 +101,14 @@ impl ImageStore {
             tokio::time::sleep((started.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
             // The sender lives as long as `self`.
             let _ = newest.changed().await;
+        }
+    }
+
+    /// Writes an image with a new topic before its first record is acknowledged. If all controllers were lost then,
+    /// no node would know the topic.
+    pub(crate) async fn write_for_new_topic(self: &Arc<Self>) {
+        if self.newest().topics.partition_count() <= CREATION_PARTITIONS_MAX {
+            let _ = tokio::time::timeout(CREATION_TIMEOUT, self.in_background(Self::write)).await;
         }
     }
 
