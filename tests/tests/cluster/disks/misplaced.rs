@@ -127,12 +127,15 @@ async fn partition_directories_that_were_removed_restored_or_copied_cost_no_reco
     scene.assert_whole().await;
 }
 
-/// Nothing in the restored files shows that they are old, so the node may be elected. The others keep what it lacks.
+/// Nothing in the restored files shows that they are old, so the node may be elected if it can acknowledge alone. The
+/// others keep what it lacks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_was_restored_from_a_snapshot_is_named_and_not_followed() {
     let mut scene = Scene::start(1).await;
     let data = scene.cluster.home(1).join("data");
     let snapshot = scene.cluster.path().join("snapshot");
+    let set = ["config", "set", "topic/orders", "min.insync.replicas=1"];
+    assert!(Verbs::at(&scene.cluster, 1).run(&set).await.status.success());
     scene.write_until(50).await;
     scene.cluster.node(1).pause().unwrap();
     copy(&data, &snapshot);
