@@ -452,3 +452,15 @@ fn zeros_that_begin_with_a_sector_may_have_been_flushed() {
         assert_eq!((at % 512, report.cut_may_have_been_flushed), (more, expected));
     }
 }
+
+#[test]
+fn an_active_segment_that_was_removed_needs_repair_after_a_checkpoint() {
+    let (disk, _) = twenty();
+    let (log, _) = disk.open();
+    append(&log, batch(1)).unwrap();
+    disk.fs.remove_file(Path::new(FIRST_LOG)).unwrap();
+    append(&log, batch(1)).unwrap();
+    checkpoint(&log);
+    log.examine_suspects().unwrap();
+    assert!(log.needs_repair());
+}

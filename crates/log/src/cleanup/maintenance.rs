@@ -34,6 +34,10 @@ impl Log {
             return Ok(self.recovery_point());
         }
         let active = self.active_segment();
+        // Appends to a removed file succeed while it is open, but are gone after a restart.
+        if active.log().exists().is_ok_and(|exists| !exists) {
+            active.condition.suspect();
+        }
         match active.spill_indexes() {
             Ok(()) => {}
             // The indexes did not fit on the disk: the records are flushed, but the recovery point stays.
