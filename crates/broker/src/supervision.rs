@@ -68,7 +68,8 @@ mod tests {
         let _broker = start(&controller, &disk).await;
         disk.add_fault(FaultRule::always(Operation::Write, FaultKind::Panic).on_paths_with(ImageFile::NAME));
         controller.update(|script| script.commit(&[MetadataRecord::QuorumFounded { id: QuorumId([1; 16]) }]));
-        let part = tokio::time::timeout(PATIENCE, panicked_part()).await;
-        assert_eq!(part.unwrap(), "the store of the metadata");
+        let part = tokio::time::timeout(PATIENCE, panicked_part()).await.unwrap();
+        // The loader writes the file itself if it applies the new topic in the same step.
+        assert!(["the store of the metadata", "the metadata loader"].contains(&part), "{part}");
     }
 }
