@@ -18,6 +18,8 @@ pub struct ResponseTimes {
     samples: VecDeque<Duration>,
     /// The round trip of the link.
     shortest: Duration,
+    /// The shorter of the last two times. It shows a longer route long before the shortest of all does.
+    recent: Duration,
     /// The longest time apart from the outliers.
     long: Duration,
 }
@@ -27,6 +29,7 @@ impl ResponseTimes {
         if self.samples.len() == SAMPLES_MAX {
             self.samples.pop_front();
         }
+        self.recent = self.samples.back().map_or(took, |last| took.min(*last));
         self.samples.push_back(took);
         let mut sorted = Vec::from(self.samples.clone());
         sorted.sort_unstable();
@@ -44,7 +47,7 @@ impl ResponseTimes {
     /// in a row take eight round trips, or about six times as long as a call with one loss.
     #[must_use]
     pub fn patience(&self, timeout: Duration) -> Duration {
-        (timeout + self.shortest * 8).max(self.long * 6).min(PATIENCE_MAX).max(timeout)
+        (timeout + self.recent * 8).max(self.long * 6).min(PATIENCE_MAX).max(timeout)
     }
 }
 
@@ -63,7 +66,8 @@ mod tests {
         assert_eq!(patience_ms(&[], 600), 600);
         assert_eq!(patience_ms(&[0, 400, 0, 400, 0], 600), 600);
         assert_eq!(patience_ms(&[80, 80, 80], 600), 1_240);
-        assert_eq!(patience_ms(&[80, 360, 360, 360], 600), 2_160);
+        assert_eq!(patience_ms(&[0, 0, 0, 80, 80], 600), 1_240);
+        assert_eq!(patience_ms(&[360, 360, 360, 80], 600), 2_160);
         assert_eq!(patience_ms(&[900, 900, 900], 600), 2_500);
         assert_eq!(patience_ms(&[900, 900, 900], 9_000), 9_000);
         assert_eq!(patience_ms(&[[360; SAMPLES_MAX], [0; SAMPLES_MAX]].concat(), 600), 600);
