@@ -70,6 +70,6 @@ mod tests {
         controller.update(|script| script.commit(&[MetadataRecord::QuorumFounded { id: QuorumId([1; 16]) }]));
         let part = tokio::time::timeout(PATIENCE, panicked_part()).await.unwrap();
         // The loader writes the file itself if it applies the new topic in the same step.
-        assert!(["the store of the metadata", "the metadata loader"].contains(&part), "{part}");
+        assert!(["the store of the metadata", "the metadata loader"].contains(&part.as_str()), "{part}");
     }
 }

@@ -127,7 +127,7 @@ fn the_end_of_an_isolation_withdraws_the_reports_about_the_other_peers() {
 #[test]
 fn a_peer_on_a_lossy_link_is_reported_later() {
     let mut watch = Watch::new();
-    for millis in [80, 360, 80, 360, 360] {
+    for millis in [80, 360, 360, 80, 360] {
         watch.detector.note_response_time(TWO, Duration::from_millis(millis));
     }
     assert_eq!(watch.run_until(9_000, &[THREE]).last(), Some(&(3_160, Action::Report(TWO))));
