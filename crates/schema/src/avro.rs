@@ -1,8 +1,7 @@
 //! Avro: schemas, their compatibility, and values as JSON text.
 //!
 //! Schemas are read and printed by the rules of `org.apache.avro`, since producers register what that library accepts.
-//! `apache-avro` gets only the structure of a schema, to decode values. The reasons are in
-//! `docs/internals/decisions/0023-own-parser-of-avro.md`.
+//! `apache-avro` parses their structure and decodes values; see `docs/internals/decisions/0023-avro-as-java-reads-it.md`.
 
 mod comparer;
 mod decoder;

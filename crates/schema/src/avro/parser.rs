@@ -1,15 +1,23 @@
-//! Reads a schema and its references by the rules of Java's `Schema.Parser`.
+//! Reads a schema and its references with `apache-avro`, and adds what Java's `Schema.Parser` keeps and checks beyond it.
+
+mod attributes;
+mod library;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::defaults;
-use super::model::{
-    Body, Definition, Enum, Field, Model, Name, Primitive, Properties, Record, Type, java_double,
+use apache_avro::Schema as Avro;
+use apache_avro::schema::Name as AvroName;
+
+use self::attributes::{
+    aliases, default_of, doc, full_name, optional_text, order, properties, read, required_array,
+    required_text,
 };
+use self::library::{Document, within};
+use super::defaults;
+use super::model::{Body, Definition, Enum, Field, Model, Name, Primitive, Record, Type};
 use crate::decoder::References;
-use crate::error::{InvalidSchema, Position};
-use crate::json::{Json, Value};
-use crate::limits::NAME_BYTES_MAX;
+use crate::error::InvalidSchema;
+use crate::json::Json;
 
 const TYPE_KEYS: &[&str] =
     &["type", "name", "namespace", "doc", "fields", "items", "values", "size", "symbols", "aliases"];
@@ -24,165 +32,98 @@ pub(super) enum Checks {
 
 pub(super) fn parse(text: &str, references: &References, checks: Checks) -> Result<Model, InvalidSchema> {
     let json = read(text)?;
-    let mut parser = Parser { checks: Checks::Structure, slots: Vec::new(), indexes: BTreeMap::new() };
-    let referenced = parser.references(references)?;
-    let first_own = parser.slots.len();
-    parser.checks = checks;
-    let root = parser.any(&json, "")?;
-    let definitions = parser.slots.into_iter().map(Slot::into_definition).collect::<Result<_, _>>()?;
-    let model = Model { root, definitions, referenced };
+    let mut references: Vec<_> = references.iter().collect();
+    references.sort_by_key(|(name, _)| name.contains('.'));
+    let mut documents = Vec::new();
+    for (name, text) in references {
+        documents.push((Some(name.as_str()), read(text).map_err(|error| error.in_reference(name))?));
+    }
+    let mut builder =
+        Builder { checks: Checks::Structure, indexes: BTreeMap::new(), definitions: BTreeMap::new() };
+    let roots = builder.add(&documents)?;
+    let referenced =
+        roots.iter().filter_map(|of| if let Type::Named(index) = of { Some(*index) } else { None }).collect();
+    let first_own = builder.indexes.len();
+    builder.checks = checks;
+    let root = builder.add(&[(None, json)])?.remove(0);
+    let model = Model { root, definitions: builder.definitions.into_values().collect(), referenced };
     if checks == Checks::All {
         defaults::check(&model, &model.definitions[first_own..])?;
     }
     Ok(model)
 }
 
-/// A name that is defined or used. A use may precede the definition.
-struct Slot {
-    name: String,
-    first_use: Position,
-    definition: Option<Definition>,
-}
-
-impl Slot {
-    fn undefined(&self) -> InvalidSchema {
-        let message = match self.name.rsplit('.').next() {
-            Some(keyword @ ("record" | "enum" | "fixed" | "array" | "map")) => {
-                format!(
-                    "\"{keyword}\" needs an object of its own: \"type\": {{\"type\": \"{keyword}\", ...}}"
-                )
-            }
-            _ => format!("the type {} is not defined, and no reference defines it", self.name),
-        };
-        InvalidSchema::at(self.first_use, message)
-    }
-
-    fn into_definition(mut self) -> Result<Definition, InvalidSchema> {
-        self.definition.take().ok_or_else(|| self.undefined())
-    }
-}
-
-struct Parser {
+/// Joins the library's types with the docs, aliases, defaults and properties of the text.
+struct Builder {
     checks: Checks,
-    slots: Vec<Slot>,
-    /// The index of each slot, by full name.
     indexes: BTreeMap<String, usize>,
+    definitions: BTreeMap<usize, Definition>,
 }
 
-impl Parser {
-    /// Returns the definitions that are the whole of a reference.
-    fn references(&mut self, references: &References) -> Result<Vec<usize>, InvalidSchema> {
-        // From inside a namespace, a name without a namespace is found only after its definition.
-        let mut references: Vec<_> = references.iter().collect();
-        references.sort_by_key(|(name, _)| name.contains('.'));
-        let mut roots = Vec::new();
-        let mut first_users = Vec::new();
-        for (name, text) in references {
-            let root = read(text).and_then(|json| self.any(&json, ""));
-            if let Type::Named(index) = root.map_err(|error| error.in_reference(name))? {
-                roots.push(index);
-            }
-            first_users.resize(self.slots.len(), name);
-        }
-        match self.slots.iter().zip(first_users).find(|(slot, _)| slot.definition.is_none()) {
-            Some((slot, name)) => Err(slot.undefined().in_reference(name)),
-            None => Ok(roots),
-        }
+impl Builder {
+    fn add(&mut self, documents: &[Document<'_>]) -> Result<Vec<Type>, InvalidSchema> {
+        let parsed = library::parse(documents, &self.indexes.keys().cloned().collect())?;
+        let pairs = parsed.iter().zip(documents);
+        pairs.map(|(avro, (name, json))| self.any(avro, json).map_err(|error| within(*name, error))).collect()
     }
 
-    fn any(&mut self, json: &Json, namespace: &str) -> Result<Type, InvalidSchema> {
-        match &json.value {
-            Value::String(name) => self.by_name(name, json, namespace),
-            Value::Array(branches) => self.union(branches, namespace),
-            Value::Object(_) => self.object(json, namespace),
-            _ => Err(json.invalid("a type must be a name, an object or an array")),
-        }
+    fn index(&mut self, name: &AvroName) -> usize {
+        let next = self.indexes.len();
+        *self.indexes.entry(name.to_string()).or_insert(next)
     }
 
-    fn object(&mut self, json: &Json, namespace: &str) -> Result<Type, InvalidSchema> {
-        let (keyword, at) = required_text(json, "type", "the schema")?;
-        Ok(match keyword {
-            "record" | "error" | "enum" | "fixed" => Type::Named(self.definition(keyword, json, namespace)?),
-            "array" => {
-                let items = self.any(required(json, "items", "the array")?, namespace)?;
-                Type::Array(Box::new(items), properties(json, TYPE_KEYS))
+    fn any(&mut self, avro: &Avro, json: &Json) -> Result<Type, InvalidSchema> {
+        let mut inner = |avro, key| self.any(avro, json.get(key).unwrap_or(json)).map(Box::new);
+        Ok(match (avro, avro.name()) {
+            (Avro::Array(array), _) => {
+                Type::Array(inner(&array.items, "items")?, properties(json, TYPE_KEYS))
             }
-            "map" => {
-                let values = self.any(required(json, "values", "the map")?, namespace)?;
-                Type::Map(Box::new(values), properties(json, TYPE_KEYS))
+            (Avro::Map(map), _) => Type::Map(inner(&map.types, "values")?, properties(json, TYPE_KEYS)),
+            (Avro::Union(union), _) => {
+                let branches = union.variants().iter().zip(json.as_array().unwrap_or_default());
+                Type::Union(branches.map(|(avro, json)| self.any(avro, json)).collect::<Result<_, _>>()?)
             }
-            name => match Primitive::named(name) {
-                Some(primitive) => Type::Primitive(primitive, properties(json, TYPE_KEYS)),
-                None => self.by_name(name, at, namespace)?,
-            },
+            (Avro::Ref { name }, _) => Type::Named(self.index(name)),
+            (_, Some(name)) => Type::Named(self.definition(avro, name, json)?),
+            (_, None) => {
+                let primitive = json.get("type").unwrap_or(json).as_str().and_then(Primitive::named);
+                Type::Primitive(primitive.unwrap_or(Primitive::Null), properties(json, TYPE_KEYS))
+            }
         })
     }
 
-    fn by_name(&mut self, name: &str, at: &Json, namespace: &str) -> Result<Type, InvalidSchema> {
-        if let Some(primitive) = Primitive::named(name) {
-            return Ok(Type::Primitive(primitive, Properties::default()));
-        }
-        let full = full_name(name, namespace, at)?.full;
-        let defined = |name: &str| {
-            self.indexes.get(name).copied().filter(|&index| self.slots[index].definition.is_some())
-        };
-        let index = defined(&full).or_else(|| defined(name));
-        Ok(Type::Named(index.unwrap_or_else(|| self.slot(&full, at))))
-    }
-
-    fn slot(&mut self, name: &str, at: &Json) -> usize {
-        *self.indexes.entry(name.to_owned()).or_insert_with(|| {
-            self.slots.push(Slot { name: name.to_owned(), first_use: at.position, definition: None });
-            self.slots.len() - 1
-        })
-    }
-
-    fn union(&mut self, branches: &[Json], namespace: &str) -> Result<Type, InvalidSchema> {
-        let mut types = Vec::new();
-        let mut names = BTreeSet::new();
-        for json in branches {
-            let branch = self.any(json, namespace)?;
-            if matches!(branch, Type::Union(_)) {
-                return Err(json.invalid("a union must not contain a union"));
-            }
-            let name = branch.name(|index| &self.slots[index].name);
-            if !names.insert(name.to_owned()) {
-                return Err(json.invalid(format!("the union has {name} twice")));
-            }
-            types.push(branch);
-        }
-        Ok(Type::Union(types))
-    }
-
-    fn definition(&mut self, keyword: &str, json: &Json, namespace: &str) -> Result<usize, InvalidSchema> {
-        let (name, at) = required_text(json, "name", &format!("the {keyword}"))?;
-        let name = full_name(name, optional_text(json, "namespace").unwrap_or(namespace), at)?;
+    fn definition(&mut self, avro: &Avro, name: &AvroName, json: &Json) -> Result<usize, InvalidSchema> {
+        let index = self.index(name);
+        let name = Name { full: name.to_string() };
+        let at = json.get("name").unwrap_or(json);
         self.check_name(name.short(), at)?;
         if !name.namespace().is_empty() {
             let at = json.get("namespace").unwrap_or(at);
             name.namespace().split('.').try_for_each(|part| self.check_name(part, at))?;
         }
-        if Primitive::named(&name.full).is_some() {
-            return Err(at.invalid(format!("{} is the name of a primitive type", name.full)));
-        }
-        let index = self.slot(&name.full, at);
-        let owner = format!("the {keyword} {}", name.full);
         let mut properties = properties(json, TYPE_KEYS);
-        let body = match keyword {
-            "enum" => {
-                properties.0.retain(|(key, _)| key != "default");
-                Body::Enum(self.symbols(json, &owner)?)
+        let body = match avro {
+            Avro::Record(record) => {
+                let pairs = record.fields.iter().zip(required_array(json, "fields", "the record")?);
+                let fields =
+                    pairs.map(|(field, json)| self.field(&field.schema, json)).collect::<Result<_, _>>()?;
+                let is_error = optional_text(json, "type") == Some("error");
+                Body::Record(Record { is_error, fields, indexes: record.lookup.clone() })
             }
-            "fixed" => Body::Fixed(size(json, &owner)?),
-            _ => Body::Record(self.record(json, &name, &owner)?),
+            Avro::Fixed(fixed) => Body::Fixed(fixed.size),
+            _ => {
+                properties.0.retain(|(key, _)| key != "default");
+                Body::Enum(self.symbols(json, &name.full)?)
+            }
         };
         let aliases = self.type_aliases(json, &name)?;
         let definition = Definition { name, doc: doc(json), aliases, properties, body };
-        match &self.slots[index].definition {
-            None => self.slots[index].definition = Some(definition),
-            Some(first) if first.is_same(&definition) => {}
-            Some(_) => return Err(at.invalid(format!("{owner} differs from an earlier type of that name"))),
+        if self.definitions.get(&index).is_some_and(|first| !first.is_same(&definition)) {
+            return Err(
+                at.invalid(format!("{} differs from an earlier type of that name", definition.name.full))
+            );
         }
+        self.definitions.entry(index).or_insert(definition);
         Ok(index)
     }
 
@@ -199,23 +140,10 @@ impl Parser {
         Ok(names)
     }
 
-    fn record(&mut self, json: &Json, name: &Name, owner: &str) -> Result<Record, InvalidSchema> {
-        let is_error = optional_text(json, "type") == Some("error");
-        let mut record = Record { is_error, fields: Vec::new(), indexes: BTreeMap::new() };
-        for json in required_array(json, "fields", owner)? {
-            let field = self.field(json, name.namespace())?;
-            if record.indexes.insert(field.name.clone(), record.fields.len()).is_some() {
-                return Err(json.invalid(format!("{owner} has the field {} twice", field.name)));
-            }
-            record.fields.push(field);
-        }
-        Ok(record)
-    }
-
-    fn field(&mut self, json: &Json, namespace: &str) -> Result<Field, InvalidSchema> {
+    fn field(&mut self, avro: &Avro, json: &Json) -> Result<Field, InvalidSchema> {
         let (name, at) = required_text(json, "name", "the field")?;
         self.check_name(name, at)?;
-        let of = self.any(required(json, "type", &format!("the field {name}"))?, namespace)?;
+        let of = self.any(avro, json.get("type").unwrap_or(json))?;
         Ok(Field {
             name: name.to_owned(),
             default: json.get("default").map(|default| default_of(&of, default)),
@@ -231,11 +159,9 @@ impl Parser {
         let mut symbols = Vec::new();
         let mut indexes = BTreeMap::new();
         for at in required_array(json, "symbols", owner)? {
-            let symbol = at.as_str().ok_or_else(|| at.invalid("a symbol must be a string"))?;
+            let symbol = at.as_str().unwrap_or_default();
             self.check_name(symbol, at)?;
-            if indexes.insert(symbol.to_owned(), symbols.len()).is_some() {
-                return Err(at.invalid(format!("{owner} has the symbol {symbol} twice")));
-            }
+            indexes.insert(symbol.to_owned(), symbols.len());
             symbols.push(symbol.to_owned());
         }
         let default = optional_text(json, "default");
@@ -256,132 +182,4 @@ impl Parser {
             "{name:?} is not a valid name: use letters, digits and underscores, and do not begin with a digit"
         )))
     }
-}
-
-fn full_name(name: &str, namespace: &str, at: &Json) -> Result<Name, InvalidSchema> {
-    let name = Name::new(name, namespace);
-    if name.full.len() > NAME_BYTES_MAX {
-        return Err(at.invalid(format!("the name has more than {NAME_BYTES_MAX} bytes with its namespace")));
-    }
-    Ok(name)
-}
-
-fn required<'a>(json: &'a Json, key: &str, owner: &str) -> Result<&'a Json, InvalidSchema> {
-    json.get(key).ok_or_else(|| json.invalid(format!("{owner} has no \"{key}\"")))
-}
-
-fn required_text<'a>(json: &'a Json, key: &str, owner: &str) -> Result<(&'a str, &'a Json), InvalidSchema> {
-    let at = required(json, key, owner)?;
-    let text = at.as_str().ok_or_else(|| at.invalid(format!("\"{key}\" of {owner} must be a string")))?;
-    Ok((text, at))
-}
-
-fn required_array<'a>(json: &'a Json, key: &str, owner: &str) -> Result<&'a [Json], InvalidSchema> {
-    let at = required(json, key, owner)?;
-    at.as_array().ok_or_else(|| at.invalid(format!("\"{key}\" of {owner} must be an array")))
-}
-
-/// A value that is not a string counts as absent.
-fn optional_text<'a>(json: &'a Json, key: &str) -> Option<&'a str> {
-    json.get(key)?.as_str()
-}
-
-fn doc(json: &Json) -> Option<String> {
-    optional_text(json, "doc").map(str::to_owned)
-}
-
-fn size(json: &Json, owner: &str) -> Result<usize, InvalidSchema> {
-    let at = required(json, "size", owner)?;
-    let size = at.as_number().and_then(|text| usize::try_from(text.parse::<i32>().ok()?).ok());
-    size.ok_or_else(|| at.invalid(format!("\"size\" of {owner} must be a number of bytes")))
-}
-
-fn order(json: &Json) -> Result<Option<String>, InvalidSchema> {
-    let Some(at) = json.get("order") else { return Ok(None) };
-    let order = at.as_str().unwrap_or_default().to_ascii_lowercase();
-    match order.as_str() {
-        "ascending" => Ok(None),
-        "descending" | "ignore" => Ok(Some(order)),
-        _ => Err(at.invalid("\"order\" must be \"ascending\", \"descending\" or \"ignore\"")),
-    }
-}
-
-/// Each alias once.
-fn aliases(json: &Json) -> Result<Vec<(&str, &Json)>, InvalidSchema> {
-    let Some(list) = json.get("aliases") else { return Ok(Vec::new()) };
-    let mut aliases = Vec::new();
-    let mut seen = BTreeSet::new();
-    for at in list.as_array().ok_or_else(|| list.invalid("\"aliases\" must be an array"))? {
-        let alias = at.as_str().ok_or_else(|| at.invalid("an alias must be a string"))?;
-        if seen.insert(alias) {
-            aliases.push((alias, at));
-        }
-    }
-    Ok(aliases)
-}
-
-fn properties(json: &Json, reserved: &[&str]) -> Properties {
-    let members = json.as_object().unwrap_or_default().iter();
-    let others = members.filter(|(key, _)| !reserved.contains(&key.as_str()));
-    Properties(others.map(|(key, value)| (key.clone(), with_java_numbers(value))).collect())
-}
-
-/// The default of a `float` or `double` may be a string, such as `"NaN"`.
-fn default_of(of: &Type, json: &Json) -> Json {
-    let text = json.as_str().filter(|_| of.is_floating_point()).map(str::trim);
-    let number = text.and_then(|text| text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text).parse().ok());
-    match number {
-        Some(number) => Json { value: java_double(number), position: json.position },
-        None => with_java_numbers(json),
-    }
-}
-
-/// Java keeps the value of a number, not its spelling.
-fn with_java_numbers(json: &Json) -> Json {
-    let value = match &json.value {
-        Value::Number(text) if text == "-0" => Value::Number("0".to_owned()),
-        Value::Number(text) if text.contains(['.', 'e', 'E']) => {
-            text.parse().map_or_else(|_| json.value.clone(), java_double)
-        }
-        Value::Array(items) => Value::Array(items.iter().map(with_java_numbers).collect()),
-        Value::Object(members) => Value::Object(
-            members.iter().map(|(key, value)| (key.clone(), with_java_numbers(value))).collect(),
-        ),
-        other => other.clone(),
-    };
-    Json { value, position: json.position }
-}
-
-/// Reads JSON that may have comments. They become spaces, so that positions stay.
-fn read(text: &str) -> Result<Json, InvalidSchema> {
-    let bytes = text.as_bytes();
-    let mut plain = String::new();
-    let mut copied = 0;
-    let mut is_in_string = false;
-    let mut at = 0;
-    while at < bytes.len() {
-        match bytes[at] {
-            b'"' => is_in_string = !is_in_string,
-            b'\\' if is_in_string => at += 1,
-            b'/' if !is_in_string => {
-                let Some(comment) = leading_comment(&text[at..]) else { break };
-                plain.push_str(&text[copied..at]);
-                plain.extend(comment.chars().map(|character| if character == '\n' { '\n' } else { ' ' }));
-                copied = at + comment.len();
-                at = copied - 1;
-            }
-            _ => {}
-        }
-        at += 1;
-    }
-    plain.push_str(&text[copied..]);
-    Json::parse(&plain)
-}
-
-fn leading_comment(text: &str) -> Option<&str> {
-    if text.starts_with("//") {
-        return text.split(['\n', '\r']).next();
-    }
-    let inside = text.strip_prefix("/*")?.find("*/")?;
-    Some(&text[..inside + "/**/".len()])
 }

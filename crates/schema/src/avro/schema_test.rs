@@ -85,7 +85,7 @@ fn bad_schemas_are_refused_with_line_and_column() {
         (r#"{"name":"a-b","type":"int"}"#, r#"column 9: "a-b" is not a valid name"#),
         (r#"{"name":"a"}"#, r#"column 1: the field a has no "type""#),
         (r#"{"name":"a","type":["int","int"]}"#, "column 27: the union has int twice"),
-        (r#"{"name":"a","type":"int"},{"name":"a","type":"int"}"#, "column 27: the record R has the field a"),
+        (r#"{"name":"a","type":"int"},{"name":"a","type":"int"}"#, "column 27: the record has the field a"),
         (r#"/* é */ {"name":"a" "type":"int"}"#, "column 21: not JSON: expected `,` or `}`"),
         ("/* open", "column 1: not JSON"),
     ] {
