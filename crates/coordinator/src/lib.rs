@@ -25,6 +25,7 @@
 
 pub mod group;
 mod shard;
+pub mod share;
 mod timers;
 pub mod transaction;
 

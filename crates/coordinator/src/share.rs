@@ -1,0 +1,17 @@
+//! The state of each record that a share group reads.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | `batch` | [`StateBatch`]: a range of offsets in one state, and the [`merge`] of such ranges |
+//! | `stored` | what the leader of a partition reads from the share coordinator and writes to it |
+//! | `dead_letter` | records that a group has given up |
+//! | [`state`] | the share coordinator: one shard of `__share_group_state` |
+
+mod batch;
+mod dead_letter;
+pub mod state;
+mod stored;
+
+pub use batch::{DeliveryState, StateBatch, merge};
+pub use dead_letter::{DeadLetterCause, DeadLetterRange};
+pub use stored::{ShareKey, ShareState, StateError, StateSummary, StateWrite};

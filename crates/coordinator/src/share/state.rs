@@ -1,0 +1,1 @@
+//! The share coordinator: one shard of `__share_group_state`.
