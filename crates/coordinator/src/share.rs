@@ -5,10 +5,12 @@
 //! | `batch` | [`StateBatch`]: a range of offsets in one state, and the [`merge`] of such ranges |
 //! | `stored` | what the leader of a partition reads from the share coordinator and writes to it |
 //! | `dead_letter` | records that a group has given up |
+//! | [`partition`] | the share partition: locks, acknowledgements and delays on the leader of a partition |
 //! | [`state`] | the share coordinator: one shard of `__share_group_state` |
 
 mod batch;
 mod dead_letter;
+pub mod partition;
 pub mod state;
 mod stored;
 

@@ -1,0 +1,291 @@
+//! Acquiring records, one batch of the log at a time.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use klamm_types::{Offset, Timestamp};
+
+use super::held::{HeldRange, Hold};
+use super::pending::PendingRange;
+use super::{Now, SharePartition, length, offset_after};
+use crate::share::DeadLetterCause;
+
+/// How strictly a fetch keeps its limits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AcquireMode {
+    /// Mode 0: the last batch is acquired to its end. A range ends at a batch's end once it has `batch_size` records.
+    BatchOptimized { batch_size: u64 },
+    /// Mode 1: members may share a batch.
+    RecordLimit,
+}
+
+/// An entry of `AcquiredRecords`. Both offsets are inclusive.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct AcquiredRange {
+    pub first: Offset,
+    pub last: Offset,
+    pub delivery_count: i16,
+}
+
+/// What the share partition needs to know about a batch of the log. Both offsets are inclusive.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LogBatch<'a> {
+    pub first: Offset,
+    pub last: Offset,
+    pub max_timestamp: Timestamp,
+    /// False for a marker, a batch without records, and under `read_committed` an aborted batch. These are archived.
+    pub is_deliverable: bool,
+    /// The records with a [due time in a header](super::Delays::due_by_header), ascending. It may be left empty unless
+    /// [`needs_due_times`](SharePartition::needs_due_times).
+    pub due_times: &'a [(Offset, Timestamp)],
+}
+
+impl LogBatch<'_> {
+    /// Stands for offsets, at least one, at which the log has no batch any more.
+    #[must_use]
+    pub fn missing(offsets: Range<Offset>) -> Self {
+        let last = offsets.end.plus(-1);
+        Self {
+            first: offsets.start,
+            last,
+            max_timestamp: Timestamp::NONE,
+            is_deliverable: false,
+            due_times: &[],
+        }
+    }
+
+    fn offsets(&self) -> Range<Offset> {
+        self.first..self.last.next()
+    }
+}
+
+/// One member's pass over a share partition, from the lowest offset up.
+///
+/// ```text
+/// while let Some(offset) = partition.next_offset(now, &mut fetch, log_end_offset) {
+///     let batch = the first batch that ends at or after `offset`, or LogBatch::missing(offset..log_end_offset);
+///     if partition.acquire(now, &mut fetch, &batch) { add the batch to the response }
+/// }
+/// ```
+///
+/// The caller may stop after any step, and other events may come between steps. With a delay, a pass can read a great
+/// many batches and acquire none. It does not return to records that become due behind it, so a long one should be
+/// replaced by a new one.
+#[derive(Debug)]
+pub struct Fetch {
+    member: Arc<str>,
+    mode: AcquireMode,
+    records_max: u64,
+    records: u64,
+    acquired: Vec<AcquiredRange>,
+    /// The offsets that the pass can still acquire.
+    ahead: Range<Offset>,
+}
+
+impl Fetch {
+    #[must_use]
+    pub fn new(member: Arc<str>, mode: AcquireMode, records_max: u64) -> Self {
+        Self {
+            member,
+            mode,
+            records_max,
+            records: 0,
+            acquired: Vec::new(),
+            ahead: Offset::ZERO..Offset(i64::MAX),
+        }
+    }
+
+    /// How many offsets it has acquired.
+    #[must_use]
+    pub fn records(&self) -> u64 {
+        self.records
+    }
+
+    /// Ascending.
+    #[must_use]
+    pub fn acquired(&self) -> &[AcquiredRange] {
+        &self.acquired
+    }
+
+    fn add(&mut self, offsets: &Range<Offset>, delivery_count: i16) {
+        let last = offsets.end.plus(-1);
+        self.records += length(offsets);
+        let batch_size = match self.mode {
+            AcquireMode::BatchOptimized { batch_size } => batch_size,
+            AcquireMode::RecordLimit => u64::MAX,
+        };
+        match self.acquired.last_mut() {
+            Some(before)
+                if before.last.next() == offsets.start
+                    && before.delivery_count == delivery_count
+                    && before.first.distance_to(offsets.start) < batch_size =>
+            {
+                before.last = last;
+            }
+            _ => self.acquired.push(AcquiredRange { first: offsets.start, last, delivery_count }),
+        }
+    }
+}
+
+impl SharePartition {
+    /// Whether a new fetch would have a batch to read. See [`next_offset`](Self::next_offset) for `log_end_offset`.
+    #[must_use]
+    pub fn is_fetchable(&self, now: Now, log_end_offset: Offset) -> bool {
+        self.find_offset(now, Offset::ZERO..log_end_offset).is_some()
+    }
+
+    /// The offset whose batch `fetch` needs next, or `None` if the pass is over.
+    ///
+    /// `log_end_offset` is the high watermark, or under `read_committed` the last stable offset.
+    pub fn next_offset(&mut self, now: Now, fetch: &mut Fetch, log_end_offset: Offset) -> Option<Offset> {
+        self.expire_locks(now);
+        if fetch.records >= fetch.records_max {
+            return None;
+        }
+        fetch.ahead.start = self.find_offset(now, fetch.ahead.start..fetch.ahead.end.min(log_end_offset))?;
+        Some(fetch.ahead.start)
+    }
+
+    fn find_offset(&self, now: Now, offsets: Range<Offset>) -> Option<Offset> {
+        // The other limits are checked first, because the search takes longer.
+        if self.writes.is_full(&self.config) || self.room(Offset::ZERO, 1) == 0 {
+            return None;
+        }
+        let from = offsets.start.max(self.log_start_offset);
+        if let Some(range) = self.pending.next_due(from..offsets.end, now.wall) {
+            return (self.room(range.offsets.start, range.delivery_count) > 0).then_some(range.offsets.start);
+        }
+        let next = self.read_end_offset;
+        let is_paused =
+            self.config.delays.is_any_set() && self.pending.records() >= self.config.waiting_records_max;
+        (offsets.contains(&next) && !is_paused && self.room(next, 0) > 0).then_some(next)
+    }
+
+    /// How many records from `offset` on the limit on locks allows.
+    fn room(&self, offset: Offset, delivery_count: i16) -> u64 {
+        if self.config.delays.is_any_set() {
+            self.config.record_locks_max.saturating_sub(self.held.records())
+        } else if delivery_count > 0 {
+            u64::MAX
+        } else {
+            offset.distance_to(offset_after(self.start_offset(), self.config.record_locks_max))
+        }
+    }
+
+    /// Whether [`acquire`](Self::acquire) needs the `due_times` of the batch from `first` to `last`. That is so once for each.
+    #[must_use]
+    pub fn needs_due_times(&self, first: Offset, last: Offset) -> bool {
+        let is_unread = || last >= self.read_end_offset || self.next_unread(first..last.next()).is_some();
+        self.config.delays.delivery_delay_max_ms > 0 && is_unread()
+    }
+
+    fn next_unread(&self, mut offsets: Range<Offset>) -> Option<Range<Offset>> {
+        loop {
+            let range = self.pending.next_due(offsets.clone(), Timestamp(0))?;
+            if range.is_unread() {
+                return Some(range.offsets);
+            }
+            offsets.start = range.offsets.end;
+        }
+    }
+
+    /// Acquires what it can of the first batch that ends at or after the [`next_offset`](Self::next_offset) of `fetch`.
+    /// Returns whether it has acquired a record, and so whether the response needs the batch.
+    pub fn acquire(&mut self, now: Now, fetch: &mut Fetch, batch: &LogBatch<'_>) -> bool {
+        let end = batch.last.next();
+        let from = fetch.ahead.start.max(self.log_start_offset);
+        self.pending.insert(PendingRange::unread(self.read_end_offset..end));
+        self.read_end_offset.advance_to(end);
+        // Compaction has removed what lies before the batch.
+        self.archive_pending(from..if batch.is_deliverable { batch.first } else { end });
+        let before = fetch.records;
+        if batch.is_deliverable {
+            self.set_due_times(now, batch);
+            self.acquire_due(now, fetch, from.max(batch.first)..end);
+        }
+        fetch.ahead.start.advance_to(end);
+        fetch.records > before
+    }
+
+    /// Gives the unread records of the batch their due times: the later one of the group's delay and their header.
+    fn set_due_times(&mut self, now: Now, batch: &LogBatch<'_>) {
+        // Records that are due already get no time, so that they form one range.
+        let of_batch = self.config.delays.due_of_batch(batch.max_timestamp).filter(|due| *due > now.wall);
+        let reads_headers = self.config.delays.delivery_delay_max_ms > 0;
+        let later =
+            batch.due_times.iter().filter(|(_, due)| reads_headers && *due > of_batch.unwrap_or(now.wall));
+        let mut later = later.peekable();
+        let mut rest = batch.offsets();
+        while let Some(unread) = self.next_unread(rest.clone()) {
+            self.pending.remove(&unread);
+            let mut next = unread.start;
+            while let Some(&(offset, due)) = later.next_if(|(offset, _)| *offset < unread.end) {
+                if offset >= next {
+                    self.pending.insert(PendingRange::new(next..offset, 0, of_batch));
+                    next = offset.next();
+                    self.pending.insert(PendingRange::new(offset..next, 0, Some(due)));
+                }
+            }
+            self.pending.insert(PendingRange::new(next..unread.end, 0, of_batch));
+            rest.start = unread.end;
+        }
+    }
+
+    /// Acquires due records among `offsets`, which are in one batch.
+    fn acquire_due(&mut self, now: Now, fetch: &mut Fetch, offsets: Range<Offset>) {
+        let mut from = offsets.start;
+        let mut is_batch_begun = false;
+        while let Some(range) = self.pending.next_due(from..offsets.end.min(fetch.ahead.end), now.wall) {
+            let first = range.offsets.start;
+            let count = range.delivery_count;
+            from = range.offsets.end;
+            if count >= self.config.delivery_count_limit {
+                // The limit was lowered.
+                self.pending.remove(&range.offsets);
+                self.give_up(range.offsets, count, DeadLetterCause::DeliveryLimit);
+                continue;
+            }
+            let room = self.room(first, count).min(fetch.records_max.saturating_sub(fetch.records));
+            let room = match fetch.mode {
+                AcquireMode::BatchOptimized { .. } if is_batch_begun || room > 0 => u64::MAX,
+                AcquireMode::BatchOptimized { .. } | AcquireMode::RecordLimit => room,
+            };
+            self.throttle(fetch, &range);
+            let end = range.offsets.end.min(offset_after(first, room)).min(fetch.ahead.end);
+            if end <= first {
+                fetch.ahead.end = first;
+                return;
+            }
+            from = end;
+            is_batch_begun = true;
+            self.lock(now, fetch, first..end, count + 1);
+        }
+    }
+
+    /// Ends the pass before records that have failed often, or after a part of them if they are its first.
+    fn throttle(&self, fetch: &mut Fetch, range: &PendingRange) {
+        let first = range.offsets.start;
+        let is_continued = fetch.ahead.end < Offset(i64::MAX)
+            && fetch.acquired.last().is_some_and(|last| last.delivery_count == range.delivery_count + 1);
+        if self.config.throttle(range.delivery_count, 1).is_none() {
+            return;
+        }
+        if fetch.records == 0 {
+            // The range may go on in later batches.
+            let whole = self.pending.next(first..fetch.ahead.end).map_or(1, |whole| length(&whole.offsets));
+            fetch.ahead.end =
+                offset_after(first, self.config.throttle(range.delivery_count, whole).unwrap_or(1));
+        } else if !is_continued {
+            fetch.ahead.end = first;
+        }
+    }
+
+    fn lock(&mut self, now: Now, fetch: &mut Fetch, offsets: Range<Offset>, delivery_count: i16) {
+        self.pending.remove(&offsets);
+        self.window_end_offset.advance_to(offsets.end);
+        fetch.add(&offsets, delivery_count);
+        let expires_at = now.monotonic.plus_millis(self.config.lock_duration_ms);
+        let hold = Hold::Acquired { member: Arc::clone(&fetch.member), expires_at };
+        self.held.insert(HeldRange { offsets, delivery_count, hold });
+    }
+}

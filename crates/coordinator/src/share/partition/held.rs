@@ -1,0 +1,169 @@
+//! The records that are neither final nor free to acquire. The limit on locks bounds their number.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use klamm_types::{Offset, Timestamp};
+
+use super::{WriteId, length};
+use crate::share::{DeadLetterCause, DeadLetterRange};
+
+/// What holds a record.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Hold {
+    /// A member, until `expires_at` on the monotonic clock.
+    Acquired { member: Arc<str>, expires_at: Timestamp },
+    /// The write of its release.
+    Releasing { write: WriteId, due: Option<Timestamp> },
+    /// Its dead letter, which the service takes once `write` is committed.
+    Archiving { cause: DeadLetterCause, write: WriteId, is_taken: bool },
+}
+
+impl Hold {
+    pub(super) fn is_lock_of(&self, member_id: &str) -> bool {
+        matches!(self, Self::Acquired { member, .. } if **member == *member_id)
+    }
+
+    fn expiry(&self) -> Option<Timestamp> {
+        match self {
+            Self::Acquired { expires_at, .. } => Some(*expires_at),
+            Self::Releasing { .. } | Self::Archiving { .. } => None,
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct HeldRange {
+    pub(super) offsets: Range<Offset>,
+    pub(super) delivery_count: i16,
+    pub(super) hold: Hold,
+}
+
+/// Ranges without overlaps.
+#[derive(Default, Debug)]
+pub(super) struct Held {
+    /// By their first offset.
+    ranges: BTreeMap<Offset, HeldRange>,
+    records: u64,
+    /// No lock expires before this time. It may be that of a lock which has ended.
+    next_expiry: Option<Timestamp>,
+    /// False if no range is an untaken dead letter, which saves a search after each event.
+    may_have_dead_letters: bool,
+}
+
+impl Held {
+    pub(super) fn records(&self) -> u64 {
+        self.records
+    }
+
+    pub(super) fn first_offset(&self) -> Option<Offset> {
+        self.ranges.keys().next().copied()
+    }
+
+    pub(super) fn next_expiry(&self) -> Option<Timestamp> {
+        self.next_expiry
+    }
+
+    pub(super) fn count(&self, is_counted: fn(&Hold) -> bool) -> u64 {
+        self.ranges.values().filter(|range| is_counted(&range.hold)).map(|range| length(&range.offsets)).sum()
+    }
+
+    /// Whether `member` has the lock of every offset.
+    pub(super) fn is_locked_by(&self, offsets: &Range<Offset>, member: &str) -> bool {
+        let mut next = offsets.start;
+        for range in self.overlapping(offsets) {
+            if range.offsets.start > next || !range.hold.is_lock_of(member) {
+                return false;
+            }
+            next = range.offsets.end;
+        }
+        next >= offsets.end
+    }
+
+    fn overlapping(&self, offsets: &Range<Offset>) -> impl Iterator<Item = &HeldRange> {
+        let reaching_in = self.ranges.range(..offsets.start).next_back();
+        let reaching_in =
+            reaching_in.filter(|(_, range)| !offsets.is_empty() && range.offsets.end > offsets.start);
+        let within = self.ranges.range(offsets.start..offsets.end.max(offsets.start));
+        reaching_in.into_iter().chain(within).map(|(_, range)| range)
+    }
+
+    /// Adds offsets that are not held.
+    pub(super) fn insert(&mut self, range: HeldRange) {
+        self.records += length(&range.offsets);
+        self.next_expiry = [self.next_expiry, range.hold.expiry()].into_iter().flatten().min();
+        self.may_have_dead_letters |= matches!(range.hold, Hold::Archiving { .. });
+        if let Some((_, before)) = self.ranges.range_mut(..range.offsets.end).next_back() {
+            assert!(before.offsets.end <= range.offsets.start, "Q-1: {range:?} overlaps {before:?}");
+            let is_adjacent = before.offsets.end == range.offsets.start;
+            if is_adjacent && before.delivery_count == range.delivery_count && before.hold == range.hold {
+                before.offsets.end = range.offsets.end;
+                return;
+            }
+        }
+        self.ranges.insert(range.offsets.start, range);
+    }
+
+    /// Removes and returns the records among `offsets` whose hold is selected, ascending.
+    pub(super) fn take(
+        &mut self,
+        offsets: Range<Offset>,
+        is_selected: impl Fn(&Hold) -> bool,
+    ) -> Vec<HeldRange> {
+        let selected = self.overlapping(&offsets).filter(|range| is_selected(&range.hold));
+        let mut taken: Vec<HeldRange> = selected.cloned().collect();
+        for range in &mut taken {
+            self.ranges.remove(&range.offsets.start);
+            for rest in [range.offsets.start..offsets.start, offsets.end..range.offsets.end] {
+                if !rest.is_empty() {
+                    self.ranges.insert(rest.start, HeldRange { offsets: rest, ..range.clone() });
+                }
+            }
+            range.offsets = range.offsets.start.max(offsets.start)..range.offsets.end.min(offsets.end);
+            self.records -= length(&range.offsets);
+        }
+        if self.ranges.is_empty() {
+            self.next_expiry = None;
+        }
+        taken
+    }
+
+    /// The same for all offsets.
+    pub(super) fn take_all(&mut self, is_selected: impl Fn(&Hold) -> bool) -> Vec<HeldRange> {
+        self.take(Offset::ZERO..Offset(i64::MAX), is_selected)
+    }
+
+    pub(super) fn take_expired(&mut self, now: Timestamp) -> Vec<HeldRange> {
+        if self.next_expiry.is_none_or(|expiry| expiry > now) {
+            return Vec::new();
+        }
+        let expired = self.take_all(|hold| hold.expiry().is_some_and(|expiry| expiry <= now));
+        self.next_expiry = self.ranges.values().filter_map(|range| range.hold.expiry()).min();
+        expired
+    }
+
+    /// Marks the dead letters whose write is committed as taken, and returns them.
+    pub(super) fn take_dead_letters(&mut self, committed: WriteId) -> Vec<DeadLetterRange> {
+        let mut taken = Vec::new();
+        if !std::mem::take(&mut self.may_have_dead_letters) {
+            return taken;
+        }
+        for range in self.ranges.values_mut() {
+            let Hold::Archiving { cause, write, is_taken } = &mut range.hold else { continue };
+            if *write > committed {
+                self.may_have_dead_letters = true;
+            } else if !std::mem::replace(is_taken, true) {
+                let first = range.offsets.start;
+                let last = range.offsets.end.plus(-1);
+                taken.push(DeadLetterRange {
+                    first,
+                    last,
+                    delivery_count: range.delivery_count,
+                    cause: *cause,
+                });
+            }
+        }
+        taken
+    }
+}

@@ -1,0 +1,284 @@
+//! The records that a fetch can acquire now or later. There may be millions, each with its own due time.
+//!
+//! A range takes 24 bytes. Ranges are sorted by offset and kept in chunks, and each chunk knows its earliest due time.
+//! So a search for due records skips whole chunks, and needs no second index.
+
+use std::ops::Range;
+
+use klamm_types::{Offset, Timestamp};
+
+use super::length;
+
+/// The most ranges in a chunk.
+const CHUNK_RANGES_MAX: usize = if cfg!(test) { 8 } else { 256 };
+/// A chunk grows by this many ranges. Doubling would leave up to half of the memory unused.
+const CHUNK_GROWTH: usize = CHUNK_RANGES_MAX / 8;
+
+/// In place of a due time: the log has not been read for it yet.
+const UNREAD: i64 = -1;
+/// The latest due time that fits into 48 bits, in the year 6429.
+const DUE_MAX: i64 = (1 << 47) - 1;
+
+/// Offsets with the same count and due time.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct PendingRange {
+    pub(super) offsets: Range<Offset>,
+    pub(super) delivery_count: i16,
+    /// Milliseconds since 1970, 0 for "at once", or [`UNREAD`].
+    due: i64,
+}
+
+impl PendingRange {
+    pub(super) fn new(offsets: Range<Offset>, delivery_count: i16, due: Option<Timestamp>) -> Self {
+        Self { offsets, delivery_count, due: due.map_or(0, |due| due.0.clamp(0, DUE_MAX)) }
+    }
+
+    /// Records that were never delivered, and whose due times are not known. They count as due, so that a fetch reads them.
+    pub(super) fn unread(offsets: Range<Offset>) -> Self {
+        Self { offsets, delivery_count: 0, due: UNREAD }
+    }
+
+    pub(super) fn is_unread(&self) -> bool {
+        self.due == UNREAD
+    }
+}
+
+/// A [`PendingRange`] as it is kept.
+#[derive(Clone, Copy, Debug)]
+struct Packed {
+    first: Offset,
+    end: Offset,
+    /// The due time in the upper 48 bits, and the delivery count in the lower 16.
+    state: i64,
+}
+
+impl Packed {
+    fn new(range: &PendingRange) -> Self {
+        let state = (range.due << 16) | i64::from(range.delivery_count.max(0));
+        Self { first: range.offsets.start, end: range.offsets.end, state }
+    }
+
+    fn due(self) -> i64 {
+        self.state >> 16
+    }
+
+    fn delivery_count(self) -> i16 {
+        (self.state & 0x7fff) as i16
+    }
+
+    fn within(self, offsets: &Range<Offset>) -> PendingRange {
+        let offsets = self.first.max(offsets.start)..self.end.min(offsets.end);
+        PendingRange { offsets, delivery_count: self.delivery_count(), due: self.due() }
+    }
+}
+
+#[derive(Debug)]
+struct Chunk {
+    /// Never empty.
+    ranges: Vec<Packed>,
+    earliest_due: i64,
+}
+
+impl Chunk {
+    fn new(ranges: Vec<Packed>) -> Self {
+        let mut chunk = Self { ranges, earliest_due: 0 };
+        chunk.find_earliest_due();
+        chunk
+    }
+
+    fn find_earliest_due(&mut self) {
+        self.earliest_due = self.ranges.iter().map(|range| range.due()).min().unwrap_or(DUE_MAX);
+    }
+
+    /// The index of the first range that ends after `offset`.
+    fn position(&self, offset: Offset) -> usize {
+        self.ranges.partition_point(|range| range.end <= offset)
+    }
+
+    fn insert(&mut self, at: usize, range: Packed) {
+        if self.ranges.len() == self.ranges.capacity() {
+            self.ranges.reserve_exact(CHUNK_GROWTH);
+        }
+        self.ranges.insert(at, range);
+        self.earliest_due = self.earliest_due.min(range.due());
+    }
+
+    fn remove(&mut self, at: usize) {
+        if self.ranges.remove(at).due() == self.earliest_due {
+            self.find_earliest_due();
+        }
+        if self.ranges.capacity() > self.ranges.len() + 2 * CHUNK_GROWTH {
+            self.ranges.shrink_to_fit();
+        }
+    }
+}
+
+/// Ranges without overlaps. Adjacent ranges with the same count and due time are one.
+#[derive(Default, Debug)]
+pub(super) struct Pending {
+    chunks: Vec<Chunk>,
+    records: u64,
+}
+
+impl Pending {
+    pub(super) fn records(&self) -> u64 {
+        self.records
+    }
+
+    pub(super) fn first_offset(&self) -> Option<Offset> {
+        self.chunks.first().map(|chunk| chunk.ranges[0].first)
+    }
+
+    /// The earliest due time, unless a record needs to wait for none.
+    pub(super) fn earliest_due(&self) -> Option<Timestamp> {
+        self.chunks.iter().map(|chunk| chunk.earliest_due).min().filter(|due| *due > 0).map(Timestamp)
+    }
+
+    pub(super) fn count_waiting(&self, wall: Timestamp) -> u64 {
+        let ranges = self.chunks.iter().flat_map(|chunk| &chunk.ranges);
+        ranges.filter(|range| range.due() > wall.0).map(|range| range.first.distance_to(range.end)).sum()
+    }
+
+    /// The lowest range among `offsets`, cut to them.
+    pub(super) fn next(&self, offsets: Range<Offset>) -> Option<PendingRange> {
+        self.next_due(offsets, Timestamp(DUE_MAX))
+    }
+
+    /// The lowest range among `offsets` that is due at `wall`, cut to them.
+    pub(super) fn next_due(&self, offsets: Range<Offset>, wall: Timestamp) -> Option<PendingRange> {
+        if offsets.is_empty() {
+            return None;
+        }
+        let wall = wall.0.max(0);
+        let chunks = &self.chunks[self.chunk_of(offsets.start)..];
+        let chunks = &chunks[..chunks.partition_point(|chunk| chunk.ranges[0].first < offsets.end)];
+        let candidates = chunks.iter().filter(|chunk| chunk.earliest_due <= wall);
+        let ranges = candidates.flat_map(|chunk| &chunk.ranges[chunk.position(offsets.start)..]);
+        let found = ranges.take_while(|range| range.first < offsets.end).find(|range| range.due() <= wall)?;
+        Some(found.within(&offsets))
+    }
+
+    /// Adds offsets that are not pending. An empty range adds nothing.
+    pub(super) fn insert(&mut self, range: PendingRange) {
+        if range.offsets.is_empty() {
+            return;
+        }
+        assert!(self.next(range.offsets.clone()).is_none(), "{range:?} overlaps pending records");
+        let mut packed = Packed::new(&range);
+        if let Some(after) = self.find(packed.end).filter(|after| after.state == packed.state) {
+            self.remove(&(after.first..after.end));
+            packed.end = after.end;
+        }
+        self.records += packed.first.distance_to(packed.end);
+        let index = self.chunk_of(packed.first);
+        let Some(chunk) = self.chunks.get_mut(index) else {
+            self.chunks.push(Chunk::new(vec![packed]));
+            return;
+        };
+        let at = chunk.position(packed.first);
+        match chunk.ranges[..at].last_mut() {
+            Some(before) if before.end == packed.first && before.state == packed.state => {
+                before.end = packed.end;
+            }
+            _ => self.insert_at(index, at, packed),
+        }
+    }
+
+    fn insert_at(&mut self, index: usize, at: usize, range: Packed) {
+        let is_last = index + 1 == self.chunks.len();
+        let chunk = &mut self.chunks[index];
+        if is_last && at == CHUNK_RANGES_MAX {
+            // New records come in ascending order, and so fill their chunks.
+            chunk.ranges.shrink_to_fit();
+            self.chunks.push(Chunk::new(vec![range]));
+            return;
+        }
+        chunk.insert(at, range);
+        if chunk.ranges.len() > CHUNK_RANGES_MAX {
+            let upper = Chunk::new(chunk.ranges.split_off(CHUNK_RANGES_MAX / 2));
+            chunk.ranges.shrink_to_fit();
+            chunk.find_earliest_due();
+            self.chunks.insert(index + 1, upper);
+        }
+    }
+
+    /// Removes offsets that are all in one range.
+    pub(super) fn remove(&mut self, offsets: &Range<Offset>) {
+        let index = self.chunk_of(offsets.start);
+        let chunk = &mut self.chunks[index];
+        let at = chunk.position(offsets.start);
+        let range = chunk.ranges[at];
+        assert!(
+            range.first <= offsets.start && offsets.end <= range.end,
+            "{offsets:?} is not within {range:?}"
+        );
+        self.records -= length(offsets);
+        if range.first < offsets.start {
+            chunk.ranges[at].end = offsets.start;
+            if offsets.end < range.end {
+                self.insert_at(index, at + 1, Packed { first: offsets.end, ..range });
+            }
+        } else if offsets.end < range.end {
+            chunk.ranges[at].first = offsets.end;
+        } else {
+            chunk.remove(at);
+            self.maybe_join_chunks(index);
+        }
+    }
+
+    pub(super) fn remove_below(&mut self, offset: Offset) {
+        let whole_chunks = self.chunk_of(offset);
+        for range in self.chunks.drain(..whole_chunks).flat_map(|chunk| chunk.ranges) {
+            self.records -= range.first.distance_to(range.end);
+        }
+        while let Some(range) = self.next(Offset::ZERO..offset) {
+            self.remove(&range.offsets);
+        }
+    }
+
+    /// Joins a chunk that has shrunk with a neighbour, so that the number of chunks stays in proportion to the ranges.
+    fn maybe_join_chunks(&mut self, index: usize) {
+        if self.chunks[index].ranges.is_empty() {
+            self.chunks.remove(index);
+            return;
+        }
+        let is_small = |pair: &[Chunk]| pair[0].ranges.len() + pair[1].ranges.len() <= CHUNK_RANGES_MAX / 2;
+        let mut lowers = index.saturating_sub(1)..=index;
+        if let Some(lower) = lowers.find(|lower| self.chunks.get(*lower..lower + 2).is_some_and(is_small)) {
+            let upper = self.chunks.remove(lower + 1);
+            self.chunks[lower] = Chunk::new([&self.chunks[lower].ranges[..], &upper.ranges[..]].concat());
+        }
+    }
+
+    /// Makes the records that were never delivered unread.
+    pub(super) fn forget_first_due_times(&mut self) {
+        self.replace_due_times(UNREAD, |delivery_count| delivery_count == 0);
+    }
+
+    /// Makes the records that were delivered before due at once.
+    pub(super) fn end_backoffs(&mut self) {
+        self.replace_due_times(0, |delivery_count| delivery_count > 0);
+    }
+
+    fn replace_due_times(&mut self, due: i64, applies_to_count: fn(i16) -> bool) {
+        for packed in std::mem::take(self).chunks.into_iter().flat_map(|chunk| chunk.ranges) {
+            let range = packed.within(&(packed.first..packed.end));
+            self.insert(if applies_to_count(range.delivery_count) {
+                PendingRange { due, ..range }
+            } else {
+                range
+            });
+        }
+    }
+
+    /// The range that has `offset`.
+    fn find(&self, offset: Offset) -> Option<Packed> {
+        let chunk = self.chunks.get(self.chunk_of(offset))?;
+        chunk.ranges.get(chunk.position(offset)).copied().filter(|range| range.first <= offset)
+    }
+
+    /// The index of the last chunk that begins at or before `offset`, or 0.
+    fn chunk_of(&self, offset: Offset) -> usize {
+        self.chunks.partition_point(|chunk| chunk.ranges[0].first <= offset).saturating_sub(1)
+    }
+}
