@@ -7,6 +7,7 @@
 //! | `replay` | applies records |
 //! | `classic` | the protocol in which one member assigns partitions (JoinGroup, SyncGroup, Heartbeat, LeaveGroup) |
 //! | `consumer` | the protocol in which the coordinator assigns partitions (KIP-848) |
+//! | `share` | share groups, whose members share partitions (KIP-932) |
 //! | `assignor` | the server-side assignors `uniform` and `range` |
 //! | `offsets` | committed offsets: commit, fetch, deletion, expiry |
 //! | `administration` | describes, lists and deletes groups |
@@ -25,6 +26,7 @@ mod record;
 mod replay;
 mod request;
 mod shard;
+mod share;
 #[cfg(test)]
 mod test_shard;
 mod timer;
@@ -37,5 +39,9 @@ pub use record::{
     ConsumerMemberValue, CurrentAssignmentValue, GroupId, GroupRecord, MemberId, PartitionsByTopic,
     ResolvedRegexValue, TargetEpochValue,
 };
-pub use request::{Caller, GroupQuery, GroupRequest, GroupResponse, VisibleTopics};
+pub use request::{ApiError, Caller, GroupQuery, GroupRequest, GroupResponse, VisibleTopics};
 pub use shard::{Group, GroupShard, Membership, Step};
+pub use share::{
+    NamedPartitions, ShareAssignmentValue, ShareGroup, ShareGroupConfig, ShareMemberValue, ShareQuery,
+    ShareRecord, ShareRequest, ShareResponse, ShareTopicsValue, StartOffsets, StateChange, StateOutcome,
+};

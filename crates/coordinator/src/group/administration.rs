@@ -9,6 +9,7 @@ use klamm_protocol::messages::list_groups_response::ListedGroup;
 use super::classic::{ClassicGroup, State};
 use super::offsets::OffsetStep;
 use super::shard::{GroupShard, Membership, Step};
+use super::share::ShareStep;
 use super::timer::TimerKey;
 use super::{Caller, GroupId, GroupRecord, GroupResponse};
 use crate::RequestId;
@@ -24,6 +25,7 @@ impl Membership {
         match self {
             Self::Simple | Self::Classic(_) => "classic",
             Self::Consumer(_) => "consumer",
+            Self::Share(_) => "share",
         }
     }
 
@@ -32,6 +34,7 @@ impl Membership {
             Self::Simple => State::Empty.name(),
             Self::Classic(group) => group.state().name(),
             Self::Consumer(group) => group.state_name(),
+            Self::Share(group) => group.state_name(),
         }
     }
 
@@ -40,6 +43,7 @@ impl Membership {
             Self::Simple => "",
             Self::Classic(group) => group.protocol_type(),
             Self::Consumer(_) => "consumer",
+            Self::Share(_) => "share",
         }
     }
 
@@ -48,6 +52,7 @@ impl Membership {
             Self::Simple => true,
             Self::Classic(group) => group.state() == State::Empty,
             Self::Consumer(group) => group.is_empty(),
+            Self::Share(group) => group.is_empty(),
         }
     }
 }
@@ -61,7 +66,7 @@ impl GroupShard {
             Some(simple @ Membership::Simple) => {
                 DescribedGroup { group_id, group_state: simple.state_name().to_owned(), ..Default::default() }
             }
-            Some(Membership::Consumer(_)) | None => {
+            Some(_) | None => {
                 let is_error = caller.version >= VERSION_WITH_NOT_FOUND;
                 DescribedGroup {
                     error_code: if is_error { ErrorCode::GroupIdNotFound.code() } else { 0 },
@@ -94,6 +99,9 @@ impl GroupShard {
 
     /// Handles one group of a DeleteGroups request. A group with many offsets takes several steps.
     pub(super) fn delete_group(&mut self, step: &mut Step<'_>, request: RequestId, id: &GroupId) {
+        if self.is_share_group(id) {
+            return ShareStep::new(self, step, id).delete_group(request);
+        }
         let error = match self.group(id).map(|group| group.membership.is_empty()) {
             None => ErrorCode::GroupIdNotFound,
             Some(false) => ErrorCode::NonEmptyGroup,
@@ -116,7 +124,7 @@ impl GroupShard {
                 vec![GroupRecord::ClassicGroup { group: Arc::clone(id), value: None }]
             }
             Some(Membership::Consumer(group)) => group.tombstones(id),
-            Some(Membership::Simple) | None => Vec::new(),
+            Some(Membership::Simple | Membership::Share(_)) | None => Vec::new(),
         };
         for tombstone in tombstones {
             self.write(step, tombstone);

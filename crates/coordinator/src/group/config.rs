@@ -1,5 +1,7 @@
 //! Settings of the group coordinator, with their Kafka names.
 
+use super::ShareGroupConfig;
+
 /// Broker-wide settings of the group coordinator. Settings of single groups (resource type GROUP) are in the
 /// metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,6 +41,7 @@ pub struct GroupConfig {
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`: default 600,000.
     pub offsets_retention_check_interval_ms: i64,
+    pub share: ShareGroupConfig,
 }
 
 impl Default for GroupConfig {
@@ -61,6 +64,7 @@ impl Default for GroupConfig {
             offset_metadata_len_max: 4_096,
             offsets_retention_ms: 7 * 24 * 3_600 * 1_000,
             offsets_retention_check_interval_ms: 600_000,
+            share: ShareGroupConfig::default(),
         }
     }
 }

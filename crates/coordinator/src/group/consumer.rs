@@ -23,7 +23,6 @@
 
 mod classic;
 mod describe;
-mod error;
 mod group;
 mod heartbeat;
 mod membership;

@@ -6,6 +6,7 @@ use klamm_types::{Offset, ProducerId, Timestamp};
 use super::consumer::ConsumerStep;
 use super::offsets::{OffsetStep, Sweeps};
 use super::shard::{GroupShard, Membership, Step};
+use super::share::ShareStep;
 use super::timer::TimerKey;
 use super::{GroupId, GroupQuery, GroupRecord, GroupRequest, GroupResponse, codec};
 use crate::{Context, Effects, MalformedRecord, RecordPosition, RequestId, Shard, Timers, TopicChanges};
@@ -49,6 +50,7 @@ impl Shard for GroupShard {
                 let group = GroupId::from(heartbeat.group_id.as_str());
                 ConsumerStep::new(self, step, &group).heartbeat(id, &caller, heartbeat);
             }
+            GroupRequest::Share(group, request) => ShareStep::new(self, step, &group).on_request(id, request),
             GroupRequest::CommitOffsets(caller, commit) => {
                 OffsetStep::new(self, step).commit_offsets(id, &caller, commit);
             }
@@ -75,6 +77,9 @@ impl Shard for GroupShard {
             GroupQuery::DescribeConsumer(group) => {
                 GroupResponse::DescribeConsumer(self.describe_consumer_group(context, &group))
             }
+            GroupQuery::Share(group, query) => {
+                GroupResponse::Share(self.query_share_group(&context.image, &group, query))
+            }
             GroupQuery::List { states, types } => GroupResponse::List(self.list_groups(&states, &types)),
         }
     }
@@ -89,6 +94,7 @@ impl Shard for GroupShard {
                 TimerKey::GroupDeletion(group, request) => return self.delete_group(step, request, &group),
                 TimerKey::Classic(group, timer) => self.on_classic_timer(step, &group, timer),
                 TimerKey::Consumer(group, timer) => ConsumerStep::new(self, step, &group).on_timer(timer),
+                TimerKey::Share(group, timer) => ShareStep::new(self, step, &group).on_timer(timer),
             }
         }
     }
@@ -106,6 +112,7 @@ impl Shard for GroupShard {
         let step = &mut Step { context, effects };
         OffsetStep::new(self, step).delete_offsets_of_topics(&changes.deleted);
         self.on_topics_changed_for_consumer_groups(step, changes);
+        self.forget_topics_of_share_groups(step, &changes.deleted);
     }
 
     fn on_loaded(&mut self, context: &Context, effects: &mut Effects<GroupRecord, GroupResponse>) {
@@ -118,6 +125,7 @@ impl Shard for GroupShard {
             match self.group(&id).map(|group| &group.membership) {
                 Some(Membership::Classic(_)) => self.on_classic_group_loaded(step, &id),
                 Some(Membership::Consumer(_)) => ConsumerStep::new(self, step, &id).on_loaded(),
+                Some(Membership::Share(_)) => ShareStep::new(self, step, &id).on_loaded(),
                 Some(Membership::Simple) | None => {}
             }
         }

@@ -29,6 +29,7 @@ impl GroupShard {
             | GroupRecord::TargetAssignment { .. }
             | GroupRecord::CurrentAssignment { .. }
             | GroupRecord::ResolvedRegex { .. } => self.replay_consumer_group(record),
+            GroupRecord::Share { group, record } => self.replay_share_group(group, record),
         }
     }
 }

@@ -19,6 +19,7 @@ use klamm_protocol::messages::{
 };
 
 use super::GroupId;
+use super::share::{ShareQuery, ShareRequest, ShareResponse};
 
 /// The client that sends a request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -82,6 +83,7 @@ pub enum GroupRequest {
     DeleteOffsets(Caller, OffsetDeleteRequest),
     DeleteGroup(GroupId),
     ConsumerHeartbeat(Caller, ConsumerGroupHeartbeatRequest),
+    Share(GroupId, ShareRequest),
 }
 
 /// A read of committed state.
@@ -93,6 +95,7 @@ pub enum GroupQuery {
     Describe(Caller, GroupId),
     /// One group of a ConsumerGroupDescribe.
     DescribeConsumer(GroupId),
+    Share(GroupId, ShareQuery),
     /// The groups of this shard, filtered by state and type in lower case. An empty list matches all groups.
     List {
         states: Vec<String>,
@@ -117,6 +120,32 @@ pub enum GroupResponse {
     Describe(describe_groups_response::DescribedGroup),
     DescribeConsumer(consumer_group_describe_response::DescribedGroup),
     List(Vec<list_groups_response::ListedGroup>),
+    Share(ShareResponse),
+}
+
+/// An error code with a message for the user.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ApiError {
+    pub code: ErrorCode,
+    pub message: String,
+}
+
+/// The maximum length of an error message. Messages quote names and expressions of the request, which may be as long as
+/// a string of the protocol can be.
+const MESSAGE_LEN_MAX: usize = 1_000;
+
+impl ApiError {
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+        let mut message = message.into();
+        message.truncate(message.floor_char_boundary(MESSAGE_LEN_MAX));
+        Self { code, message }
+    }
+}
+
+impl From<ErrorCode> for ApiError {
+    fn from(code: ErrorCode) -> Self {
+        Self::new(code, code.message())
+    }
 }
 
 /// The sender of an OffsetCommit or TxnOffsetCommit, by the fields of the request.

@@ -8,6 +8,7 @@ use klamm_types::Offset;
 use super::classic::ClassicGroup;
 use super::consumer::{ConsumerGroup, TopicHashes};
 use super::offsets::{GroupOffsets, OpenTransactions, Sweeps};
+use super::share::ShareGroup;
 use super::timer::TimerKey;
 use super::{GroupConfig, GroupId, GroupRecord, GroupResponse};
 use crate::{Context, Effects, RequestId, Timers};
@@ -56,6 +57,8 @@ pub enum Membership {
     Classic(ClassicGroup),
     /// The consumer protocol: the coordinator assigns the partitions (KIP-848).
     Consumer(Box<ConsumerGroup>),
+    /// A share group: members share partitions, and commit no offsets (KIP-932).
+    Share(Box<ShareGroup>),
 }
 
 impl GroupShard {
@@ -102,7 +105,7 @@ impl GroupShard {
     pub(super) fn consumer_group(&self, id: &str) -> Option<&ConsumerGroup> {
         match &self.group(id)?.membership {
             Membership::Consumer(group) => Some(group),
-            Membership::Simple | Membership::Classic(_) => None,
+            _ => None,
         }
     }
 
@@ -110,7 +113,7 @@ impl GroupShard {
     pub(super) fn classic_group(&self, id: &str) -> Option<&ClassicGroup> {
         match &self.group(id)?.membership {
             Membership::Classic(group) => Some(group),
-            Membership::Simple | Membership::Consumer(_) => None,
+            _ => None,
         }
     }
 }

@@ -245,6 +245,7 @@ fn durable(shard: &GroupShard) -> BTreeMap<GroupId, String> {
             Membership::Simple => "simple".to_owned(),
             Membership::Classic(classic) => format!("{:?}", classic.stored()),
             Membership::Consumer(consumer) => format!("{:?}", consumer.stored()),
+            Membership::Share(share) => format!("{:?}", share.stored()),
         };
         format!("{membership} {:?}", group.offsets)
     };

@@ -13,6 +13,7 @@ pub(super) enum TimerKey {
     GroupDeletion(GroupId, RequestId),
     Classic(GroupId, ClassicTimer),
     Consumer(GroupId, ConsumerTimer),
+    Share(GroupId, ShareTimer),
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -39,4 +40,12 @@ pub(super) enum ConsumerTimer {
     Sync(MemberId),
     /// Until then, the member gets its assignment again if it does not report it as owned.
     Confirmation(MemberId),
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum ShareTimer {
+    /// The member is removed unless it sends a heartbeat.
+    Session(MemberId),
+    /// The group stops waiting for the outcome of its state change.
+    StateChange,
 }

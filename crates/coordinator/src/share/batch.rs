@@ -85,12 +85,15 @@ pub fn merge(stored: &[StateBatch], written: &[StateBatch], start_offset: Offset
         let heads = lists.iter().filter_map(|list| list.first());
         let Some(first) = heads.clone().map(|batch| batch.first.max(next)).min() else { return merged };
         // The piece ends where a batch ends, or before another one begins.
-        let border = |batch: &StateBatch| if batch.first <= first { batch.last } else { batch.first.plus(-1) };
+        let border =
+            |batch: &StateBatch| if batch.first <= first { batch.last } else { batch.first.plus(-1) };
         let last = heads.clone().map(border).min().unwrap_or(first);
         let newest = heads.filter(|batch| batch.first <= first).max_by_key(|batch| batch.rank());
         let piece = StateBatch { first, last, ..*newest.expect("a batch has the offset `first`") };
         match merged.last_mut() {
-            Some(before) if before.last.next() == first && before.rank() == piece.rank() => before.last = last,
+            Some(before) if before.last.next() == first && before.rank() == piece.rank() => {
+                before.last = last
+            }
             _ => merged.push(piece),
         }
         next = last.next();

@@ -8,7 +8,7 @@ use klamm_broker_coordinators::{GroupCoordinatorConfig, InternalTopicConfig, Tra
 use klamm_config::{Key, Notice, ServerSettings, keys};
 use klamm_control::ControlConfig;
 use klamm_controller::RaftTiming;
-use klamm_coordinator::group::GroupConfig;
+use klamm_coordinator::group::{GroupConfig, ShareGroupConfig};
 use klamm_coordinator::transaction::TransactionConfig;
 use klamm_kafka_api::{DataConfig, SocketServerConfig};
 use klamm_log::{ConfigError as LogConfigError, LogConfig};
@@ -223,6 +223,7 @@ fn groups(settings: &ServerSettings) -> GroupCoordinatorConfig {
         offset_metadata_len_max: number(settings, keys::OFFSET_METADATA_MAX_BYTES),
         offsets_retention_ms: settings.get(keys::OFFSETS_RETENTION_MINUTES).saturating_mul(60_000),
         offsets_retention_check_interval_ms: settings.get(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS),
+        share: share_groups(settings),
     };
     let topic = InternalTopicConfig {
         partitions: number(settings, keys::OFFSETS_TOPIC_NUM_PARTITIONS),
@@ -232,6 +233,29 @@ fn groups(settings: &ServerSettings) -> GroupCoordinatorConfig {
     };
     let commit_timeout = Duration::from_millis(settings.unsigned(keys::OFFSETS_COMMIT_TIMEOUT_MS));
     GroupCoordinatorConfig { groups, topic, commit_timeout }
+}
+
+fn share_groups(settings: &ServerSettings) -> ShareGroupConfig {
+    let bounds = |min, max| (number(settings, min), number(settings, max));
+    ShareGroupConfig {
+        size_max: number(settings, keys::GROUP_SHARE_MAX_SIZE),
+        session_timeout_ms: number(settings, keys::GROUP_SHARE_SESSION_TIMEOUT_MS),
+        session_timeout_bounds_ms: bounds(
+            keys::GROUP_SHARE_MIN_SESSION_TIMEOUT_MS,
+            keys::GROUP_SHARE_MAX_SESSION_TIMEOUT_MS,
+        ),
+        heartbeat_interval_ms: number(settings, keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS),
+        heartbeat_interval_bounds_ms: bounds(
+            keys::GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS,
+        ),
+        assignment_interval_ms: number(settings, keys::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS),
+        assignment_interval_bounds_ms: bounds(
+            keys::GROUP_SHARE_MIN_ASSIGNMENT_INTERVAL_MS,
+            keys::GROUP_SHARE_MAX_ASSIGNMENT_INTERVAL_MS,
+        ),
+        state_change_timeout_ms: number(settings, keys::GROUP_SHARE_INITIALIZE_RETRY_INTERVAL_MS),
+    }
 }
 
 fn transactions(settings: &ServerSettings) -> TransactionCoordinatorConfig {

@@ -133,6 +133,9 @@ impl GroupShard {
         if sizes.sum::<usize>() > SUBSCRIPTIONS_BYTES_MAX {
             return Err(ErrorCode::UnknownServerError);
         }
+        if self.is_share_group(id) {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
         if self.classic_group(id).is_none() {
             if !joiner.member.is_empty() {
                 return Err(ErrorCode::UnknownMemberId);

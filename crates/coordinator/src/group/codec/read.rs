@@ -17,7 +17,7 @@ use klamm_types::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicNam
 use super::super::{
     ClassicGroupValue, ClassicMemberValue, ClassicProtocol, CommittedOffset, ConsumerGroupValue,
     ConsumerMemberValue, CurrentAssignmentValue, GroupRecord, PartitionsByTopic, ResolvedRegexValue,
-    TargetEpochValue,
+    TargetEpochValue, share,
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -85,7 +85,7 @@ pub(super) fn record(written: Written) -> Result<Option<GroupRecord>, Problem> {
                 time: value.timestamp,
             }),
         },
-        _ => return Ok(None),
+        other => return Ok(share::codec::read(other)),
     };
     Ok(Some(record))
 }

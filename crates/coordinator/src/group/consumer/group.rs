@@ -217,9 +217,7 @@ impl ConsumerGroup {
             GroupRecord::ResolvedRegex { regex, value, .. } => {
                 put(&mut self.regexes, regex, value.as_ref());
             }
-            GroupRecord::ConsumerGroupTopics { .. }
-            | GroupRecord::Offset { .. }
-            | GroupRecord::ClassicGroup { .. } => {}
+            _ => {}
         }
     }
 

@@ -8,14 +8,14 @@ use klamm_protocol::messages::consumer_group_heartbeat_response::{Assignment, To
 use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use klamm_types::{PartitionId, Timestamp, TopicId};
 
-use super::error::ApiError;
 use super::group::ConsumerGroup;
 use super::reconciliation::{MemberState, Owned};
 use super::step::{ConsumerStep, revocation_timer};
 use crate::group::consumer::subscriptions::regex::TopicRegex;
 use crate::group::timer::{ConsumerTimer, TimerKey};
 use crate::group::{
-    Caller, ConsumerMemberValue, CurrentAssignmentValue, GroupConfig, GroupRecord, GroupResponse, MemberId,
+    ApiError, Caller, ConsumerMemberValue, CurrentAssignmentValue, GroupConfig, GroupRecord, GroupResponse,
+    MemberId,
 };
 use crate::{Context, RequestId};
 
@@ -71,6 +71,10 @@ impl ConsumerStep<'_, '_> {
         check_request(caller.version, request, &self.shard.config)?;
         if matches!(request.member_epoch, LEAVE_EPOCH | AWAY_EPOCH) {
             return self.leave_by_heartbeat(request);
+        }
+        if self.shard.is_share_group(self.id) {
+            let message = format!("Group {} is not a consumer group.", self.id);
+            return Err(ApiError::new(ErrorCode::GroupIdNotFound, message));
         }
         let joins = request.member_epoch == JOIN_EPOCH;
         if joins && self.shard.classic_group(self.id).is_some() {

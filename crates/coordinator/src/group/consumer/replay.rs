@@ -14,7 +14,7 @@ impl GroupShard {
             GroupRecord::TargetAssignment { group, value, .. } => (group, value.is_none()),
             GroupRecord::CurrentAssignment { group, value, .. } => (group, value.is_none()),
             GroupRecord::ResolvedRegex { group, value, .. } => (group, value.is_none()),
-            GroupRecord::Offset { .. } | GroupRecord::ClassicGroup { .. } => return,
+            _ => return,
         };
         if deletes && self.consumer_group(id).is_none() {
             return;

@@ -28,7 +28,7 @@ impl<'s, 'c> ConsumerStep<'s, 'c> {
     pub(super) fn group_mut(&mut self) -> Option<&mut ConsumerGroup> {
         match &mut self.shard.group_mut(self.id)?.membership {
             Membership::Consumer(group) => Some(group),
-            Membership::Simple | Membership::Classic(_) => None,
+            _ => None,
         }
     }
 

@@ -158,6 +158,7 @@ impl OffsetStep<'_, '_> {
                     .collect();
                 group.check_commit(committer, &partitions)
             }
+            Some(Membership::Share(_)) => Err(ErrorCode::GroupIdNotFound),
             // If the group has no members, clients that are not members may commit.
             Some(Membership::Simple) | None if committer.epoch < 0 => Ok(()),
             Some(Membership::Simple) => Err(ErrorCode::UnknownMemberId),

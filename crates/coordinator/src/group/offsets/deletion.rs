@@ -64,7 +64,7 @@ pub(super) enum Subscriptions<'a> {
 impl Subscriptions<'_> {
     pub(super) fn of(group: &Group) -> Subscriptions<'_> {
         match &group.membership {
-            Membership::Simple => Subscriptions::Topics(BTreeSet::new()),
+            Membership::Simple | Membership::Share(_) => Subscriptions::Topics(BTreeSet::new()),
             Membership::Classic(classic) if classic.state() == State::Empty => {
                 Subscriptions::Topics(BTreeSet::new())
             }
@@ -126,6 +126,7 @@ impl OffsetStep<'_, '_> {
             Membership::Classic(classic) if classic.state() != State::Empty && !classic.has_consumers() => {
                 Err(ErrorCode::NonEmptyGroup)
             }
+            Membership::Share(_) => Err(ErrorCode::GroupIdNotFound),
             _ => Ok(Arc::clone(id)),
         }
     }

@@ -70,6 +70,8 @@ fn is_abandoned(group: &Group) -> bool {
         Membership::Simple => true,
         Membership::Classic(classic) => classic.state() == State::Empty && !classic.has_pending_members(),
         Membership::Consumer(group) => group.is_empty(),
+        // A share group never expires.
+        Membership::Share(_) => false,
     };
     has_no_members && group.offsets.is_empty()
 }
@@ -78,7 +80,7 @@ fn is_abandoned(group: &Group) -> bool {
 fn expired_partitions(group: &Group, context: &Context, retention_ms: i64) -> Vec<Partition> {
     let wall = context.wall;
     let empty_since = match &group.membership {
-        Membership::Simple => None,
+        Membership::Simple | Membership::Share(_) => None,
         Membership::Classic(classic) => match classic.state() {
             State::Empty => classic.empty_since(),
             State::PreparingRebalance { .. } | State::CompletingRebalance => return Vec::new(),

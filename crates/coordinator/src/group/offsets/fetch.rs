@@ -27,7 +27,7 @@ impl GroupShard {
             Some(Membership::Consumer(group)) => {
                 group.check_fetch(fetch.member_id.as_deref(), fetch.member_epoch)
             }
-            Some(Membership::Simple | Membership::Classic(_)) | None => Ok(()),
+            Some(Membership::Simple | Membership::Classic(_) | Membership::Share(_)) | None => Ok(()),
         };
         let nothing = GroupOffsets::default();
         let offsets = group.map_or(&nothing, |group| &group.offsets);

@@ -7,8 +7,8 @@ use klamm_protocol::ErrorCode;
 
 use super::embedded::{self, CONSUMER_PROTOCOL_TYPE};
 use crate::Context;
+use crate::group::ApiError;
 use crate::group::classic::ClassicGroup;
-use crate::group::consumer::error::ApiError;
 use crate::group::consumer::group::ConsumerGroup;
 use crate::group::consumer::reconciliation::{MemberState, Owned};
 use crate::group::consumer::step::ConsumerStep;

@@ -18,7 +18,7 @@ pub(in crate::group) struct TopicHashes {
 
 impl TopicHashes {
     /// The combined hash of the topics `names`, which must be sorted. Topics that do not exist are ignored.
-    pub(in crate::group::consumer) fn of_topics<'a>(
+    pub(in crate::group) fn of_topics<'a>(
         &mut self,
         image: &MetadataImage,
         names: impl Iterator<Item = &'a str>,

@@ -242,6 +242,7 @@ fn key(record: &GroupRecord) -> (i16, GroupId, String) {
         GroupRecord::TargetAssignment { group, member, .. } => (7, group.clone(), member.to_string()),
         GroupRecord::CurrentAssignment { group, member, .. } => (8, group.clone(), member.to_string()),
         GroupRecord::ResolvedRegex { group, regex, .. } => (16, group.clone(), regex.to_string()),
+        other => panic!("{other:?} belongs to another type of group"),
     }
 }
 
@@ -261,5 +262,6 @@ fn is_tombstone(record: &GroupRecord) -> bool {
         GroupRecord::TargetAssignment { value, .. } => value.is_none(),
         GroupRecord::CurrentAssignment { value, .. } => value.is_none(),
         GroupRecord::ResolvedRegex { value, .. } => value.is_none(),
+        other => panic!("{other:?} belongs to another type of group"),
     }
 }

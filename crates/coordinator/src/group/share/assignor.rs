@@ -1,0 +1,156 @@
+//! The assignor `simple`.
+//!
+//! With M members and P partitions, each partition gets ceil(M / P) members, and the members' counts differ by at most
+//! one. Members keep their partitions as far as that allows. If subscriptions differ, this holds for each topic.
+
+use std::collections::BTreeSet;
+
+use klamm_types::{PartitionId, TopicId};
+
+use crate::group::PartitionsByTopic;
+
+pub(super) const NAME: &str = "simple";
+
+/// A member as the assignor sees it.
+pub(super) struct Subscriber<'a> {
+    /// The subscribed topics that have partitions to assign.
+    pub(super) topics: BTreeSet<TopicId>,
+    /// The member's previous target assignment.
+    pub(super) current: &'a PartitionsByTopic,
+}
+
+/// Computes the partitions of each member, in the order of `members`.
+pub(super) fn assign(partitions: &PartitionsByTopic, members: &[Subscriber<'_>]) -> Vec<PartitionsByTopic> {
+    let subscriptions: BTreeSet<&BTreeSet<TopicId>> =
+        members.iter().map(|member| &member.topics).filter(|topics| !topics.is_empty()).collect();
+    // The sets of topics whose partitions are distributed together.
+    let pools: Vec<Vec<TopicId>> = match subscriptions.first() {
+        Some(topics) if subscriptions.len() == 1 => vec![topics.iter().copied().collect()],
+        _ => partitions.keys().map(|topic| vec![*topic]).collect(),
+    };
+    let mut targets = vec![PartitionsByTopic::new(); members.len()];
+    let mut loads = vec![0; members.len()];
+    for topics in pools {
+        let pool =
+            topics.iter().flat_map(|topic| partitions[topic].iter().map(|partition| (*topic, *partition)));
+        let pool: Vec<(TopicId, PartitionId)> = pool.collect();
+        let mut subscribers: Vec<usize> =
+            (0..members.len()).filter(|member| members[*member].topics.contains(&topics[0])).collect();
+        // A remainder goes to the members that have the fewest partitions of other topics.
+        subscribers.sort_by_key(|member| loads[*member]);
+        let current = subscribers.iter().map(|member| {
+            let held = topics.iter().filter_map(|topic| members[*member].current.get_key_value(topic));
+            let held = held.flat_map(|(topic, held)| held.iter().map(|partition| (*topic, *partition)));
+            held.filter_map(|partition| pool.binary_search(&partition).ok()).collect()
+        });
+        let current: Vec<Vec<usize>> = current.collect();
+        for (member, mut held) in subscribers.into_iter().zip(distribute(pool.len(), &current)) {
+            loads[member] += held.len();
+            held.sort_unstable();
+            for (topic, partition) in held.into_iter().map(|index| pool[index]) {
+                targets[member].entry(topic).or_default().push(partition);
+            }
+        }
+    }
+    targets
+}
+
+/// Distributes the partitions `0..partition_count` among members that have `current` now.
+fn distribute(partition_count: usize, current: &[Vec<usize>]) -> Vec<Vec<usize>> {
+    let mut held = vec![Vec::new(); current.len()];
+    if partition_count == 0 || current.is_empty() {
+        return held;
+    }
+    let sharers = current.len().div_ceil(partition_count);
+    let quota = sharers * partition_count / current.len();
+    // How many members get one partition more than the quota.
+    let mut extras = sharers * partition_count % current.len();
+    let mut vacancies = vec![sharers; partition_count];
+
+    for (held, current) in held.iter_mut().zip(current) {
+        for partition in current {
+            if vacancies[*partition] == 0 {
+                continue;
+            }
+            if held.len() == quota && extras > 0 {
+                extras -= 1;
+            } else if held.len() >= quota {
+                break;
+            }
+            vacancies[*partition] -= 1;
+            held.push(*partition);
+        }
+    }
+
+    let open = vacancies.into_iter().enumerate();
+    let mut open = open.flat_map(|(partition, count)| std::iter::repeat_n(partition, count));
+    // If partitions are shared, the quota is 1. So no member gets a partition twice here.
+    for held in &mut held {
+        held.extend(open.by_ref().take(quota.saturating_sub(held.len())));
+    }
+    for partition in open {
+        let taker = held.iter_mut().find(|held| held.len() == quota && !held.contains(&partition));
+        taker.expect("more members are at their quota than share a partition").push(partition);
+    }
+    held
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_types::SplitMix64;
+
+    use super::*;
+
+    fn counts(held: &[Vec<usize>]) -> Vec<usize> {
+        held.iter().map(Vec::len).collect()
+    }
+
+    fn assert_balanced(partition_count: usize, held: &[Vec<usize>]) {
+        for partition in 0..partition_count {
+            let sharers = held.iter().filter(|held| held.contains(&partition)).count();
+            assert_eq!(sharers, held.len().div_ceil(partition_count), "{held:?}");
+        }
+        let counts = counts(held);
+        assert_eq!(counts.iter().sum::<usize>(), held.len().div_ceil(partition_count) * partition_count);
+        assert!(counts.iter().max().unwrap() - counts.iter().min().unwrap() <= 1, "{held:?}");
+    }
+
+    #[test]
+    fn any_previous_assignment_gives_a_balanced_one_that_then_stays() {
+        let mut random = SplitMix64::new(1);
+        for member_count in 1..=20 {
+            for partition_count in 1..=20 {
+                for rarity in [1, 2, 5, 20, 1_000] {
+                    let mut some = || (0..partition_count).filter(|_| random.below(rarity) == 0).collect();
+                    let current: Vec<Vec<usize>> = (0..member_count).map(|_| some()).collect();
+                    let held = distribute(partition_count, &current);
+                    assert_balanced(partition_count, &held);
+                    assert_eq!(distribute(partition_count, &held), held);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_new_member_gets_only_the_excess_of_the_others() {
+        let held = distribute(6, &[vec![0, 1, 2], vec![3, 4, 5], vec![]]);
+        assert_eq!(held, [vec![0, 1], vec![3, 4], vec![2, 5]]);
+        assert_eq!(counts(&distribute(2, &[vec![0], vec![1], vec![]])), [2, 1, 1]);
+    }
+
+    #[test]
+    fn topics_are_pooled_only_if_all_members_have_the_same() {
+        let [a, b] = [1, 2].map(|byte| TopicId([byte; 16]));
+        let first = vec![PartitionId(0)];
+        let partitions = PartitionsByTopic::from([(a, first.clone()), (b, first.clone())]);
+        let current = &PartitionsByTopic::new();
+        let topics_for = |subscriptions: &[&[TopicId]]| -> Vec<Vec<TopicId>> {
+            let members = subscriptions.iter().map(|topics| topics.iter().copied().collect());
+            let members: Vec<_> = members.map(|topics| Subscriber { topics, current }).collect();
+            assign(&partitions, &members).into_iter().map(|target| target.into_keys().collect()).collect()
+        };
+        assert_eq!(topics_for(&[&[a, b], &[a, b], &[]]), [vec![a], vec![b], vec![]]);
+        assert_eq!(topics_for(&[&[a, b], &[b], &[]]), [vec![a, b], vec![b], vec![]]);
+        assert_eq!(topics_for(&[&[]]), [vec![]]);
+    }
+}

@@ -1,0 +1,96 @@
+//! Raises the epoch of a share group, and computes its target assignment.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use klamm_metadata::{MetadataImage, TopicImage};
+use klamm_types::{Timestamp, TopicName};
+
+use super::assignor::{self, Subscriber};
+use super::group::ShareGroup;
+use super::record::{ShareMemberValue, ShareRecord};
+use super::step::ShareStep;
+use crate::group::{ConsumerGroupValue, PartitionsByTopic, TargetEpochValue};
+
+impl ShareStep<'_, '_> {
+    pub(super) fn raise_epoch(&mut self) {
+        self.raise_epoch_above(self.group().epoch());
+    }
+
+    /// Sets the group epoch to the one after `epoch`, which must not be below the current one.
+    pub(super) fn raise_epoch_above(&mut self, epoch: i32) {
+        let metadata_hash = self.metadata_hash(&self.group());
+        let value = ConsumerGroupValue { epoch: epoch.saturating_add(1), metadata_hash };
+        self.write(ShareRecord::Epoch(Some(value)));
+    }
+
+    pub(super) fn raise_epoch_if_topics_changed(&mut self) {
+        let group = self.group();
+        let checked_at = Some(self.step.context.image.provenance.last_offset);
+        if group.topics_checked_at == checked_at {
+            return;
+        }
+        if self.metadata_hash(&group) != group.epoch.map_or(0, |value| value.metadata_hash) {
+            self.raise_epoch();
+        }
+        self.update(|group| group.topics_checked_at = checked_at);
+    }
+
+    fn metadata_hash(&mut self, group: &ShareGroup) -> i64 {
+        let names = group.members.values().flat_map(|member| &member.topics);
+        let names: BTreeSet<&str> = names.map(String::as_str).collect();
+        self.shard.topic_hashes.of_topics(&self.step.context.image, names.into_iter())
+    }
+
+    /// Computes a new target assignment if the group epoch has changed. In a group with several members, this happens
+    /// at most once per interval. Otherwise the work would grow quadratically while many members join.
+    pub(super) fn maybe_assign(&mut self) {
+        let group = self.group();
+        if group.epoch() <= group.assignment_epoch() {
+            return;
+        }
+        let interval = i64::from(self.settings().assignment_interval_ms);
+        let time = group.target_epoch.map_or(0, |target| target.time);
+        let age = self.step.context.wall.millis_since(Timestamp(time));
+        if group.members.len() <= 1 || !(0..interval).contains(&age) {
+            self.assign();
+        }
+    }
+
+    /// Computes the target assignment for the current group epoch.
+    pub(super) fn assign(&mut self) {
+        let group = self.group();
+        let image = &self.step.context.image;
+        let known = group.topics();
+        let initialized = known.initialized.iter();
+        let partitions: PartitionsByTopic =
+            initialized.map(|(id, topic)| (*id, topic.partitions.iter().copied().collect())).collect();
+        let none = PartitionsByTopic::new();
+        let subscribers = group.members.iter().map(|(id, member)| Subscriber {
+            topics: member
+                .existing_topics(image)
+                .map(|topic| topic.id)
+                .filter(|id| partitions.contains_key(id))
+                .collect(),
+            current: group.targets.get(id).map_or(&none, AsRef::as_ref),
+        });
+        let subscribers: Vec<Subscriber<'_>> = subscribers.collect();
+        for (member, target) in group.members.keys().zip(assignor::assign(&partitions, &subscribers)) {
+            if group.targets.get(member).map(AsRef::as_ref) != Some(&target) {
+                self.write(ShareRecord::Target(Arc::clone(member), Some(target)));
+            }
+        }
+        let value = TargetEpochValue { epoch: group.epoch(), time: self.step.context.wall.0 };
+        self.write(ShareRecord::TargetEpoch(Some(value)));
+    }
+}
+
+impl ShareMemberValue {
+    /// The subscribed topics that exist.
+    pub(super) fn existing_topics<'a>(
+        &'a self,
+        image: &'a MetadataImage,
+    ) -> impl Iterator<Item = &'a Arc<TopicImage>> {
+        self.topics.iter().filter_map(|name| image.topics.topic_by_name(&TopicName::new(name).ok()?))
+    }
+}
