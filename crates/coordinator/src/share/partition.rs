@@ -27,6 +27,8 @@ mod config;
 mod fetch;
 mod held;
 mod pending;
+#[cfg(test)]
+mod tests;
 mod writes;
 
 use std::ops::Range;
@@ -51,7 +53,7 @@ pub struct Now {
     pub wall: Timestamp,
 }
 
-/// Numbers of records, for metrics.
+/// Numbers for metrics. All but the last are numbers of records.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct PartitionStats {
     pub acquired: u64,
@@ -63,6 +65,8 @@ pub struct PartitionStats {
     pub expired_total: u64,
     /// Rejected or delivered too often, since the load.
     pub given_up_total: u64,
+    /// The memory of the records that wait or are available.
+    pub pending_bytes: u64,
 }
 
 /// See the [module](self).
@@ -253,6 +257,7 @@ impl SharePartition {
             archiving: self.held.count(|hold| matches!(hold, Hold::Archiving { .. })),
             expired_total: self.expired_total,
             given_up_total: self.given_up_total,
+            pending_bytes: self.pending.bytes() as u64,
         }
     }
 }

@@ -9,7 +9,7 @@ use klamm_types::{Offset, Timestamp};
 
 use super::length;
 
-/// The most ranges in a chunk.
+/// The most ranges in a chunk. Unit tests have small chunks, so that a few ranges split and join them.
 const CHUNK_RANGES_MAX: usize = if cfg!(test) { 8 } else { 256 };
 /// A chunk grows by this many ranges. Doubling would leave up to half of the memory unused.
 const CHUNK_GROWTH: usize = CHUNK_RANGES_MAX / 8;
@@ -123,6 +123,11 @@ pub(super) struct Pending {
 impl Pending {
     pub(super) fn records(&self) -> u64 {
         self.records
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        let ranges: usize = self.chunks.iter().map(|chunk| chunk.ranges.capacity()).sum();
+        ranges * size_of::<Packed>() + self.chunks.capacity() * size_of::<Chunk>()
     }
 
     pub(super) fn first_offset(&self) -> Option<Offset> {
@@ -280,5 +285,90 @@ impl Pending {
     /// The index of the last chunk that begins at or before `offset`, or 0.
     fn chunk_of(&self, offset: Offset) -> usize {
         self.chunks.partition_point(|chunk| chunk.ranges[0].first <= offset).saturating_sub(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use klamm_types::SplitMix64;
+
+    use super::*;
+
+    /// The count and the due time of each offset.
+    type Model = BTreeMap<i64, (i16, i64)>;
+
+    fn check(pending: &Pending, model: &Model) {
+        let ranges: Vec<Packed> = pending.chunks.iter().flat_map(|chunk| chunk.ranges.clone()).collect();
+        let offsets = |range: &Packed| {
+            let state = (range.delivery_count(), range.due());
+            (range.first.0..range.end.0).map(move |offset| (offset, state))
+        };
+        assert!(ranges.iter().flat_map(offsets).eq(model.iter().map(|(offset, state)| (*offset, *state))));
+        assert!(ranges.windows(2).all(|pair| pair[0].end < pair[1].first || pair[0].state != pair[1].state));
+        assert_eq!(pending.records(), model.len() as u64);
+        for chunk in &pending.chunks {
+            assert_eq!(Some(chunk.earliest_due), chunk.ranges.iter().map(|range| range.due()).min());
+            assert!(chunk.ranges.len() <= CHUNK_RANGES_MAX);
+        }
+    }
+
+    #[test]
+    fn ranges_agree_with_one_entry_for_each_offset() {
+        let mut random = SplitMix64::new(1);
+        let mut pending = Pending::default();
+        let mut model = Model::new();
+        for step in 0..6000 {
+            let first = random.below(200) as i64;
+            let end = first + 1 + random.below(4) as i64;
+            let wall = random.below(3) as i64;
+            let due = pending.next_due(Offset(first)..Offset(first + 50), Timestamp(wall));
+            let expected = model.range(first..first + 50).find(|(_, (_, due))| *due <= wall);
+            assert_eq!(due.map(|range| range.offsets.start.0), expected.map(|(offset, _)| *offset));
+            let is_growing = step % 1000 < 600;
+            match pending.next(Offset(first)..Offset(end)) {
+                _ if random.one_in(500) => {
+                    pending.remove_below(Offset(first));
+                    model = model.split_off(&first);
+                }
+                None if is_growing => {
+                    let count = random.below(2) as i16;
+                    pending.insert(PendingRange::new(
+                        Offset(first)..Offset(end),
+                        count,
+                        Some(Timestamp(wall)),
+                    ));
+                    model.extend((first..end).map(|offset| (offset, (count, wall))));
+                }
+                Some(range) if !is_growing || random.one_in(4) => {
+                    pending.remove(&range.offsets);
+                    model.retain(|offset, _| !range.offsets.contains(&Offset(*offset)));
+                }
+                _ => {}
+            }
+            check(&pending, &model);
+        }
+    }
+
+    #[test]
+    fn chunks_join_when_most_of_their_ranges_are_gone() {
+        let mut pending = Pending::default();
+        let one = |offset: i64| Offset(offset)..Offset(offset + 1);
+        (0..800)
+            .for_each(|offset| pending.insert(PendingRange::new(one(offset), 0, Some(Timestamp(offset)))));
+        assert_eq!(pending.chunks.len(), 100);
+        (0..800).filter(|offset| offset % 8 != 0).for_each(|offset| pending.remove(&one(offset)));
+        assert_eq!(pending.chunks.len(), 25);
+    }
+
+    #[test]
+    fn extreme_due_times_keep_their_meaning() {
+        let mut pending = Pending::default();
+        pending.insert(PendingRange::new(Offset(0)..Offset(1), i16::MAX, Some(Timestamp(i64::MAX))));
+        pending.insert(PendingRange::new(Offset(1)..Offset(i64::MAX), 3, Some(Timestamp(i64::MIN))));
+        let due = pending.next_due(Offset(0)..Offset(i64::MAX), Timestamp(1 << 46));
+        assert_eq!(due, Some(PendingRange::new(Offset(1)..Offset(i64::MAX), 3, None)));
+        assert_eq!(pending.next(Offset(0)..Offset(1)).unwrap().delivery_count, i16::MAX);
     }
 }
