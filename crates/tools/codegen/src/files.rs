@@ -88,7 +88,10 @@ pub fn layouts(schema: &Path) -> Result<Vec<Layout>, SchemaError> {
 
 /// As [`layouts`], with the tagged fields that Klamm adds.
 fn extended_layouts(schema: &Path) -> Result<Vec<Layout>, SchemaError> {
-    let mut all = messages(schema)?;
+    with_extensions(schema, messages(schema)?)
+}
+
+fn with_extensions(schema: &Path, mut all: Vec<Message>) -> Result<Vec<Layout>, SchemaError> {
     for extension in messages(&schema.join("extensions"))? {
         for message in all.iter_mut().filter(|message| message.name == extension.name) {
             extend(&mut message.fields, &extension.fields);
@@ -117,18 +120,14 @@ fn messages(folder: &Path) -> Result<Vec<Message>, SchemaError> {
 }
 
 /// Reads the listings of the coordinators' records: for each coordinator, such as `group_coordinator`, its keys
-/// and values, ordered by name.
+/// and values, ordered by name, with the tagged fields that Klamm adds.
 pub fn record_layouts(schema: &Path) -> Result<BTreeMap<String, Vec<Layout>>, SchemaError> {
     let mut coordinators = BTreeMap::new();
     for (name, text) in read(&schema.join("records"), "schema")? {
         let coordinator = name.trim_end_matches(".schema").to_owned();
-        coordinators.insert(coordinator, parse(&name, &text)?);
+        coordinators.insert(coordinator, with_extensions(schema, listing::parse(&name, &text)?)?);
     }
     Ok(coordinators)
-}
-
-fn parse(file: &str, text: &str) -> Result<Vec<Layout>, SchemaError> {
-    listing::parse(file, text)?.iter().map(Layout::of).collect()
 }
 
 /// Writes the generated code. Returns the number of files.
