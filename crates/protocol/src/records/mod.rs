@@ -34,6 +34,10 @@ pub mod share_group_target_assignment_member_key;
 pub mod share_group_target_assignment_member_value;
 pub mod share_group_target_assignment_metadata_key;
 pub mod share_group_target_assignment_metadata_value;
+pub mod share_snapshot_key;
+pub mod share_snapshot_value;
+pub mod share_update_key;
+pub mod share_update_value;
 pub mod streams_group_current_member_assignment_key;
 pub mod streams_group_current_member_assignment_value;
 pub mod streams_group_member_metadata_key;
@@ -81,6 +85,10 @@ pub use share_group_target_assignment_member_key::ShareGroupTargetAssignmentMemb
 pub use share_group_target_assignment_member_value::ShareGroupTargetAssignmentMemberValue;
 pub use share_group_target_assignment_metadata_key::ShareGroupTargetAssignmentMetadataKey;
 pub use share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
+pub use share_snapshot_key::ShareSnapshotKey;
+pub use share_snapshot_value::ShareSnapshotValue;
+pub use share_update_key::ShareUpdateKey;
+pub use share_update_value::ShareUpdateValue;
 pub use streams_group_current_member_assignment_key::StreamsGroupCurrentMemberAssignmentKey;
 pub use streams_group_current_member_assignment_value::StreamsGroupCurrentMemberAssignmentValue;
 pub use streams_group_member_metadata_key::StreamsGroupMemberMetadataKey;
@@ -121,6 +129,14 @@ StreamsGroupTargetAssignmentMetadata = 20, StreamsGroupTargetAssignmentMetadataK
 StreamsGroupTargetAssignmentMember = 21, StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMemberValue;
 StreamsGroupCurrentMemberAssignment = 22, StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentValue;
 StreamsGroupTopology = 23, StreamsGroupTopologyKey, StreamsGroupTopologyValue;
+}
+}
+
+crate::record::records! {
+/// A record of the share coordinator.
+ShareCoordinatorRecord {
+ShareSnapshot = 0, ShareSnapshotKey, ShareSnapshotValue;
+ShareUpdate = 1, ShareUpdateKey, ShareUpdateValue;
 }
 }
 
