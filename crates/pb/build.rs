@@ -4,7 +4,7 @@ use std::error::Error;
 use std::path::Path;
 
 /// Every file, so that a new one is a deliberate line here.
-const FILES: [&str; 11] = [
+const FILES: [&str; 12] = [
     "metadata/v1/records.proto",
     "metadata/v1/snapshot.proto",
     "metadata/v1/feed.proto",
@@ -16,6 +16,7 @@ const FILES: [&str; 11] = [
     "replication/v1/replication.proto",
     "controller/v1/quorum.proto",
     "transaction/v1/transaction.proto",
+    "share/v1/share.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::path::Path;
 
 /// The files that define services, so that a new one is a deliberate line here.
-const FILES: [&str; 8] = [
+const FILES: [&str; 9] = [
     "metadata/v1/feed.proto",
     "raft/v1/raft.proto",
     "controller/v1/lifecycle.proto",
@@ -13,15 +13,17 @@ const FILES: [&str; 8] = [
     "replication/v1/replication.proto",
     "controller/v1/quorum.proto",
     "transaction/v1/transaction.proto",
+    "share/v1/share.proto",
 ];
 
 /// The module of `klamm-pb` with the messages of each package.
-const PACKAGES: [(&str, &str); 5] = [
+const PACKAGES: [(&str, &str); 6] = [
     (".klamm.metadata.v1", "::klamm_pb::metadata::v1"),
     (".klamm.raft.v1", "::klamm_pb::raft::v1"),
     (".klamm.controller.v1", "::klamm_pb::controller::v1"),
     (".klamm.replication.v1", "::klamm_pb::replication::v1"),
     (".klamm.transaction.v1", "::klamm_pb::transaction::v1"),
+    (".klamm.share.v1", "::klamm_pb::share::v1"),
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -7,30 +7,46 @@ use tonic::service::Routes;
 
 use crate::finding::CoordinatorService;
 use crate::groups::{GroupCoordinator, GroupCoordinatorConfig};
+use crate::share::{
+    DeadLetterConfig, DeadLetters, ShareCoordinator, ShareCoordinatorConfig, ShareService, ShareStateClient,
+};
 use crate::transactions::{
     MarkerSender, MarkerWriter, TransactionCoordinator, TransactionCoordinatorConfig, TransactionService,
     Transactions,
 };
+
+/// The settings of all coordinators.
+#[derive(Clone, Debug)]
+pub struct CoordinatorsConfig {
+    pub groups: GroupCoordinatorConfig,
+    pub transactions: TransactionCoordinatorConfig,
+    pub share_state: ShareCoordinatorConfig,
+    pub dead_letters: DeadLetterConfig,
+}
 
 /// The coordinators of a broker. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Coordinators {
     pub groups: GroupCoordinator,
     pub transactions: Transactions,
+    pub share_coordinator: ShareCoordinator,
+    pub share_state: ShareStateClient,
+    pub dead_letters: DeadLetters,
 }
 
 impl Coordinators {
     /// Makes `broker` pass its metadata to the coordinators and supervise their tasks. The shards run on the caller's
     /// tokio runtime.
-    pub fn start(
-        broker: &mut StartingBroker,
-        groups: GroupCoordinatorConfig,
-        transactions: TransactionCoordinatorConfig,
-    ) -> Self {
+    pub fn start(broker: &mut StartingBroker, config: CoordinatorsConfig) -> Self {
+        let CoordinatorsConfig { groups, transactions, share_state, dead_letters } = config;
         let replicas = Arc::clone(broker.replicas());
         let controller = broker.controller().clone();
         let peers = broker.peers();
         let clock = broker.clock();
+
+        let share_coordinator = ShareCoordinator::start(broker, share_state);
+        let share_state = ShareStateClient::start(broker, share_coordinator.clone());
+        let dead_letters = DeadLetters::new(broker, dead_letters);
 
         let groups =
             GroupCoordinator::new(groups, Arc::clone(&replicas), clock, controller.clone(), peers.clone());
@@ -46,19 +62,25 @@ impl Coordinators {
         let transactions = Transactions { coordinator, markers, peers };
         let sending = MarkerSender::new(transactions.clone()).run(broker.stopped());
         broker.spawn("the marker sender", sending);
-        Self { groups, transactions }
+        Self { groups, transactions, share_coordinator, share_state, dead_letters }
     }
 
     /// Adds the gRPC services that other brokers call.
     pub fn add_routes(&self, routes: Routes) -> Routes {
         let transactions = TransactionService::new(self.transactions.clone()).server();
-        let finding = CoordinatorService::server(self.groups.clone(), self.transactions.coordinator.clone());
-        routes.add_service(transactions).add_service(finding)
+        let finding = CoordinatorService::server(
+            self.groups.clone(),
+            self.transactions.coordinator.clone(),
+            self.share_coordinator.clone(),
+        );
+        let shares = ShareService::server(self.share_coordinator.clone(), self.dead_letters.clone());
+        routes.add_service(transactions).add_service(finding).add_service(shares)
     }
 
     /// Responds to waiting requests, and rejects later ones. Call it before the broker closes its logs.
     pub async fn stop(&self) {
         self.groups.stop().await;
         self.transactions.coordinator.stop().await;
+        self.share_coordinator.stop().await;
     }
 }

@@ -47,6 +47,7 @@ impl Default for GroupCoordinatorConfig {
             replication_factor: 3,
             segment_bytes: 100 << 20,
             min_insync_replicas: None,
+            is_compacted: true,
         };
         Self { groups: GroupConfig::default(), topic, commit_timeout: Duration::from_secs(5) }
     }

@@ -32,6 +32,8 @@ pub struct InternalTopicConfig {
     pub segment_bytes: i32,
     /// `min.insync.replicas` of the topic, at most its replicas; `None` leaves it to the cluster's settings.
     pub min_insync_replicas: Option<i32>,
+    /// Whether the topic is compacted. Otherwise it keeps all records until its coordinator deletes them.
+    pub is_compacted: bool,
 }
 
 /// The topic of a coordinator.
@@ -97,7 +99,8 @@ impl InternalTopic {
     }
 }
 
-fn error_of(submitted: Submitted) -> Option<RequestError> {
+/// Why the controller has refused to create a topic.
+pub(crate) fn error_of(submitted: Submitted) -> Option<RequestError> {
     match submitted.outcome {
         Outcome::CreateTopics(outcome) => {
             outcome.topics.into_iter().next()?.refusal.filter(|refusal| refusal.code != 0)
@@ -112,10 +115,14 @@ fn new_topic(config: &InternalTopicConfig, image: &MetadataImage) -> NewTopic {
     let entry = |key: &str, value: String| ConfigEntry { key: key.to_owned(), value };
     let replication_factor = config.replication_factor.min(brokers);
     let mut configs = vec![
-        entry("cleanup.policy", "compact".to_owned()),
+        entry("cleanup.policy", if config.is_compacted { "compact" } else { "delete" }.to_owned()),
         entry("compression.type", "producer".to_owned()),
         entry("segment.bytes", config.segment_bytes.to_string()),
     ];
+    if !config.is_compacted {
+        configs.push(entry("retention.ms", "-1".to_owned()));
+        configs.push(entry("retention.bytes", "-1".to_owned()));
+    }
     if let Some(least) = config.min_insync_replicas {
         configs.push(entry(MIN_INSYNC_REPLICAS, least.min(replication_factor).to_string()));
     }

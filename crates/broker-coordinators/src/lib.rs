@@ -1,7 +1,7 @@
-//! Runs the coordinators of groups and transactions on a broker's replicas.
+//! Runs the coordinators of groups, transactions and share state on a broker's replicas.
 //!
 //! **For:** feeding the state machines of `coordinator` from their internal topics, appending their records, finding
-//! the coordinator of a key, and the calls between brokers that transactions need. **Not for:** the coordinators'
+//! the coordinator of a key, and the calls between brokers that transactions and share groups need. **Not for:** the coordinators'
 //! decisions, or parsing Kafka's requests.
 //!
 //! **Called by:** `kafka-api`, `node`. **Calls:** `broker`, `coordinator`, `rpc`.
@@ -18,9 +18,10 @@ mod internal_topic;
 mod metrics;
 mod partitioning;
 mod runtime;
+mod share;
 mod transactions;
 
-pub use coordinators::Coordinators;
+pub use coordinators::{Coordinators, CoordinatorsConfig};
 pub use error::CoordinatorError;
 pub use groups::{
     GroupCoordinator, GroupCoordinatorConfig, GroupLag, GroupOverview, Groups, VerificationGuard,
@@ -30,6 +31,10 @@ pub use internal_topic::InternalTopicConfig;
 pub use metrics::{CoordinatorCounts, CoordinatorMetrics};
 pub use partitioning::partition_for_key;
 pub use runtime::{CoordinatorConfig, CoordinatorRuntime, PendingReply, RequestGuard, TransactionEnd};
+pub use share::{
+    DeadLetterConfig, DeadLetters, ShareCoordinator, ShareCoordinatorConfig, ShareStateApi, ShareStateClient,
+    dead_letter_topic,
+};
 pub use transactions::{
     Enrolment, EnrolmentKind, Marker, MarkerOutcome, MarkerWriter, TransactionApi, TransactionCoordinator,
     TransactionCoordinatorConfig, Transactions,

@@ -202,7 +202,22 @@ impl<S: Shard> CoordinatorRuntime<S> {
         self.committed_shards_where(|_| true).await
     }
 
-    /// The same for the shards that [have pending work](Shard::has_pending_work). The tasks of the others are not woken.
+    /// The committed state of every active shard, with its replica.
+    pub(crate) async fn led_shards(&self) -> Vec<(PartitionHandle, S)> {
+        let hosted: Vec<_> =
+            self.shards().iter().map(|(id, shard)| (*id, shard.host.partition.clone())).collect();
+        let mut shards = Vec::new();
+        for (id, replica) in hosted.into_iter().filter(|(_, replica)| replica.role().is_leader) {
+            if let Ok(pending) = self.snapshot(id)
+                && let Ok((_, state)) = pending.done().await
+            {
+                shards.push((replica, state));
+            }
+        }
+        shards
+    }
+
+    /// Like [`committed_shards`](Self::committed_shards), for those that [have pending work](Shard::has_pending_work). The tasks of the others are not woken.
     pub(crate) async fn shards_with_pending_work(&self) -> Vec<(LeaderEpoch, S)> {
         self.committed_shards_where(|host| host.has_pending_work.load(Ordering::Acquire)).await
     }

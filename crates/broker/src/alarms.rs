@@ -34,6 +34,8 @@ pub enum AlarmCode {
     FetchFailing,
     /// The compaction of a log ends in a panic.
     CleanerPanicked,
+    /// The dead letters of a share group cannot be written.
+    DeadLettersFailing,
 }
 
 impl AlarmCode {
@@ -50,6 +52,7 @@ impl AlarmCode {
         Self::PeerUnreachable,
         Self::FetchFailing,
         Self::CleanerPanicked,
+        Self::DeadLettersFailing,
     ];
 
     pub fn name(self) -> &'static str {
@@ -66,6 +69,7 @@ impl AlarmCode {
             Self::PeerUnreachable => "peer-unreachable",
             Self::FetchFailing => "fetch-failing",
             Self::CleanerPanicked => "cleaner-panicked",
+            Self::DeadLettersFailing => "dead-letters-failing",
         }
     }
 }

@@ -150,7 +150,7 @@ fn read_scope(text: &str) -> Option<Scope> {
 }
 
 /// The reasons why settings have no effect or cannot be used, by the keyword in the table.
-const REASONS: [(&str, &str); 30] = [
+const REASONS: [(&str, &str); 31] = [
     ("threads", "work is spread over the machine's cores; there is no pool of this kind to size"),
     (
         "metrics",
@@ -172,6 +172,7 @@ const REASONS: [(&str, &str); 30] = [
     ),
     ("share", "share groups are not built yet"),
     ("streams", "Streams groups are not built yet"),
+    ("share-state", "the share coordinator works without it"),
     ("tests", "Kafka has it for its own tests"),
     ("unbuilt", "this is not built yet"),
     ("security", "this part of security is not built yet"),

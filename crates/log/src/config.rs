@@ -63,6 +63,8 @@ pub struct LogConfig {
     pub min_compaction_lag_ms: i64,
     /// `min.insync.replicas`: replicas that must have a record before `acks=all` is answered, from 1.
     pub min_insync_replicas: u32,
+    /// `errors.deadletterqueue.group.enable`: share groups may write their dead letters to the topic.
+    pub accepts_dead_letters: bool,
     /// `preallocate`: accepted for Kafka's tools, without effect.
     pub preallocate: bool,
     /// `retention.bytes`: size above which the oldest segments of a partition go; `None` for no limit.
@@ -193,6 +195,7 @@ impl Default for LogConfig {
             min_cleanable_dirty_ratio: 0.5,
             min_compaction_lag_ms: 0,
             min_insync_replicas: 1,
+            accepts_dead_letters: false,
             preallocate: false,
             retention_bytes: None,
             retention_ms: Some(604_800_000),

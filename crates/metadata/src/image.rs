@@ -13,9 +13,9 @@ pub use acl_index::{AclIndex, IndexedPattern};
 pub use cluster::ClusterImage;
 pub use configs::ConfigurationsImage;
 pub use features::{
-    FeaturesImage, GROUP_VERSION, HISTORY_LEVEL, METADATA_VERSION, METADATA_VERSION_LEVELS,
-    OFFLINE_REPLICAS_LEVEL, QUORUM_ID_LEVEL, SECURITY_LEVEL, TRANSACTION_VERSION, UNCLEAN_EPOCH_LEVEL,
-    UNVERIFIED_ELR_LEVEL, supported_features,
+    DEAD_LETTERS_LEVEL, FeaturesImage, GROUP_VERSION, HISTORY_LEVEL, METADATA_VERSION,
+    METADATA_VERSION_LEVELS, OFFLINE_REPLICAS_LEVEL, QUORUM_ID_LEVEL, SECURITY_LEVEL, SHARE_VERSION,
+    STREAMS_VERSION, TRANSACTION_VERSION, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, supported_features,
 };
 pub use history::{HistoryImage, HistoryPosition, Timeline};
 use klamm_types::{Offset, QuorumId};

@@ -32,10 +32,11 @@ pub use convert::{
 };
 pub use delta::{MetadataDelta, PartitionStep, ReplayError};
 pub use image::{
-    AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, FeaturesImage, GROUP_VERSION, IndexedPattern,
-    METADATA_VERSION, METADATA_VERSION_LEVELS, MetadataImage, MetadataProvenance, OFFLINE_REPLICAS_LEVEL,
-    OfflineReplicasImage, ProducerIdsImage, QUORUM_ID_LEVEL, SECURITY_LEVEL, TRANSACTION_VERSION, TopicImage,
-    TopicsImage, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, supported_features,
+    AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL, FeaturesImage,
+    GROUP_VERSION, IndexedPattern, METADATA_VERSION, METADATA_VERSION_LEVELS, MetadataImage,
+    MetadataProvenance, OFFLINE_REPLICAS_LEVEL, OfflineReplicasImage, ProducerIdsImage, QUORUM_ID_LEVEL,
+    SECURITY_LEVEL, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, TopicImage, TopicsImage,
+    UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, supported_features,
 };
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
 pub use local_changes::{DeletedReplica, LocalReplicaChanges, ReplicaChange};

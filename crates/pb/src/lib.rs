@@ -46,6 +46,14 @@ pub mod replication {
     }
 }
 
+/// Calls between brokers about share groups: `proto/share`.
+pub mod share {
+    /// Version 1.
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/klamm.share.v1.rs"));
+    }
+}
+
 /// What brokers say to each other about transactions: `proto/transaction`.
 pub mod transaction {
     /// Version 1.

@@ -40,6 +40,14 @@ pub mod replication {
     }
 }
 
+/// Calls between brokers about share groups: `proto/share`.
+pub mod share {
+    /// Version 1.
+    pub mod v1 {
+        tonic::include_proto!("klamm.share.v1");
+    }
+}
+
 /// Calls between brokers about transactions: `proto/transaction`.
 pub mod transaction {
     /// Version 1.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use klamm_codegen::layout::Layout;
 use klamm_codegen::sample::{Bounds, Sampler};
 use klamm_codegen::schema::MessageKind;
-use klamm_protocol::records::{GroupCoordinatorRecord, TransactionCoordinatorRecord};
+use klamm_protocol::records::{GroupCoordinatorRecord, ShareCoordinatorRecord, TransactionCoordinatorRecord};
 use klamm_tests::skip;
 use klamm_tests::tools::workspace;
 
@@ -21,6 +21,9 @@ fn numbered(number: i16, body: &[u8]) -> Bytes {
 fn recoded(coordinator: &str, key: &Bytes, value: &Bytes, version: i16) -> (Bytes, Option<Bytes>) {
     if coordinator == "group_coordinator" {
         let record = GroupCoordinatorRecord::decode(key, Some(value)).unwrap();
+        record.expect("a known type").encode(version).unwrap()
+    } else if coordinator == "share_coordinator" {
+        let record = ShareCoordinatorRecord::decode(key, Some(value)).unwrap();
         record.expect("a known type").encode(version).unwrap()
     } else {
         let record = TransactionCoordinatorRecord::decode(key, Some(value)).unwrap();

@@ -7,12 +7,14 @@ use klamm_types::{LeaderEpoch, PartitionId};
 use tonic::{Request, Response, Status};
 
 use crate::groups::GroupCoordinator;
+use crate::share::{SHARE_STATE_TOPIC, ShareCoordinator};
 use crate::transactions::{TRANSACTIONS_TOPIC, TransactionCoordinator};
 
 #[derive(Clone, Debug)]
 pub(crate) struct CoordinatorService {
     groups: GroupCoordinator,
     transactions: TransactionCoordinator,
+    shares: ShareCoordinator,
 }
 
 impl CoordinatorService {
@@ -21,8 +23,9 @@ impl CoordinatorService {
     pub(crate) fn server(
         groups: GroupCoordinator,
         transactions: TransactionCoordinator,
+        shares: ShareCoordinator,
     ) -> CoordinatorsServer<Self> {
-        CoordinatorsServer::new(Self { groups, transactions })
+        CoordinatorsServer::new(Self { groups, transactions, shares })
     }
 }
 
@@ -40,6 +43,8 @@ impl Coordinators for CoordinatorService {
             self.groups.runtime().serves(partition, epoch).await
         } else if request.topic == TRANSACTIONS_TOPIC {
             self.transactions.runtime().serves(partition, epoch).await
+        } else if request.topic == SHARE_STATE_TOPIC {
+            self.shares.runtime().serves(partition, epoch).await
         } else {
             return Err(Status::invalid_argument("the topic is not that of a coordinator"));
         };

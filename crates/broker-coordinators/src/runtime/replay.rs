@@ -58,15 +58,14 @@ impl<S: Shard> Replay<S> {
         self.complete_to
     }
 
-    /// Whether the log still has the replayed records. False after a truncation below them.
+    /// Whether the log still has the replayed records. False after a truncation below them, and after the
+    /// deletion of records that were not replayed yet.
     pub(super) fn is_valid(&self, partition: &PartitionHandle) -> bool {
         let Some(next) = self.next_offset else { return true };
         let log = partition.log();
-        if self.last_epoch == LeaderEpoch::NONE {
-            return next <= log.log_end_offset() && next >= log.log_start_offset();
-        }
-        next <= log.log_end_offset()
-            && log.leader_epochs().epoch_at(Offset(next.0 - 1)) == Some(self.last_epoch)
+        (log.log_start_offset()..=log.log_end_offset()).contains(&next)
+            && (self.last_epoch == LeaderEpoch::NONE
+                || log.leader_epochs().epoch_at(Offset(next.0 - 1)) == Some(self.last_epoch))
     }
 
     pub(super) fn into_shard(self) -> S {

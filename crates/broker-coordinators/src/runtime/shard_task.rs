@@ -16,7 +16,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use klamm_broker::partition::{AppendFailure, Appended, Interest};
 use klamm_coordinator::Shard;
-use klamm_log::FetchIsolation;
+use klamm_log::{FetchIsolation, ReadError};
 use klamm_types::{Backoff, LeaderEpoch, mutant};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -209,6 +209,12 @@ impl<'a, S: Shard> ShardTask<'a, S> {
                 let pause =
                     if self.host.partition.role().is_leader { Duration::ZERO } else { FOLLOW_INTERVAL };
                 self.phase = Phase::Resting { replay: Box::new(replay), not_before: now + pause };
+            }
+            // The log was pruned during the read.
+            Err(ReplayError::Read(ReadError::OutOfRange { offset, log_start_offset, .. }))
+                if offset < log_start_offset =>
+            {
+                self.phase = Phase::starting(&self.host, now);
             }
             Err(error) => {
                 self.host.metrics.failures.add(1);

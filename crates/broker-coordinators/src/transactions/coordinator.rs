@@ -41,6 +41,7 @@ impl Default for TransactionCoordinatorConfig {
             replication_factor: 3,
             segment_bytes: 100 << 20,
             min_insync_replicas: Some(2),
+            is_compacted: true,
         };
         Self { transactions: TransactionConfig::default(), topic }
     }

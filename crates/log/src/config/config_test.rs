@@ -39,7 +39,7 @@ const KAFKA: [Row; 37] = [
     ("compression.lz4.level", ConfigKind::Int, "9", &["1", "17"], &["0", "18", "-1"]),
     ("compression.zstd.level", ConfigKind::Int, "3", &["-131072", "22", "0"], &["-131073", "23"]),
     ("delete.retention.ms", ConfigKind::Long, "86400000", &["0", "9223372036854775807"], &["-1", "9223372036854775808", "1.5"]),
-    ("errors.deadletterqueue.group.enable", ConfigKind::Boolean, "false", &["false"], &["no"]),
+    ("errors.deadletterqueue.group.enable", ConfigKind::Boolean, "false", &["false", "true"], &["no"]),
     ("file.delete.delay.ms", ConfigKind::Long, "60000", &["0"], &["-1"]),
     ("flush.messages", ConfigKind::Long, "9223372036854775807", &["1"], &["0"]),
     ("flush.ms", ConfigKind::Long, "9223372036854775807", &["0"], &["-1"]),

@@ -353,7 +353,7 @@ static DEFINITIONS: &[TopicConfigDef] = table! {
     "delete.retention.ms" "86400000" <- "log.cleaner.delete.retention.ms"; long!(delete_retention_ms, 0);
     "Milliseconds for which a compacted topic keeps tombstones, so that consumers that read from the start see them."
 
-    "errors.deadletterqueue.group.enable" "false"; Slot::DefaultOnly { kind: ConfigKind::Boolean, least: 0 };
+    "errors.deadletterqueue.group.enable" "false"; flag!(accepts_dead_letters);
     "Whether share groups may use this topic as their dead-letter topic."
 
     "file.delete.delay.ms" "60000" <- "log.segment.delete.delay.ms"; long!(file_delete_delay_ms, 0);

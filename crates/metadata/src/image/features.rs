@@ -21,6 +21,15 @@ pub const METADATA_VERSION_LEVELS: (u16, u16) = (1, 8);
 /// The feature whose level determines which group protocols are allowed: 1 allows that of KIP-848.
 pub const GROUP_VERSION: &str = "group.version";
 
+/// The feature whose level 1 enables share groups (KIP-932).
+pub const SHARE_VERSION: &str = "share.version";
+
+/// The level of `share.version` from which share groups write dead letters (KIP-1191).
+pub const DEAD_LETTERS_LEVEL: u16 = 2;
+
+/// The feature whose level 1 enables Streams groups (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
+
 /// The feature whose level determines the transaction protocol: 2 is that of KIP-890.
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
@@ -51,6 +60,8 @@ pub fn supported_features() -> Vec<FeatureRange> {
     vec![
         range(GROUP_VERSION, (0, 1)),
         range(METADATA_VERSION, METADATA_VERSION_LEVELS),
+        range(SHARE_VERSION, (0, DEAD_LETTERS_LEVEL)),
+        range(STREAMS_VERSION, (0, 1)),
         range(TRANSACTION_VERSION, (0, 2)),
     ]
 }

@@ -113,9 +113,10 @@ impl BrokerRole {
             control: runtimes.control,
         };
         let mut starting = StartingBroker::open(fs, options).await?;
-        let coordinators =
-            Coordinators::start(&mut starting, derived.groups.clone(), derived.transactions.clone());
+        let coordinators = Coordinators::start(&mut starting, derived.coordinators.clone());
         let broker = Arc::new(starting.start());
+        let dead_letters = coordinators.dead_letters.clone();
+        broker.add_alarm_source(move || dead_letters.alarm());
         let security =
             tokio::task::block_in_place(|| security(config, &broker, &known_quorum, audit.as_ref()))?;
         let renewal = Arc::new(Renewal::new(config, broker.metadata().clone(), &security, links));

@@ -4,11 +4,15 @@ use std::time::Duration;
 
 use klamm_broker::BrokerConfig;
 use klamm_broker::replication::fetcher::FetcherConfig;
-use klamm_broker_coordinators::{GroupCoordinatorConfig, InternalTopicConfig, TransactionCoordinatorConfig};
+use klamm_broker_coordinators::{
+    CoordinatorsConfig, DeadLetterConfig, GroupCoordinatorConfig, InternalTopicConfig,
+    ShareCoordinatorConfig, TransactionCoordinatorConfig,
+};
 use klamm_config::{Key, Notice, ServerSettings, keys};
 use klamm_control::ControlConfig;
 use klamm_controller::RaftTiming;
 use klamm_coordinator::group::{GroupConfig, ShareGroupConfig};
+use klamm_coordinator::share::state::StateConfig;
 use klamm_coordinator::transaction::TransactionConfig;
 use klamm_kafka_api::{DataConfig, SocketServerConfig};
 use klamm_log::{ConfigError as LogConfigError, LogConfig};
@@ -34,8 +38,7 @@ pub struct DerivedSettings {
     pub timing: RaftTiming,
     /// Settings of the fetchers of followers.
     pub fetcher: FetcherConfig,
-    pub groups: GroupCoordinatorConfig,
-    pub transactions: TransactionCoordinatorConfig,
+    pub coordinators: CoordinatorsConfig,
     /// Settings with a valid value that is changed to another one.
     pub notices: Vec<(Origin, Notice)>,
 }
@@ -68,8 +71,15 @@ impl DerivedSettings {
                 partition_bytes_max: number::<u32>(settings, keys::REPLICA_FETCH_MAX_BYTES).max(1),
                 streams_per_leader: number(settings, keys::NUM_REPLICA_FETCHERS),
             },
-            groups: groups(settings),
-            transactions: transactions(settings),
+            coordinators: CoordinatorsConfig {
+                groups: groups(settings),
+                transactions: transactions(settings),
+                share_state: share_state(settings),
+                dead_letters: DeadLetterConfig {
+                    topic_prefix: settings.get(keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX),
+                    auto_create_topics: settings.get(keys::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE),
+                },
+            },
             notices: bounded(loaded),
         })
     }
@@ -273,6 +283,27 @@ fn transactions(settings: &ServerSettings) -> TransactionCoordinatorConfig {
         ..TransactionCoordinatorConfig::default().topic
     };
     TransactionCoordinatorConfig { transactions, topic }
+}
+
+fn share_state(settings: &ServerSettings) -> ShareCoordinatorConfig {
+    let millis = |key| Duration::from_millis(settings.unsigned(key));
+    let state = StateConfig {
+        updates_per_snapshot: number(settings, keys::SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT),
+        snapshot_interval_ms: settings.get(keys::SHARE_COORDINATOR_COLD_PARTITION_SNAPSHOT_INTERVAL_MS),
+    };
+    let topic = InternalTopicConfig {
+        partitions: number(settings, keys::SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS),
+        replication_factor: number(settings, keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),
+        segment_bytes: number(settings, keys::SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES),
+        min_insync_replicas: Some(number(settings, keys::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR)),
+        ..ShareCoordinatorConfig::default().topic
+    };
+    ShareCoordinatorConfig {
+        state,
+        topic,
+        write_timeout: millis(keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS),
+        prune_interval: millis(keys::SHARE_COORDINATOR_STATE_TOPIC_PRUNE_INTERVAL_MS),
+    }
 }
 
 fn control(settings: &ServerSettings) -> ControlConfig {

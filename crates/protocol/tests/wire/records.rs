@@ -11,7 +11,7 @@ use klamm_protocol::records::consumer_group_current_member_assignment_value::Top
 use klamm_protocol::records::consumer_group_member_metadata_value::ClassicMemberMetadata;
 use klamm_protocol::records::{
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue, GroupCoordinatorRecord,
-    OffsetCommitKey, OffsetCommitValue, TransactionCoordinatorRecord,
+    OffsetCommitKey, OffsetCommitValue, ShareCoordinatorRecord, TransactionCoordinatorRecord,
 };
 use klamm_protocol::{DecodeError, RecordKey as _, RecordValue, Uuid};
 
@@ -90,6 +90,11 @@ fn recode(coordinator: &str, key: &Bytes, value: Option<&Bytes>, version: i16) -
             .encode(version)
             .unwrap(),
         "transaction_coordinator" => TransactionCoordinatorRecord::decode(key, value)
+            .unwrap()
+            .expect("a known type")
+            .encode(version)
+            .unwrap(),
+        "share_coordinator" => ShareCoordinatorRecord::decode(key, value)
             .unwrap()
             .expect("a known type")
             .encode(version)

@@ -1,0 +1,16 @@
+//! Share groups on a broker.
+//!
+//! ```text
+//!   leader of a partition ── read, write ──────────────┐
+//!   group coordinator ── initialize, summarize, delete ─┴─▶ ShareStateClient ──▶ ShareCoordinator, here or by gRPC
+//!   leader of a partition ── records that were given up ──▶ DeadLetters ──▶ leader of the dead-letter partition
+//! ```
+
+mod calls;
+mod dead_letters;
+mod state;
+
+pub(crate) use calls::ShareService;
+pub use dead_letters::{DeadLetterConfig, DeadLetters, dead_letter_topic};
+pub(crate) use state::SHARE_STATE_TOPIC;
+pub use state::{ShareCoordinator, ShareCoordinatorConfig, ShareStateApi, ShareStateClient};

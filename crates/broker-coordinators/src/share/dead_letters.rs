@@ -1,0 +1,320 @@
+//! Writes a dead letter for each record that a share group has given up (KIP-1191).
+//!
+//! Kafka archives a record after five failed attempts, without a dead letter. Klamm retries until the letter is
+//! committed, and raises an alarm meanwhile. A letter may be written twice after a failure, but is never missing.
+
+mod letters;
+mod target;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use klamm_broker::StartingBroker;
+use klamm_broker::alarms::{Alarm, AlarmCode};
+use klamm_broker::clock::Clock;
+use klamm_broker::controller::client::{ControllerApi as _, ControllerClient, ControllerError};
+use klamm_broker::metrics::Counter;
+use klamm_broker::partition::{Acks, AppendFailure, AppendOptions, AppendOrigin};
+use klamm_broker::peers::BrokerPeers;
+use klamm_broker::replica_manager::ReplicaManager;
+use klamm_coordinator::share::{DeadLetterRange, ShareKey};
+use klamm_log::{AppendError, ReadError};
+use klamm_pb::controller::v1::submit_request::Change;
+use klamm_pb::controller::v1::{ConfigEntry, CreateTopics, NewTopic};
+use klamm_pb::share::v1 as pb;
+use klamm_rpc::{Deadline, TrafficClass};
+use klamm_types::{Backoff, ErrorCode, PartitionId, TopicId, TopicName};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use self::letters::{LetterBatch, PendingLetters};
+use self::target::{TOPIC_ENABLE, Target};
+use super::calls::call_broker;
+use crate::internal_topic::error_of;
+
+pub use target::{DeadLetterConfig, dead_letter_topic};
+
+/// How long an append, or the creation of the topic, may take.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The first and the longest pause after a failure.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
+/// How long a write may fail before the alarm is raised. An election takes less.
+const ALARM_AFTER: Duration = Duration::from_secs(5);
+/// The largest batch that is sent, until the topic's leader has named a lower limit.
+const BATCH_BYTES_MAX: usize = 32 << 20;
+
+/// Why dead letters were not written.
+#[derive(Debug, thiserror::Error)]
+enum DeadLetterError {
+    #[error("{name:?} is not a legal name of a dead-letter topic; change errors.deadletterqueue.topic.name")]
+    IllegalName { name: String },
+    #[error(
+        "the name of the topic {topic} does not begin with {prefix:?} (errors.deadletterqueue.topic.name.prefix)"
+    )]
+    WrongPrefix { topic: TopicName, prefix: String },
+    #[error("the topic {topic} does not exist; create it with {TOPIC_ENABLE}=true")]
+    Missing { topic: TopicName },
+    #[error("the topic {topic} cannot be created: {error}")]
+    NotCreated { topic: TopicName, error: ControllerError },
+    #[error("the topic {topic} does not accept dead letters; set {TOPIC_ENABLE}=true on it")]
+    NotEnabled { topic: TopicName },
+    #[error("{topic}-{partition} has no leader")]
+    NoLeader { topic: TopicName, partition: PartitionId },
+    #[error("the append to {topic}-{partition} has failed: {reason}")]
+    Append { topic: TopicName, partition: PartitionId, reason: String },
+    #[error("the records cannot be read: {0}")]
+    Read(#[from] ReadError),
+    #[error("the records cannot be read: {0}")]
+    Damaged(#[from] klamm_record::BatchError),
+    #[error("the letters cannot be encoded: {0}")]
+    Build(#[from] klamm_record::BuildError),
+    #[error("this broker no longer has the partition")]
+    SourceUnavailable,
+}
+
+/// A write that has failed and is being repeated.
+struct Failure {
+    since: Instant,
+    message: String,
+}
+
+struct Shared {
+    config: DeadLetterConfig,
+    replicas: Arc<ReplicaManager>,
+    peers: BrokerPeers,
+    controller: ControllerClient,
+    clock: Clock,
+    /// By the number of the write.
+    failures: Mutex<BTreeMap<u64, Failure>>,
+    writes: AtomicU64,
+    written: Counter,
+}
+
+/// The writer of dead letters. Clones share it.
+#[derive(Clone)]
+pub struct DeadLetters(Arc<Shared>);
+
+impl fmt::Debug for DeadLetters {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DeadLetters").field("config", &self.0.config).finish_non_exhaustive()
+    }
+}
+
+/// Removes the failure of a write when that succeeds or is cancelled.
+struct FailureSlot<'a> {
+    failures: &'a Mutex<BTreeMap<u64, Failure>>,
+    write: u64,
+}
+
+impl FailureSlot<'_> {
+    /// Returns whether the failure has a new cause and has lasted long enough to be reported.
+    fn set(&self, message: &str) -> bool {
+        let mut failures = self.failures.lock();
+        let new = || Failure { since: Instant::now(), message: String::new() };
+        let failure = failures.entry(self.write).or_insert_with(new);
+        let is_news = failure.since.elapsed() >= ALARM_AFTER && failure.message != message;
+        if is_news {
+            message.clone_into(&mut failure.message);
+        }
+        is_news
+    }
+
+    fn clear(&self) {
+        self.failures.lock().remove(&self.write);
+    }
+}
+
+impl Drop for FailureSlot<'_> {
+    fn drop(&mut self) {
+        self.clear();
+    }
+}
+
+impl DeadLetters {
+    pub(crate) fn new(broker: &StartingBroker, config: DeadLetterConfig) -> Self {
+        Self(Arc::new(Shared {
+            config,
+            replicas: Arc::clone(broker.replicas()),
+            peers: broker.peers(),
+            controller: broker.controller().clone(),
+            clock: broker.clock(),
+            failures: Mutex::default(),
+            writes: AtomicU64::new(0),
+            written: Counter::default(),
+        }))
+    }
+
+    /// Returns once each offset of `ranges` has a committed dead letter, or needs none any more because the group has no
+    /// dead-letter topic or the partition is deleted. Until then it retries, with the settings of the moment. The caller
+    /// drops the future when it stops leading the partition.
+    pub async fn write(&self, key: &ShareKey, ranges: &[DeadLetterRange]) {
+        let slot =
+            FailureSlot { failures: &self.0.failures, write: self.0.writes.fetch_add(1, Ordering::Relaxed) };
+        let mut pending = PendingLetters::new(ranges);
+        let mut pauses = Backoff::new(PAUSES.0, PAUSES.1);
+        let mut bytes_max = BATCH_BYTES_MAX;
+        while !pending.is_empty() {
+            let image = self.0.peers.metadata.image();
+            let Some(source) = image.topics.topic(key.topic_id).map(|topic| topic.name.clone()) else {
+                return;
+            };
+            let written = match Target::resolve(&image, &self.0.config, self.0.replicas.node_id(), key) {
+                Ok(None) => return,
+                Ok(Some(target)) => {
+                    Box::pin(self.write_batch(key, &source, &target, &pending, &mut bytes_max)).await
+                }
+                Err(DeadLetterError::Missing { topic })
+                    if self.0.config.creates_topics(&image, self.0.replicas.node_id()) =>
+                {
+                    Box::pin(self.create_topic(topic)).await.map(|()| 0)
+                }
+                Err(error) => Err(error),
+            };
+            match written {
+                Ok(0) => {}
+                Ok(count) => {
+                    pending.advance(count);
+                    self.0.written.add(count);
+                    slot.clear();
+                    pauses.reset();
+                }
+                Err(error) => {
+                    let group = &*key.group;
+                    let partition = format!("{source}-{}", key.partition);
+                    if slot.set(&format!(
+                        "dead letters of share group {group:?} for {partition} are waiting: {error}"
+                    )) {
+                        tracing::warn!(group, partition, %error, "cannot write dead letters; retrying");
+                    }
+                    // The topic's limit may have been raised.
+                    bytes_max = BATCH_BYTES_MAX;
+                    tokio::time::sleep(pauses.next_pause()).await;
+                }
+            }
+        }
+    }
+
+    /// How many dead letters this broker has written since its start.
+    #[must_use]
+    pub fn written(&self) -> u64 {
+        self.0.written.get()
+    }
+
+    /// The alarm for the oldest write that keeps failing.
+    #[must_use]
+    pub fn alarm(&self) -> Option<Alarm> {
+        let failures = self.0.failures.lock();
+        let mut lasting = failures.values().filter(|failure| !failure.message.is_empty());
+        let oldest = &lasting.next()?.message;
+        let message = match lasting.count() {
+            0 => oldest.clone(),
+            others => format!("{oldest} ({others} more writes of dead letters are failing)"),
+        };
+        Some(Alarm { code: AlarmCode::DeadLettersFailing, message })
+    }
+
+    /// Writes the first pending letters, and returns their number. If the topic's leader names a lower limit for batches,
+    /// it is stored in `bytes_max` and nothing is written.
+    async fn write_batch(
+        &self,
+        key: &ShareKey,
+        source: &TopicName,
+        target: &Target,
+        pending: &PendingLetters,
+        bytes_max: &mut usize,
+    ) -> Result<u64, DeadLetterError> {
+        let replica = target.copies_records.then(|| self.0.replicas.partition(key.topic_id, key.partition));
+        let replica = replica.transpose().map_err(|_| DeadLetterError::SourceUnavailable)?;
+        let batch = LetterBatch::new(key, source, self.0.clock.wall(), *bytes_max);
+        let pending = pending.clone();
+        let building = move || batch.build(&pending, replica.as_ref().map(|replica| &**replica.log()));
+        let built = tokio::task::spawn_blocking(building).await;
+        let (batch, count) = built.map_err(|_| DeadLetterError::SourceUnavailable)??;
+        let letters = pb::DeadLetters {
+            topic_id: Bytes::copy_from_slice(&target.topic_id.0),
+            partition: target.partition.0,
+            batch: batch.into(),
+        };
+        let Err(failure) = self.append(target, letters).await else { return Ok(count) };
+        match failure.batch_bytes_max.and_then(|limit| usize::try_from(limit).ok()) {
+            Some(limit) if limit < *bytes_max => {
+                *bytes_max = limit;
+                Ok(0)
+            }
+            _ => {
+                let topic = target.topic.clone();
+                Err(DeadLetterError::Append { topic, partition: target.partition, reason: failure.reason })
+            }
+        }
+    }
+
+    async fn append(&self, target: &Target, letters: pb::DeadLetters) -> Result<(), pb::DeadLetterFailure> {
+        let peers = &self.0.peers;
+        if target.leader == peers.identity.node_id() {
+            return self.append_here(letters).await;
+        }
+        let deadline = Deadline::after(2 * ATTEMPT_TIMEOUT);
+        let call = pb::call_request::Call::DeadLetters(letters);
+        let response = tokio::select! {
+            biased;
+            response = call_broker(peers, target.leader, call, TrafficClass::Bulk, deadline) => response,
+            Ok(_) = peers.metadata.wait_until(|image| target.has_other_leader(image), deadline) => {
+                return Err(failure("the partition has another leader"));
+            }
+        };
+        response.map_err(failure)?.dead_letter_failure.map_or(Ok(()), Err)
+    }
+
+    /// Appends to a partition that this broker leads, and waits for the commit.
+    pub(super) async fn append_here(&self, letters: pb::DeadLetters) -> Result<(), pb::DeadLetterFailure> {
+        let topic_id = TopicId(letters.topic_id[..].try_into().map_err(failure)?);
+        let replica = self.0.replicas.partition(topic_id, PartitionId(letters.partition)).map_err(failure)?;
+        let options = AppendOptions {
+            acks: Acks::All,
+            timeout: ATTEMPT_TIMEOUT,
+            leader_epoch: None,
+            origin: AppendOrigin::Client,
+            first_sequence: None,
+        };
+        match replica.append(letters.batch, &options).done().await {
+            Ok(_) => Ok(()),
+            Err(AppendFailure::Log(error @ AppendError::TooLarge { max, .. })) => {
+                Err(pb::DeadLetterFailure { batch_bytes_max: Some(max as u64), ..failure(error) })
+            }
+            Err(error) => Err(failure(error)),
+        }
+    }
+
+    /// Creates the topic with the cluster's defaults, and waits until this broker's metadata has it.
+    async fn create_topic(&self, topic: TopicName) -> Result<(), DeadLetterError> {
+        let new = NewTopic {
+            name: topic.to_string(),
+            partitions: -1,
+            replication_factor: -1,
+            configs: vec![ConfigEntry { key: TOPIC_ENABLE.to_owned(), value: "true".to_owned() }],
+            ..NewTopic::default()
+        };
+        let change = Change::CreateTopics(CreateTopics { topics: vec![new], validate_only: false });
+        let refusal = match self.0.controller.submit(change, ATTEMPT_TIMEOUT).await {
+            Ok(submitted) => error_of(submitted)
+                .filter(|error| error.code != i32::from(ErrorCode::TopicAlreadyExists))
+                .map(ControllerError::from),
+            Err(error) => Some(error),
+        };
+        if let Some(error) = refusal {
+            return Err(DeadLetterError::NotCreated { topic, error });
+        }
+        let deadline = Deadline::after(ATTEMPT_TIMEOUT);
+        let known =
+            self.0.peers.metadata.wait_until(|image| image.topics.topic_by_name(&topic).is_some(), deadline);
+        known.await.map(drop).map_err(|_| DeadLetterError::Missing { topic })
+    }
+}
+
+fn failure(reason: impl fmt::Display) -> pb::DeadLetterFailure {
+    pb::DeadLetterFailure { reason: reason.to_string(), batch_bytes_max: None }
+}
