@@ -5,7 +5,7 @@ pub(crate) mod protocol_page;
 
 use std::sync::Arc;
 
-use klamm_broker_coordinators::{Groups, TransactionApi};
+use klamm_broker_coordinators::{Groups, ShareStateApi, TransactionApi};
 use klamm_metadata::FeatureRange;
 
 use crate::dispatch::table::ApiTable;
@@ -27,8 +27,10 @@ use crate::handlers::configs::incremental_alter_configs::IncrementalAlterConfigs
 use crate::handlers::configs::list_config_resources::ListConfigResourcesHandler;
 use crate::handlers::configs::log_levels::LogLevels;
 use crate::handlers::groups::add_group_apis;
+use crate::handlers::groups::find_coordinator::FindCoordinatorHandler;
 use crate::handlers::records::DataDependencies;
 use crate::handlers::security::add_security_apis;
+use crate::handlers::share_state::add_share_state_apis;
 use crate::handlers::topics::alter_partition_reassignments::AlterPartitionReassignmentsHandler;
 use crate::handlers::topics::create_partitions::CreatePartitionsHandler;
 use crate::handlers::topics::create_topics::CreateTopicsHandler;
@@ -51,6 +53,7 @@ pub struct ApiDependencies {
     pub supported_features: Vec<FeatureRange>,
     /// For the APIs that read and write records.
     pub data: DataDependencies,
+    pub share_coordinator: Arc<dyn ShareStateApi>,
     pub groups: Arc<dyn Groups>,
     pub transactions: Arc<dyn TransactionApi>,
 }
@@ -64,6 +67,7 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
         alarms,
         supported_features,
         data,
+        share_coordinator,
         groups,
         transactions,
     } = dependencies;
@@ -77,10 +81,13 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
         producer_ids: data.producer_ids.clone(),
     };
     let table = data.add_rows(ApiTable::builder(), &transactions);
-    let table = add_group_apis(table, &cluster, (&groups, &transactions));
+    let table = add_group_apis(table, &cluster, &groups);
     let table = add_transaction_apis(table, &of_transactions);
     let table = add_security_apis(table, &cluster);
+    let table = add_share_state_apis(table, &cluster, &share_coordinator);
+    let find_coordinator = FindCoordinatorHandler::new(cluster.clone(), groups, transactions, share_coordinator);
     table
+        .handler(find_coordinator)
         .handler(MetadataHandler::new(cluster.clone()))
         .handler(DescribeClusterHandler::new(cluster.clone()))
         .handler(CreateTopicsHandler::new(cluster.clone()))

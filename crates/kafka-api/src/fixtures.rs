@@ -4,4 +4,5 @@ pub(crate) mod broker;
 pub(crate) mod cluster;
 pub(crate) mod groups;
 pub(crate) mod malformed;
+pub(crate) mod share_state;
 pub(crate) mod transactions;

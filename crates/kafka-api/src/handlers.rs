@@ -7,5 +7,6 @@ pub(crate) mod groups;
 pub(crate) mod offsets;
 pub(crate) mod records;
 pub(crate) mod security;
+pub(crate) mod share_state;
 pub(crate) mod topics;
 pub(crate) mod transactions;

@@ -34,6 +34,7 @@ requests! {
     DeleteAclsRequest
     DeleteGroupsRequest
     DeleteRecordsRequest
+    DeleteShareGroupStateRequest
     DeleteTopicsRequest
     DescribeAclsRequest
     DescribeClientQuotasRequest
@@ -55,6 +56,7 @@ requests! {
     HeartbeatRequest
     IncrementalAlterConfigsRequest
     InitProducerIdRequest
+    InitializeShareGroupStateRequest
     JoinGroupRequest
     LeaveGroupRequest
     ListConfigResourcesRequest
@@ -68,6 +70,8 @@ requests! {
     OffsetFetchRequest
     OffsetForLeaderEpochRequest
     ProduceRequest
+    ReadShareGroupStateRequest
+    ReadShareGroupStateSummaryRequest
     RemoveRaftVoterRequest
     RenewDelegationTokenRequest
     SaslAuthenticateRequest
@@ -77,6 +81,7 @@ requests! {
     UnregisterBrokerRequest
     UnregisterControllerRequest
     UpdateFeaturesRequest
+    WriteShareGroupStateRequest
     WriteTxnMarkersRequest
 }
 

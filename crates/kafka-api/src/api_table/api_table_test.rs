@@ -54,6 +54,7 @@ impl Whole {
             key_stores: test.test.key_stores(),
             supported_features: supported_features(),
             data: DataDependencies { plane: test.plane.clone(), producer_ids: Arc::new(NoProducerIds) },
+            share_coordinator: Arc::new(crate::fixtures::share_state::NoShareState),
             groups: groups.clone(),
             transactions: Arc::new(crate::fixtures::transactions::NoTransactions),
         };

@@ -406,3 +406,23 @@ async fn a_request_for_no_coordinator_gets_none() {
     };
     guarded(&[]).await.sweep(request, check).await;
 }
+
+#[tokio::test]
+async fn share_state_needs_the_permission_of_a_broker() {
+    let whole = guarded(&[allowed(ResourceType::Group, "g", Operation::All)]).await;
+    macro_rules! refuses {
+        ($($request:ident $topic:ty;)*) => {$({
+            let mut topic = <$topic>::default();
+            topic.partitions.push(Default::default());
+            let request = $request { group_id: "g".to_owned(), topics: vec![topic] };
+            whole.refuses(CLUSTER, |_| request.clone()).await;
+        })*};
+    }
+    refuses! {
+        InitializeShareGroupStateRequest initialize_share_group_state_request::InitializeStateData;
+        ReadShareGroupStateRequest read_share_group_state_request::ReadStateData;
+        WriteShareGroupStateRequest write_share_group_state_request::WriteStateData;
+        DeleteShareGroupStateRequest delete_share_group_state_request::DeleteStateData;
+        ReadShareGroupStateSummaryRequest read_share_group_state_summary_request::ReadStateSummaryData;
+    }
+}

@@ -49,6 +49,9 @@ changes! { |request|
     RenewDelegationTokenRequest => [format!("period of {} ms", request.renew_period_ms)];
     ExpireDelegationTokenRequest => [format!("period of {} ms", request.expiry_time_period_ms)];
     DeleteGroupsRequest => &request.groups_names;
+    InitializeShareGroupStateRequest => [&request.group_id];
+    WriteShareGroupStateRequest => [&request.group_id];
+    DeleteShareGroupStateRequest => [&request.group_id];
     OffsetDeleteRequest => [&request.group_id];
     ElectLeadersRequest => [if request.election_type == 0 { "preferred election" } else { "unclean election" }]
         .into_iter().chain(request.topic_partitions.iter().flatten().map(|topic| topic.topic.as_str()));

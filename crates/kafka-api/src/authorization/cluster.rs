@@ -16,6 +16,7 @@ use klamm_security::{Operation, ResourcePattern, ResourceType};
 use super::{AccessCheck, Authorize, CLUSTER_DENIED, Decision, message};
 use crate::handlers::cluster::controller_request::ApiError;
 use crate::handlers::security::alter_client_quotas;
+use crate::handlers::share_state::StateRequest as _;
 
 /// Rules for requests that need one permission on the cluster, each with the response to a client without it.
 macro_rules! need_cluster {
@@ -60,6 +61,11 @@ need_cluster_with_message! {
 }
 
 need_cluster! {
+    DeleteShareGroupStateRequest: ClusterAction => |request| request.refusal(ErrorCode::ClusterAuthorizationFailed);
+    InitializeShareGroupStateRequest: ClusterAction => |request| request.refusal(ErrorCode::ClusterAuthorizationFailed);
+    ReadShareGroupStateRequest: ClusterAction => |request| request.refusal(ErrorCode::ClusterAuthorizationFailed);
+    ReadShareGroupStateSummaryRequest: ClusterAction => |request| request.refusal(ErrorCode::ClusterAuthorizationFailed);
+    WriteShareGroupStateRequest: ClusterAction => |request| request.refusal(ErrorCode::ClusterAuthorizationFailed);
     DescribeLogDirsRequest: Describe => |_request| DescribeLogDirsResponse {
         error_code: CLUSTER_DENIED,
         ..DescribeLogDirsResponse::default()

@@ -14,7 +14,7 @@ pub(crate) mod sync_group;
 
 use std::sync::Arc;
 
-use klamm_broker_coordinators::{Groups, TransactionApi};
+use klamm_broker_coordinators::Groups;
 
 use crate::dispatch::table::ApiTableBuilder;
 use crate::handlers::cluster::Cluster;
@@ -22,7 +22,6 @@ use crate::handlers::groups::consumer_group_describe::ConsumerGroupDescribeHandl
 use crate::handlers::groups::consumer_group_heartbeat::ConsumerGroupHeartbeatHandler;
 use crate::handlers::groups::delete_groups::DeleteGroupsHandler;
 use crate::handlers::groups::describe_groups::DescribeGroupsHandler;
-use crate::handlers::groups::find_coordinator::FindCoordinatorHandler;
 use crate::handlers::groups::heartbeat::HeartbeatHandler;
 use crate::handlers::groups::join_group::JoinGroupHandler;
 use crate::handlers::groups::leave_group::LeaveGroupHandler;
@@ -35,10 +34,9 @@ use crate::handlers::offsets::offset_fetch::OffsetFetchHandler;
 pub(crate) fn add_group_apis(
     table: ApiTableBuilder,
     cluster: &Arc<Cluster>,
-    (groups, transactions): (&Arc<dyn Groups>, &Arc<dyn TransactionApi>),
+    groups: &Arc<dyn Groups>,
 ) -> ApiTableBuilder {
     table
-        .handler(FindCoordinatorHandler::new(cluster.clone(), groups.clone(), transactions.clone()))
         .handler(JoinGroupHandler::new(groups.clone()))
         .handler(SyncGroupHandler::new(groups.clone()))
         .handler(HeartbeatHandler::new(groups.clone()))

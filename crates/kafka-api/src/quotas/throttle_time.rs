@@ -8,9 +8,14 @@ pub trait ThrottleTime {
     fn set_throttle_time_ms(&mut self, _millis: i32) {}
 }
 
+impl ThrottleTime for DeleteShareGroupStateResponse {}
 impl ThrottleTime for DescribeQuorumResponse {}
+impl ThrottleTime for InitializeShareGroupStateResponse {}
+impl ThrottleTime for ReadShareGroupStateResponse {}
+impl ThrottleTime for ReadShareGroupStateSummaryResponse {}
 impl ThrottleTime for SaslAuthenticateResponse {}
 impl ThrottleTime for SaslHandshakeResponse {}
+impl ThrottleTime for WriteShareGroupStateResponse {}
 impl ThrottleTime for WriteTxnMarkersResponse {}
 
 macro_rules! with_throttle_time {

@@ -51,6 +51,7 @@ pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<Socket
         key_stores,
         supported_features: derived.control.features.clone(),
         data: DataDependencies { plane, producer_ids },
+        share_coordinator: Arc::new(coordinators.share_coordinator.clone()),
         groups: Arc::new(coordinators.groups.clone()),
         transactions: Arc::new(coordinators.transactions.clone()),
     })?;

@@ -1,18 +1,17 @@
 //! FindCoordinator (10): finds the broker that coordinates a group, a transactional id or a share partition.
 //!
-//! The first request creates the internal topic for groups or transactions, and waits for it. A broker is named only
-//! once it serves the key. There are no coordinators of share partitions yet: clients get COORDINATOR_NOT_AVAILABLE and
-//! retry.
+//! The first request creates the internal topic of that kind of coordinator, and waits for it. A broker is named only
+//! once it serves the key.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_broker::Deadline;
-use klamm_broker_coordinators::{Groups, TransactionApi};
+use klamm_broker_coordinators::{Groups, ShareStateApi, TransactionApi};
+use klamm_coordinator::share::ShareKey;
 use klamm_protocol::messages::find_coordinator_response::Coordinator;
 use klamm_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
-use klamm_types::TopicId;
 
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
@@ -34,6 +33,7 @@ pub(crate) struct FindCoordinatorHandler {
     cluster: Arc<Cluster>,
     groups: Arc<dyn Groups>,
     transactions: Arc<dyn TransactionApi>,
+    shares: Arc<dyn ShareStateApi>,
 }
 
 impl FindCoordinatorHandler {
@@ -41,8 +41,9 @@ impl FindCoordinatorHandler {
         cluster: Arc<Cluster>,
         groups: Arc<dyn Groups>,
         transactions: Arc<dyn TransactionApi>,
+    shares: Arc<dyn ShareStateApi>,
     ) -> Self {
-        Self { cluster, groups, transactions }
+        Self { cluster, groups, transactions, shares }
     }
 }
 
@@ -61,6 +62,7 @@ impl Handler for FindCoordinatorHandler {
             cluster: self.cluster.clone(),
             groups: self.groups.clone(),
             transactions: self.transactions.clone(),
+            shares: self.shares.clone(),
             context,
         };
         PendingResponse::later(async move {
@@ -90,6 +92,7 @@ struct Finder {
     cluster: Arc<Cluster>,
     groups: Arc<dyn Groups>,
     transactions: Arc<dyn TransactionApi>,
+    shares: Arc<dyn ShareStateApi>,
     context: RequestContext,
 }
 
@@ -119,8 +122,9 @@ impl Finder {
         let found = match kind {
             GROUP => self.groups.find(key, deadline).await,
             TRANSACTION => self.transactions.find(key, deadline).await,
-            SHARE if self.context.version >= SHARE_SINCE && is_share_key(key) => {
-                return Err(ErrorCode::CoordinatorNotAvailable);
+            SHARE if self.context.version >= SHARE_SINCE => {
+                let key = ShareKey::parse(key).filter(|key| key.partition.0 >= 0);
+                self.shares.find(&key.ok_or(ErrorCode::InvalidRequest)?, deadline).await
             }
             _ => return Err(ErrorCode::InvalidRequest),
         };
@@ -130,14 +134,6 @@ impl Finder {
         // The broker has just died, or does not have the client's listener.
         node.ok_or(ErrorCode::CoordinatorNotAvailable)
     }
-}
-
-/// A valid key is `group:topic id:partition`, where the group's name may contain colons.
-fn is_share_key(key: &str) -> bool {
-    let mut parts = key.rsplitn(3, ':');
-    let partition = parts.next().and_then(|text| text.parse::<i32>().ok()).is_some_and(|number| number >= 0);
-    let topic = parts.next().is_some_and(|text| text.parse::<TopicId>().is_ok());
-    partition && topic && parts.next().is_some_and(|group| !group.is_empty())
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ fn ask(
         test.cluster(),
         groups,
         std::sync::Arc::new(crate::fixtures::transactions::NoTransactions),
+        Arc::new(crate::fixtures::share_state::NoShareState),
     );
     answer(handler.handle(context_of::<FindCoordinatorRequest>(version), request))
 }
@@ -64,7 +65,7 @@ fn unknown_kinds_and_malformed_share_keys_are_invalid() {
     assert_eq!(code(6, 3, "g"), invalid);
     assert_eq!(code(6, -1, "g"), invalid);
     assert_eq!(code(5, SHARE, share), invalid);
-    assert_eq!(code(6, SHARE, share), ErrorCode::CoordinatorNotAvailable.code());
+    assert_eq!(code(6, SHARE, share), 0);
     for key in ["", "g", "g:1", ":AAAAAAAAAAAAAAAAAAAAAQ:0", "g:x:0", "g:AAAAAAAAAAAAAAAAAAAAAQ:-1"] {
         assert_eq!(code(6, SHARE, key), invalid, "{key}");
     }
