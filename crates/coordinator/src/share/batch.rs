@@ -92,7 +92,7 @@ pub fn merge(stored: &[StateBatch], written: &[StateBatch], start_offset: Offset
         let piece = StateBatch { first, last, ..*newest.expect("a batch has the offset `first`") };
         match merged.last_mut() {
             Some(before) if before.last.next() == first && before.rank() == piece.rank() => {
-                before.last = last
+                before.last = last;
             }
             _ => merged.push(piece),
         }

@@ -78,7 +78,7 @@ impl LetterBatch {
         let mut buffer = Vec::new();
         while let Some(&(first, _)) = letters.peek() {
             let batch = log.map(|log| read_batch(log, first, &mut buffer)).transpose()?.flatten();
-            let end = batch.as_ref().map_or(first, RecordBatch::next_offset).max(first.next());
+            let end = batch.as_ref().map_or(first, |batch| batch.next_offset()).max(first.next());
             let copied = batch.filter(|batch| !batch.attributes().is_control());
             let mut records = copied.and_then(|batch| batch.records(DECOMPRESSED_BYTES_MAX).ok());
             while letters.peek().is_some_and(|(offset, _)| *offset < end) {

@@ -59,7 +59,7 @@ impl TestShard {
 
     fn execute_for(&mut self, key: ShareKey, operation: StateOperation) -> Result<StateOutcome, StateError> {
         self.step(|shard, context, effects| {
-            shard.on_request(context, RequestId(1), (key, operation), effects)
+            shard.on_request(context, RequestId(1), (key, operation), effects);
         })
         .unwrap()
     }
