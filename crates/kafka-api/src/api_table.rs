@@ -85,7 +85,8 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
     let table = add_transaction_apis(table, &of_transactions);
     let table = add_security_apis(table, &cluster);
     let table = add_share_state_apis(table, &cluster, &share_coordinator);
-    let find_coordinator = FindCoordinatorHandler::new(cluster.clone(), groups, transactions, share_coordinator);
+    let find_coordinator =
+        FindCoordinatorHandler::new(cluster.clone(), groups, transactions, share_coordinator);
     table
         .handler(find_coordinator)
         .handler(MetadataHandler::new(cluster.clone()))

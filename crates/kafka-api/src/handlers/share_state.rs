@@ -135,7 +135,8 @@ async fn execute(
                     results.push((index, PartitionResult::failed(ErrorCode::UnknownTopicOrPartition)));
                 }
                 Some(operation) if seen.insert((topic_id, partition)) => {
-                    let done = coordinator.execute(ShareKey { group: group.clone(), topic_id, partition }, operation);
+                    let done = coordinator
+                        .execute(ShareKey { group: group.clone(), topic_id, partition }, operation);
                     let position = results.len();
                     pending.push(async move { (position, done.await) });
                     results.push((index, PartitionResult::failed(ErrorCode::CoordinatorNotAvailable)));
@@ -144,7 +145,10 @@ async fn execute(
             }
         }
         for (position, result) in join_all(pending).await {
-            results[position].1 = result.map_or_else(|error| PartitionResult::failed(coordinator_code(error)), Into::into);
+            if let Some((_, slot)) = results.get_mut(position) {
+                *slot =
+                    result.map_or_else(|error| PartitionResult::failed(coordinator_code(error)), Into::into);
+            }
         }
         topics.push((topic, results));
     }

@@ -41,7 +41,7 @@ impl FindCoordinatorHandler {
         cluster: Arc<Cluster>,
         groups: Arc<dyn Groups>,
         transactions: Arc<dyn TransactionApi>,
-    shares: Arc<dyn ShareStateApi>,
+        shares: Arc<dyn ShareStateApi>,
     ) -> Self {
         Self { cluster, groups, transactions, shares }
     }

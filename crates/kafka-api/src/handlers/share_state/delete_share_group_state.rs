@@ -5,7 +5,6 @@ use klamm_protocol::VersionRange;
 use klamm_protocol::messages::delete_share_group_state_response::{self as response, DeleteStateResult};
 use klamm_protocol::messages::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
 
-
 use super::{ByPartition, PartitionResult, StateRequest};
 
 impl StateRequest for DeleteShareGroupStateRequest {
@@ -17,7 +16,8 @@ impl StateRequest for DeleteShareGroupStateRequest {
 
     fn operations(&self) -> ByPartition<Option<StateOperation>> {
         let topics = self.topics.iter().map(|topic| {
-            let operations = topic.partitions.iter().map(|data| (data.partition, Some(StateOperation::Delete)));
+            let operations =
+                topic.partitions.iter().map(|data| (data.partition, Some(StateOperation::Delete)));
             (topic.topic_id, operations.collect())
         });
         topics.collect()
@@ -25,7 +25,11 @@ impl StateRequest for DeleteShareGroupStateRequest {
 
     fn response(results: ByPartition<PartitionResult>) -> DeleteShareGroupStateResponse {
         let topics = results.into_iter().map(|(topic_id, results)| {
-            let partitions = results.into_iter().map(|(partition, result)| response::PartitionResult { partition, error_code: result.error_code, error_message: result.error_message });
+            let partitions = results.into_iter().map(|(partition, result)| response::PartitionResult {
+                partition,
+                error_code: result.error_code,
+                error_message: result.error_message,
+            });
             DeleteStateResult { topic_id, partitions: partitions.collect() }
         });
         DeleteShareGroupStateResponse { results: topics.collect() }

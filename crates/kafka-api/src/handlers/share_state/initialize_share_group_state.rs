@@ -2,7 +2,9 @@
 
 use klamm_coordinator::share::state::StateOperation;
 use klamm_protocol::VersionRange;
-use klamm_protocol::messages::initialize_share_group_state_response::{self as response, InitializeStateResult};
+use klamm_protocol::messages::initialize_share_group_state_response::{
+    self as response, InitializeStateResult,
+};
 use klamm_protocol::messages::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse};
 use klamm_types::Offset;
 
@@ -17,8 +19,13 @@ impl StateRequest for InitializeShareGroupStateRequest {
 
     fn operations(&self) -> ByPartition<Option<StateOperation>> {
         let topics = self.topics.iter().map(|topic| {
-            let operations = topic.partitions.iter().map(|data| { let start_offset = (data.start_offset != -1).then_some(Offset(data.start_offset));
- (data.partition, Some(StateOperation::Initialize { state_epoch: data.state_epoch, start_offset })) });
+            let operations = topic.partitions.iter().map(|data| {
+                let start_offset = (data.start_offset != -1).then_some(Offset(data.start_offset));
+                (
+                    data.partition,
+                    Some(StateOperation::Initialize { state_epoch: data.state_epoch, start_offset }),
+                )
+            });
             (topic.topic_id, operations.collect())
         });
         topics.collect()
@@ -26,7 +33,11 @@ impl StateRequest for InitializeShareGroupStateRequest {
 
     fn response(results: ByPartition<PartitionResult>) -> InitializeShareGroupStateResponse {
         let topics = results.into_iter().map(|(topic_id, results)| {
-            let partitions = results.into_iter().map(|(partition, result)| response::PartitionResult { partition, error_code: result.error_code, error_message: result.error_message });
+            let partitions = results.into_iter().map(|(partition, result)| response::PartitionResult {
+                partition,
+                error_code: result.error_code,
+                error_message: result.error_message,
+            });
             InitializeStateResult { topic_id, partitions: partitions.collect() }
         });
         InitializeShareGroupStateResponse { results: topics.collect() }

@@ -17,7 +17,10 @@ impl StateRequest for ReadShareGroupStateRequest {
 
     fn operations(&self) -> ByPartition<Option<StateOperation>> {
         let topics = self.topics.iter().map(|topic| {
-            let operations = topic.partitions.iter().map(|data| (data.partition, Some(StateOperation::Read(LeaderEpoch(data.leader_epoch)))));
+            let operations = topic
+                .partitions
+                .iter()
+                .map(|data| (data.partition, Some(StateOperation::Read(LeaderEpoch(data.leader_epoch)))));
             (topic.topic_id, operations.collect())
         });
         topics.collect()

@@ -2,9 +2,10 @@
 
 use klamm_coordinator::share::state::{StateOperation, StateOutcome};
 use klamm_protocol::VersionRange;
-use klamm_protocol::messages::read_share_group_state_summary_response::{self as response, ReadStateSummaryResult};
+use klamm_protocol::messages::read_share_group_state_summary_response::{
+    self as response, ReadStateSummaryResult,
+};
 use klamm_protocol::messages::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};
-
 
 use super::{ByPartition, PartitionResult, StateRequest};
 
@@ -17,7 +18,8 @@ impl StateRequest for ReadShareGroupStateSummaryRequest {
 
     fn operations(&self) -> ByPartition<Option<StateOperation>> {
         let topics = self.topics.iter().map(|topic| {
-            let operations = topic.partitions.iter().map(|data| (data.partition, Some(StateOperation::Summarize)));
+            let operations =
+                topic.partitions.iter().map(|data| (data.partition, Some(StateOperation::Summarize)));
             (topic.topic_id, operations.collect())
         });
         topics.collect()
@@ -34,7 +36,13 @@ impl StateRequest for ReadShareGroupStateSummaryRequest {
 
 fn with_summary(partition: i32, result: PartitionResult) -> response::PartitionResult {
     let PartitionResult { error_code, error_message, outcome } = result;
-    let empty = response::PartitionResult { partition, error_code, error_message, start_offset: -1, ..Default::default() };
+    let empty = response::PartitionResult {
+        partition,
+        error_code,
+        error_message,
+        start_offset: -1,
+        ..Default::default()
+    };
     let StateOutcome::Summary(Some(summary)) = outcome else { return empty };
     response::PartitionResult {
         state_epoch: summary.state_epoch,

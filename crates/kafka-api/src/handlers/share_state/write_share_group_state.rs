@@ -2,8 +2,8 @@
 
 use klamm_coordinator::share::state::StateOperation;
 use klamm_coordinator::share::{DeliveryState, StateBatch, StateWrite};
-use klamm_protocol::messages::write_share_group_state_request::PartitionData;
 use klamm_protocol::VersionRange;
+use klamm_protocol::messages::write_share_group_state_request::PartitionData;
 use klamm_protocol::messages::write_share_group_state_response::{self as response, WriteStateResult};
 use klamm_protocol::messages::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
 use klamm_types::{LeaderEpoch, Offset};
@@ -27,7 +27,11 @@ impl StateRequest for WriteShareGroupStateRequest {
 
     fn response(results: ByPartition<PartitionResult>) -> WriteShareGroupStateResponse {
         let topics = results.into_iter().map(|(topic_id, results)| {
-            let partitions = results.into_iter().map(|(partition, result)| response::PartitionResult { partition, error_code: result.error_code, error_message: result.error_message });
+            let partitions = results.into_iter().map(|(partition, result)| response::PartitionResult {
+                partition,
+                error_code: result.error_code,
+                error_message: result.error_message,
+            });
             WriteStateResult { topic_id, partitions: partitions.collect() }
         });
         WriteShareGroupStateResponse { results: topics.collect() }
