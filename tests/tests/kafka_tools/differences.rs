@@ -228,8 +228,6 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         kafka: &[
             "Feature: eligible.leader.replicas.version *",
             "Feature: kraft.version *",
-            "Feature: share.version *",
-            "Feature: streams.version *",
         ],
         klamm: &[],
         why: "features that are not supported are not listed; eligible leader replicas are always on, and the quorum of controllers is not Kafka's",

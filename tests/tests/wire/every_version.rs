@@ -7,6 +7,7 @@ mod groups;
 mod records;
 mod security;
 mod settings;
+mod share_state;
 mod topics;
 mod transactions;
 
@@ -36,6 +37,7 @@ async fn every_version_is_answered_as_kafka_would() {
     groups::have_offsets(&mut bed).await;
     groups::are_listed_and_deleted(&mut bed).await;
     groups::are_assigned_by_the_coordinator(&mut bed).await;
+    share_state::is_stored(&mut bed).await;
     transactions::have_partitions(&mut bed).await;
     transactions::have_ends(&mut bed).await;
     transactions::have_offsets(&mut bed).await;

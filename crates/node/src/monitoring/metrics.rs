@@ -5,6 +5,7 @@ mod host;
 mod partitions;
 mod registry;
 mod samples;
+mod share_state;
 mod transactions;
 
 use std::fmt;
@@ -232,6 +233,7 @@ impl Collector for NodeCollector {
             groups::write_groups(&coordinators.groups, &mut samples)?;
             let coordinator = &coordinators.transactions.coordinator;
             transactions::write_transactions(&broker, coordinator, &self.held, &mut samples)?;
+            share_state::write_share_state(&coordinators, &mut samples)?;
             write_socket_server(&socket_server, &mut samples)?;
         }
         schema_registry.map_or(Ok(()), |monitor| registry::write_registry(&monitor, &mut samples))
