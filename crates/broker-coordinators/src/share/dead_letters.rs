@@ -76,9 +76,17 @@ enum DeadLetterError {
     SourceUnavailable,
 }
 
+impl DeadLetterError {
+    /// Whether it lasts until an operator changes a setting or creates the topic.
+    fn needs_operator(&self) -> bool {
+        matches!(self, Self::IllegalName { .. } | Self::WrongPrefix { .. } | Self::Missing { .. } | Self::NotEnabled { .. })
+    }
+}
+
 /// A write that has failed and is being repeated.
 struct Failure {
     since: Instant,
+    /// Empty until the failure is lasting.
     message: String,
 }
 
@@ -111,12 +119,13 @@ struct FailureSlot<'a> {
 }
 
 impl FailureSlot<'_> {
-    /// Returns whether the failure has a new cause and has lasted long enough to be reported.
-    fn set(&self, message: &str) -> bool {
+    /// Returns whether the failure is lasting and has a new cause.
+    fn set(&self, message: &str, needs_operator: bool) -> bool {
         let mut failures = self.failures.lock();
         let new = || Failure { since: Instant::now(), message: String::new() };
         let failure = failures.entry(self.write).or_insert_with(new);
-        let is_news = failure.since.elapsed() >= ALARM_AFTER && failure.message != message;
+        let is_lasting = needs_operator || failure.since.elapsed() >= ALARM_AFTER;
+        let is_news = is_lasting && failure.message != message;
         if is_news {
             message.clone_into(&mut failure.message);
         }
@@ -158,6 +167,7 @@ impl DeadLetters {
         let mut pauses = Backoff::new(PAUSES.0, PAUSES.1);
         let mut bytes_max = BATCH_BYTES_MAX;
         while !pending.is_empty() {
+            let applied_offset = self.0.peers.metadata.applied_offset();
             let image = self.0.peers.metadata.image();
             let Some(source) = image.topics.topic(key.topic_id).map(|topic| topic.name.clone()) else {
                 return;
@@ -185,14 +195,15 @@ impl DeadLetters {
                 Err(error) => {
                     let group = &*key.group;
                     let partition = format!("{source}-{}", key.partition);
-                    if slot.set(&format!(
-                        "dead letters of share group {group:?} for {partition} are waiting: {error}"
-                    )) {
+                    let message = format!("dead letters of share group {group:?} for {partition} are waiting: {error}");
+                    if slot.set(&message, error.needs_operator()) {
                         tracing::warn!(group, partition, %error, "cannot write dead letters; retrying");
                     }
                     // The topic's limit may have been raised.
                     bytes_max = BATCH_BYTES_MAX;
-                    tokio::time::sleep(pauses.next_pause()).await;
+                    let changed = self.0.peers.metadata.applied_past(applied_offset);
+                    // New metadata may end the cause, and so ends the pause.
+                    let _ = tokio::time::timeout(pauses.next_pause(), changed).await;
                 }
             }
         }
