@@ -2,5 +2,6 @@
 
 pub mod group_load;
 pub mod light_group;
+pub mod share_member;
 pub mod transactional;
 pub mod workload;

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use klamm_broker::StartingBroker;
+use klamm_config::ServerSettings;
 use tonic::service::Routes;
 
 use crate::finding::CoordinatorService;
 use crate::groups::{GroupCoordinator, GroupCoordinatorConfig};
+use crate::share::leader::SharePartitions;
 use crate::share::{
     DeadLetterConfig, DeadLetters, ShareCoordinator, ShareCoordinatorConfig, ShareService, ShareStateClient,
 };
@@ -32,12 +34,17 @@ pub struct Coordinators {
     pub share_coordinator: ShareCoordinator,
     pub share_state: ShareStateClient,
     pub dead_letters: DeadLetters,
+    pub share_partitions: SharePartitions,
 }
 
 impl Coordinators {
     /// Makes `broker` pass its metadata to the coordinators and supervise their tasks. The shards run on the caller's
     /// tokio runtime.
-    pub fn start(broker: &mut StartingBroker, config: CoordinatorsConfig) -> Self {
+    pub fn start(
+        broker: &mut StartingBroker,
+        config: CoordinatorsConfig,
+        started_with: Arc<ServerSettings>,
+    ) -> Self {
         let CoordinatorsConfig { groups, transactions, share_state, dead_letters } = config;
         let replicas = Arc::clone(broker.replicas());
         let controller = broker.controller().clone();
@@ -47,6 +54,9 @@ impl Coordinators {
         let share_coordinator = ShareCoordinator::start(broker, share_state);
         let share_state = ShareStateClient::start(broker, share_coordinator.clone());
         let dead_letters = DeadLetters::new(broker, dead_letters);
+        let store = Arc::new((share_state.clone(), dead_letters.clone()));
+        let share_partitions = SharePartitions::new(Arc::clone(&replicas), store, started_with, clock);
+        broker.add_publisher(share_partitions.clone());
 
         let groups =
             GroupCoordinator::new(groups, Arc::clone(&replicas), clock, controller.clone(), peers.clone());
@@ -62,7 +72,7 @@ impl Coordinators {
         let transactions = Transactions { coordinator, markers, peers };
         let sending = MarkerSender::new(transactions.clone()).run(broker.stopped());
         broker.spawn("the marker sender", sending);
-        Self { groups, transactions, share_coordinator, share_state, dead_letters }
+        Self { groups, transactions, share_coordinator, share_state, dead_letters, share_partitions }
     }
 
     /// Adds the gRPC services that other brokers call.
@@ -79,6 +89,7 @@ impl Coordinators {
 
     /// Responds to waiting requests, and rejects later ones. Call it before the broker closes its logs.
     pub async fn stop(&self) {
+        self.share_partitions.stop();
         self.groups.stop().await;
         self.transactions.coordinator.stop().await;
         self.share_coordinator.stop().await;

@@ -31,6 +31,11 @@ pub use internal_topic::InternalTopicConfig;
 pub use metrics::{CoordinatorCounts, CoordinatorMetrics};
 pub use partitioning::partition_for_key;
 pub use runtime::{CoordinatorConfig, CoordinatorRuntime, PendingReply, RequestGuard, TransactionEnd};
+pub use share::leader::{
+    FetchLimits, FetchedPartition, FetchedRecords, PendingAcknowledgement, ShareError, ShareFetch,
+    ShareMember, ShareMetrics, ShareOverview, SharePartitionView, SharePartitions, ShareStore,
+    TopicIdPartition,
+};
 pub use share::{
     DeadLetterConfig, DeadLetters, ShareCoordinator, ShareCoordinatorConfig, ShareStateApi, ShareStateClient,
     dead_letter_topic,

@@ -8,6 +8,7 @@
 
 mod calls;
 mod dead_letters;
+pub(crate) mod leader;
 mod state;
 
 pub(crate) use calls::ShareService;

@@ -17,6 +17,7 @@ mod dynamic;
 mod group;
 mod key;
 pub mod keys;
+mod offset_reset;
 mod resolve;
 mod server_settings;
 mod setting;
@@ -27,6 +28,7 @@ mod value;
 pub use dynamic::{DynamicError, check_dynamic_server, check_group, check_topic, store_setting};
 pub use group::{check_group_settings, effective_group_value, resolve_group};
 pub use key::{FromValue, Key};
+pub use offset_reset::OffsetReset;
 pub use resolve::{
     BrokerLayers, Candidate, DynamicValues, Resolved, Source, TopicConfig, resolve_own, resolve_topic,
 };

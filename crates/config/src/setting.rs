@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::OffsetReset;
 use crate::text::units::without_unit;
 use crate::value::{Value, ValueError};
 
@@ -155,7 +156,7 @@ impl Setting {
             }
             Allowed::NonEmpty => value.texts().iter().any(|text| !text.trim().is_empty()),
             Allowed::ThrottledReplicas => is_throttled_replicas(&value.texts()),
-            Allowed::OffsetReset => value.texts().iter().all(|text| is_offset_reset(text)),
+            Allowed::OffsetReset => value.texts().iter().all(|text| OffsetReset::parse(text).is_some()),
         }
     }
 
@@ -214,62 +215,9 @@ fn is_throttled_replicas(items: &[&str]) -> bool {
     matches!(items, ["*"]) || items.iter().all(is_pair)
 }
 
-fn is_offset_reset(text: &str) -> bool {
-    match text.strip_prefix("by_duration:") {
-        Some(duration) => is_duration(duration),
-        None => matches!(text, "latest" | "earliest"),
-    }
-}
-
-/// `PnDTnHnMn.nS`: every part may be missing, one must be there, and none is negative.
-fn is_duration(text: &str) -> bool {
-    let Some(rest) = text.strip_prefix('P') else { return false };
-    let (days, time) = match rest.split_once('T') {
-        Some((days, time)) => (days, Some(time)),
-        None => (rest, None),
-    };
-    let no_parts = |text: &str| text.is_empty();
-    let days_fit = no_parts(days) || parts_fit(days, "D");
-    let time_fits = time.is_none_or(|time| parts_fit(time, "HMS"));
-    days_fit && time_fits && !(no_parts(days) && time.is_none())
-}
-
-/// Whether `text` is numbers, each with its unit, in the order of `units`, and at least one.
-fn parts_fit(text: &str, units: &str) -> bool {
-    let mut left = units;
-    let mut number = String::new();
-    let mut parts = 0;
-    for c in text.chars() {
-        if c.is_ascii_digit() || (c == '.' && !number.contains('.')) {
-            number.push(c);
-            continue;
-        }
-        let Some(at) = left.find(c) else { return false };
-        let fits = if c == 'S' { number.parse::<f64>().is_ok() } else { number.parse::<u32>().is_ok() };
-        if !fits {
-            return false;
-        }
-        left = left.get(at + c.len_utf8()..).unwrap_or_default();
-        number.clear();
-        parts += 1;
-    }
-    parts > 0 && number.is_empty()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn durations_are_iso_8601() {
-        for good in ["P1D", "PT1H", "PT5M", "PT0.5S", "P1DT2H3M4.5S", "PT1H30S"] {
-            assert!(is_offset_reset(&format!("by_duration:{good}")), "{good}");
-        }
-        for bad in ["", "P", "PT", "1D", "P1H", "PT1D", "PT1S1M", "PTS", "PT1", "P-1D", "PT1.5H", "P1DT"] {
-            assert!(!is_offset_reset(&format!("by_duration:{bad}")), "{bad}");
-        }
-        assert!(is_offset_reset("latest") && is_offset_reset("earliest") && !is_offset_reset("none"));
-    }
 
     #[test]
     fn throttled_replicas_are_pairs_or_a_star() {

@@ -3,7 +3,7 @@
 //! Every request type has one rule, in the modules below; without one it cannot have a [`crate::Handler`]. Rules go by
 //! names and run before any lookup of the resource, so that a denial does not disclose whether it exists. The handlers
 //! of Fetch and OffsetFetch check the ACLs themselves: they have the partitions of the session, and one form of request
-//! for all versions.
+//! for all versions. So do those of ShareFetch and ShareAcknowledge for topics.
 
 use std::sync::Arc;
 

@@ -179,6 +179,7 @@ impl Connection {
         if let Err(cause) = self.login.update(&self.server.logins, &self.peer.session) {
             return cause;
         }
+        let _end = self.peer.end.guard();
         // Registered once: all connections of a listener wait in the same list.
         let mut cancelled = pin!(shutdown.cancelled());
         let cause = loop {
@@ -264,6 +265,7 @@ impl Connection {
         if self.closing.is_none() {
             let drain = Duration::from_millis(self.server.config.drain_timeout_ms);
             self.closing = Some((cause, Instant::now() + drain));
+            self.peer.end.end();
             self.reader.release();
             if matches!(self.read_state, ReadState::ReadMemory(_) | ReadState::DecodeMemory(..)) {
                 self.read_state = ReadState::Bytes;

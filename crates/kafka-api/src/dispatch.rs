@@ -66,6 +66,7 @@ pub(crate) fn dispatch(
     let (kept, passing) = if keeps_frame { (Some(memory), None) } else { (None, Some(memory)) };
     let context = RequestContext {
         connection: peer.connection,
+        connection_end: peer.end.clone(),
         software: peer.software.clone(),
         peer: peer.address,
         listener: peer.listener.clone(),

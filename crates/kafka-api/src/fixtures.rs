@@ -5,4 +5,5 @@ pub(crate) mod cluster;
 pub(crate) mod groups;
 pub(crate) mod malformed;
 pub(crate) mod share_state;
+pub(crate) mod share_store;
 pub(crate) mod transactions;

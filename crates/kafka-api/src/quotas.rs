@@ -85,7 +85,7 @@ impl ClientQuotas {
         let [time, produced, fetched, mutations] =
             quota::of_client(&image, kinds, principal.name(), client_id);
         let produced = produced.filter(|_| key == ApiKey::Produce);
-        let fetched = fetched.filter(|_| key == ApiKey::Fetch);
+        let fetched = fetched.filter(|_| matches!(key, ApiKey::Fetch | ApiKey::ShareFetch));
         let mutations = mutations.filter(|_| {
             matches!(key, ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics)
         });

@@ -3,6 +3,7 @@
 mod empty_batches;
 pub(crate) mod offsets;
 pub(crate) mod reader;
+mod slice_batches;
 pub(crate) mod time_lookup;
 
 use std::ops::Range;

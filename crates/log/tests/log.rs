@@ -13,8 +13,8 @@ use klamm_log::{
     OpenOptions, ProducerError, ProducerLimits, ReadError, RecoveryReport,
 };
 use klamm_record::{
-    BatchBuilder, Batches, Codec, Compression, EndTxnMarker, NewRecord, RecordBatch, TimestampType,
-    TransactionResult,
+    BatchBuilder, BatchHeader, Batches, Codec, Compression, EndTxnMarker, NewRecord, RecordBatch,
+    TimestampType, TransactionResult,
 };
 use klamm_types::{
     CoordinatorEpoch, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId,
@@ -163,6 +163,23 @@ fn every_codec_is_read_back_and_a_topic_codec_replaces_the_clients() {
             assert_eq!(stored.unwrap().attributes().compression(), Ok(codec));
         }
     }
+}
+
+#[test]
+fn a_slice_lists_its_complete_batches_and_is_cut_at_them() {
+    let (log, _) = Disk::new(LogConfig::default()).open();
+    for records in [&["a", "b"][..], &["c"], &["d", "e", "f"]] {
+        append(&log, batch(records)).unwrap();
+    }
+    let read = |bytes_max| log.read(Offset(1), bytes_max, FetchIsolation::LogEnd).unwrap().slice.unwrap();
+    let whole = read(1 << 20);
+    let headers = whole.batch_headers().unwrap();
+    assert_eq!(headers.iter().map(|header| header.base_offset().0).collect::<Vec<_>>(), [0, 2, 3]);
+    assert_eq!(read(whole.len() - 1).batch_headers().unwrap(), headers[..2]);
+    assert_eq!(read(headers[0].size() + 10).batch_headers().unwrap(), headers[..1]);
+    let second = whole.part(headers[0].size()..headers[0].size() + headers[1].size()).to_vec().unwrap();
+    assert_eq!(RecordBatch::parse(&second).unwrap().bytes(), second);
+    assert_eq!(BatchHeader::parse(&second).unwrap(), headers[1]);
 }
 
 #[test]

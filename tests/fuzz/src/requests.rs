@@ -76,6 +76,8 @@ requests! {
     RenewDelegationTokenRequest
     SaslAuthenticateRequest
     SaslHandshakeRequest
+    ShareAcknowledgeRequest
+    ShareFetchRequest
     SyncGroupRequest
     TxnOffsetCommitRequest
     UnregisterBrokerRequest

@@ -225,10 +225,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         steps: "features",
-        kafka: &[
-            "Feature: eligible.leader.replicas.version *",
-            "Feature: kraft.version *",
-        ],
+        kafka: &["Feature: eligible.leader.replicas.version *", "Feature: kraft.version *"],
         klamm: &[],
         why: "features that are not supported are not listed; eligible leader replicas are always on, and the quorum of controllers is not Kafka's",
     },

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use klamm_client::NodeAddress;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::share_member::ShareMember;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -38,12 +39,16 @@ struct Metric {
 #[tokio::test]
 async fn the_reference_of_metrics_is_up_to_date() {
     let spec = ClusterSpec::default().with_registry().with("offsets.topic.num.partitions", "1");
+    let spec = spec.with("share.coordinator.state.topic.num.partitions", "1");
     let mut cluster = Cluster::start(&spec.with("log.cleaner.backoff.ms", "100")).await.unwrap();
     let shell = Shell::new(&cluster.endpoint(1).to_string());
     shell.run(LOAD, &[]).await.unwrap();
     // A follower that lags has metrics of its own.
     cluster.node(3).terminate(Duration::from_secs(60)).await.unwrap();
     shell.run("klamm topic produce orders --partition 0 --value second", &[]).await.unwrap();
+    // So has a share partition, while a member uses it.
+    let mut member = ShareMember::join(&cluster.client(), "workers", "first", "orders").await.unwrap();
+    member.send(&member.request(0, &[])).await.unwrap();
     let mut metrics = BTreeMap::new();
     let sampled = wait_for("a sample of every metric", Duration::from_secs(60), async || {
         for id in [1, 2] {

@@ -79,7 +79,13 @@ enum DeadLetterError {
 impl DeadLetterError {
     /// Whether it lasts until an operator changes a setting or creates the topic.
     fn needs_operator(&self) -> bool {
-        matches!(self, Self::IllegalName { .. } | Self::WrongPrefix { .. } | Self::Missing { .. } | Self::NotEnabled { .. })
+        matches!(
+            self,
+            Self::IllegalName { .. }
+                | Self::WrongPrefix { .. }
+                | Self::Missing { .. }
+                | Self::NotEnabled { .. }
+        )
     }
 }
 
@@ -195,7 +201,8 @@ impl DeadLetters {
                 Err(error) => {
                     let group = &*key.group;
                     let partition = format!("{source}-{}", key.partition);
-                    let message = format!("dead letters of share group {group:?} for {partition} are waiting: {error}");
+                    let message =
+                        format!("dead letters of share group {group:?} for {partition} are waiting: {error}");
                     if slot.set(&message, error.needs_operator()) {
                         tracing::warn!(group, partition, %error, "cannot write dead letters; retrying");
                     }

@@ -65,6 +65,14 @@ impl PartitionReader {
     /// [`ReadFailure::NotServing`]; [`ReadFailure::Log`], with
     /// [`ReadError::OutOfRange`](klamm_log::ReadError::OutOfRange) for an offset outside of the log.
     pub fn read(&self, request: &ReadRequest) -> Result<PartitionRead, ReadFailure> {
+        let read = self.read_ahead(request)?;
+        self.count_bytes_out(read.outcome.slice.as_ref().map_or(0, klamm_log::LogSlice::len));
+        Ok(read)
+    }
+
+    /// Like [`read`](Self::read), for a caller that sends only a part of the records, and
+    /// [counts](Self::count_bytes_out) that part itself.
+    pub fn read_ahead(&self, request: &ReadRequest) -> Result<PartitionRead, ReadFailure> {
         let role = self.role.load();
         role.check(request.leader_epoch, request.from)?;
         self.check_lease(self.now())?;
@@ -85,10 +93,13 @@ impl PartitionReader {
             outcome.slice = None;
             outcome.aborted.clear();
         }
-        let bytes = outcome.slice.as_ref().map_or(0, klamm_log::LogSlice::len);
+        Ok(PartitionRead { outcome, diverging })
+    }
+
+    /// Counts bytes of records that a consumer gets.
+    pub fn count_bytes_out(&self, bytes: usize) {
         self.context.metrics.bytes_out.add(bytes as u64);
         self.traffic.bytes_out.add(bytes as u64);
-        Ok(PartitionRead { outcome, diverging })
     }
 
     /// The end of the common history with a consumer that has `epoch` before `offset`, if the two diverge.

@@ -53,8 +53,8 @@ impl Whole {
             alarms: Arc::new(Vec::new()),
             key_stores: test.test.key_stores(),
             supported_features: supported_features(),
-            data: DataDependencies { plane: test.plane.clone(), producer_ids: Arc::new(NoProducerIds) },
             share_coordinator: Arc::new(crate::fixtures::share_state::NoShareState),
+            data: test.data_dependencies(Arc::new(NoProducerIds)),
             groups: groups.clone(),
             transactions: Arc::new(crate::fixtures::transactions::NoTransactions),
         };

@@ -112,6 +112,42 @@ async fn records_need_permissions_in_every_version() {
 }
 
 #[tokio::test]
+async fn share_sessions_need_the_group_and_each_topic_in_every_version() {
+    let level = MetadataRecord::FeatureLevelSet { name: klamm_metadata::SHARE_VERSION.to_owned(), level: 1 };
+    let whole = guarded(&[level, allowed(ResourceType::Group, "mine", Operation::Read)]).await;
+    let topic_id = whole.test.partition(0).topic_id().into();
+    for (group, code) in [("other", GROUP), ("mine", TOPIC)] {
+        let fetch = |version: i16| ShareFetchRequest {
+            group_id: Some(group.to_owned()),
+            member_id: Some(version.to_string()),
+            max_records: 1,
+            topics: vec![share_fetch_request::FetchTopic { topic_id, partitions: vec![Default::default()] }],
+            ..Default::default()
+        };
+        whole.refuses(code, fetch).await;
+        let range = share_acknowledge_request::AcknowledgementBatch {
+            acknowledge_types: vec![1],
+            ..Default::default()
+        };
+        let partition = share_acknowledge_request::AcknowledgePartition {
+            partition_index: 0,
+            acknowledgement_batches: vec![range],
+        };
+        let acknowledge = |version: i16| ShareAcknowledgeRequest {
+            group_id: Some(group.to_owned()),
+            member_id: Some(version.to_string()),
+            share_session_epoch: 1,
+            topics: vec![share_acknowledge_request::AcknowledgeTopic {
+                topic_id,
+                partitions: vec![partition.clone()],
+            }],
+            ..Default::default()
+        };
+        whole.refuses(code, acknowledge).await;
+    }
+}
+
+#[tokio::test]
 async fn changing_topics_needs_permissions_in_every_version() {
     let whole = guarded(&[]).await;
     let t = || "t".to_owned();

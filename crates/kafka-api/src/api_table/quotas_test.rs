@@ -43,6 +43,12 @@ async fn each_quota_throttles_its_own_requests_and_clients() {
 }
 
 #[tokio::test]
+async fn share_fetches_count_towards_the_rate_of_consumers() {
+    let whole = with_quota("user", "consumer_byte_rate", "1e-12").await;
+    whole.sweep(|_| ShareFetchRequest::default(), |_, response| assert!(response.throttle_time_ms > 0)).await;
+}
+
+#[tokio::test]
 async fn mutations_over_quota_are_throttled_in_old_versions_and_rejected_in_new_ones() {
     let whole = with_quota("user", "controller_mutation_rate", "0.001").await;
     for _ in 0..20 {

@@ -17,6 +17,7 @@ use klamm_protocol::messages::{
     DescribeGroupsResponse, FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest,
     HeartbeatResponse, JoinGroupRequest, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest,
     ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
+    ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
     SyncGroupRequest, SyncGroupResponse, consumer_group_describe_response, describe_groups_response,
     offset_commit_request,
 };
@@ -62,6 +63,26 @@ need_group! {
         error_code: GROUP_DENIED,
         ..LeaveGroupResponse::default()
     };
+}
+
+/// Rules for the requests of share sessions. Their handlers check the topics.
+macro_rules! need_share_group {
+    ($($request:ident => $response:ident;)*) => {
+        $(impl Authorize for $request {
+            fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<$response> {
+                if access.group(Operation::Read, self.group_id.as_deref().unwrap_or_default()) {
+                    return Decision::Allowed;
+                }
+                let error_message = message(GROUP_DENIED);
+                Decision::denied($response { error_code: GROUP_DENIED, error_message, ..Default::default() })
+            }
+        })*
+    };
+}
+
+need_share_group! {
+    ShareFetchRequest => ShareFetchResponse;
+    ShareAcknowledgeRequest => ShareAcknowledgeResponse;
 }
 
 impl Authorize for ConsumerGroupHeartbeatRequest {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use klamm_log::LogSlice;
 use klamm_log::fs::{LogFile, read_up_to_at};
-use klamm_protocol::Records;
+use klamm_protocol::{External, Payload, Records};
 
 /// The distance between two bytes whose presence in the page cache is checked. Asking for all pages at once takes
 /// `cachestat` or `mincore`, which need unsafe code.
@@ -22,6 +22,16 @@ impl FilePayloads {
         let records = Records::external(self.0.len() as u64, slice.len());
         self.0.push(slice);
         records
+    }
+
+    /// Adds slices, and returns records that consist of all of them, in order.
+    pub(crate) fn add_all(&mut self, slices: Vec<LogSlice>) -> Records {
+        let parts = slices.into_iter().map(|slice| {
+            let external = External { token: self.0.len() as u64, len: slice.len() };
+            self.0.push(slice);
+            Payload::External(external)
+        });
+        Records::Parts(parts.collect())
     }
 
     pub(crate) fn get(&self, token: u64) -> Option<&LogSlice> {

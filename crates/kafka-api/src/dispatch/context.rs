@@ -1,5 +1,6 @@
 //! What a handler knows about a request besides its body.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -46,10 +47,46 @@ impl ClientSoftware {
     }
 }
 
+/// Calls functions when a connection takes no more requests, for state that must not outlive it.
+#[derive(Clone, Default)]
+pub(crate) struct ConnectionEnd(Arc<Mutex<Vec<OnEnd>>>);
+
+type OnEnd = Box<dyn FnOnce() + Send>;
+
+impl ConnectionEnd {
+    /// Must be called within [`Handler::handle`](crate::Handler::handle), while the connection cannot end.
+    pub(crate) fn on_end(&self, call: impl FnOnce() + Send + 'static) {
+        self.0.lock().push(Box::new(call));
+    }
+
+    pub(crate) fn end(&self) {
+        let calls = std::mem::take(&mut *self.0.lock());
+        calls.into_iter().for_each(|call| call());
+    }
+
+    /// Ends the connection when it is dropped, also by a panic or an abort of the connection's task.
+    pub(crate) fn guard(&self) -> impl Drop + Send + use<> {
+        struct Guard(ConnectionEnd);
+        impl Drop for Guard {
+            fn drop(&mut self) {
+                self.0.end();
+            }
+        }
+        Guard(self.clone())
+    }
+}
+
+impl fmt::Debug for ConnectionEnd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ConnectionEnd")
+    }
+}
+
 /// The client of a connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     pub(crate) connection: ConnectionId,
+    pub(crate) end: ConnectionEnd,
     pub(crate) software: ClientSoftware,
     pub(crate) address: SocketAddr,
     /// The name of the listener that the client connected to.
@@ -61,6 +98,7 @@ pub(crate) struct Peer {
 #[derive(Clone, Debug)]
 pub struct RequestContext {
     pub connection: ConnectionId,
+    pub(crate) connection_end: ConnectionEnd,
     pub software: ClientSoftware,
     /// The client's address.
     pub peer: SocketAddr,

@@ -8,11 +8,12 @@ pub(crate) mod list_offsets;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod partition_errors;
 pub(crate) mod produce;
+mod share;
 
 use std::fmt;
 use std::sync::Arc;
 
-use klamm_broker_coordinators::TransactionApi;
+use klamm_broker_coordinators::{SharePartitions, TransactionApi};
 
 use crate::dispatch::table::ApiTableBuilder;
 use crate::handlers::records::data_plane::DataPlane;
@@ -32,6 +33,7 @@ pub struct DataDependencies {
     pub plane: Arc<DataPlane>,
     /// Allocates the ids of idempotent producers.
     pub producer_ids: Arc<dyn ProducerIdSource>,
+    pub share_partitions: SharePartitions,
 }
 
 impl fmt::Debug for DataDependencies {
@@ -46,8 +48,8 @@ impl DataDependencies {
         table: ApiTableBuilder,
         transactions: &Arc<dyn TransactionApi>,
     ) -> ApiTableBuilder {
-        let Self { plane, producer_ids } = self;
-        table
+        let Self { plane, producer_ids, share_partitions } = self;
+        share::add_share_apis(table, &plane, share_partitions)
             .handler(ProduceHandler::new(plane.clone(), transactions.clone()))
             .handler(FetchHandler::new(plane.clone()))
             .handler(ListOffsetsHandler::new(plane.clone()))

@@ -43,5 +43,6 @@ with_throttle_time! {
     ListPartitionReassignmentsResponse ListTransactionsResponse MetadataResponse OffsetCommitResponse
     OffsetDeleteResponse OffsetFetchResponse OffsetForLeaderEpochResponse ProduceResponse
     RemoveRaftVoterResponse RenewDelegationTokenResponse SyncGroupResponse TxnOffsetCommitResponse
+    ShareAcknowledgeResponse ShareFetchResponse
     UnregisterBrokerResponse UnregisterControllerResponse UpdateFeaturesResponse
 }

@@ -18,7 +18,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::connection::Connection;
 use crate::connection::transport::Transport;
-use crate::dispatch::context::{ClientSoftware, Peer};
+use crate::dispatch::context::{ClientSoftware, ConnectionEnd, Peer};
 use crate::dispatch::table::BoxFuture;
 use crate::errors::{CloseCause, ListenerError, RequestError};
 use crate::login::handshake::secure;
@@ -238,6 +238,7 @@ impl Acceptor {
         let Some(Accepted { socket, address, slots }) = accepted else { return };
         let peer = Peer {
             connection: self.server.next_connection(),
+            end: ConnectionEnd::default(),
             software: ClientSoftware::default(),
             address,
             listener: self.name.clone(),

@@ -19,7 +19,6 @@ use tokio::time::timeout;
 
 use crate::fixtures::broker::{TestBroker, append, batch, wall};
 use crate::fixtures::malformed::{bombs, malformed_batches};
-use crate::handlers::records::DataDependencies;
 use crate::{
     ApiTable, BoxFuture, FeatureSource, Features, Listener, ProducerIdSource, RunningListener, SocketServer,
     SocketServerConfig,
@@ -52,7 +51,7 @@ struct Live {
 impl Live {
     async fn start() -> Self {
         let test = TestBroker::new().await;
-        let dependencies = DataDependencies { plane: test.plane.clone(), producer_ids: Arc::new(Nothing) };
+        let dependencies = test.data_dependencies(Arc::new(Nothing));
         let table = dependencies
             .add_rows(ApiTable::builder(), &(Arc::new(crate::fixtures::transactions::NoTransactions) as _))
             .build(Arc::new(Nothing))

@@ -5,6 +5,7 @@ mod host;
 mod partitions;
 mod registry;
 mod samples;
+mod share_partitions;
 mod share_state;
 mod transactions;
 
@@ -231,6 +232,7 @@ impl Collector for NodeCollector {
             host::write_flushes(&broker, &mut samples)?;
             partitions::write_partitions(&broker, &mut samples)?;
             groups::write_groups(&coordinators.groups, &mut samples)?;
+            share_partitions::write_share_partitions(&coordinators.share_partitions, &mut samples)?;
             let coordinator = &coordinators.transactions.coordinator;
             transactions::write_transactions(&broker, coordinator, &self.held, &mut samples)?;
             share_state::write_share_state(&coordinators, &mut samples)?;

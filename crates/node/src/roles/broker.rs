@@ -113,7 +113,8 @@ impl BrokerRole {
             control: runtimes.control,
         };
         let mut starting = StartingBroker::open(fs, options).await?;
-        let coordinators = Coordinators::start(&mut starting, derived.coordinators.clone());
+        let coordinators =
+            Coordinators::start(&mut starting, derived.coordinators.clone(), config.settings.clone());
         let broker = Arc::new(starting.start());
         let dead_letters = coordinators.dead_letters.clone();
         broker.add_alarm_source(move || dead_letters.alarm());

@@ -50,8 +50,12 @@ pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<Socket
         alarms: Arc::clone(broker) as _,
         key_stores,
         supported_features: derived.control.features.clone(),
-        data: DataDependencies { plane, producer_ids },
         share_coordinator: Arc::new(coordinators.share_coordinator.clone()),
+        data: DataDependencies {
+            plane,
+            producer_ids,
+            share_partitions: coordinators.share_partitions.clone(),
+        },
         groups: Arc::new(coordinators.groups.clone()),
         transactions: Arc::new(coordinators.transactions.clone()),
     })?;

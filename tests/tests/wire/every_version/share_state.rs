@@ -13,17 +13,26 @@ const ACKNOWLEDGED: i8 = 2;
 macro_rules! ask {
     ($bed:ident, $version:expr, $request:ident, $module:ident::$topic:ident, $partitions:expr) => {{
         let topics = vec![$module::$topic { topic_id: $bed.topic_id, partitions: $partitions }];
-        $bed.ask($version, &$request { group_id: GROUP.to_owned(), topics }).await.results.remove(0).partitions
+        $bed.ask($version, &$request { group_id: GROUP.to_owned(), topics })
+            .await
+            .results
+            .remove(0)
+            .partitions
     }};
 }
 
 pub(crate) async fn is_stored(bed: &mut Bed) {
     let coordinator_keys = vec![format!("{GROUP}:{}:0", TopicId::from(bed.topic_id))];
-    let found = bed.ask(6, &FindCoordinatorRequest { key_type: 2, coordinator_keys, ..Default::default() }).await;
+    let found =
+        bed.ask(6, &FindCoordinatorRequest { key_type: 2, coordinator_keys, ..Default::default() }).await;
     assert_eq!((found.coordinators[0].error_code, found.coordinators[0].node_id), (0, 1));
 
     let codes = [ErrorCode::None, ErrorCode::InvalidRequest, ErrorCode::UnknownTopicOrPartition];
-    assert_eq!(initialize(bed, &[0, 0, 9]).await, codes.map(ErrorCode::code), "a duplicate, and no partition");
+    assert_eq!(
+        initialize(bed, &[0, 0, 9]).await,
+        codes.map(ErrorCode::code),
+        "a duplicate, and no partition"
+    );
     assert_eq!(read(bed, 3).await.start_offset, 5);
     assert_eq!(read(bed, 2).await.error_code, ErrorCode::FencedLeaderEpoch.code());
     for version in versions::<WriteShareGroupStateRequest>() {
@@ -46,7 +55,13 @@ pub(crate) async fn is_stored(bed: &mut Bed) {
     }
 
     let partitions = vec![delete_share_group_state_request::PartitionData { partition: 0 }];
-    let deleted = ask!(bed, 0, DeleteShareGroupStateRequest, delete_share_group_state_request::DeleteStateData, partitions);
+    let deleted = ask!(
+        bed,
+        0,
+        DeleteShareGroupStateRequest,
+        delete_share_group_state_request::DeleteStateData,
+        partitions
+    );
     assert_eq!(deleted[0].error_code, 0);
     let summary = summarize(bed, 1).await;
     assert_eq!((summary.error_code, summary.start_offset), (0, -1));
@@ -55,7 +70,8 @@ pub(crate) async fn is_stored(bed: &mut Bed) {
 
 async fn initialize(bed: &mut Bed, partitions: &[i32]) -> Vec<i16> {
     use initialize_share_group_state_request as request;
-    let data = |partition: &i32| request::PartitionData { partition: *partition, state_epoch: 4, start_offset: 5 };
+    let data =
+        |partition: &i32| request::PartitionData { partition: *partition, state_epoch: 4, start_offset: 5 };
     let partitions = partitions.iter().map(data).collect();
     let results = ask!(bed, 0, InitializeShareGroupStateRequest, request::InitializeStateData, partitions);
     results.iter().map(|result| result.error_code).collect()
@@ -75,7 +91,12 @@ async fn write(bed: &mut Bed, version: i16, leader_epoch: i32, delivery_state: i
         leader_epoch,
         start_offset: 6,
         delivery_complete_count: 2,
-        state_batches: vec![request::StateBatch { first_offset: 8, last_offset: 9, delivery_state, delivery_count: 1 }],
+        state_batches: vec![request::StateBatch {
+            first_offset: 8,
+            last_offset: 9,
+            delivery_state,
+            delivery_count: 1,
+        }],
     };
     ask!(bed, version, WriteShareGroupStateRequest, request::WriteStateData, vec![data])[0].error_code
 }

@@ -45,7 +45,7 @@ const FROM_FOLLOWERS_SINCE: i16 = 11;
 /// The longest time that a request is deferred.
 const WAIT_MS_MAX: u64 = 5 * 60 * 1000;
 /// A deferred request with more partitions than this keeps its share of the request memory.
-const DEFERRED_FREELY_MAX: usize = 1000;
+pub(super) const DEFERRED_FREELY_MAX: usize = 1000;
 
 #[derive(Debug)]
 pub(crate) struct FetchHandler {
@@ -120,7 +120,6 @@ impl Asked {
         };
         let by_id = version >= BY_ID_SINCE;
         let from = if version >= FROM_FOLLOWERS_SINCE { ReadFrom::AnyReplica } else { ReadFrom::Leader };
-        let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(WAIT_MS_MAX);
         let forgotten = request.forgotten_topics_data.into_iter().flat_map(|topic| {
             let key = topic_key(by_id, topic.topic, topic.topic_id.into());
             topic.partitions.into_iter().map(move |partition| PartitionKey { topic: key.clone(), partition })
@@ -135,10 +134,15 @@ impl Asked {
                 isolation,
                 from,
             },
-            max_wait: Duration::from_millis(wait_ms),
+            max_wait: max_wait(request.max_wait_ms),
             rack: request.rack_id,
         })
     }
+}
+
+/// How long a request with this `MaxWaitMs` is deferred at most.
+pub(super) fn max_wait(millis: i32) -> Duration {
+    Duration::from_millis(u64::try_from(millis).unwrap_or(0).min(WAIT_MS_MAX))
 }
 
 fn topic_key(by_id: bool, name: String, id: klamm_types::TopicId) -> TopicKey {

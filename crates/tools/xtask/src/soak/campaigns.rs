@@ -173,6 +173,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["groups"], &["storms_of_members", "fifty_coordinators", "a_hundred_coordinators"]),
     },
     Campaign {
+        name: "share-consumers",
+        what: "Java's share consumer with expired locks, crashes and poison records; its stall when a leader is killed",
+        minutes: 3,
+        work: with_nodes(&["queues"], &["java_meets", "a_killed_leader_stalls"]),
+    },
+    Campaign {
         name: "mutants",
         what: "every known bug is caught",
         minutes: 10,

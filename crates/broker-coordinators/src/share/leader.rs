@@ -1,0 +1,219 @@
+//! Serves share partitions on the broker that leads their partition.
+//!
+//! ```text
+//!   ShareMember ──acknowledge──▶ ServedPartition ◀── its task: load, timer, writes ──▶ ShareStore
+//!        └──▶ ShareFetch ──acquire──▶ │ (SharePartition, BatchCache) ──read──▶ log
+//! ```
+//!
+//! Requests run the state machine inline, under the lock of their share partition. No caller holds that lock while it
+//! reads the disk or waits for the share coordinator. A share partition is loaded by its first fetch. It is unloaded when
+//! this broker loses the leadership, when its state is reset, or when its last member has gone and everything is written.
+//!
+//! Locks are taken in this order: a member's partitions, the service's partitions, the state of one partition.
+
+mod acquire;
+mod batches;
+mod error;
+mod fetch;
+mod member;
+mod metrics;
+mod served;
+mod settings;
+mod store;
+mod task;
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+
+use futures_util::future::BoxFuture;
+use klamm_broker::metadata::MetadataPublisher;
+use klamm_broker::partition::ReadFrom;
+use klamm_broker::{Clock, ReplicaManager};
+use klamm_config::ServerSettings;
+use klamm_coordinator::share::ShareKey;
+use klamm_coordinator::share::partition::Now;
+use klamm_metadata::{ConfigResource, MetadataDelta, MetadataImage};
+use klamm_types::{PartitionId, TopicId};
+use parking_lot::Mutex;
+
+pub use self::error::ShareError;
+pub use self::fetch::{FetchLimits, FetchedPartition, FetchedRecords, ShareFetch};
+pub use self::member::{PendingAcknowledgement, ShareMember};
+pub use self::metrics::{ShareMetrics, ShareOverview, SharePartitionView};
+use self::served::{Lease, ServedPartition};
+use self::settings::GroupSettings;
+pub use self::store::ShareStore;
+
+/// One partition of a topic.
+pub type TopicIdPartition = (TopicId, PartitionId);
+
+/// For how long fetches are kept short after this broker has taken over a partition, in milliseconds.
+///
+/// A consumer sends one request at a time to a broker, so it can add the partition only after its waiting fetch returns.
+const TAKEOVER_MS: i64 = 2_000;
+
+/// The share partitions that this broker serves. Clones share them.
+#[derive(Clone)]
+pub struct SharePartitions(Arc<Service>);
+
+struct Service {
+    replicas: Arc<ReplicaManager>,
+    store: Arc<dyn ShareStore>,
+    started_with: Arc<ServerSettings>,
+    clock: Clock,
+    served: Mutex<HashMap<ShareKey, Arc<ServedPartition>>>,
+    is_stopped: AtomicBool,
+    /// Rises whenever the settings of a group may have changed.
+    settings_version: AtomicU64,
+    /// The end of the last [`TAKEOVER_MS`], on the monotonic clock.
+    takeover_end: AtomicI64,
+    metrics: ShareMetrics,
+}
+
+impl fmt::Debug for SharePartitions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SharePartitions").finish_non_exhaustive()
+    }
+}
+
+impl SharePartitions {
+    /// The service must get each metadata image after `replicas`, as a [`MetadataPublisher`].
+    #[must_use]
+    pub fn new(
+        replicas: Arc<ReplicaManager>,
+        store: Arc<dyn ShareStore>,
+        started_with: Arc<ServerSettings>,
+        clock: Clock,
+    ) -> Self {
+        Self(Arc::new(Service {
+            replicas,
+            store,
+            started_with,
+            clock,
+            served: Mutex::default(),
+            is_stopped: AtomicBool::new(false),
+            settings_version: AtomicU64::new(0),
+            takeover_end: AtomicI64::new(i64::MIN),
+            metrics: ShareMetrics::default(),
+        }))
+    }
+
+    /// The member of a new share session. It must be [closed](ShareMember::close) before the next one with these ids.
+    #[must_use]
+    pub fn open_member(&self, group: Arc<str>, member: Arc<str>) -> Arc<ShareMember> {
+        ShareMember::new(Arc::clone(&self.0), group, member)
+    }
+
+    #[must_use]
+    pub fn metrics(&self) -> &ShareMetrics {
+        &self.0.metrics
+    }
+
+    /// Counts the records of each share partition, and lists up to `listed_max` of them.
+    #[must_use]
+    pub fn overview(&self, listed_max: usize) -> ShareOverview {
+        ShareOverview::new(self.0.all(), listed_max)
+    }
+
+    /// Fails the waiting requests, and rejects later ones.
+    pub fn stop(&self) {
+        self.0.is_stopped.store(true, Ordering::Release);
+        self.0.all().iter().for_each(|served| served.unload(ShareError::NotLeader));
+    }
+
+    fn on_image(&self, delta: &MetadataDelta) {
+        let service = &self.0;
+        let node = Some(service.replicas.node_id());
+        let has_taken_over = delta
+            .changed_partitions()
+            .any(|step| step.new.leader == node && step.old.is_some_and(|old| old.leader != node));
+        if has_taken_over {
+            service.takeover_end.store(service.clock.now().plus_millis(TAKEOVER_MS).0, Ordering::Release);
+        }
+        let has_settings = delta.changed_features().next().is_some()
+            || delta.changed_configs().any(|resource| {
+                matches!(
+                    resource,
+                    ConfigResource::Group(_) | ConfigResource::Broker(_) | ConfigResource::BrokerDefault
+                )
+            });
+        if has_settings {
+            service.settings_version.fetch_add(1, Ordering::AcqRel);
+        }
+        let mut by_group = HashMap::new();
+        for served in service.all() {
+            if has_settings {
+                let group = &served.key.group;
+                let settings =
+                    by_group.entry(Arc::clone(group)).or_insert_with(|| service.settings_of(group));
+                served.set_settings(*settings);
+            }
+            if served.check_leads().is_err() || has_taken_over {
+                served.readiness.wake_all();
+            }
+        }
+    }
+}
+
+impl Service {
+    fn now(&self) -> Now {
+        Now { monotonic: self.clock.now(), wall: self.clock.wall() }
+    }
+
+    fn all(&self) -> Vec<Arc<ServedPartition>> {
+        self.served.lock().values().cloned().collect()
+    }
+
+    fn settings_of(&self, group: &str) -> GroupSettings {
+        GroupSettings::new(group, &self.replicas.image(), self.replicas.node_id(), &self.started_with)
+    }
+
+    fn is_taking_over(&self) -> bool {
+        self.clock.now().0 < self.takeover_end.load(Ordering::Acquire)
+    }
+
+    /// Keeps a share partition loaded for one more member, and begins to load it if necessary.
+    fn lease(self: &Arc<Self>, key: ShareKey) -> Result<Lease, ShareError> {
+        let replica = self.replicas.partition(key.topic_id, key.partition)?;
+        let role = replica.role();
+        role.check(None, ReadFrom::Leader)?;
+        let mut all = self.served.lock();
+        if self.is_stopped.load(Ordering::Acquire) {
+            return Err(ShareError::NotLeader);
+        }
+        if let Some(served) = all.get(&key) {
+            return Ok(served.add_member());
+        }
+        // Under the lock, so that `on_image` finds every share partition that has older settings.
+        let settings = self.settings_of(&key.group);
+        let served =
+            ServedPartition::new(Arc::clone(self), key.clone(), replica, role.leader_epoch, settings);
+        let lease = served.add_member();
+        all.insert(key, Arc::clone(&served));
+        drop(all);
+        task::spawn(served);
+        Ok(lease)
+    }
+
+    /// The share partition, or why a member can hold none of its records.
+    fn find(&self, key: &ShareKey) -> Result<Arc<ServedPartition>, ShareError> {
+        if let Some(served) = self.served.lock().get(key) {
+            return Ok(Arc::clone(served));
+        }
+        self.replicas.partition(key.topic_id, key.partition)?.check_serving(None, ReadFrom::Leader)?;
+        Err(ShareError::NothingAcquired)
+    }
+}
+
+impl MetadataPublisher for SharePartitions {
+    fn publish<'a>(
+        &'a mut self,
+        delta: &'a Arc<MetadataDelta>,
+        _: &'a Arc<MetadataImage>,
+    ) -> BoxFuture<'a, ()> {
+        self.on_image(delta);
+        Box::pin(std::future::ready(()))
+    }
+}

@@ -1,0 +1,207 @@
+//! Reads the headers of log batches ahead, so that most fetches need no system call before they send their records.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use klamm_broker::partition::{ReadFailure, ReadFrom, ReadIsolation, ReadRequest};
+use klamm_coordinator::share::partition::{DELIVER_AT_HEADER, Delays};
+use klamm_log::{AbortedTxn, LogSlice, ReadError};
+use klamm_record::{BatchHeader, Batches, RecordBatch};
+use klamm_types::{Offset, Timestamp};
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+use super::served::ServedPartition;
+
+/// A read at a new place takes one batch. Each read that continues it takes more, between these bounds.
+const READ_AHEAD_BYTES: Range<usize> = 16 << 10..256 << 10;
+/// How long unused batches are kept, in milliseconds. They keep their file open, even if it is deleted.
+const KEPT_MS: i64 = 1_000;
+/// A search for due times takes no further batch once it has this many records.
+const SEARCHED_RECORDS_MAX: i64 = 20_000;
+/// The records of a batch after this many decompressed bytes are due at once.
+const DECOMPRESSED_BYTES_MAX: u64 = 64 << 20;
+
+/// A batch of a [`Run`]. Both offsets are inclusive.
+pub(super) struct Batch {
+    pub(super) first: Offset,
+    pub(super) last: Offset,
+    pub(super) max_timestamp: Timestamp,
+    pub(super) is_deliverable: bool,
+    /// Its place in the run.
+    pub(super) bytes: Range<usize>,
+}
+
+/// All batches that the log has for a range of offsets: the result of one read.
+pub(super) struct Run {
+    pub(super) offsets: Range<Offset>,
+    /// `None` if compaction has removed all batches.
+    slice: Option<LogSlice>,
+    batches: Vec<Batch>,
+    /// The size limit of the read.
+    bytes_max: usize,
+}
+
+/// The due times in the headers of the records among `offsets`.
+pub(super) struct DueTimes {
+    offsets: Range<Offset>,
+    times: Vec<(Offset, Timestamp)>,
+}
+
+/// What was last read for a share partition.
+#[derive(Default)]
+pub(super) struct BatchCache {
+    /// The run with the highest offsets, and one for redeliveries behind it.
+    runs: [Option<Arc<Run>>; 2],
+    due_times: Option<DueTimes>,
+    /// Rises with each change of the settings, on which the content depends.
+    pub(super) generation: u64,
+    filled_at: Option<Timestamp>,
+}
+
+impl Run {
+    /// Reads from the batch with `offset` on: at least one batch, and otherwise at most `bytes_max`.
+    pub(super) fn read(
+        served: &ServedPartition,
+        offset: Offset,
+        bytes_max: usize,
+        isolation: ReadIsolation,
+    ) -> Result<Self, ReadFailure> {
+        let request = ReadRequest {
+            offset,
+            bytes_max,
+            isolation,
+            from: ReadFrom::Leader,
+            leader_epoch: Some(served.leader_epoch),
+            last_fetched_epoch: None,
+        };
+        let mut outcome = served.replica.read_ahead(&request)?.outcome;
+        outcome.aborted.sort_unstable_by_key(|txn| (txn.producer_id, txn.first_offset));
+        let headers = outcome.slice.as_ref().map(LogSlice::batch_headers).transpose()?.unwrap_or_default();
+        let mut position = 0;
+        let batches = headers.iter().map(|header| {
+            let start = position;
+            position += header.size();
+            Batch {
+                first: header.base_offset(),
+                last: header.last_offset(),
+                max_timestamp: header.max_timestamp(),
+                is_deliverable: header.record_count() > 0
+                    && !header.attributes().is_control()
+                    && !is_aborted(header, &outcome.aborted),
+                bytes: start..position,
+            }
+        });
+        let batches: Vec<Batch> = batches.collect();
+        let end_offset = match (batches.last(), isolation) {
+            (Some(batch), _) => batch.last.next(),
+            (None, ReadIsolation::ReadUncommitted) => outcome.high_watermark,
+            (None, ReadIsolation::ReadCommitted) => outcome.last_stable_offset,
+        };
+        let start_offset = batches.first().map_or(offset, |batch| batch.first.min(offset));
+        Ok(Self { offsets: start_offset..end_offset, slice: outcome.slice, batches, bytes_max })
+    }
+
+    /// The batches that end at or after `offset`.
+    pub(super) fn batches_from(&self, offset: Offset) -> &[Batch] {
+        &self.batches[self.batches.partition_point(|batch| batch.last < offset)..]
+    }
+
+    /// The size of all batches, in bytes.
+    pub(super) fn size(&self) -> usize {
+        self.batches.last().map_or(0, |batch| batch.bytes.end)
+    }
+
+    pub(super) fn part(&self, bytes: Range<usize>) -> Option<LogSlice> {
+        self.slice.as_ref().map(|slice| slice.part(bytes))
+    }
+
+    /// Decodes the batch with `offset`, and some after it.
+    pub(super) fn due_times(&self, offset: Offset, delays: Delays) -> Result<DueTimes, ReadError> {
+        let mut due_times = DueTimes { offsets: offset..offset, times: Vec::new() };
+        let mut wanted = self.batches_from(offset);
+        let Some(first) = wanted.first() else { return Ok(due_times) };
+        wanted =
+            &wanted[..wanted.partition_point(|batch| batch.first.0 - first.first.0 < SEARCHED_RECORDS_MAX)];
+        let last = wanted.last().unwrap_or(first);
+        due_times.offsets = first.first..first.first;
+        blocking(|| {
+            let slice = self.part(first.bytes.start..last.bytes.end);
+            let bytes = slice.as_ref().map(LogSlice::to_vec).transpose()?.unwrap_or_default();
+            for (batch, known) in Batches::new(&bytes).flatten().zip(wanted) {
+                if known.is_deliverable {
+                    add_due_times(&batch, delays, &mut due_times.times);
+                }
+                due_times.offsets.end = known.last.next();
+            }
+            Ok(due_times)
+        })
+    }
+}
+
+/// `aborted` is ordered by producer, then by first offset.
+fn is_aborted(header: &BatchHeader, aborted: &[AbortedTxn]) -> bool {
+    let batch = (header.producer_id(), header.base_offset());
+    let begun = &aborted[..aborted.partition_point(|txn| (txn.producer_id, txn.first_offset) <= batch)];
+    header.attributes().is_transactional()
+        && begun.last().is_some_and(|txn| txn.producer_id == batch.0 && batch.1 <= txn.last_offset)
+}
+
+/// Adds the due time of each record that has one. If a record has the header twice, the last one counts.
+fn add_due_times(batch: &RecordBatch<'_>, delays: Delays, times: &mut Vec<(Offset, Timestamp)>) {
+    let Ok(mut records) = batch.records(DECOMPRESSED_BYTES_MAX) else { return };
+    while let Ok(Some(record)) = records.next_record() {
+        let header = record.headers().filter(|(key, _)| *key == DELIVER_AT_HEADER.as_bytes()).last();
+        let due = header.and_then(|(_, value)| delays.due_by_header(record.timestamp, value?));
+        times.extend(due.map(|due| (record.offset, due)));
+    }
+}
+
+/// Runs `work` without holding up the other tasks of this thread.
+fn blocking<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
+}
+
+impl BatchCache {
+    pub(super) fn run_with(&self, offset: Offset) -> Option<&Arc<Run>> {
+        self.runs.iter().flatten().find(|run| run.offsets.contains(&offset))
+    }
+
+    /// How many bytes to read at `offset`.
+    pub(super) fn bytes_to_read(&self, offset: Offset) -> usize {
+        let continued = self.runs.iter().flatten().find(|run| run.offsets.end == offset);
+        continued.map_or(1, |run| (run.bytes_max * 4).clamp(READ_AHEAD_BYTES.start, READ_AHEAD_BYTES.end))
+    }
+
+    pub(super) fn add_run(&mut self, run: Run, now: Timestamp) {
+        let [front, behind] = &mut self.runs;
+        let is_behind = front.as_ref().is_some_and(|front| run.offsets.start < front.offsets.start);
+        *(if is_behind { behind } else { front }) = Some(Arc::new(run));
+        self.filled_at = Some(now);
+    }
+
+    /// `None` if the batch has not been decoded.
+    pub(super) fn due_times_of(&self, batch: &Batch) -> Option<&[(Offset, Timestamp)]> {
+        let times = &self.due_times.as_ref().filter(|known| known.offsets.contains(&batch.first))?.times;
+        let start = times.partition_point(|(offset, _)| *offset < batch.first);
+        let end = times.partition_point(|(offset, _)| *offset <= batch.last);
+        times.get(start..end)
+    }
+
+    pub(super) fn add_due_times(&mut self, due_times: DueTimes, now: Timestamp) {
+        self.due_times = Some(due_times);
+        self.filled_at = Some(now);
+    }
+
+    pub(super) fn expire(&mut self, now: Timestamp) {
+        if self.filled_at.is_some_and(|at| now.millis_since(at) >= KEPT_MS) {
+            *self = Self { generation: self.generation, ..Self::default() };
+        }
+    }
+
+    pub(super) fn invalidate(&mut self) {
+        *self = Self { generation: self.generation + 1, ..Self::default() };
+    }
+}

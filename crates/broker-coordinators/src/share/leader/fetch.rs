@@ -1,0 +1,164 @@
+//! A fetch of one member from several share partitions, and its wait for records.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::select_all;
+use klamm_coordinator::share::partition::{AcquireMode, AcquiredRange};
+use klamm_log::LogSlice;
+use tokio::time::Instant;
+
+use super::acquire::{Room, acquire, available_bytes};
+use super::served::Lease;
+use super::{ShareError, ShareMember, TopicIdPartition};
+
+/// The longest wait of a fetch while this broker is taking over a partition.
+const TAKEOVER_WAIT: Duration = Duration::from_millis(50);
+
+/// The limits of one response.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchLimits {
+    pub mode: AcquireMode,
+    pub records_max: u64,
+    /// With fewer bytes available, nothing is acquired before the wait ends.
+    pub bytes_min: usize,
+    /// The first batch is returned whatever its size.
+    pub bytes_max: usize,
+}
+
+/// The records that a member has acquired in one partition.
+#[derive(Debug)]
+pub struct FetchedRecords {
+    /// Ascending.
+    pub acquired: Vec<AcquiredRange>,
+    /// The whole batches with these records, ascending.
+    pub batches: Vec<LogSlice>,
+}
+
+/// A partition that has records or an error.
+pub type FetchedPartition = (TopicIdPartition, Result<FetchedRecords, ShareError>);
+
+/// A fetch that has acquired nothing yet.
+pub struct ShareFetch {
+    member: Arc<ShareMember>,
+    sources: Vec<(TopicIdPartition, Result<Lease, ShareError>)>,
+    limits: FetchLimits,
+}
+
+enum Look {
+    Found(Vec<FetchedPartition>),
+    Nothing,
+    /// Nothing yet, and there are more batches to read.
+    Unfinished,
+}
+
+impl ShareFetch {
+    pub(super) fn new(
+        member: Arc<ShareMember>,
+        sources: Vec<(TopicIdPartition, Result<Lease, ShareError>)>,
+        limits: FetchLimits,
+    ) -> Self {
+        Self { member, sources, limits }
+    }
+
+    /// Acquires records, or returns `None` if the fetch should wait. Its partitions take turns in their order.
+    #[must_use]
+    pub fn try_now(&self) -> Option<Vec<FetchedPartition>> {
+        match self.look(0, self.limits.bytes_min) {
+            Look::Found(found) => Some(found),
+            Look::Nothing | Look::Unfinished => None,
+        }
+    }
+
+    /// Waits until it can acquire records, a partition has an error, or `deadline` has passed. The completion of
+    /// `interrupted` ends the wait with no records.
+    pub async fn wait(self, mut deadline: Instant, interrupted: impl Future) -> Vec<FetchedPartition> {
+        let mut interrupted = std::pin::pin!(interrupted);
+        let started = Instant::now();
+        let mut first = 0;
+        loop {
+            if self.member.service.is_taking_over() {
+                deadline = deadline.min(started + TAKEOVER_WAIT);
+            }
+            let is_last = Instant::now() >= deadline;
+            // Register before the look, or a wake-up may be missed.
+            let wake_ups: Vec<_> =
+                self.leases().map(|lease| Box::pin(self.wake_up_of(lease).notified())).collect();
+            match self.look(first, if is_last { 0 } else { self.limits.bytes_min }) {
+                Look::Found(found) => return found,
+                Look::Nothing | Look::Unfinished if is_last || wake_ups.is_empty() => return Vec::new(),
+                Look::Unfinished => {
+                    first += 1;
+                    tokio::select! {
+                        biased;
+                        _ = &mut interrupted => return Vec::new(),
+                        () = tokio::task::yield_now() => {}
+                    }
+                }
+                Look::Nothing => tokio::select! {
+                    biased;
+                    _ = &mut interrupted => return Vec::new(),
+                    // The fetch has the turn of this partition now, and passes it on only by looking at it. A source
+                    // without a lease would have ended the fetch, so the indexes are the same.
+                    ((), woken, _) = select_all(wake_ups) => first = woken,
+                    () = tokio::time::sleep_until(deadline) => {}
+                },
+            }
+        }
+    }
+
+    fn leases(&self) -> impl Iterator<Item = &Lease> {
+        self.sources.iter().filter_map(|(_, lease)| lease.as_ref().ok())
+    }
+
+    fn wake_up_of<'a>(&self, lease: &'a Lease) -> &'a tokio::sync::Notify {
+        let served = &lease.served;
+        let takes_any = self.limits.bytes_min <= 1 && lease.ticket <= served.lock().confirmed_ticket;
+        if takes_any { &served.readiness.turn } else { &served.readiness.change }
+    }
+
+    /// Acquires from the source with the index `first` on, unless fewer than `bytes_min` are available.
+    fn look(&self, first: usize, bytes_min: usize) -> Look {
+        if self.sources.is_empty() {
+            return Look::Found(Vec::new());
+        }
+        if bytes_min > 1 && !self.has_bytes(bytes_min) {
+            return Look::Nothing;
+        }
+        let FetchLimits { mode, records_max, bytes_max, .. } = self.limits;
+        let mut room = Room::new(mode, records_max, bytes_max);
+        let mut found = Vec::new();
+        let mut is_reset = false;
+        let (before, from) = self.sources.split_at(first % self.sources.len());
+        for (partition, lease) in from.iter().chain(before) {
+            let outcome = match lease {
+                Err(error) => Err(*error),
+                Ok(_) if room.is_full() => continue,
+                Ok(lease) => acquire(lease, &self.member, &mut room),
+            };
+            match outcome.transpose() {
+                // The member's next fetch loads the new state.
+                Some(Err(ShareError::Reset)) => is_reset = true,
+                Some(outcome) => found.push((*partition, outcome)),
+                None => {}
+            }
+        }
+        if !found.is_empty() || is_reset || self.member.is_closed() {
+            Look::Found(found)
+        } else if room.has_read_enough() {
+            Look::Unfinished
+        } else {
+            Look::Nothing
+        }
+    }
+
+    /// An error counts as enough, so that it is reported at once.
+    fn has_bytes(&self, mut wanted: usize) -> bool {
+        self.sources.iter().any(|(_, lease)| {
+            let available =
+                lease.as_ref().ok().and_then(|lease| available_bytes(lease, &self.member, wanted).ok());
+            wanted = wanted.saturating_sub(available.unwrap_or(wanted));
+            wanted == 0
+        })
+    }
+}

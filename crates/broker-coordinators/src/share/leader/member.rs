@@ -1,0 +1,171 @@
+//! The member of a share session, with the share partitions in which it may hold records.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+
+use klamm_coordinator::share::ShareKey;
+use klamm_coordinator::share::partition::Acknowledgement;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::served::Lease;
+use super::{FetchLimits, Service, ShareError, ShareFetch, TopicIdPartition};
+
+/// One member of a share group on this broker. It keeps every share partition loaded from which it has fetched.
+pub struct ShareMember {
+    pub(super) service: Arc<Service>,
+    group: Arc<str>,
+    pub(super) id: Arc<str>,
+    is_closed: AtomicBool,
+    uses: Mutex<BTreeMap<TopicIdPartition, Use>>,
+    /// The version of the settings, and the group's lock duration in it.
+    lock_duration_ms: Mutex<Option<(u64, i64)>>,
+}
+
+struct Use {
+    lease: Lease,
+    /// The member has stopped fetching the partition, so it needs a new ticket when it starts again.
+    is_forgotten: bool,
+}
+
+impl fmt::Debug for ShareMember {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ShareMember({} of {})", self.id, self.group)
+    }
+}
+
+impl ShareMember {
+    pub(super) fn new(service: Arc<Service>, group: Arc<str>, id: Arc<str>) -> Arc<Self> {
+        service.metrics.sessions.fetch_add(1, Ordering::Relaxed);
+        Arc::new(Self {
+            service,
+            group,
+            id,
+            is_closed: AtomicBool::new(false),
+            uses: Mutex::default(),
+            lock_duration_ms: Mutex::default(),
+        })
+    }
+
+    /// Prepares a fetch from these partitions, and begins to load those that are not loaded.
+    #[must_use]
+    pub fn fetch(self: &Arc<Self>, partitions: &[TopicIdPartition], limits: FetchLimits) -> ShareFetch {
+        let mut uses = self.uses.lock();
+        uses.retain(|_, used| !used.lease.served.is_unloaded());
+        let partitions = if self.is_closed() { &[] } else { partitions };
+        let sources = partitions.iter().map(|&partition| {
+            if let Some(used) = uses.get_mut(&partition) {
+                if std::mem::take(&mut used.is_forgotten) {
+                    used.lease.ticket = used.lease.served.take_ticket();
+                }
+                return (partition, Ok(used.lease.clone()));
+            }
+            let lease = self.service.lease(self.key(partition));
+            uses.extend(
+                lease.iter().map(|lease| (partition, Use { lease: lease.clone(), is_forgotten: false })),
+            );
+            (partition, lease)
+        });
+        ShareFetch::new(Arc::clone(self), sources.collect(), limits)
+    }
+
+    /// The member no longer fetches these partitions. It keeps its locks in them.
+    pub fn forget(&self, partitions: impl IntoIterator<Item = TopicIdPartition>) {
+        let mut uses = self.uses.lock();
+        for partition in partitions {
+            uses.entry(partition).and_modify(|used| used.is_forgotten = true);
+        }
+    }
+
+    /// Applies all acknowledgements of a partition or none. `may_renew` is the request's `IsRenewAck`.
+    pub fn acknowledge(
+        &self,
+        partition: TopicIdPartition,
+        acknowledgements: &[Acknowledgement<'_>],
+        may_renew: bool,
+    ) -> PendingAcknowledgement {
+        let apply = || {
+            Acknowledgement::validate(acknowledgements, may_renew)?;
+            let used = self.uses.lock().get(&partition).map(|used| Arc::clone(&used.lease.served));
+            let served = match used.filter(|served| !served.is_unloaded()) {
+                Some(served) => served,
+                None => self.service.find(&self.key(partition))?,
+            };
+            let pending = served.acknowledge(&self.id, acknowledgements, may_renew)?;
+            self.service.metrics.count_acknowledgements(acknowledgements);
+            Ok(pending)
+        };
+        apply().unwrap_or_else(|error| PendingAcknowledgement::ready(Err(error)))
+    }
+
+    /// The group's `share.record.lock.duration.ms`.
+    #[must_use]
+    pub fn lock_duration_ms(&self) -> i64 {
+        let version = self.service.settings_version.load(Ordering::Acquire);
+        let mut known = self.lock_duration_ms.lock();
+        known.take_if(|(known, _)| *known != version);
+        known
+            .get_or_insert_with(|| {
+                (version, self.service.settings_of(&self.group).partition.lock_duration_ms)
+            })
+            .1
+    }
+
+    /// Releases the member's records. It acquires none afterwards.
+    pub fn close(&self) {
+        let mut uses = self.uses.lock();
+        if self.is_closed.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        self.service.metrics.sessions.fetch_sub(1, Ordering::Relaxed);
+        for used in std::mem::take(&mut *uses).into_values() {
+            used.lease.served.remove_member(&self.id);
+        }
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
+    fn key(&self, (topic_id, partition): TopicIdPartition) -> ShareKey {
+        ShareKey { group: Arc::clone(&self.group), topic_id, partition }
+    }
+}
+
+/// Completes when the acknowledgements of one partition are stored, or have failed.
+#[derive(Debug)]
+#[must_use]
+pub struct PendingAcknowledgement(Outcome);
+
+#[derive(Debug)]
+enum Outcome {
+    Ready(Result<(), ShareError>),
+    Later(oneshot::Receiver<Result<(), ShareError>>),
+}
+
+impl PendingAcknowledgement {
+    pub(super) fn ready(outcome: Result<(), ShareError>) -> Self {
+        Self(Outcome::Ready(outcome))
+    }
+
+    pub(super) fn later(receiver: oneshot::Receiver<Result<(), ShareError>>) -> Self {
+        Self(Outcome::Later(receiver))
+    }
+}
+
+impl Future for PendingAcknowledgement {
+    type Output = Result<(), ShareError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        match &mut self.0 {
+            Outcome::Ready(outcome) => Poll::Ready(*outcome),
+            Outcome::Later(receiver) => {
+                Pin::new(receiver).poll(context).map(|sent| sent.unwrap_or(Err(ShareError::Failed)))
+            }
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Which records a fetch gets, and when.
+
+use klamm_record::{BatchBuilder, Codec, Compression, EndTxnMarker, NewRecord, TransactionResult};
+use klamm_types::{CoordinatorEpoch, LeaderEpoch, ProducerEpoch, ProducerId};
+
+use super::*;
+use crate::fixtures::broker::{append, stamped, wall};
+
+#[tokio::test]
+async fn a_response_has_only_the_batches_with_acquired_records() {
+    let queue = Queue::new().await;
+    for _ in 0..4 {
+        queue.produce(2).await;
+    }
+    let mut member = queue.member(1);
+    let fetched = member.send(ShareFetchRequest { max_records: 5, ..fetch() }).await;
+    assert_eq!(fetched.acquired(), [(0, 5, 1)]);
+    assert_eq!(fetched.batches(), [0, 2, 4]);
+    assert_eq!(fetched.lock_timeout_ms, 30_000);
+
+    queue.set("share.record.lock.duration.ms", "20000").await;
+    let fetched = member.send(with_acks(fetch(), &[(0, 0, ACCEPT), (1, 1, RELEASE), (2, 5, ACCEPT)])).await;
+    assert_eq!(fetched.acquired(), [(1, 1, 2), (6, 7, 1)]);
+    assert_eq!(fetched.batches(), [0, 6]);
+    assert_eq!(fetched.lock_timeout_ms, 20_000);
+    assert_eq!(queue.stored_start(), Some(1));
+
+    let metrics = queue.test.share_partitions.metrics();
+    assert_eq!([metrics.deliveries.get(), metrics.redeliveries.get()], [9, 1]);
+    assert_eq!(metrics.acknowledgements.each_ref().map(|counter| counter.get()), [0, 5, 1, 0, 0]);
+    let bytes_out = queue.test.partition(0).traffic().bytes_out.get();
+    assert_eq!(bytes_out, 5 * batch(&["v"; 2]).len() as u64, "what is only read ahead does not count");
+}
+
+/// KAFKA-18936.
+#[tokio::test]
+async fn only_the_first_batch_may_exceed_max_bytes_and_partitions_take_turns() {
+    let queue = Queue::new().await;
+    for partition in [0, 0, 1, 1] {
+        queue.append(partition, batch(&["a"])).await;
+    }
+    let mut member = queue.member(1);
+    let mut served = Vec::new();
+    for _ in 0..4 {
+        let fetched = member.send(ShareFetchRequest { max_bytes: 1, ..fetch_from(&[0, 1]) }).await;
+        assert_eq!(fetched.batches().len(), 1);
+        served.push(fetched.partitions.iter().position(|(_, batches)| !batches.is_empty()).unwrap());
+    }
+    assert_ne!(served[1], served[2], "{served:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_members_share_a_batch_under_a_record_limit() {
+    let queue = Queue::new().await;
+    let mut waiting = Vec::new();
+    for number in 0..20 {
+        let request = ShareFetchRequest { share_acquire_mode: 1, max_records: 2, ..fetch() };
+        waiting.push(queue.idle_member(number).await.start(request));
+    }
+    queue.produce(40).await;
+    let mut acquired = Vec::new();
+    for fetch in waiting {
+        acquired.extend(fetch.await.unwrap().acquired());
+    }
+    acquired.sort_unstable();
+    assert_eq!(acquired, (0..20).map(|i| (2 * i, 2 * i + 1, 1)).collect::<Vec<_>>());
+}
+
+/// KAFKA-19227.
+#[tokio::test]
+async fn a_moved_start_offset_wakes_a_fetch_that_waits_for_the_window() {
+    let queue = Queue::new().await;
+    queue.set("share.partition.max.record.locks", "100").await;
+    queue.produce(100).await;
+    queue.produce(1).await;
+    let mut member = queue.member(1);
+    assert_eq!(member.take().await, [(0, 99, 1)]);
+    let waiting = queue.idle_member(2).await.start(fetch());
+    member.confirm(0, 0, ACCEPT).await;
+    assert_eq!(waiting.await.unwrap().acquired(), [(100, 100, 1)]);
+}
+
+#[tokio::test]
+async fn a_fetch_that_waits_for_min_bytes_does_not_hold_up_others() {
+    let queue = Queue::new().await;
+    let min_bytes = i32::try_from(2 * batch(&["v"]).len()).unwrap();
+    let picky = queue.idle_member(1).await.start(ShareFetchRequest { min_bytes, ..fetch() });
+    let other = queue.idle_member(2).await.start(fetch());
+    queue.produce(1).await;
+    assert_eq!(other.await.unwrap().acquired(), [(0, 0, 1)]);
+    queue.produce(1).await;
+    queue.produce(1).await;
+    assert_eq!(picky.await.unwrap().acquired(), [(1, 2, 1)]);
+
+    queue.produce(1).await;
+    let mut late = queue.member(3);
+    while late.send(ShareFetchRequest { min_bytes, max_wait_ms: 10, ..fetch() }).await.acquired().is_empty() {
+    }
+}
+
+#[tokio::test]
+async fn an_expired_lock_wakes_a_fetch() {
+    let queue = Queue::started_with(&[("group.share.min.record.lock.duration.ms", "1000")]).await;
+    queue.set("share.record.lock.duration.ms", "1000").await;
+    queue.produce(1).await;
+    let mut slow = queue.member(1);
+    assert_eq!(slow.take().await, [(0, 0, 1)]);
+    assert_eq!(queue.member(2).take().await, [(0, 0, 2)]);
+    assert_eq!(slow.acknowledge(0, 0, ACCEPT).await.unwrap(), ErrorCode::InvalidRecordState);
+    assert_eq!(queue.loaded(), 1);
+    assert!(queue.test.share_partitions.metrics().expired.get() >= 1);
+}
+
+#[tokio::test]
+async fn read_committed_delivers_nothing_aborted_or_undecided() {
+    let queue = Queue::new().await;
+    queue.set("share.isolation.level", "read_committed").await;
+    let transactional = |producer, sequence| {
+        let builder =
+            BatchBuilder::new(Compression::NONE).producer(ProducerId(producer), ProducerEpoch(0), sequence);
+        let mut builder = builder.transactional();
+        append(&mut builder, wall(), &["v"]);
+        Bytes::from(builder.build().unwrap())
+    };
+    let marker = |producer, result| {
+        let marker = EndTxnMarker { result, coordinator_epoch: CoordinatorEpoch(0) };
+        Bytes::from(marker.batch(ProducerId(producer), ProducerEpoch(0), wall(), LeaderEpoch(0)).unwrap())
+    };
+    for records in [
+        transactional(1, 0),
+        transactional(2, 0),
+        marker(1, TransactionResult::Abort),
+        transactional(1, 1),
+        marker(2, TransactionResult::Commit),
+        marker(1, TransactionResult::Commit),
+        transactional(2, 1),
+    ] {
+        queue.append(0, records).await;
+    }
+    let mut member = queue.member(1);
+    let fetched = member.send(fetch()).await;
+    assert_eq!(fetched.acquired(), [(1, 1, 1), (3, 3, 1)]);
+    assert_eq!(fetched.batches(), [1, 3]);
+    let rest = member.send(with_acks(without_wait(), &[(1, 1, ACCEPT), (3, 3, ACCEPT)])).await;
+    assert_eq!(rest.acquired(), []);
+    assert_eq!(queue.stored_start(), Some(6));
+
+    let waiting = member.start(fetch());
+    queue.append(0, marker(2, TransactionResult::Abort)).await;
+    queue.produce(1).await;
+    assert_eq!(waiting.await.unwrap().acquired(), [(8, 8, 1)]);
+}
+
+#[tokio::test]
+async fn deleted_records_are_not_delivered() {
+    let queue = Queue::new().await;
+    queue.produce(4).await;
+    let mut member = queue.member(1);
+    let one = ShareFetchRequest { share_acquire_mode: 1, max_records: 1, ..fetch() };
+    assert_eq!(member.send(one).await.acquired(), [(0, 0, 1)]);
+    queue.test.partition(0).delete_records(Some(Offset(3)), Duration::from_secs(10)).done().await.unwrap();
+    assert_eq!(member.take().await, [(3, 3, 1)]);
+    member.confirm(0, 0, ACCEPT).await;
+    assert_eq!(queue.stored_start(), Some(3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_header_delays_its_record_and_no_other() {
+    let queue = Queue::new().await;
+    queue.set("klamm.share.delivery.delay.max.ms", "3600000").await;
+    let mut member = queue.idle_member(1).await;
+    let now = wall();
+    let due = now.plus_millis(300);
+    let mut builder = BatchBuilder::new(Compression::new(Codec::Snappy, 0).unwrap());
+    for value in
+        [now.plus_millis(600_000).0.to_string(), due.0.to_string(), "soon".to_owned(), "0".to_owned()]
+    {
+        let headers = [(&b"klamm-deliver-at"[..], Some(value.as_bytes()))];
+        builder.append(&NewRecord { headers: &headers, ..NewRecord::new(now, None, None) }).unwrap();
+    }
+    queue.append(0, builder.build().unwrap().into()).await;
+    let mut delivered = Vec::new();
+    while delivered.len() < 3 {
+        delivered.extend(member.take().await.into_iter().flat_map(|(first, last, _)| first..=last));
+        assert!(!delivered.contains(&1) || wall() >= due);
+    }
+    delivered.sort_unstable();
+    assert_eq!(delivered, [1, 2, 3]);
+    assert_eq!(queue.test.share_partitions.overview(1).listed[0].stats.waiting, 1);
+
+    let waiting = member.start(fetch());
+    queue.set("klamm.share.delivery.delay.max.ms", "0").await;
+    assert_eq!(waiting.await.unwrap().acquired(), [(0, 0, 1)]);
+}
+
+#[tokio::test]
+async fn a_fetch_finds_a_due_record_behind_more_waiting_ones_than_it_reads_at_once() {
+    let queue = Queue::new().await;
+    queue.set("klamm.share.delivery.delay.ms", "600000").await;
+    let value = "x".repeat(500_000);
+    for _ in 0..12 {
+        queue.append(0, batch(&[&value])).await;
+    }
+    queue.append(0, stamped(wall().plus_millis(-600_000), &["old"])).await;
+    assert_eq!(queue.member(1).take().await, [(12, 12, 1)]);
+}
+
+#[tokio::test]
+async fn a_released_record_comes_again_after_its_backoff() {
+    let queue = Queue::new().await;
+    queue.set("klamm.share.retry.backoff.ms", "100").await;
+    queue.produce(1).await;
+    let mut member = queue.member(1);
+    assert_eq!(member.take().await, [(0, 0, 1)]);
+    let released = wall();
+    assert_eq!(member.send(with_acks(fetch(), &[(0, 0, RELEASE)])).await.acquired(), [(0, 0, 2)]);
+    assert!(wall() >= released.plus_millis(100));
+}

@@ -1,0 +1,69 @@
+//! Metrics of the share partitions that a broker leads.
+
+use std::fmt;
+
+use klamm_broker_coordinators::{SharePartitionView, SharePartitions};
+use prometheus_client::encoding::EncodeMetric as _;
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+
+use super::samples::{Samples, as_gauge};
+
+/// How many share partitions are named at most.
+const LISTED_MAX: usize = 1_000;
+
+pub(super) fn write_share_partitions(
+    partitions: &SharePartitions,
+    samples: &mut Samples<'_, '_>,
+) -> fmt::Result {
+    let overview = partitions.overview(LISTED_MAX);
+    let metrics = partitions.metrics();
+    for (name, help, counter) in [
+        ("share_deliveries", "Records that members of share groups have acquired", &metrics.deliveries),
+        ("share_redeliveries", "Acquired records that had been delivered before", &metrics.redeliveries),
+        ("share_expired_locks", "Acquired records whose lock has expired", &metrics.expired),
+        ("share_given_up_records", "Records that were rejected or delivered too often", &metrics.given_up),
+        ("share_partition_loads", "Share partitions that were loaded", &metrics.loads),
+        ("share_partition_writes", "Writes of share partitions to their coordinators", &metrics.state_writes),
+        (
+            "share_partition_timeouts",
+            "Loads and writes that no share coordinator answered in time",
+            &metrics.state_timeouts,
+        ),
+    ] {
+        samples.counter(name, help, counter.get())?;
+    }
+    let help = "Records that members of share groups have acknowledged, by type";
+    let mut family =
+        samples.encoder.encode_descriptor("share_acknowledgements", help, None, MetricType::Counter)?;
+    for (name, counter) in
+        ["gap", "accept", "release", "reject", "renew"].into_iter().zip(&metrics.acknowledgements)
+    {
+        ConstCounter::new(counter.get()).encode(family.encode_family(&[("type", name)])?)?;
+    }
+    samples.gauge("share_sessions", "Open share sessions", as_gauge(metrics.sessions()))?;
+    samples.gauge("share_partitions", "Share partitions that are loaded", as_gauge(overview.active))?;
+    samples.gauge(
+        "share_partitions_loading",
+        "Share partitions that wait for their state",
+        as_gauge(overview.loading),
+    )?;
+    let help = "Records that are acquired, not due yet, or without their dead letter, for up to 1000 share partitions";
+    let mut family = samples.encoder.encode_descriptor("share_records", help, None, MetricType::Gauge)?;
+    for SharePartitionView { group, partition, stats } in &overview.listed {
+        for (state, count) in
+            [("acquired", stats.acquired), ("waiting", stats.waiting), ("archiving", stats.archiving)]
+        {
+            let labels = [
+                ("group", group.to_string()),
+                ("topic", partition.topic.to_string()),
+                ("partition", partition.partition.0.to_string()),
+                ("state", state.to_owned()),
+            ];
+            ConstGauge::new(i64::try_from(count).unwrap_or(i64::MAX))
+                .encode(family.encode_family(&labels)?)?;
+        }
+    }
+    Ok(())
+}

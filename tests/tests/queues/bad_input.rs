@@ -1,0 +1,111 @@
+//! Invalid requests and lost connections of one member leave the others of its group unharmed.
+
+use bytes::Bytes;
+use klamm_client::{OwnedRecord, Producer, ProducerOptions};
+use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::share_fetch_request::FetchPartition;
+use klamm_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
+use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::requests::admin_page;
+use klamm_tests::share_member::ShareMember;
+use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
+
+use crate::{PATIENCE, create_queue, nodes};
+
+const QUEUE: &str = "jobs";
+const ACCEPT: &[i8] = &[1];
+
+async fn produce(cluster: &Cluster) {
+    let producer = Producer::new(cluster.client(), ProducerOptions::default());
+    let at = TopicPartition::new(TopicName::new(QUEUE).unwrap(), PartitionId(0));
+    let now = Timestamp(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap());
+    let record = OwnedRecord::of_value(now, Bytes::from_static(b"job"));
+    producer.send(&at, record).await.unwrap().wait().await.unwrap();
+}
+
+async fn join(cluster: &Cluster, id: &str) -> ShareMember {
+    ShareMember::join(&cluster.client(), QUEUE, id, QUEUE).await.unwrap()
+}
+
+/// The error of the whole response, or else that of its acknowledgements.
+fn code(response: &ShareFetchResponse) -> ErrorCode {
+    let code = response
+        .responses
+        .first()
+        .map_or(response.error_code, |topic| topic.partitions[0].acknowledge_error_code);
+    ErrorCode::from_code(code).unwrap()
+}
+
+async fn until_metric(cluster: &Cluster, line: &str) {
+    let shown = wait_for(line, PATIENCE, async || {
+        let page =
+            admin_page(&cluster.admin_endpoint(1), "/metrics").await.map_err(|error| error.to_string())?;
+        let of_shares = page.lines().filter(|line| line.starts_with("klamm_share_"));
+        let of_shares: Vec<_> = of_shares.collect();
+        if of_shares.contains(&line) { Ok(()) } else { Err(of_shares.join("\n")) }
+    });
+    shown.await.unwrap();
+}
+
+#[tokio::test]
+async fn invalid_requests_and_lost_connections_harm_no_other_member() {
+    let cluster = Cluster::start(&nodes(1)).await.unwrap();
+    create_queue(&cluster, QUEUE, 1).await;
+    let mut good = join(&cluster, "good").await;
+    let mut bad = join(&cluster, "bad").await;
+    produce(&cluster).await;
+    assert_eq!(good.acquire().await.unwrap(), [(0, 0, 1)]);
+    produce(&cluster).await;
+    assert_eq!(bad.acquire().await.unwrap(), [(1, 1, 1)]);
+
+    let many_types = vec![1; 1_000_000];
+    let many_ranges = vec![(1, 1, ACCEPT); 10_000];
+    for (ranges, expected) in [
+        (&[(0, 0, ACCEPT)][..], ErrorCode::InvalidRecordState),
+        (&[(0, 1, ACCEPT)], ErrorCode::InvalidRecordState),
+        (&[(1, 1, ACCEPT), (1, 1, ACCEPT)], ErrorCode::InvalidRequest),
+        (&[(1, i64::MAX, ACCEPT)], ErrorCode::InvalidRequest),
+        (&[(1, 1, &[])], ErrorCode::InvalidRequest),
+        (&[(1, 1, &[-1])], ErrorCode::InvalidRequest),
+        (&[(1, 1_000_000, &many_types)], ErrorCode::InvalidRequest),
+        (&many_ranges, ErrorCode::InvalidRequest),
+    ] {
+        let response = bad.send(&bad.request(0, ranges)).await.unwrap();
+        assert_eq!(code(&response), expected, "{:?}", (ranges[0].0, ranges[0].1, ranges.len()));
+    }
+    let valid = bad.request(0, &[]);
+    let mut flood =
+        ShareFetchRequest { member_id: Some("flood".to_owned()), share_session_epoch: 0, ..valid.clone() };
+    let unknown = (1..10_000).map(|partition_index| FetchPartition { partition_index, ..Default::default() });
+    flood.topics[0].partitions.extend(unknown);
+    for (request, expected) in [
+        (
+            ShareFetchRequest { share_session_epoch: i32::MAX, ..valid.clone() },
+            ErrorCode::InvalidShareSessionEpoch,
+        ),
+        (
+            ShareFetchRequest { member_id: Some("other".to_owned()), ..valid.clone() },
+            ErrorCode::ShareSessionNotFound,
+        ),
+        (ShareFetchRequest { member_id: None, ..valid.clone() }, ErrorCode::InvalidRequest),
+        (ShareFetchRequest { group_id: None, ..valid.clone() }, ErrorCode::InvalidRequest),
+        (flood, ErrorCode::InvalidRequest),
+    ] {
+        assert_eq!(code(&bad.send(&request).await.unwrap()), expected);
+    }
+    until_metric(&cluster, "klamm_share_sessions 2").await;
+    until_metric(
+        &cluster,
+        r#"klamm_share_records{group="jobs",topic="jobs",partition="0",state="acquired"} 2"#,
+    )
+    .await;
+
+    // Its fetch still waits when its connection ends, and must not acquire the released record again.
+    drop(bad.connection().start(&bad.request(300_000, &[]), 2, PATIENCE).await.unwrap());
+    drop(bad);
+    until_metric(&cluster, "klamm_share_sessions 1").await;
+    assert_eq!(good.acquire().await.unwrap(), [(1, 1, 2)]);
+    assert_eq!(code(&good.send(&good.request(0, &[(0, 1, ACCEPT)])).await.unwrap()), ErrorCode::None);
+    drop(good);
+    until_metric(&cluster, "klamm_share_partitions 0").await;
+}

@@ -1,0 +1,44 @@
+//! Share groups on live nodes.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod bad_input;
+mod java;
+
+use std::time::Duration;
+
+use klamm_client::{ConfigOperation, ConfigResource, NewTopic};
+use klamm_tests::cluster::{Cluster, ClusterSpec};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A cluster that keeps everything on all of its nodes, with small internal topics.
+fn nodes(count: u16) -> ClusterSpec {
+    let replicas = count.to_string();
+    let min_in_sync = count.min(2).to_string();
+    ClusterSpec { nodes: count, ..ClusterSpec::default() }
+        .with("default.replication.factor", &replicas)
+        .with("min.insync.replicas", &min_in_sync)
+        .with("offsets.topic.num.partitions", "3")
+        .with("offsets.topic.replication.factor", &replicas)
+        .with("share.coordinator.state.topic.num.partitions", "3")
+        .with("share.coordinator.state.topic.replication.factor", &replicas)
+        .with("share.coordinator.state.topic.min.isr", &min_in_sync)
+}
+
+/// The addresses of all nodes, as clients take them.
+fn bootstrap(cluster: &Cluster) -> String {
+    cluster.bootstrap().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// Creates a topic, and lets the group of the same name begin at its first record.
+async fn create_queue(cluster: &Cluster, name: &str, partitions: i32) {
+    let admin = cluster.admin();
+    let topic = NewTopic { partitions: Some(partitions), ..NewTopic::named(name) };
+    for (_, created) in admin.create_topics(&[topic], false).await.unwrap() {
+        created.unwrap();
+    }
+    admin.wait_for_leaders(name).await.unwrap();
+    let earliest = ("share.auto.offset.reset".to_owned(), ConfigOperation::Set("earliest".to_owned()));
+    admin.alter_configs(&ConfigResource::Group(name.to_owned()), &[earliest]).await.unwrap();
+}
