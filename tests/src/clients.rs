@@ -3,5 +3,6 @@
 pub mod group_load;
 pub mod light_group;
 pub mod share_member;
+pub mod streams_requests;
 pub mod transactional;
 pub mod workload;

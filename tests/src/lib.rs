@@ -32,6 +32,6 @@ pub mod requests;
 pub mod skip;
 pub mod tools;
 
-pub use clients::{group_load, light_group, share_member, transactional, workload};
+pub use clients::{group_load, light_group, share_member, streams_requests, transactional, workload};
 pub use faults::{disk, hosts, network};
 pub use nodes::{cluster, kafka, node_process, ports, process, single_node};

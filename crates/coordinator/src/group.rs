@@ -8,6 +8,7 @@
 //! | `classic` | the protocol in which one member assigns partitions (JoinGroup, SyncGroup, Heartbeat, LeaveGroup) |
 //! | `consumer` | the protocol in which the coordinator assigns partitions (KIP-848) |
 //! | `share` | share groups, whose members share partitions (KIP-932) |
+//! | `streams` | Streams groups, whose members run the tasks of Kafka Streams (KIP-1071) |
 //! | `assignor` | the server-side assignors `uniform` and `range` |
 //! | `offsets` | committed offsets: commit, fetch, deletion, expiry |
 //! | `administration` | describes, lists and deletes groups |
@@ -27,6 +28,7 @@ mod replay;
 mod request;
 mod shard;
 mod share;
+mod streams;
 #[cfg(test)]
 mod test_shard;
 mod timer;
@@ -44,4 +46,8 @@ pub use shard::{Group, GroupShard, Membership, Step};
 pub use share::{
     NamedPartitions, ShareAssignmentValue, ShareGroup, ShareGroupConfig, ShareMemberValue, ShareQuery,
     ShareRecord, ShareRequest, ShareResponse, ShareTopicsValue, StartOffsets, StateChange, StateOutcome,
+};
+pub use streams::{
+    MISSING_INTERNAL_TOPICS, StreamsConfig, StreamsGroup, StreamsHeartbeatOutcome, StreamsRecord,
+    StreamsSettings,
 };

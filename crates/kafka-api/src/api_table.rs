@@ -31,6 +31,7 @@ use crate::handlers::groups::find_coordinator::FindCoordinatorHandler;
 use crate::handlers::records::DataDependencies;
 use crate::handlers::security::add_security_apis;
 use crate::handlers::share_state::add_share_state_apis;
+use crate::handlers::streams::add_streams_apis;
 use crate::handlers::topics::alter_partition_reassignments::AlterPartitionReassignmentsHandler;
 use crate::handlers::topics::create_partitions::CreatePartitionsHandler;
 use crate::handlers::topics::create_topics::CreateTopicsHandler;
@@ -83,6 +84,7 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
     let table = data.add_rows(ApiTable::builder(), &transactions);
     let table = add_group_apis(table, &cluster, &groups);
     let table = add_transaction_apis(table, &of_transactions);
+    let table = add_streams_apis(table, &cluster, &groups);
     let table = add_security_apis(table, &cluster);
     let table = add_share_state_apis(table, &cluster, &share_coordinator);
     let find_coordinator =

@@ -8,5 +8,6 @@ pub(crate) mod offsets;
 pub(crate) mod records;
 pub(crate) mod security;
 pub(crate) mod share_state;
+pub(crate) mod streams;
 pub(crate) mod topics;
 pub(crate) mod transactions;

@@ -78,6 +78,9 @@ requests! {
     SaslHandshakeRequest
     ShareAcknowledgeRequest
     ShareFetchRequest
+    StreamsGroupDescribeRequest
+    StreamsGroupHeartbeatRequest
+    StreamsGroupTopologyDescriptionUpdateRequest
     SyncGroupRequest
     TxnOffsetCommitRequest
     UnregisterBrokerRequest

@@ -15,6 +15,7 @@ mod kafka_files;
 mod kafka_tools;
 mod older_clients;
 mod sizing;
+mod streams_group;
 mod timeout;
 mod word_count;
 

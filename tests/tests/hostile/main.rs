@@ -11,6 +11,7 @@ mod bed;
 mod frames;
 mod groups;
 mod records;
+mod streams_groups;
 mod transactions;
 
 use bed::Bed;
@@ -22,6 +23,7 @@ async fn nothing_that_a_client_sends_harms_a_node() {
     records::send_all(&mut bed).await;
     administration::send_all(&mut bed).await;
     groups::send_all(&mut bed).await;
+    streams_groups::send_all(&mut bed).await;
     transactions::send_all(&mut bed).await;
     bed.finish().await;
 }

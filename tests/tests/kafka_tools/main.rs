@@ -15,6 +15,7 @@ mod own_tools;
 mod page;
 mod recording;
 mod script;
+mod streams_groups;
 mod tool_runner;
 
 use std::collections::BTreeMap;

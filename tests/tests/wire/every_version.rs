@@ -8,6 +8,7 @@ mod records;
 mod security;
 mod settings;
 mod share_state;
+mod streams_groups;
 mod topics;
 mod transactions;
 
@@ -38,6 +39,7 @@ async fn every_version_is_answered_as_kafka_would() {
     groups::are_listed_and_deleted(&mut bed).await;
     groups::are_assigned_by_the_coordinator(&mut bed).await;
     share_state::is_stored(&mut bed).await;
+    streams_groups::run_tasks(&mut bed).await;
     transactions::have_partitions(&mut bed).await;
     transactions::have_ends(&mut bed).await;
     transactions::have_offsets(&mut bed).await;

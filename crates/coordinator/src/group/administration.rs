@@ -26,6 +26,7 @@ impl Membership {
             Self::Simple | Self::Classic(_) => "classic",
             Self::Consumer(_) => "consumer",
             Self::Share(_) => "share",
+            Self::Streams(_) => "streams",
         }
     }
 
@@ -35,6 +36,7 @@ impl Membership {
             Self::Classic(group) => group.state().name(),
             Self::Consumer(group) => group.state_name(),
             Self::Share(group) => group.state_name(),
+            Self::Streams(group) => group.state_name(),
         }
     }
 
@@ -44,15 +46,17 @@ impl Membership {
             Self::Classic(group) => group.protocol_type(),
             Self::Consumer(_) => "consumer",
             Self::Share(_) => "share",
+            Self::Streams(_) => "streams",
         }
     }
 
-    fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         match self {
             Self::Simple => true,
             Self::Classic(group) => group.state() == State::Empty,
             Self::Consumer(group) => group.is_empty(),
             Self::Share(group) => group.is_empty(),
+            Self::Streams(group) => group.is_empty(),
         }
     }
 }
@@ -124,6 +128,7 @@ impl GroupShard {
                 vec![GroupRecord::ClassicGroup { group: Arc::clone(id), value: None }]
             }
             Some(Membership::Consumer(group)) => group.tombstones(id),
+            Some(Membership::Streams(group)) => group.tombstones(id),
             Some(Membership::Simple | Membership::Share(_)) | None => Vec::new(),
         };
         for tombstone in tombstones {

@@ -21,10 +21,6 @@ pub(super) fn encode(record: &GroupRecord) -> (Bytes, Option<Bytes>) {
 /// Returns `Ok(None)` for a record type that the coordinator does not use.
 pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, MalformedRecord> {
     let key_type = key.first_chunk().map_or(-1, |bytes| i16::from_be_bytes(*bytes));
-    // Do not decode records of Kafka Streams groups, so that damaged ones do not matter.
-    if !matches!(key_type, -1..=8 | 10..=16) {
-        return Ok(None);
-    }
     let key = Bytes::copy_from_slice(key);
     let value = value.map(Bytes::copy_from_slice);
     let decoded = GroupCoordinatorRecord::decode(&key, value.as_ref()).map_err(Problem::from);

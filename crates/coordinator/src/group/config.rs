@@ -1,6 +1,6 @@
 //! Settings of the group coordinator, with their Kafka names.
 
-use super::ShareGroupConfig;
+use super::{ShareGroupConfig, StreamsConfig};
 
 /// Broker-wide settings of the group coordinator. Settings of single groups (resource type GROUP) are in the
 /// metadata.
@@ -42,6 +42,7 @@ pub struct GroupConfig {
     /// `offsets.retention.check.interval.ms`: default 600,000.
     pub offsets_retention_check_interval_ms: i64,
     pub share: ShareGroupConfig,
+    pub streams: StreamsConfig,
 }
 
 impl Default for GroupConfig {
@@ -65,6 +66,7 @@ impl Default for GroupConfig {
             offsets_retention_ms: 7 * 24 * 3_600 * 1_000,
             offsets_retention_check_interval_ms: 600_000,
             share: ShareGroupConfig::default(),
+            streams: StreamsConfig::default(),
         }
     }
 }

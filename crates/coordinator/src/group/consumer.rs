@@ -33,7 +33,7 @@ mod step;
 mod subscriptions;
 mod target;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 pub use group::ConsumerGroup;
 pub(super) use step::ConsumerStep;

@@ -7,6 +7,7 @@ use super::consumer::ConsumerStep;
 use super::offsets::{OffsetStep, Sweeps};
 use super::shard::{GroupShard, Membership, Step};
 use super::share::ShareStep;
+use super::streams::StreamsStep;
 use super::timer::TimerKey;
 use super::{GroupId, GroupQuery, GroupRecord, GroupRequest, GroupResponse, codec};
 use crate::{Context, Effects, MalformedRecord, RecordPosition, RequestId, Shard, Timers, TopicChanges};
@@ -51,6 +52,10 @@ impl Shard for GroupShard {
                 ConsumerStep::new(self, step, &group).heartbeat(id, &caller, heartbeat);
             }
             GroupRequest::Share(group, request) => ShareStep::new(self, step, &group).on_request(id, request),
+            GroupRequest::StreamsHeartbeat(caller, heartbeat) => {
+                let group = GroupId::from(heartbeat.group_id.as_str());
+                StreamsStep::new(self, step, &group).heartbeat(id, &caller, &heartbeat);
+            }
             GroupRequest::CommitOffsets(caller, commit) => {
                 OffsetStep::new(self, step).commit_offsets(id, &caller, commit);
             }
@@ -80,6 +85,9 @@ impl Shard for GroupShard {
             GroupQuery::Share(group, query) => {
                 GroupResponse::Share(self.query_share_group(&context.image, &group, query))
             }
+            GroupQuery::DescribeStreams(group) => {
+                GroupResponse::DescribeStreams(Box::new(self.describe_streams_group(context, &group)))
+            }
             GroupQuery::List { states, types } => GroupResponse::List(self.list_groups(&states, &types)),
         }
     }
@@ -95,6 +103,7 @@ impl Shard for GroupShard {
                 TimerKey::Classic(group, timer) => self.on_classic_timer(step, &group, timer),
                 TimerKey::Consumer(group, timer) => ConsumerStep::new(self, step, &group).on_timer(timer),
                 TimerKey::Share(group, timer) => ShareStep::new(self, step, &group).on_timer(timer),
+                TimerKey::Streams(group, timer) => StreamsStep::new(self, step, &group).on_timer(timer),
             }
         }
     }
@@ -126,6 +135,7 @@ impl Shard for GroupShard {
                 Some(Membership::Classic(_)) => self.on_classic_group_loaded(step, &id),
                 Some(Membership::Consumer(_)) => ConsumerStep::new(self, step, &id).on_loaded(),
                 Some(Membership::Share(_)) => ShareStep::new(self, step, &id).on_loaded(),
+                Some(Membership::Streams(_)) => StreamsStep::new(self, step, &id).on_loaded(),
                 Some(Membership::Simple) | None => {}
             }
         }

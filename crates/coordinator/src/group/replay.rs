@@ -30,6 +30,7 @@ impl GroupShard {
             | GroupRecord::CurrentAssignment { .. }
             | GroupRecord::ResolvedRegex { .. } => self.replay_consumer_group(record),
             GroupRecord::Share { group, record } => self.replay_share_group(group, record),
+            GroupRecord::Streams { group, record } => self.replay_streams_group(group, record),
         }
     }
 }

@@ -10,16 +10,17 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse,
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, SyncGroupRequest, SyncGroupResponse,
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, StreamsGroupHeartbeatRequest,
+    SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use klamm_protocol::messages::{
     consumer_group_describe_response, describe_groups_response, list_groups_response, offset_fetch_request,
-    offset_fetch_response,
+    offset_fetch_response, streams_group_describe_response,
 };
 
 use super::GroupId;
 use super::share::{ShareQuery, ShareRequest, ShareResponse};
+use super::streams::StreamsHeartbeatOutcome;
 
 /// The client that sends a request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -84,6 +85,7 @@ pub enum GroupRequest {
     DeleteGroup(GroupId),
     ConsumerHeartbeat(Caller, ConsumerGroupHeartbeatRequest),
     Share(GroupId, ShareRequest),
+    StreamsHeartbeat(Caller, Box<StreamsGroupHeartbeatRequest>),
 }
 
 /// A read of committed state.
@@ -96,6 +98,8 @@ pub enum GroupQuery {
     /// One group of a ConsumerGroupDescribe.
     DescribeConsumer(GroupId),
     Share(GroupId, ShareQuery),
+    /// One group of a StreamsGroupDescribe.
+    DescribeStreams(GroupId),
     /// The groups of this shard, filtered by state and type in lower case. An empty list matches all groups.
     List {
         states: Vec<String>,
@@ -121,6 +125,8 @@ pub enum GroupResponse {
     DescribeConsumer(consumer_group_describe_response::DescribedGroup),
     List(Vec<list_groups_response::ListedGroup>),
     Share(ShareResponse),
+    StreamsHeartbeat(Box<StreamsHeartbeatOutcome>),
+    DescribeStreams(Box<streams_group_describe_response::DescribedGroup>),
 }
 
 /// An error code with a message for the user.

@@ -9,6 +9,7 @@ use super::classic::ClassicGroup;
 use super::consumer::{ConsumerGroup, TopicHashes};
 use super::offsets::{GroupOffsets, OpenTransactions, Sweeps};
 use super::share::ShareGroup;
+use super::streams::StreamsGroup;
 use super::timer::TimerKey;
 use super::{GroupConfig, GroupId, GroupRecord, GroupResponse};
 use crate::{Context, Effects, RequestId, Timers};
@@ -59,6 +60,8 @@ pub enum Membership {
     Consumer(Box<ConsumerGroup>),
     /// A share group: members share partitions, and commit no offsets (KIP-932).
     Share(Box<ShareGroup>),
+    /// A Streams group: the coordinator assigns the tasks of Kafka Streams (KIP-1071).
+    Streams(Box<StreamsGroup>),
 }
 
 impl GroupShard {

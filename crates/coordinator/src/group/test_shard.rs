@@ -246,6 +246,7 @@ fn durable(shard: &GroupShard) -> BTreeMap<GroupId, String> {
             Membership::Classic(classic) => format!("{:?}", classic.stored()),
             Membership::Consumer(consumer) => format!("{:?}", consumer.stored()),
             Membership::Share(share) => format!("{:?}", share.stored()),
+            Membership::Streams(streams) => format!("{:?}", streams.stored()),
         };
         format!("{membership} {:?}", group.offsets)
     };

@@ -1,5 +1,6 @@
 //! The timers of a group shard.
 
+use super::streams::StreamsTimer;
 use super::{GroupId, MemberId};
 use crate::RequestId;
 
@@ -14,6 +15,7 @@ pub(super) enum TimerKey {
     Classic(GroupId, ClassicTimer),
     Consumer(GroupId, ConsumerTimer),
     Share(GroupId, ShareTimer),
+    Streams(GroupId, StreamsTimer),
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

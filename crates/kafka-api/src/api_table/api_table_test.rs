@@ -16,6 +16,8 @@ use super::*;
 mod authorization;
 #[path = "quotas_test.rs"]
 mod quotas;
+#[path = "streams_test.rs"]
+mod streams;
 
 use crate::api_table::protocol_page;
 use crate::dispatch::table::BoxFuture;

@@ -15,7 +15,7 @@ const CLUSTER: i16 = 31;
 const TRANSACTION: i16 = 53;
 
 /// Allows this operation to every user, on resources whose names start with `prefix`.
-fn allowed(resource: ResourceType, prefix: &str, operation: Operation) -> MetadataRecord {
+pub(super) fn allowed(resource: ResourceType, prefix: &str, operation: Operation) -> MetadataRecord {
     let pattern = ResourcePattern { resource, pattern: PatternType::Prefixed, name: prefix.to_owned() };
     let entry = AclEntry {
         principal: "User:*".to_owned(),
@@ -26,7 +26,7 @@ fn allowed(resource: ResourceType, prefix: &str, operation: Operation) -> Metada
     setting(ConfigResource::Acls(pattern.stored_name()), &entry.stored_key(), "")
 }
 
-async fn guarded(acls: &[MetadataRecord]) -> Whole {
+pub(super) async fn guarded(acls: &[MetadataRecord]) -> Whole {
     let test = TestBroker::new().await;
     *test.test.authorizer.lock() = Some(Authorizer::default());
     test.test.learn(acls);
@@ -35,7 +35,11 @@ async fn guarded(acls: &[MetadataRecord]) -> Whole {
 
 impl Whole {
     /// Sends the request in every version; the response must contain this error code.
-    async fn refuses<R: ApiRequest<Response: std::fmt::Debug>>(&self, code: i16, request: impl Fn(i16) -> R) {
+    pub(super) async fn refuses<R: ApiRequest<Response: std::fmt::Debug>>(
+        &self,
+        code: i16,
+        request: impl Fn(i16) -> R,
+    ) {
         let expected = format!("error_code: {code},");
         let check = |version, response: R::Response| {
             let text = format!("{response:?} ").replace(" }", ", }");

@@ -45,4 +45,5 @@ with_throttle_time! {
     RemoveRaftVoterResponse RenewDelegationTokenResponse SyncGroupResponse TxnOffsetCommitResponse
     ShareAcknowledgeResponse ShareFetchResponse
     UnregisterBrokerResponse UnregisterControllerResponse UpdateFeaturesResponse
+    StreamsGroupDescribeResponse StreamsGroupHeartbeatResponse StreamsGroupTopologyDescriptionUpdateResponse
 }

@@ -11,7 +11,7 @@ use klamm_broker_coordinators::{
 use klamm_config::{Key, Notice, ServerSettings, keys};
 use klamm_control::ControlConfig;
 use klamm_controller::RaftTiming;
-use klamm_coordinator::group::{GroupConfig, ShareGroupConfig};
+use klamm_coordinator::group::{GroupConfig, ShareGroupConfig, StreamsConfig, StreamsSettings};
 use klamm_coordinator::share::state::StateConfig;
 use klamm_coordinator::transaction::TransactionConfig;
 use klamm_kafka_api::{DataConfig, SocketServerConfig};
@@ -233,6 +233,7 @@ fn groups(settings: &ServerSettings) -> GroupCoordinatorConfig {
         offset_metadata_len_max: number(settings, keys::OFFSET_METADATA_MAX_BYTES),
         offsets_retention_ms: settings.get(keys::OFFSETS_RETENTION_MINUTES).saturating_mul(60_000),
         offsets_retention_check_interval_ms: settings.get(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS),
+        streams: streams_groups(settings),
         share: share_groups(settings),
     };
     let topic = InternalTopicConfig {
@@ -265,6 +266,37 @@ fn share_groups(settings: &ServerSettings) -> ShareGroupConfig {
             keys::GROUP_SHARE_MAX_ASSIGNMENT_INTERVAL_MS,
         ),
         state_change_timeout_ms: number(settings, keys::GROUP_SHARE_INITIALIZE_RETRY_INTERVAL_MS),
+    }
+}
+
+fn streams_groups(settings: &ServerSettings) -> StreamsConfig {
+    let bounds = |min, max| (number(settings, min), number(settings, max));
+    StreamsConfig {
+        defaults: StreamsSettings {
+            session_timeout_ms: number(settings, keys::GROUP_STREAMS_SESSION_TIMEOUT_MS),
+            heartbeat_interval_ms: number(settings, keys::GROUP_STREAMS_HEARTBEAT_INTERVAL_MS),
+            assignment_interval_ms: number(settings, keys::GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS),
+            initial_rebalance_delay_ms: number(settings, keys::GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS),
+            task_offset_interval_ms: number(settings, keys::GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS),
+            standby_replicas: number(settings, keys::GROUP_STREAMS_NUM_STANDBY_REPLICAS),
+            acceptable_recovery_lag: settings.get(keys::GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG),
+            required_tags: settings.get(keys::GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS),
+        },
+        size_max: number(settings, keys::GROUP_STREAMS_MAX_SIZE),
+        session_timeout_bounds_ms: bounds(
+            keys::GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS,
+            keys::GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS,
+        ),
+        heartbeat_interval_bounds_ms: bounds(
+            keys::GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS,
+        ),
+        assignment_interval_bounds_ms: bounds(
+            keys::GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS,
+            keys::GROUP_STREAMS_MAX_ASSIGNMENT_INTERVAL_MS,
+        ),
+        task_offset_interval_min_ms: number(settings, keys::GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS),
+        standby_replicas_max: number(settings, keys::GROUP_STREAMS_MAX_STANDBY_REPLICAS),
     }
 }
 

@@ -47,6 +47,7 @@ impl Bed {
     pub(crate) async fn start() -> Self {
         let one = ClusterSpec { nodes: 1, ..ClusterSpec::default() };
         let one = one.with("group.initial.rebalance.delay.ms", "0");
+        let one = one.with("group.streams.initial.rebalance.delay.ms", "0");
         let one =
             one.with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
         let one = one.with("super.users", "User:ANONYMOUS");

@@ -133,7 +133,7 @@ impl GroupShard {
         if sizes.sum::<usize>() > SUBSCRIPTIONS_BYTES_MAX {
             return Err(ErrorCode::UnknownServerError);
         }
-        if self.is_share_group(id) {
+        if self.is_share_group(id) || self.streams_group(id).is_some_and(|group| !group.is_empty()) {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         if self.classic_group(id).is_none() {
@@ -143,6 +143,8 @@ impl GroupShard {
             if !ClassicGroup::default().accepts_protocols(&joiner) {
                 return Err(ErrorCode::InconsistentGroupProtocol);
             }
+            // An empty Streams group becomes a classic group, and keeps its offsets.
+            self.delete_membership(step, id);
             let state_time = step.context.wall.0;
             let value = Some(Arc::new(ClassicGroupValue { state_time, ..ClassicGroupValue::default() }));
             self.write(step, GroupRecord::ClassicGroup { group: Arc::clone(id), value });

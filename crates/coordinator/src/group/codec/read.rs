@@ -17,7 +17,7 @@ use klamm_types::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicNam
 use super::super::{
     ClassicGroupValue, ClassicMemberValue, ClassicProtocol, CommittedOffset, ConsumerGroupValue,
     ConsumerMemberValue, CurrentAssignmentValue, GroupRecord, PartitionsByTopic, ResolvedRegexValue,
-    TargetEpochValue, share,
+    TargetEpochValue, share, streams,
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -85,6 +85,12 @@ pub(super) fn record(written: Written) -> Result<Option<GroupRecord>, Problem> {
                 time: value.timestamp,
             }),
         },
+        other @ (Written::StreamsGroupMetadata(..)
+        | Written::StreamsGroupMemberMetadata(..)
+        | Written::StreamsGroupTargetAssignmentMetadata(..)
+        | Written::StreamsGroupTargetAssignmentMember(..)
+        | Written::StreamsGroupCurrentMemberAssignment(..)
+        | Written::StreamsGroupTopology(..)) => return Ok(streams::codec::read(other)),
         other => return Ok(share::codec::read(other)),
     };
     Ok(Some(record))

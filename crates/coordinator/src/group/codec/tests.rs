@@ -223,7 +223,7 @@ fn current_assignments_have_the_bytes_of_kafka() {
 #[test]
 fn other_types_are_skipped_and_newer_values_refused() {
     assert_eq!(decode(&hex("0009 0001 67"), Some(&hex("0000"))), Ok(None));
-    assert_eq!(decode(&hex("0011 0001 67"), None), Ok(None));
+    assert_eq!(decode(&hex("0012 0001 67"), None), Ok(None));
     for (key, value) in [
         ("0001 0001 67 0001 74 00000000", "0005 0000000000000001 ffffffff 01 0000000000000003 00"),
         ("0002 0001 67", "0005"),

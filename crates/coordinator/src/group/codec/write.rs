@@ -23,7 +23,7 @@ use klamm_types::{LeaderEpoch, PartitionId, Timestamp, TopicId};
 
 use super::super::{
     ClassicGroupValue, ClassicMemberValue, ClassicProtocol, CommittedOffset, ConsumerMemberValue,
-    CurrentAssignmentValue, GroupRecord, PartitionsByTopic, ResolvedRegexValue, share,
+    CurrentAssignmentValue, GroupRecord, PartitionsByTopic, ResolvedRegexValue, share, streams,
 };
 
 const OFFSET_VERSION: i16 = 4;
@@ -89,6 +89,7 @@ pub(super) fn record(record: &GroupRecord) -> (Written, i16) {
             Written::ConsumerGroupCurrentMemberAssignment(key, value.as_ref().map(current))
         }
         GroupRecord::Share { group, record } => share::codec::write(group, record),
+        GroupRecord::Streams { group, record } => streams::codec::write(group, record),
         GroupRecord::ResolvedRegex { group, regex, value } => {
             let key = ConsumerGroupRegularExpressionKey {
                 group_id: group.to_string(),

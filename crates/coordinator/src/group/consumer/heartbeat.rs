@@ -72,7 +72,7 @@ impl ConsumerStep<'_, '_> {
         if matches!(request.member_epoch, LEAVE_EPOCH | AWAY_EPOCH) {
             return self.leave_by_heartbeat(request);
         }
-        if self.shard.is_share_group(self.id) {
+        if self.shard.is_share_group(self.id) || self.shard.streams_group(self.id).is_some() {
             let message = format!("Group {} is not a consumer group.", self.id);
             return Err(ApiError::new(ErrorCode::GroupIdNotFound, message));
         }

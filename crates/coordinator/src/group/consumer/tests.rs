@@ -1,5 +1,5 @@
 mod classic_client;
-mod coordinator;
+pub(in crate::group) mod coordinator;
 mod mixed;
 mod modern_client;
 mod simulation;

@@ -158,6 +158,11 @@ impl OffsetStep<'_, '_> {
                     .collect();
                 group.check_commit(committer, &partitions)
             }
+            Some(Membership::Streams(group)) => {
+                let named =
+                    offered.iter().filter_map(|offered| Some((offered.topic.as_ref()?, offered.partition)));
+                group.check_commit(committer, &named.collect::<Vec<_>>())
+            }
             Some(Membership::Share(_)) => Err(ErrorCode::GroupIdNotFound),
             // If the group has no members, clients that are not members may commit.
             Some(Membership::Simple) | None if committer.epoch < 0 => Ok(()),

@@ -20,6 +20,7 @@ use crate::RequestId;
 use crate::group::classic::State;
 use crate::group::consumer::ConsumerGroup;
 use crate::group::shard::{Group, GroupShard, Membership};
+use crate::group::streams::StreamsGroup;
 use crate::group::timer::TimerKey;
 use crate::group::{GroupId, GroupRecord, GroupResponse};
 
@@ -57,6 +58,7 @@ impl BatchRoom {
 pub(super) enum Subscriptions<'a> {
     Topics(BTreeSet<TopicName>),
     Consumers(&'a ConsumerGroup),
+    Streams(&'a StreamsGroup),
     /// The subscriptions cannot be decoded, so any topic may be subscribed.
     Unknown,
 }
@@ -72,6 +74,7 @@ impl Subscriptions<'_> {
                 classic.subscribed_topics().map_or(Subscriptions::Unknown, Subscriptions::Topics)
             }
             Membership::Consumer(group) => Subscriptions::Consumers(group),
+            Membership::Streams(group) => Subscriptions::Streams(group),
         }
     }
 
@@ -79,6 +82,7 @@ impl Subscriptions<'_> {
         match self {
             Self::Topics(topics) => topics.contains(topic),
             Self::Consumers(group) => group.subscribes_to(topic),
+            Self::Streams(group) => group.subscribes_to(topic),
             Self::Unknown => true,
         }
     }

@@ -70,6 +70,7 @@ fn is_abandoned(group: &Group) -> bool {
         Membership::Simple => true,
         Membership::Classic(classic) => classic.state() == State::Empty && !classic.has_pending_members(),
         Membership::Consumer(group) => group.is_empty(),
+        Membership::Streams(group) => group.is_empty(),
         // A share group never expires.
         Membership::Share(_) => false,
     };
@@ -87,6 +88,7 @@ fn expired_partitions(group: &Group, context: &Context, retention_ms: i64) -> Ve
             State::Stable => None,
         },
         Membership::Consumer(group) => group.empty_since(),
+        Membership::Streams(group) => group.empty_since(),
     };
     let has_expired = |offset: &StoredOffset| match offset.value.expire_time {
         Some(at) => wall >= at,

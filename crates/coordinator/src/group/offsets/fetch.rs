@@ -27,6 +27,9 @@ impl GroupShard {
             Some(Membership::Consumer(group)) => {
                 group.check_fetch(fetch.member_id.as_deref(), fetch.member_epoch)
             }
+            Some(Membership::Streams(group)) => {
+                group.check_fetch(fetch.member_id.as_deref(), fetch.member_epoch)
+            }
             Some(Membership::Simple | Membership::Classic(_) | Membership::Share(_)) | None => Ok(()),
         };
         let nothing = GroupOffsets::default();

@@ -51,7 +51,7 @@ impl Handler for CreateTopicsHandler {
     }
 }
 
-async fn create(
+pub(crate) async fn create(
     cluster: &Arc<Cluster>,
     context: &RequestContext,
     request: CreateTopicsRequest,

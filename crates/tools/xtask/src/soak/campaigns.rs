@@ -131,6 +131,21 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["exactly_once"], &["flink_copies_exactly_once", "spark_reads_exactly_once"]),
     },
     Campaign {
+        name: "streams-groups",
+        what: "Kafka Streams with its own group protocol among kills; the same groups on Apache Kafka",
+        minutes: 6,
+        work: with_nodes(
+            &["exactly_once", "kafka_tools"],
+            &["a_streams_group_counts", "streams_groups_look"],
+        ),
+    },
+    Campaign {
+        name: "streams-seeds",
+        what: "2,000 simulated Streams groups",
+        minutes: 3,
+        work: tests("klamm-coordinator", &[], &["many_groups_settle"]),
+    },
+    Campaign {
         name: "transactional-ids",
         what: "a million transactional ids cost a node at most 200 MB",
         minutes: 5,

@@ -1,6 +1,6 @@
 //! A test shard with its log, clock and metadata.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_metadata::{
@@ -14,26 +14,24 @@ use klamm_types::{
 
 use crate::group::consumer::ConsumerGroup;
 use crate::group::shard::GroupShard;
-use crate::group::{
-    Caller, CurrentAssignmentValue, GroupConfig, GroupId, GroupRecord, GroupRequest, GroupResponse,
-};
+use crate::group::{Caller, CurrentAssignmentValue, GroupConfig, GroupRecord, GroupRequest, GroupResponse};
 use crate::{Context, Effects, RecordPosition, RequestId, Shard, TopicChanges};
 
-pub(super) const GROUP: &str = "g";
+pub(in crate::group) const GROUP: &str = "g";
 
-pub(super) struct Coordinator {
-    pub(super) shard: GroupShard,
-    pub(super) image: Arc<MetadataImage>,
-    pub(super) now: Timestamp,
+pub(in crate::group) struct Coordinator {
+    pub(in crate::group) shard: GroupShard,
+    pub(in crate::group) image: Arc<MetadataImage>,
+    pub(in crate::group) now: Timestamp,
     /// All records written so far.
-    pub(super) log: Vec<GroupRecord>,
+    pub(in crate::group) log: Vec<GroupRecord>,
     /// Responses that the test has not read yet.
-    pub(super) responses: BTreeMap<RequestId, GroupResponse>,
+    pub(in crate::group) responses: BTreeMap<RequestId, GroupResponse>,
     requests: u64,
 }
 
 impl Coordinator {
-    pub(super) fn new(config: GroupConfig) -> Self {
+    pub(in crate::group) fn new(config: GroupConfig) -> Self {
         let mut coordinator = Self {
             shard: GroupShard::new(Arc::new(config)),
             image: Arc::new(MetadataImage::empty()),
@@ -54,7 +52,7 @@ impl Coordinator {
         coordinator
     }
 
-    pub(super) fn context(&self) -> Context {
+    pub(in crate::group) fn context(&self) -> Context {
         Context {
             now: self.now,
             wall: self.now.plus_millis(1_700_000_000_000),
@@ -78,7 +76,7 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn send(&mut self, request: GroupRequest) -> RequestId {
+    pub(in crate::group) fn send(&mut self, request: GroupRequest) -> RequestId {
         self.requests += 1;
         let id = RequestId(self.requests);
         self.step(|shard, context, effects| shard.on_request(context, id, request, effects));
@@ -103,7 +101,7 @@ impl Coordinator {
     }
 
     /// Moves the clock forward, and runs all timers that become due.
-    pub(super) fn pass(&mut self, millis: i64) {
+    pub(in crate::group) fn pass(&mut self, millis: i64) {
         let end = self.now.plus_millis(millis);
         while let Some(at) = self.shard.next_wakeup().filter(|at| *at <= end) {
             self.now = self.now.max(at);
@@ -113,13 +111,13 @@ impl Coordinator {
     }
 
     /// Simulates a new coordinator, which has only the log.
-    pub(super) fn fail_over(&mut self) {
+    pub(in crate::group) fn fail_over(&mut self) {
         self.shard = self.replayed(&self.log);
         self.responses.clear();
         self.step(|shard, context, effects| shard.on_loaded(context, effects));
     }
 
-    pub(super) fn replayed(&self, log: &[GroupRecord]) -> GroupShard {
+    pub(in crate::group) fn replayed(&self, log: &[GroupRecord]) -> GroupShard {
         let mut shard = GroupShard::new(Arc::clone(&self.shard.config));
         for (offset, record) in (0..).map(Offset).zip(log) {
             shard.replay(RecordPosition { offset, producer: None }, record);
@@ -128,13 +126,12 @@ impl Coordinator {
     }
 
     /// The log with only the newest record of each key, and without tombstones.
-    pub(super) fn compacted_log(&self) -> Vec<GroupRecord> {
-        let newest: BTreeMap<_, usize> =
-            self.log.iter().enumerate().map(|(offset, record)| (key(record), offset)).collect();
-        let kept = |(offset, record): (usize, &GroupRecord)| {
-            (newest[&key(record)] == offset && !is_tombstone(record)).then(|| record.clone())
-        };
-        self.log.iter().enumerate().filter_map(kept).collect()
+    pub(in crate::group) fn compacted_log(&self) -> Vec<GroupRecord> {
+        let encoded = self.log.iter().map(GroupShard::encode).enumerate();
+        let newest: BTreeMap<_, _> =
+            encoded.map(|(offset, (key, value))| (key, value.map(|_| offset))).collect();
+        let kept: BTreeSet<usize> = newest.into_values().flatten().collect();
+        kept.into_iter().map(|offset| self.log[offset].clone()).collect()
     }
 
     pub(super) fn group(&self) -> ConsumerGroup {
@@ -173,7 +170,7 @@ impl Coordinator {
         self.step(|shard, context, effects| shard.on_topics_changed(context, &changes, effects));
     }
 
-    pub(super) fn grow_topic(&mut self, name: &str, partitions: i32) -> TopicId {
+    pub(in crate::group) fn grow_topic(&mut self, name: &str, partitions: i32) -> TopicId {
         let name = TopicName::new(name).unwrap();
         let known = self.image.topics.topic_by_name(&name).map(|topic| (topic.id, topic.partition_count()));
         // A recreated topic gets another id.
@@ -192,14 +189,14 @@ impl Coordinator {
         id
     }
 
-    pub(super) fn delete_topic(&mut self, name: &str) {
+    pub(in crate::group) fn delete_topic(&mut self, name: &str) {
         let name = TopicName::new(name).unwrap();
         let id = self.topic(name.as_str());
         let changes = TopicChanges { deleted: [(name, id)].into(), ..TopicChanges::default() };
         self.change_metadata(&[MetadataRecord::TopicDeleted { id }], changes);
     }
 
-    pub(super) fn set_group_config(&mut self, key: &str, value: &str) {
+    pub(in crate::group) fn set_group_config(&mut self, key: &str, value: &str) {
         let (key, value) = (key.to_owned(), Some(value.to_owned()));
         let record =
             MetadataRecord::ConfigChanged { resource: ConfigResource::Group(GROUP.to_owned()), key, value };
@@ -228,40 +225,11 @@ fn registration() -> PartitionRegistration {
     }
 }
 
-/// The type and the key of a record.
-fn key(record: &GroupRecord) -> (i16, GroupId, String) {
-    match record {
-        GroupRecord::Offset { group, topic, partition, .. } => {
-            (1, group.clone(), format!("{topic}-{partition}"))
-        }
-        GroupRecord::ClassicGroup { group, .. } => (2, group.clone(), String::new()),
-        GroupRecord::ConsumerGroup { group, .. } => (3, group.clone(), String::new()),
-        GroupRecord::ConsumerGroupTopics { group } => (4, group.clone(), String::new()),
-        GroupRecord::ConsumerMember { group, member, .. } => (5, group.clone(), member.to_string()),
-        GroupRecord::TargetEpoch { group, .. } => (6, group.clone(), String::new()),
-        GroupRecord::TargetAssignment { group, member, .. } => (7, group.clone(), member.to_string()),
-        GroupRecord::CurrentAssignment { group, member, .. } => (8, group.clone(), member.to_string()),
-        GroupRecord::ResolvedRegex { group, regex, .. } => (16, group.clone(), regex.to_string()),
-        other => panic!("{other:?} belongs to another type of group"),
-    }
-}
-
 /// The types of records. Tombstones have negative numbers.
-pub(super) fn types(records: &[GroupRecord]) -> Vec<i16> {
-    records.iter().map(|record| if is_tombstone(record) { -key(record).0 } else { key(record).0 }).collect()
-}
-
-fn is_tombstone(record: &GroupRecord) -> bool {
-    match record {
-        GroupRecord::Offset { value, .. } => value.is_none(),
-        GroupRecord::ClassicGroup { value, .. } => value.is_none(),
-        GroupRecord::ConsumerGroup { value, .. } => value.is_none(),
-        GroupRecord::ConsumerGroupTopics { .. } => true,
-        GroupRecord::ConsumerMember { value, .. } => value.is_none(),
-        GroupRecord::TargetEpoch { value, .. } => value.is_none(),
-        GroupRecord::TargetAssignment { value, .. } => value.is_none(),
-        GroupRecord::CurrentAssignment { value, .. } => value.is_none(),
-        GroupRecord::ResolvedRegex { value, .. } => value.is_none(),
-        other => panic!("{other:?} belongs to another type of group"),
-    }
+pub(in crate::group) fn types(records: &[GroupRecord]) -> Vec<i16> {
+    let typed = records.iter().map(GroupShard::encode).map(|(key, value)| {
+        let number = i16::from_be_bytes([key[0], key[1]]);
+        if value.is_none() { -number } else { number }
+    });
+    typed.collect()
 }
