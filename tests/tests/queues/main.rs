@@ -3,7 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod bad_input;
+mod dead_letters;
+mod faults;
 mod java;
+mod session;
 
 use std::time::Duration;
 

@@ -194,6 +194,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["queues"], &["java_meets", "a_killed_leader_stalls"]),
     },
     Campaign {
+        name: "queues",
+        what: "300 faults of leaders, coordinators and members under a share group",
+        minutes: 20,
+        work: with_nodes(&["queues"], &["three_hundred_faults"]),
+    },
+    Campaign {
         name: "mutants",
         what: "every known bug is caught",
         minutes: 10,

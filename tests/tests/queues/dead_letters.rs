@@ -1,0 +1,221 @@
+//! Dead letters on one node: their contents, their size, and what happens while they cannot be written.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use klamm_client::{
+    Admin, BrokerAlarm, Cluster as Client, ConfigOperation, ConfigResource, ConsumedRecord, Consumer,
+    ConsumerOptions, NewTopic, OwnedRecord, Position, Producer, ProducerOptions,
+};
+use klamm_protocol::ErrorCode;
+use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_types::{BrokerId, PartitionId, Timestamp, TopicName, TopicPartition};
+
+use crate::session::{Member, Place, Verdict};
+use crate::{PATIENCE, nodes};
+
+pub(crate) const REJECTED_MESSAGE: &str = "Offset rejected by client.";
+pub(crate) const LIMIT_MESSAGE: &str = "Offset delivery count exceeded the threshold.";
+const ACCEPTS_LETTERS: &str = "errors.deadletterqueue.group.enable";
+const TOPIC: &str = "jobs";
+
+/// A record of a dead-letter topic.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub(crate) struct Letter {
+    pub(crate) topic: String,
+    pub(crate) place: Place,
+    pub(crate) group: String,
+    pub(crate) count: i16,
+    pub(crate) message: String,
+    pub(crate) value: Option<Bytes>,
+}
+
+impl Letter {
+    fn parse(record: ConsumedRecord) -> Self {
+        let header = |name: &str| {
+            let name = format!("__dlq.errors.{name}");
+            let (_, value) = record.headers.iter().find(|(key, _)| *key == name).unwrap();
+            String::from_utf8(value.as_ref().unwrap().to_vec()).unwrap()
+        };
+        Self {
+            topic: header("topic"),
+            place: (header("partition").parse().unwrap(), header("offset").parse().unwrap()),
+            group: header("group"),
+            count: header("delivery.count").parse().unwrap(),
+            message: header("message"),
+            value: record.value,
+        }
+    }
+}
+
+/// All letters that `topic` has now.
+pub(crate) async fn read_letters(client: &Client, topic: &str) -> Vec<Letter> {
+    let view = client.topic(topic).await.unwrap();
+    let mut letters = Vec::new();
+    for partition in view.partitions.iter().map(|view| view.partition) {
+        let at = TopicPartition::new(TopicName::new(topic).unwrap(), partition);
+        let options = ConsumerOptions { wait_max: Duration::from_millis(10), ..ConsumerOptions::default() };
+        let mut consumer = Consumer::new(client, options);
+        consumer.assign(at.clone(), Position::Beginning);
+        let complete = wait_for("the end of the letters", PATIENCE, async || {
+            let records =
+                consumer.poll(Duration::from_millis(50)).await.map_err(|error| error.to_string())?;
+            for letter in records.into_iter().map(Letter::parse) {
+                assert_eq!(letter.place.0 % i32::try_from(view.partitions.len()).unwrap(), partition.0);
+                letters.push(letter);
+            }
+            let end = consumer.high_watermark(&at);
+            if end.is_some() && consumer.position(&at) >= end {
+                Ok(())
+            } else {
+                Err(format!("{at} ends at {end:?}"))
+            }
+        });
+        complete.await.unwrap();
+    }
+    letters
+}
+
+pub(crate) async fn create_topic(admin: &Admin, name: &str, partitions: i32, settings: &[(&str, &str)]) {
+    let configs = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    let topic = NewTopic { partitions: Some(partitions), configs, ..NewTopic::named(name) };
+    for (_, created) in admin.create_topics(&[topic], false).await.unwrap() {
+        created.unwrap();
+    }
+    admin.wait_for_leaders(name).await.unwrap();
+}
+
+/// Milliseconds since 1970.
+#[expect(clippy::disallowed_methods, reason = "due times are compared with the brokers' clock")]
+pub(crate) fn wall() -> i64 {
+    i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
+}
+
+/// A node whose topic has records with these values.
+async fn start(values: &[Bytes]) -> Cluster {
+    let cluster = Cluster::start(&nodes(1)).await.unwrap();
+    create_topic(&cluster.admin(), TOPIC, 1, &[]).await;
+    let producer = Producer::new(cluster.client(), ProducerOptions::default());
+    for value in values {
+        let record = OwnedRecord::of_value(Timestamp(wall()), value.clone());
+        producer.send(&source(), record).await.unwrap().wait().await.unwrap();
+    }
+    cluster
+}
+
+fn source() -> TopicPartition {
+    TopicPartition::new(TopicName::new(TOPIC).unwrap(), PartitionId(0))
+}
+
+async fn set(cluster: &Cluster, resource: ConfigResource, settings: &[(&str, &str)]) {
+    let change =
+        |(name, value): &(&str, &str)| ((*name).to_owned(), ConfigOperation::Set((*value).to_owned()));
+    cluster.admin().alter_configs(&resource, &settings.iter().map(change).collect::<Vec<_>>()).await.unwrap();
+}
+
+/// A new group with the dead-letter topic `letters` rejects `count` records. Its member then closes its session.
+async fn reject(cluster: &Cluster, group: &str, letters: &str, copies: bool, count: usize) {
+    let settings = [
+        ("share.auto.offset.reset", "earliest"),
+        ("errors.deadletterqueue.topic.name", letters),
+        ("errors.deadletterqueue.copy.record.enable", if copies { "true" } else { "false" }),
+    ];
+    set(cluster, ConfigResource::Group(group.to_owned()), &settings).await;
+    let client = cluster.client();
+    let mut member = Member::new(group, "member", TOPIC);
+    let assigned = wait_for("an assignment", PATIENCE, async || {
+        member.heartbeat(&client).await?;
+        if member.assigned.is_empty() { Err("none".to_owned()) } else { Ok(()) }
+    });
+    assigned.await.unwrap();
+    let leader = client.leader(&source()).await.unwrap();
+    let mut session = member.session(leader.connection, leader.topic_id, vec![0]);
+    let mut verdicts = BTreeMap::new();
+    let fetched = wait_for("the records", PATIENCE, async || {
+        verdicts.extend(session.fetch(100).await?.iter().map(|record| (record.place, Verdict::Reject)));
+        if verdicts.len() == count { Ok(()) } else { Err(format!("{verdicts:?}")) }
+    });
+    fetched.await.unwrap();
+    assert_eq!(session.acknowledge(&verdicts).await.unwrap()[&0], ErrorCode::None);
+    session.close().await.unwrap();
+}
+
+async fn until_letters(cluster: &Cluster, topic: &str, count: usize) -> Vec<Letter> {
+    let client = cluster.client();
+    let letters = wait_for("the letters", PATIENCE, async || {
+        let topics = cluster.admin().list_topics().await.map_err(|error| error.to_string())?;
+        topics.iter().find(|known| known.view.name == topic).ok_or("no topic")?;
+        let letters = read_letters(&client, topic).await;
+        if letters.len() >= count { Ok(letters) } else { Err(format!("{} letters", letters.len())) }
+    });
+    letters.await.unwrap()
+}
+
+/// Waits until the message of the alarm contains `text`; for `None`, until there is no alarm.
+async fn until_alarm(cluster: &Cluster, text: Option<&str>) {
+    let admin = cluster.admin();
+    let reached = wait_for("the state of the alarm", PATIENCE, async || {
+        let alarms = BrokerAlarm::of_brokers(&admin, &[BrokerId(1)]).await.remove(0).1.unwrap();
+        match (alarms.iter().find(|alarm| alarm.code == "dead-letters-failing"), text) {
+            (None, None) => Ok(()),
+            (Some(alarm), Some(text)) if alarm.message.contains(text) => Ok(()),
+            _ => Err(format!("{alarms:?}")),
+        }
+    });
+    reached.await.unwrap();
+}
+
+#[tokio::test]
+async fn letters_fit_their_topic_and_lose_only_a_copy_that_is_too_large() {
+    let values = [600, 600, 5_000, 600, 10].map(|len| Bytes::from(vec![b'x'; len]));
+    let cluster = start(&values).await;
+    create_topic(
+        &cluster.admin(),
+        "dlq.small",
+        1,
+        &[(ACCEPTS_LETTERS, "true"), ("max.message.bytes", "1000")],
+    )
+    .await;
+    let letter = |group: &str, offset, value| Letter {
+        topic: TOPIC.to_owned(),
+        place: (0, offset),
+        group: group.to_owned(),
+        count: 1,
+        message: REJECTED_MESSAGE.to_owned(),
+        value,
+    };
+
+    reject(&cluster, "copying", "dlq.small", true, 5).await;
+    let copies = values.into_iter().map(|value| (value.len() < 1_000).then_some(value));
+    let expected: Vec<_> =
+        (0..).zip(copies).map(|(offset, value)| letter("copying", offset, value)).collect();
+    assert_eq!(until_letters(&cluster, "dlq.small", 5).await, expected);
+
+    set(
+        &cluster,
+        ConfigResource::AllBrokers,
+        &[("errors.deadletterqueue.auto.create.topics.enable", "true")],
+    )
+    .await;
+    reject(&cluster, "bare", "dlq.new", false, 5).await;
+    let expected: Vec<_> = (0..5).map(|offset| letter("bare", offset, None)).collect();
+    assert_eq!(until_letters(&cluster, "dlq.new", 5).await, expected);
+}
+
+#[tokio::test]
+async fn a_letter_that_cannot_be_written_raises_an_alarm_and_waits() {
+    let cluster = start(&[Bytes::from_static(b"job")]).await;
+    reject(&cluster, "g", "letters", true, 1).await;
+    until_alarm(&cluster, Some("does not begin with \"dlq.\"")).await;
+    set(&cluster, ConfigResource::Group("g".to_owned()), &[("errors.deadletterqueue.topic.name", "dlq.g")])
+        .await;
+    until_alarm(&cluster, Some("the topic dlq.g does not exist")).await;
+    create_topic(&cluster.admin(), "dlq.g", 1, &[]).await;
+    until_alarm(&cluster, Some("does not accept dead letters")).await;
+    assert_eq!(read_letters(&cluster.client(), "dlq.g").await, []);
+
+    set(&cluster, ConfigResource::Topic("dlq.g".to_owned()), &[(ACCEPTS_LETTERS, "true")]).await;
+    assert_eq!(until_letters(&cluster, "dlq.g", 1).await[0].value.as_deref(), Some(&b"job"[..]));
+    until_alarm(&cluster, None).await;
+}
