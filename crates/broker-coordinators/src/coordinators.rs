@@ -58,8 +58,8 @@ impl Coordinators {
         let share_partitions = SharePartitions::new(Arc::clone(&replicas), store, started_with, clock);
         broker.add_publisher(share_partitions.clone());
 
-        let groups =
-            GroupCoordinator::new(groups, Arc::clone(&replicas), clock, controller.clone(), peers.clone());
+        let clients = (controller.clone(), share_state.clone());
+        let groups = GroupCoordinator::new(groups, Arc::clone(&replicas), clock, clients, peers.clone());
         broker.add_publisher(groups.runtime().clone());
         broker.spawn_on_control("the maintenance of group offsets", groups.maintain_topic());
 

@@ -1,6 +1,7 @@
 //! The group coordinator: a [`CoordinatorRuntime`] with its state in `__consumer_offsets`.
 
 mod lag;
+mod share;
 mod verifications;
 
 use std::fmt;
@@ -12,7 +13,9 @@ use klamm_broker::clock::Clock;
 use klamm_broker::controller::client::ControllerClient;
 use klamm_broker::peers::BrokerPeers;
 use klamm_broker::replica_manager::ReplicaManager;
-use klamm_coordinator::group::{GroupConfig, GroupQuery, GroupRequest, GroupResponse, GroupShard};
+use klamm_coordinator::group::{
+    GroupConfig, GroupQuery, GroupRequest, GroupResponse, GroupShard, PartitionsByTopic,
+};
 use klamm_protocol::messages::list_groups_response::ListedGroup;
 use klamm_rpc::Deadline;
 use klamm_types::{BrokerId, TopicName};
@@ -22,8 +25,10 @@ use crate::finding::Finder;
 use crate::internal_topic::{InternalTopic, InternalTopicConfig, keep_replicated};
 use crate::metrics::CoordinatorMetrics;
 use crate::runtime::{CoordinatorConfig, CoordinatorRuntime, PendingReply, RequestGuard};
+use crate::share::ShareStateClient;
 
 pub use lag::{GroupLag, GroupOverview};
+pub use share::{ShareOffset, ShareOffsets};
 pub use verifications::{VerificationGuard, Verifications};
 
 /// The topic with the state of all groups.
@@ -68,7 +73,7 @@ pub trait Groups: Send + Sync + fmt::Debug {
 
     /// Queues a request for `group`, which fails if another broker coordinates it. Requests for one group are handled
     /// in the order of these calls. `guard` is dropped as soon as the request has been handled, which may be long
-    /// before its response.
+    /// before its response. What a request changes in the share coordinator is done before the response.
     fn request(
         &self,
         group: &str,
@@ -86,6 +91,13 @@ pub trait Groups: Send + Sync + fmt::Debug {
         query: GroupQuery,
     ) -> BoxFuture<'static, Result<GroupResponse, CoordinatorError>>;
 
+    /// The offsets and lags of a share group: in the partitions of `asked`, or else in all.
+    fn share_offsets<'a>(
+        &'a self,
+        group: &'a str,
+        asked: Option<PartitionsByTopic>,
+    ) -> BoxFuture<'a, Result<ShareOffsets, CoordinatorError>>;
+
     /// The groups that this broker coordinates, limited to these states and types. An empty list is no limit.
     fn list(
         &self,
@@ -99,6 +111,7 @@ pub trait Groups: Send + Sync + fmt::Debug {
 pub struct GroupCoordinator {
     runtime: CoordinatorRuntime<GroupShard>,
     topic: Arc<InternalTopic>,
+    share_state: ShareStateClient,
     pub(crate) peers: BrokerPeers,
     pub(crate) verifications: Verifications,
 }
@@ -110,7 +123,7 @@ impl GroupCoordinator {
         config: GroupCoordinatorConfig,
         replicas: Arc<ReplicaManager>,
         clock: Clock,
-        controller: ControllerClient,
+        (controller, share_state): (ControllerClient, ShareStateClient),
         peers: BrokerPeers,
     ) -> Self {
         let GroupCoordinatorConfig { groups, topic, commit_timeout } = config;
@@ -122,6 +135,7 @@ impl GroupCoordinator {
         Self {
             runtime: CoordinatorRuntime::new(runtime, empty, replicas, clock),
             topic: Arc::new(InternalTopic::new(topic, controller)),
+            share_state,
             peers,
             verifications: Verifications::default(),
         }
@@ -186,7 +200,24 @@ impl Groups for GroupCoordinator {
         request: GroupRequest,
         guard: Option<RequestGuard>,
     ) -> PendingReply<GroupResponse> {
-        self.runtime.request(group, request, guard)
+        match request {
+            GroupRequest::Share(..) | GroupRequest::DeleteGroup(_) => {
+                self.request_with_state_change(group, request, guard)
+            }
+            _ => self.runtime.request(group, request, guard),
+        }
+    }
+
+    fn share_offsets<'a>(
+        &'a self,
+        group: &'a str,
+        asked: Option<PartitionsByTopic>,
+    ) -> BoxFuture<'a, Result<ShareOffsets, CoordinatorError>> {
+        Box::pin(async move {
+            let mut offsets = self.stored_share_offsets(&group.into(), asked.as_ref()).await?;
+            self.add_share_lags(group, &mut offsets).await;
+            Ok(offsets)
+        })
     }
 
     fn verifications(&self) -> &Verifications {

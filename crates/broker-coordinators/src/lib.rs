@@ -24,8 +24,8 @@ mod transactions;
 pub use coordinators::{Coordinators, CoordinatorsConfig};
 pub use error::CoordinatorError;
 pub use groups::{
-    GroupCoordinator, GroupCoordinatorConfig, GroupLag, GroupOverview, Groups, VerificationGuard,
-    Verifications,
+    GroupCoordinator, GroupCoordinatorConfig, GroupLag, GroupOverview, Groups, ShareOffset, ShareOffsets,
+    VerificationGuard, Verifications,
 };
 pub use internal_topic::InternalTopicConfig;
 pub use metrics::{CoordinatorCounts, CoordinatorMetrics};

@@ -102,6 +102,16 @@ impl<R> PendingReply<R> {
         }))
     }
 
+    /// The response that a new task produces. The task also runs to its end if this is dropped.
+    pub(crate) fn spawn(task: impl Future<Output = Result<R, CoordinatorError>> + Send + 'static) -> Self
+    where
+        R: Send + 'static,
+    {
+        let (responder, received) = oneshot::channel();
+        tokio::spawn(async move { drop(responder.send(task.await)) });
+        Self(Ok(received))
+    }
+
     /// Waits for the response.
     pub async fn done(self) -> Result<R, CoordinatorError> {
         // The task ended without a response and was restarted.

@@ -150,7 +150,7 @@ fn read_scope(text: &str) -> Option<Scope> {
 }
 
 /// The reasons why settings have no effect or cannot be used, by the keyword in the table.
-const REASONS: [(&str, &str); 31] = [
+const REASONS: [(&str, &str); 30] = [
     ("threads", "work is spread over the machine's cores; there is no pool of this kind to size"),
     (
         "metrics",
@@ -170,7 +170,6 @@ const REASONS: [(&str, &str); 31] = [
         "transactions",
         "each transaction has a timer, each first write asks its coordinator at once, and none is left unchecked",
     ),
-    ("share", "share groups are not built yet"),
     ("share-state", "the share coordinator works without it"),
     ("streams", "the only assignor is sticky, which assigns no warm-up tasks"),
     ("tests", "Kafka has it for its own tests"),

@@ -16,6 +16,7 @@ mod cluster;
 mod configs;
 mod groups;
 mod metadata;
+mod share_groups;
 mod streams;
 mod topics;
 mod transactions;

@@ -23,6 +23,7 @@ requests! {
     AlterClientQuotasRequest
     AlterConfigsRequest
     AlterPartitionReassignmentsRequest
+    AlterShareGroupOffsetsRequest
     AlterUserScramCredentialsRequest
     ApiVersionsRequest
     ConsumerGroupDescribeRequest
@@ -34,6 +35,7 @@ requests! {
     DeleteAclsRequest
     DeleteGroupsRequest
     DeleteRecordsRequest
+    DeleteShareGroupOffsetsRequest
     DeleteShareGroupStateRequest
     DeleteTopicsRequest
     DescribeAclsRequest
@@ -45,6 +47,7 @@ requests! {
     DescribeLogDirsRequest
     DescribeProducersRequest
     DescribeQuorumRequest
+    DescribeShareGroupOffsetsRequest
     DescribeTopicPartitionsRequest
     DescribeTransactionsRequest
     DescribeUserScramCredentialsRequest
@@ -78,6 +81,8 @@ requests! {
     SaslHandshakeRequest
     ShareAcknowledgeRequest
     ShareFetchRequest
+    ShareGroupDescribeRequest
+    ShareGroupHeartbeatRequest
     StreamsGroupDescribeRequest
     StreamsGroupHeartbeatRequest
     StreamsGroupTopologyDescriptionUpdateRequest

@@ -7,6 +7,7 @@ mod groups;
 mod records;
 mod security;
 mod settings;
+mod share_groups;
 mod share_state;
 mod streams_groups;
 mod topics;
@@ -26,6 +27,8 @@ async fn every_version_is_answered_as_kafka_would() {
     records::are_found(&mut bed).await;
     records::have_producers(&mut bed).await;
     records::have_a_size(&mut bed).await;
+    share_groups::have_members(&mut bed).await;
+    share_groups::read_records(&mut bed).await;
     records::are_deleted(&mut bed).await;
     settings::are_described(&mut bed).await;
     settings::are_replaced(&mut bed).await;

@@ -1,4 +1,4 @@
-//! Metrics of the groups that a broker coordinates.
+//! The states and lags of the groups that a broker coordinates.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{Deadline, TrafficClass};
 use klamm_types::{BrokerId, Offset, PartitionId, TopicId, TopicName, TopicPartition};
 
-use super::{GroupCoordinator, Groups as _};
+use super::{GroupCoordinator, Groups as _, ShareOffsets};
 
 /// How long another broker may take to respond. Its partitions are left out after that.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -46,6 +46,14 @@ struct Position {
     offset: Offset,
 }
 
+/// The replica whose high watermark a lag is measured against.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// That of this broker, if it has one. It may be behind.
+    AnyReplica,
+    Leader,
+}
+
 impl Position {
     fn with_lag(&self, (records, millis): (u64, Option<u64>)) -> GroupLag {
         let (topic, partition) = (self.at.topic.to_string(), self.at.partition.0);
@@ -70,24 +78,53 @@ impl GroupCoordinator {
             if positions.len() >= lags_max {
                 break;
             }
-            positions.extend(self.positions_of(group.group_id).await);
+            if group.group_type == "share" {
+                let offsets = self.stored_share_offsets(&group.group_id.as_str().into(), None).await;
+                positions.extend(self.share_positions(&group.group_id, &offsets.unwrap_or_default()));
+            } else {
+                positions.extend(self.positions_of(group.group_id).await);
+            }
         }
         positions.truncate(lags_max);
-        overview.lags = self.lags_of(positions).await;
+        overview.lags = self.lags_of(positions, Source::AnyReplica).await;
         overview
     }
 
-    async fn lags_of(&self, positions: Vec<Position>) -> Vec<GroupLag> {
+    /// Sets the lags in the offsets of a share group, except where the leader does not respond.
+    pub(super) async fn add_share_lags(&self, group: &str, offsets: &mut ShareOffsets) {
+        let image = self.replicas().image();
+        for lag in self.lags_of(self.share_positions(group, offsets), Source::Leader).await {
+            let topic = TopicName::new(&lag.topic).ok().and_then(|name| image.topics.topic_by_name(&name));
+            if let Some(offset) =
+                topic.and_then(|topic| offsets.get_mut(&(topic.id, PartitionId(lag.partition))))
+            {
+                offset.lag = Some(lag.records);
+            }
+        }
+    }
+
+    fn share_positions(&self, group: &str, offsets: &ShareOffsets) -> Vec<Position> {
+        let image = self.replicas().image();
+        let positions = offsets.iter().filter_map(|((topic, partition), offset)| {
+            let at = TopicPartition::new(image.topics.topic(*topic)?.name.clone(), *partition);
+            Some(Position { group: group.to_owned(), at, offset: offset.progress? })
+        });
+        positions.collect()
+    }
+
+    async fn lags_of(&self, positions: Vec<Position>, source: Source) -> Vec<GroupLag> {
         let image = self.replicas().image();
         let (mut local, mut replicas) = (Vec::new(), Vec::new());
         let mut remote: BTreeMap<BrokerId, Vec<(TopicId, Position)>> = BTreeMap::new();
         for position in positions {
             let Some(topic) = image.topics.topic_by_name(&position.at.topic) else { continue };
-            if let Ok(replica) = self.replicas().partition(topic.id, position.at.partition) {
+            let leader = topic.partition(position.at.partition).and_then(|found| found.leader);
+            if (source == Source::AnyReplica || leader == Some(self.replicas().node_id()))
+                && let Ok(replica) = self.replicas().partition(topic.id, position.at.partition)
+            {
                 replicas.push((replica, position.offset));
                 local.push(position);
-            } else if let Some(leader) = topic.partition(position.at.partition).and_then(|found| found.leader)
-            {
+            } else if let Some(leader) = leader {
                 remote.entry(leader).or_default().push((topic.id, position));
             }
         }

@@ -9,6 +9,9 @@ use klamm_protocol::ErrorCode;
 
 use super::*;
 
+#[path = "share_groups_test.rs"]
+mod share_groups;
+
 const TOPIC: i16 = 29;
 const GROUP: i16 = 30;
 const CLUSTER: i16 = 31;

@@ -66,6 +66,11 @@ impl Cluster {
         Some(self.metadata.image().topics.topic_by_name(&TopicName::new(topic).ok()?)?.partitions().count())
     }
 
+    /// Whether the feature `share.version` enables share groups.
+    pub(crate) fn has_share_groups(&self) -> bool {
+        self.metadata.image().features.level(klamm_metadata::SHARE_VERSION) >= 1
+    }
+
     /// The current metadata, with the endpoints of `listener`.
     pub(crate) fn view(&self, listener: &Arc<str>) -> ClusterView {
         ClusterView { image: self.metadata.image(), broker: self.broker, listener: listener.clone() }

@@ -10,6 +10,7 @@ pub(crate) mod join_group;
 pub(crate) mod leave_group;
 pub(crate) mod list_groups;
 pub(crate) mod requests;
+mod share;
 pub(crate) mod sync_group;
 
 use std::sync::Arc;
@@ -36,7 +37,7 @@ pub(crate) fn add_group_apis(
     cluster: &Arc<Cluster>,
     groups: &Arc<dyn Groups>,
 ) -> ApiTableBuilder {
-    table
+    share::add_share_group_apis(table, cluster, groups)
         .handler(JoinGroupHandler::new(groups.clone()))
         .handler(SyncGroupHandler::new(groups.clone()))
         .handler(HeartbeatHandler::new(groups.clone()))

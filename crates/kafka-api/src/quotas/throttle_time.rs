@@ -47,3 +47,8 @@ with_throttle_time! {
     UnregisterBrokerResponse UnregisterControllerResponse UpdateFeaturesResponse
     StreamsGroupDescribeResponse StreamsGroupHeartbeatResponse StreamsGroupTopologyDescriptionUpdateResponse
 }
+
+with_throttle_time! {
+    AlterShareGroupOffsetsResponse DeleteShareGroupOffsetsResponse DescribeShareGroupOffsetsResponse
+    ShareGroupDescribeResponse ShareGroupHeartbeatResponse
+}

@@ -31,7 +31,8 @@ impl GroupShard {
                 },
             }),
             ShareQuery::Partitions => {
-                let mut topics = group.map(|group| group.topics().initialized.clone()).unwrap_or_default();
+                let mut topics =
+                    group.map(|group| group.topics().initialized_partitions()).unwrap_or_default();
                 topics.retain(|id, _| image.topics.topic(*id).is_some());
                 ShareResponse::Partitions(topics)
             }

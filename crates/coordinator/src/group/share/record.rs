@@ -77,6 +77,11 @@ impl ShareTopicsValue {
             || self.deleting.contains_key(&topic)
     }
 
+    pub(super) fn initialized_partitions(&self) -> PartitionsByTopic {
+        let topics = self.initialized.iter();
+        topics.map(|(id, topic)| (*id, topic.partitions.iter().copied().collect())).collect()
+    }
+
     pub(super) fn is_initialized(&self, topic: TopicId, partition: PartitionId) -> bool {
         self.initialized.get(&topic).is_some_and(|known| known.partitions.contains(&partition))
     }

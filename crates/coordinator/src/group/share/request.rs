@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::share_group_describe_response::DescribedGroup;
 use klamm_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use klamm_types::{Offset, PartitionId, TopicId};
 
-use super::record::NamedPartitions;
 use crate::group::{ApiError, Caller, PartitionsByTopic};
 
 /// The start offset of each partition. With `None`, its leader chooses one by `share.auto.offset.reset`.
@@ -41,10 +41,10 @@ pub enum ShareResponse {
     Heartbeat(ShareGroupHeartbeatResponse, Option<Arc<StateChange>>),
     /// An administrator's request has begun with this change, or is rejected.
     Begun(Result<Arc<StateChange>, ApiError>),
-    /// Whether the group has stored the outcome of its change.
-    Finished(Result<(), ApiError>),
+    /// The group has stored the outcome of its change, and this is the result for each topic of it.
+    Finished(Result<BTreeMap<TopicId, ErrorCode>, ApiError>),
     Describe(DescribedGroup),
-    Partitions(BTreeMap<TopicId, NamedPartitions>),
+    Partitions(PartitionsByTopic),
 }
 
 /// What the broker must do in the share coordinator for a group, before it sends [`ShareRequest::StateChanged`].
@@ -66,7 +66,7 @@ pub struct StateChange {
 pub struct StateOutcome {
     pub id: u128,
     /// The topics in which the change has failed for at least one partition.
-    pub failed: BTreeSet<TopicId>,
+    pub failed: BTreeMap<TopicId, ErrorCode>,
     /// The highest stored state epoch that has fenced the change. A deleted group with the same name may have left it.
     pub fenced_by: Option<i32>,
 }

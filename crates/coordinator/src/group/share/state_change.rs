@@ -129,7 +129,10 @@ impl ShareStep<'_, '_> {
 
     /// Stores what the pending change has achieved. A topic counts only if all its partitions have succeeded, because
     /// the rest of a topic that has initialized partitions would start at offset 0.
-    pub(super) fn finish_change(&mut self, outcome: &StateOutcome) -> Result<(), ApiError> {
+    pub(super) fn finish_change(
+        &mut self,
+        outcome: &StateOutcome,
+    ) -> Result<BTreeMap<TopicId, ErrorCode>, ApiError> {
         let group = self.group();
         let Some(pending) = group.pending.as_ref().filter(|pending| pending.change.id == outcome.id) else {
             let message =
@@ -138,11 +141,14 @@ impl ShareStep<'_, '_> {
         };
         self.update(|group| group.pending = None);
         self.cancel_timer(ShareTimer::StateChange);
+        let changed = pending.change.delete.keys().chain(pending.change.initialize.keys());
+        let codes =
+            changed.map(|id| (*id, outcome.failed.get(id).copied().unwrap_or(ErrorCode::None))).collect();
         if pending.deletes_group && outcome.failed.is_empty() {
             self.write_group_tombstones();
-            return Ok(());
+            return Ok(codes);
         }
-        let succeeded = |id: &&TopicId| !outcome.failed.contains(*id);
+        let succeeded = |id: &&TopicId| !outcome.failed.contains_key(*id);
         let mut topics = (*group.topics()).clone();
         for id in pending.change.delete.keys().filter(succeeded) {
             topics.deleting.remove(id);
@@ -156,7 +162,7 @@ impl ShareStep<'_, '_> {
             self.raise_epoch_above(group.epoch().max(outcome.fenced_by.unwrap_or(0)));
             self.assign();
         }
-        Ok(())
+        Ok(codes)
     }
 
     fn write_topics(&mut self, topics: ShareTopicsValue) {

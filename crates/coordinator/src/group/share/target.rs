@@ -61,10 +61,7 @@ impl ShareStep<'_, '_> {
     pub(super) fn assign(&mut self) {
         let group = self.group();
         let image = &self.step.context.image;
-        let known = group.topics();
-        let initialized = known.initialized.iter();
-        let partitions: PartitionsByTopic =
-            initialized.map(|(id, topic)| (*id, topic.partitions.iter().copied().collect())).collect();
+        let partitions = group.topics().initialized_partitions();
         let none = PartitionsByTopic::new();
         let subscribers = group.members.iter().map(|(id, member)| Subscriber {
             topics: member

@@ -1,0 +1,66 @@
+//! DeleteShareGroupOffsets (92): deletes the state of a share group without members in some topics, which the group
+//! then reads as if they were new to it.
+
+use klamm_coordinator::group::ShareRequest;
+use klamm_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as Topic;
+use klamm_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
+use klamm_protocol::{ErrorCode, VersionRange};
+use klamm_types::TopicId;
+
+use super::{ShareGroups, message, topic};
+use crate::dispatch::context::RequestContext;
+use crate::dispatch::table::{Handler, PendingResponse, Response};
+
+pub(super) struct DeleteShareGroupOffsetsHandler(pub(super) ShareGroups);
+
+impl Handler for DeleteShareGroupOffsetsHandler {
+    type Request = DeleteShareGroupOffsetsRequest;
+
+    const VERSIONS: VersionRange = DeleteShareGroupOffsetsRequest::VERSIONS;
+
+    fn handle(
+        &self,
+        _context: RequestContext,
+        request: DeleteShareGroupOffsetsRequest,
+    ) -> PendingResponse<DeleteShareGroupOffsetsResponse> {
+        let image = self.0.cluster.metadata.image();
+        let asked = request.topics.into_iter().map(|asked| {
+            let id = topic(&image, &asked.topic_name).map(|topic| topic.id);
+            (asked.topic_name, id)
+        });
+        let asked: Vec<(String, Option<TopicId>)> = asked.collect();
+        let ids = asked.iter().filter_map(|(_, id)| *id).collect();
+        let changed = self.0.change_offsets(&request.group_id, ShareRequest::DeleteOffsets(ids));
+        PendingResponse::later(async move {
+            let mut response = DeleteShareGroupOffsetsResponse::default();
+            match changed.await {
+                Ok(codes) => {
+                    for (name, id) in asked {
+                        response.responses.push(result(name, id, id.and_then(|id| codes.get(&id).copied())));
+                    }
+                }
+                Err(error) => {
+                    response.error_code = error.code.code();
+                    response.error_message = Some(error.message);
+                }
+            }
+            Response::Message(response)
+        })
+    }
+}
+
+/// `code` is `None` if the topic does not exist, or if the group has no state for it.
+fn result(topic_name: String, id: Option<TopicId>, code: Option<ErrorCode>) -> Topic {
+    let has_no_state = id.is_some() && code.is_none();
+    let code = code.unwrap_or(ErrorCode::UnknownTopicOrPartition);
+    Topic {
+        topic_name,
+        topic_id: id.unwrap_or(TopicId::ZERO).into(),
+        error_code: code.code(),
+        error_message: if has_no_state {
+            Some("There is no offset information to delete.".to_owned())
+        } else {
+            message(code)
+        },
+    }
+}
