@@ -235,6 +235,7 @@ impl SharePartition {
     fn acquire_due(&mut self, now: Now, fetch: &mut Fetch, offsets: Range<Offset>) {
         let mut from = offsets.start;
         let mut is_batch_begun = false;
+        let mut has_new_records = false;
         while let Some(range) = self.pending.next_due(from..offsets.end.min(fetch.ahead.end), now.wall) {
             let first = range.offsets.start;
             let count = range.delivery_count;
@@ -245,9 +246,12 @@ impl SharePartition {
                 self.give_up(range.offsets, count, DeadLetterCause::DeliveryLimit);
                 continue;
             }
-            let room = self.room(first, count).min(fetch.records_max.saturating_sub(fetch.records));
+            let locks = self.room(first, count);
+            // A redelivery needs no room in the window, so it must not take new records with it.
+            let completes_batch = is_batch_begun && (count > 0 || has_new_records || locks > 0);
+            let room = locks.min(fetch.records_max.saturating_sub(fetch.records));
             let room = match fetch.mode {
-                AcquireMode::BatchOptimized { .. } if is_batch_begun || room > 0 => u64::MAX,
+                AcquireMode::BatchOptimized { .. } if completes_batch || room > 0 => u64::MAX,
                 AcquireMode::BatchOptimized { .. } | AcquireMode::RecordLimit => room,
             };
             self.throttle(fetch, &range);
@@ -258,6 +262,7 @@ impl SharePartition {
             }
             from = end;
             is_batch_begun = true;
+            has_new_records |= count == 0;
             self.lock(now, fetch, first..end, count + 1);
         }
     }

@@ -42,6 +42,14 @@ fn a_record_limit_keeps_the_window_exactly() {
     assert_eq!(queue.fetch("b"), []);
 }
 
+#[test]
+fn a_redelivery_takes_no_new_records_of_its_batch_beyond_the_window() {
+    let mut queue = Queue::new(with_locks(10), &[8, 8]);
+    queue.fetch_exactly("a", 100);
+    queue.acknowledge("a", 8, 9, RELEASE);
+    assert_eq!(queue.fetch("b"), [(8, 9, 2)]);
+}
+
 /// KAFKA-17541
 #[test]
 fn a_failing_batch_comes_in_ever_smaller_parts_and_last_deliveries_come_alone() {
