@@ -129,7 +129,7 @@ impl GroupCoordinator {
         let mut outcome = StateOutcome { id: change.id, ..StateOutcome::default() };
         let mut deletions = Vec::new();
         for key in keys(group, &change.delete) {
-            deletions.push(async move { (key.topic_id, state.delete(&key).await) });
+            deletions.push(async move { (key.topic_id, state.delete(&key, change.issued_at).await) });
         }
         for (topic_id, result) in join_all(deletions).await {
             match result {
@@ -146,7 +146,9 @@ impl GroupCoordinator {
             for (partition, start_offset) in offsets {
                 let key = ShareKey { group: Arc::clone(group), topic_id: *topic_id, partition: *partition };
                 initializations.push(async move {
-                    let error = state.initialize(&key, change.state_epoch, *start_offset).await.err()?;
+                    let initialized =
+                        state.initialize(&key, change.state_epoch, *start_offset, change.issued_at);
+                    let error = initialized.await.err()?;
                     let is_fenced = error == StateError::FencedStateEpoch;
                     let stored = if is_fenced { state.summarize(&key).await.ok().flatten() } else { None };
                     Some((key.topic_id, error, stored.map(|stored| stored.state_epoch)))

@@ -11,7 +11,7 @@ use klamm_coordinator::share::state::{StateOperation, StateOutcome};
 use klamm_coordinator::share::{ShareKey, ShareState, StateError, StateSummary, StateWrite};
 use klamm_pb::share::v1 as pb;
 use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{Backoff, BrokerId, LeaderEpoch, Offset};
+use klamm_types::{Backoff, BrokerId, LeaderEpoch, Offset, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{ShareCoordinator, convert};
@@ -52,14 +52,20 @@ impl ShareStateClient {
     }
 
     /// Creates the state, or resets it if `state_epoch` is higher than the stored one. Without a start offset, the first
-    /// leader chooses one.
+    /// leader chooses one. `issued_at` is that of the group's change, as in [`StateOperation`].
     pub async fn initialize(
         &self,
         key: &ShareKey,
         state_epoch: i32,
         start_offset: Option<Offset>,
+        issued_at: Timestamp,
     ) -> Result<(), StateError> {
-        self.execute(key, StateOperation::Initialize { state_epoch, start_offset }).await.map(drop)
+        self.execute(
+            key,
+            StateOperation::Initialize { state_epoch, start_offset, issued_at: Some(issued_at) },
+        )
+        .await
+        .map(drop)
     }
 
     /// Returns the state. From then on, writes with a lower leader epoch are fenced.
@@ -84,8 +90,8 @@ impl ShareStateClient {
     }
 
     /// Also succeeds if there is no state.
-    pub async fn delete(&self, key: &ShareKey) -> Result<(), StateError> {
-        self.execute(key, StateOperation::Delete).await.map(drop)
+    pub async fn delete(&self, key: &ShareKey, issued_at: Timestamp) -> Result<(), StateError> {
+        self.execute(key, StateOperation::Delete { issued_at: Some(issued_at) }).await.map(drop)
     }
 
     async fn execute(&self, key: &ShareKey, operation: StateOperation) -> Result<StateOutcome, StateError> {

@@ -10,8 +10,10 @@ use klamm_types::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId};
 
 pub(super) fn operation_to_pb(key: &ShareKey, operation: &StateOperation) -> pb::StateOperation {
     let mut state = pb::State::default();
+    let mut issued = None;
     let kind = match operation {
-        StateOperation::Initialize { state_epoch, start_offset } => {
+        StateOperation::Initialize { state_epoch, start_offset, issued_at } => {
+            issued = *issued_at;
             state.state_epoch = *state_epoch;
             state.start_offset = start_offset.map(|offset| offset.0);
             Kind::Initialize
@@ -31,7 +33,10 @@ pub(super) fn operation_to_pb(key: &ShareKey, operation: &StateOperation) -> pb:
             };
             Kind::Write
         }
-        StateOperation::Delete => Kind::Delete,
+        StateOperation::Delete { issued_at } => {
+            issued = *issued_at;
+            Kind::Delete
+        }
         StateOperation::Summarize => Kind::Summarize,
     };
     pb::StateOperation {
@@ -40,7 +45,7 @@ pub(super) fn operation_to_pb(key: &ShareKey, operation: &StateOperation) -> pb:
         topic_id: Bytes::copy_from_slice(&key.topic_id.0),
         partition: key.partition.0,
         state: Some(state),
-        issued_at: None,
+        issued_at: issued.map(|time| time.0),
     }
 }
 
@@ -54,8 +59,11 @@ pub(in crate::share) fn operation_from_pb(message: pb::StateOperation) -> Option
     let state = message.state?;
     let start_offset = state.start_offset.map(Offset);
     let leader_epoch = LeaderEpoch(state.leader_epoch);
+    let issued_at = message.issued_at.map(Timestamp);
     let operation = match Kind::try_from(message.kind).ok()? {
-        Kind::Initialize => StateOperation::Initialize { state_epoch: state.state_epoch, start_offset },
+        Kind::Initialize => {
+            StateOperation::Initialize { state_epoch: state.state_epoch, start_offset, issued_at }
+        }
         Kind::Read => StateOperation::Read(leader_epoch),
         Kind::Write => StateOperation::Write(StateWrite {
             state_epoch: state.state_epoch,
@@ -65,7 +73,7 @@ pub(in crate::share) fn operation_from_pb(message: pb::StateOperation) -> Option
             complete_count: state.complete_count,
             batches: unpack_batches(&state.batches)?,
         }),
-        Kind::Delete => StateOperation::Delete,
+        Kind::Delete => StateOperation::Delete { issued_at },
         Kind::Summarize => StateOperation::Summarize,
     };
     Some((key, operation))
@@ -167,11 +175,15 @@ mod tests {
             batches: batches(),
         };
         for operation in [
-            StateOperation::Initialize { state_epoch: 1, start_offset: None },
-            StateOperation::Initialize { state_epoch: 1, start_offset: Some(Offset::ZERO) },
+            StateOperation::Initialize { state_epoch: 1, start_offset: None, issued_at: None },
+            StateOperation::Initialize {
+                state_epoch: 1,
+                start_offset: Some(Offset::ZERO),
+                issued_at: Some(Timestamp(6)),
+            },
             StateOperation::Read(LeaderEpoch(3)),
             StateOperation::Write(write),
-            StateOperation::Delete,
+            StateOperation::Delete { issued_at: Some(Timestamp(7)) },
             StateOperation::Summarize,
         ] {
             assert_eq!(operation_from_pb(operation_to_pb(&key, &operation)), Some((key.clone(), operation)));

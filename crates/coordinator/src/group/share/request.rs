@@ -6,7 +6,7 @@ use std::sync::Arc;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::share_group_describe_response::DescribedGroup;
 use klamm_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use klamm_types::{Offset, PartitionId, TopicId};
+use klamm_types::{Offset, PartitionId, Timestamp, TopicId};
 
 use crate::group::{ApiError, Caller, PartitionsByTopic};
 
@@ -48,12 +48,14 @@ pub enum ShareResponse {
 }
 
 /// What the broker must do in the share coordinator for a group, before it sends [`ShareRequest::StateChanged`].
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StateChange {
     /// A random number, so that no coordinator mistakes the outcome of another change for that of its own.
     pub id: u128,
     /// The state epoch for `initialize`: the group epoch.
     pub state_epoch: i32,
+    /// The wall time, by which the share coordinator recognizes late operations of earlier changes.
+    pub issued_at: Timestamp,
     /// After this time, the group no longer waits for the outcome.
     pub timeout_ms: i32,
     pub delete: PartitionsByTopic,

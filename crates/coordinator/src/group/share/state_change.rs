@@ -93,7 +93,9 @@ impl ShareStep<'_, '_> {
             id: context.random,
             state_epoch: group.epoch(),
             timeout_ms: self.shard.config.share.state_change_timeout_ms,
-            ..StateChange::default()
+            issued_at: context.wall,
+            delete: BTreeMap::new(),
+            initialize: StartOffsets::new(),
         };
         // A deletion that has not finished is repeated before its topic is initialized again.
         let unfinished = initialize.keys().filter(|id| topics.deleting.contains_key(id));

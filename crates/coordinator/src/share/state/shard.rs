@@ -13,6 +13,9 @@ use crate::{Context, Effects, MalformedRecord, RecordPosition, RequestId, Shard,
 const GROUP_ID_LEN_MAX: usize = i16::MAX as usize;
 /// The most batches in a write, whose record then has at most 800 kB.
 const WRITE_BATCHES_MAX: usize = 25_000;
+/// No operation arrives later than this. A state that seems newer still was initialized by a wrong clock, which must not
+/// keep it from being reset or deleted.
+const LATENESS_MAX_MS: i64 = 300_000;
 
 /// Settings of the share coordinator, with their Kafka names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,17 +34,23 @@ impl Default for StateConfig {
 }
 
 /// An operation on the state of a share partition. Each can be repeated.
+///
+/// `issued_at` is the wall time at which the group began the change; Kafka's requests have none. It fences an operation
+/// that arrives after a later initialization. State epochs cannot: they begin again when a group is deleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StateOperation {
-    /// Creates the state, or resets it if the epoch is higher. With the same epoch nothing changes.
+    /// Creates the state, or resets it if the epoch is higher or the change is a later one. Otherwise nothing changes.
     Initialize {
         state_epoch: i32,
         start_offset: Option<Offset>,
+        issued_at: Option<Timestamp>,
     },
     /// Returns the state, and fences the writes of earlier leaders.
     Read(LeaderEpoch),
     Write(StateWrite),
-    Delete,
+    Delete {
+        issued_at: Option<Timestamp>,
+    },
     /// Changes nothing. Only as a [query](Shard::query) does it see just the committed state.
     Summarize,
 }
@@ -106,10 +115,14 @@ impl ShareShard {
         let returns_state = matches!(operation, StateOperation::Read(_));
         let value = match operation {
             StateOperation::Summarize => return Ok(StateOutcome::Summary(self.summary(key))),
-            StateOperation::Delete => StateValue::Tombstone,
+            // A change that does both deletes first.
+            StateOperation::Delete { issued_at } if self.lateness_ms(key, issued_at).is_some() => {
+                return Err(StateError::FencedStateEpoch);
+            }
+            StateOperation::Delete { .. } => StateValue::Tombstone,
             _ if !exists(context, key) => return Err(StateError::UnknownPartition),
-            StateOperation::Initialize { state_epoch, start_offset } => {
-                self.initialize(context.wall, key, state_epoch, start_offset)?
+            StateOperation::Initialize { state_epoch, start_offset, issued_at } => {
+                self.initialize(context.wall, key, state_epoch, start_offset, issued_at)?
             }
             StateOperation::Read(leader_epoch) => self.read(key, leader_epoch)?,
             StateOperation::Write(write) => self.write(key, &write)?,
@@ -120,29 +133,39 @@ impl ShareShard {
         Ok(state.map_or(StateOutcome::Done, StateOutcome::State))
     }
 
+    /// How long before the change that has initialized the state an operation was issued. `None` if it was issued later.
+    fn lateness_ms(&self, key: &ShareKey, issued_at: Option<Timestamp>) -> Option<i64> {
+        let lateness_ms = self.entries.get(key)?.header.initialized_at.millis_since(issued_at?);
+        (0..=LATENESS_MAX_MS).contains(&lateness_ms).then_some(lateness_ms)
+    }
+
     fn initialize(
         &self,
         wall: Timestamp,
         key: &ShareKey,
         state_epoch: i32,
         start_offset: Option<Offset>,
+        issued_at: Option<Timestamp>,
     ) -> Result<StateValue, StateError> {
         if state_epoch < 0 || start_offset.is_some_and(|offset| offset < Offset::ZERO) {
             return Err(StateError::Invalid);
         }
+        let lateness_ms = self.lateness_ms(key, issued_at);
+        let may_be_repeated = issued_at.is_none() || lateness_ms == Some(0);
         let snapshot_epoch = match self.entries.get(key) {
-            Some(entry) if entry.header.state_epoch > state_epoch => {
+            Some(entry) if entry.header.state_epoch > state_epoch || lateness_ms > Some(0) => {
                 return Err(StateError::FencedStateEpoch);
             }
-            Some(entry) if entry.header.state_epoch == state_epoch => {
+            Some(entry) if entry.header.state_epoch == state_epoch && may_be_repeated => {
                 return Ok(entry.update(entry.progress, Vec::new()));
             }
             Some(entry) => entry.header.snapshot_epoch.wrapping_add(1),
             None => 0,
         };
         let complete_count = if start_offset.is_some() { 0 } else { -1 };
+        let initialized_at = issued_at.unwrap_or(wall);
         Ok(StateValue::Snapshot {
-            header: SnapshotHeader { snapshot_epoch, state_epoch, initialized_at: wall, written_at: wall },
+            header: SnapshotHeader { snapshot_epoch, state_epoch, initialized_at, written_at: wall },
             progress: Progress { leader_epoch: LeaderEpoch(0), start_offset, complete_count },
             batches: Vec::new(),
             is_partial: false,

@@ -99,7 +99,7 @@ fn key(partition: i32) -> ShareKey {
 }
 
 fn initialize(state_epoch: i32, start_offset: Option<i64>) -> StateOperation {
-    StateOperation::Initialize { state_epoch, start_offset: start_offset.map(Offset) }
+    StateOperation::Initialize { state_epoch, start_offset: start_offset.map(Offset), issued_at: None }
 }
 
 fn batch(first: i64, last: i64, state: DeliveryState, delivery_count: i16) -> StateBatch {
@@ -190,11 +190,33 @@ fn a_reset_forgets_the_batches_and_fences_open_sessions_but_a_repeated_one_chang
 }
 
 #[test]
+fn an_operation_of_an_earlier_change_is_fenced_unless_a_clock_was_wrong() {
+    let mut test = TestShard::new();
+    let delete = |time| StateOperation::Delete { issued_at: Some(Timestamp(time)) };
+    let reset = |state_epoch, time| StateOperation::Initialize {
+        state_epoch,
+        start_offset: Some(Offset(time)),
+        issued_at: Some(Timestamp(time)),
+    };
+    test.execute(0, reset(1, 400_000)).unwrap();
+    test.write(write(400_010, 0, &[])).unwrap();
+    for late in [delete(400_000), delete(399_000), reset(9, 399_999)] {
+        assert_eq!(test.execute(0, late), Err(StateError::FencedStateEpoch));
+    }
+    test.execute(0, reset(1, 400_000)).unwrap();
+    assert_eq!(test.summary().start_offset, Some(Offset(400_010)));
+    test.execute(0, reset(2, 5)).unwrap();
+    assert_eq!(test.summary().start_offset, Some(Offset(5)));
+    test.execute(0, delete(6)).unwrap();
+    assert_eq!(test.shard.summary(&key(0)), None);
+}
+
+#[test]
 fn a_leader_of_a_deleted_group_cannot_write_to_its_successor() {
     let mut test = TestShard::new();
     let late = StateWrite { initialized_at: Some(test.now), ..write(10, 0, &[]) };
     test.write(late.clone()).unwrap();
-    test.execute(0, StateOperation::Delete).unwrap();
+    test.execute(0, StateOperation::Delete { issued_at: None }).unwrap();
     assert_eq!(test.write(late.clone()), Err(StateError::NotInitialized));
     test.now = test.now.plus_millis(1);
     test.execute(0, initialize(1, None)).unwrap();
@@ -205,8 +227,11 @@ fn a_leader_of_a_deleted_group_cannot_write_to_its_successor() {
 #[test]
 fn an_operation_without_effect_still_waits_for_a_commit() {
     let mut test = TestShard::new();
-    let repeated =
-        [(0, initialize(1, Some(0))), (0, StateOperation::Read(LeaderEpoch(0))), (1, StateOperation::Delete)];
+    let repeated = [
+        (0, initialize(1, Some(0))),
+        (0, StateOperation::Read(LeaderEpoch(0))),
+        (1, StateOperation::Delete { issued_at: None }),
+    ];
     for (partition, operation) in repeated {
         let before = test.log.len();
         test.execute(partition, operation).unwrap();
@@ -227,7 +252,10 @@ fn invalid_operations_write_nothing() {
     assert_eq!(test.execute(1, StateOperation::Read(LeaderEpoch(0))), Err(StateError::NotInitialized));
     for group in [String::new(), "g".repeat(40_000)] {
         let key = ShareKey { group: group.into(), ..key(0) };
-        assert_eq!(test.execute_for(key, StateOperation::Delete), Err(StateError::Invalid));
+        assert_eq!(
+            test.execute_for(key, StateOperation::Delete { issued_at: None }),
+            Err(StateError::Invalid)
+        );
     }
     assert_eq!(test.log.len(), 1);
 }
@@ -295,7 +323,7 @@ fn replay_from_any_offset_up_to_the_prunable_one_gives_the_same_state() {
             let state = random.pick(&[Available, Acknowledged]).unwrap();
             let written = write(round / 2, 1, &[batch(first, first + 2, state, 1)]);
             let operation = match random.below(20) {
-                0 => StateOperation::Delete,
+                0 => StateOperation::Delete { issued_at: None },
                 1..=3 => initialize(state_epoch + 1, random.one_in(2).then_some(round)),
                 4 => StateOperation::Read(LeaderEpoch(leader_epoch + 1)),
                 _ => StateOperation::Write(StateWrite {

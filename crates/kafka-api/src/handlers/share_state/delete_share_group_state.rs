@@ -16,8 +16,10 @@ impl StateRequest for DeleteShareGroupStateRequest {
 
     fn operations(&self) -> ByPartition<Option<StateOperation>> {
         let topics = self.topics.iter().map(|topic| {
-            let operations =
-                topic.partitions.iter().map(|data| (data.partition, Some(StateOperation::Delete)));
+            let operations = topic
+                .partitions
+                .iter()
+                .map(|data| (data.partition, Some(StateOperation::Delete { issued_at: None })));
             (topic.topic_id, operations.collect())
         });
         topics.collect()

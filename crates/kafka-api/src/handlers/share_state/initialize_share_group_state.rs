@@ -23,7 +23,11 @@ impl StateRequest for InitializeShareGroupStateRequest {
                 let start_offset = (data.start_offset != -1).then_some(Offset(data.start_offset));
                 (
                     data.partition,
-                    Some(StateOperation::Initialize { state_epoch: data.state_epoch, start_offset }),
+                    Some(StateOperation::Initialize {
+                        state_epoch: data.state_epoch,
+                        start_offset,
+                        issued_at: None,
+                    }),
                 )
             });
             (topic.topic_id, operations.collect())
