@@ -64,6 +64,18 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: tests("klamm-replica", &["search", "world"], &[]),
     },
     Campaign {
+        name: "share-seeds",
+        what: "3,000 simulated share groups",
+        minutes: 5,
+        work: tests("klamm-coordinator", &["share_groups"], &["with_many_seeds"]),
+    },
+    Campaign {
+        name: "waiting-records",
+        what: "a million delayed records of a share group, each with its own due time",
+        minutes: 1,
+        work: tests("klamm-coordinator", &["share_groups"], &["a_million_waiting_records"]),
+    },
+    Campaign {
         name: "brokers",
         what: "brokers in one process that crash again and again",
         minutes: 5,
