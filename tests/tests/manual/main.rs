@@ -8,6 +8,7 @@ mod metrics;
 mod pages;
 mod parsing;
 mod plan;
+mod queues;
 mod shell;
 
 use klamm_tests::cluster::{Cluster, ClusterSpec};

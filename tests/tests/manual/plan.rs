@@ -18,6 +18,9 @@ const RECOVERY: &str = "docs/operate/recovery.md";
 /// The test `registry` runs this page with Python, and compares the output with the printed one.
 const SCHEMAS: &str = "docs/develop/schemas.md";
 
+/// The module `queues` does the same for this page.
+pub(crate) const QUEUES: &str = "docs/develop/queues.md";
+
 /// A block with a line that starts like this is only parsed.
 const NOT_RUN: &[&str] = &[
     // They need a container engine, Kubernetes or root. `cargo xtask deploy-test` checks the image, the compose files,
@@ -77,7 +80,7 @@ pub(crate) fn script(page: &Page) -> String {
     let is_run =
         |block: &String| !block.lines().any(|line| NOT_RUN.iter().any(|start| line.starts_with(start)));
     let blocks: String = page.blocks().into_iter().filter(is_run).collect();
-    if blocks.is_empty() || [RECOVERY, SCHEMAS].contains(&page.path.as_str()) {
+    if blocks.is_empty() || [RECOVERY, SCHEMAS, QUEUES].contains(&page.path.as_str()) {
         return String::new();
     }
     if !WORKED_PATH.contains(&page.path.as_str()) {
