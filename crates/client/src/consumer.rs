@@ -24,8 +24,10 @@ use crate::offsets::{Isolation, OffsetSpec};
 
 mod decode;
 mod fetch;
+mod share;
 
 use fetch::Share;
+pub use share::ShareConsumer;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {

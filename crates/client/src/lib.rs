@@ -8,7 +8,7 @@
 //! - [`Connection`]: one TCP connection. It negotiates versions, pipelines requests, matches responses by correlation
 //!   id, and applies a timeout to every request.
 //! - [`Cluster`]: the known brokers and partition leaders, and one connection to each broker in use.
-//! - [`Admin`], [`Producer`], [`Consumer`], [`GroupConsumer`]: the operations on a cluster.
+//! - [`Admin`], [`Producer`], [`Consumer`], [`GroupConsumer`], [`ShareConsumer`]: the operations on a cluster.
 //! - [`status`]: the state of partitions and disks, the lag of a commit, and the offsets of a reset.
 //!
 //! Every queue is bounded. [`ClientError::is_retryable`] returns whether a retry makes sense. If the connection was
@@ -36,10 +36,11 @@ pub use admin::{
     Reassignment, SecurityAdmin, TopicDescription, TopicSummary, TransactionDescription, TransactionSummary,
     UserDescription,
 };
+pub use admin::{DeadLetterTopic, ShareGroup, ShareRecords, StreamsMember, StreamsStatus};
 pub use admin::{FeatureDescription, LifecycleAdmin};
 pub use cluster::Cluster;
 pub use connection::{Connection, PendingResponse};
-pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, Position, Reset, Stall};
+pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, Position, Reset, ShareConsumer, Stall};
 pub use error::{ApiError, ClientError};
 pub use group_consumer::{GroupConsumer, MemberOptions, Subscription};
 pub use klamm_security::audit;

@@ -3,7 +3,6 @@
 pub(crate) mod bounds;
 pub(crate) mod cached;
 pub(crate) mod disks;
-pub(crate) mod group_kinds;
 pub(crate) mod health;
 pub(crate) mod lag;
 pub(crate) mod loader;

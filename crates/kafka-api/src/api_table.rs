@@ -75,6 +75,8 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
     let changes = Arc::new(ConfigChanges::new(cluster.clone(), log_levels.clone(), key_stores));
     let features = ClusterFeatures::new(cluster.clone(), supported_features);
     let plane = data.plane.clone();
+    let describe_configs = DescribeConfigsHandler::new(cluster.clone(), log_levels, alarms)
+        .with_share_partitions(data.share_partitions.clone());
     let of_transactions = TransactionDependencies {
         cluster: cluster.clone(),
         groups: groups.clone(),
@@ -96,7 +98,7 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
         .handler(CreateTopicsHandler::new(cluster.clone()))
         .handler(DeleteTopicsHandler::new(cluster.clone()))
         .handler(CreatePartitionsHandler::new(cluster.clone()))
-        .handler(DescribeConfigsHandler::new(cluster.clone(), log_levels, alarms))
+        .handler(describe_configs)
         .handler(AlterConfigsHandler::new(changes.clone()))
         .handler(IncrementalAlterConfigsHandler::new(changes))
         .handler(ListConfigResourcesHandler::new(cluster.clone()))

@@ -1,4 +1,4 @@
-//! The console in front of Apache Kafka, which also has share groups and streams groups.
+//! The console in front of Apache Kafka.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ async fn apache_kafka_is_seen_and_changed() {
     }
     start_share_group(&admin).await;
     let page = browser.see("/group?id=workers", "worker-1").await;
-    assert!(page.contains("<strong>share<") && page.contains("at most 2 records"), "{page}");
+    assert!(page.contains("<strong>share<") && page.contains("2 records"), "{page}");
     start_streams_group(&admin).await;
     let page = browser.see("/group?id=counts", "counter-1").await;
     assert!(page.contains("<strong>streams<") && page.contains("href=\"/topics/jobs\""), "{page}");

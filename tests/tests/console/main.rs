@@ -8,6 +8,7 @@ mod large_broker;
 mod login;
 mod measurement;
 mod pages;
+mod queues;
 mod registry;
 mod scale;
 mod schemas;
@@ -35,7 +36,9 @@ async fn one_node() -> Cluster {
     let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
         // The records have timestamps from 1970.
         .with("log.retention.ms", "-1")
-        .with("offsets.topic.num.partitions", "1");
+        .with("offsets.topic.num.partitions", "1")
+        .with("share.coordinator.state.topic.num.partitions", "1")
+        .with("group.streams.initial.rebalance.delay.ms", "0");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_ready().await.unwrap();
     cluster

@@ -15,6 +15,8 @@ mod delete_offsets;
 mod describe;
 mod list;
 mod reset_offsets;
+mod share;
+mod streams;
 pub(crate) mod target;
 
 pub(crate) use describe::duration;
@@ -25,8 +27,10 @@ pub enum GroupCommand {
     /// List the groups with their state.
     List(list::ListArgs),
     /// Show a group's lag in each partition, and the member that owns the partition.
+    ///
+    /// A share group also shows its records in flight and its dead letters, and a Streams group its statuses.
     Describe(describe::DescribeArgs),
-    /// Set the committed offsets of a group. Only shows the change, unless --execute is given.
+    /// Set the committed offsets of a group, or the start offsets of a share group. Only shows the change, unless --execute is given.
     ResetOffsets(reset_offsets::ResetArgs),
     /// Delete groups that have no members, with their offsets.
     Delete(delete::DeleteArgs),

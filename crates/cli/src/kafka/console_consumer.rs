@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use klamm_client::{ConsumedRecord, Position};
 use klamm_types::{Offset, PartitionId, TopicName};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
 use super::connect::{Connect, wait};
 use super::patterns::Pattern;
 use super::properties::{property, with_file};
 use super::{Ended, parse, warn};
-use crate::exit::{Exit, Failure};
+use crate::exit::Exit;
+use crate::records::signals::StopSignals;
 use crate::session::block_on;
 
 mod coordinator_records;
@@ -119,30 +119,6 @@ impl Args {
     /// How long to wait for a record. More than 49 days are no limit.
     fn idle_max(&self) -> Option<Duration> {
         Some(Duration::from_millis(u32::try_from(self.timeout_ms?).ok()?.into()))
-    }
-}
-
-/// Ctrl-C and SIGTERM.
-struct StopSignals([Signal; 2]);
-
-impl StopSignals {
-    fn new() -> Result<Self, Failure> {
-        let listen = |kind| signal(kind).map_err(Failure::Runtime);
-        Ok(Self([listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?]))
-    }
-
-    async fn next(&mut self) {
-        let [interrupt, terminate] = &mut self.0;
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
-    }
-
-    /// A further signal, but not at once: `timeout` sends each signal twice, and the offsets must still be committed.
-    async fn insisted(&mut self) {
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        self.next().await;
     }
 }
 

@@ -159,8 +159,15 @@ impl Args {
         if !self.all_groups {
             return Ok(self.group.clone());
         }
-        Ok(admin.list_groups().await?.into_iter().map(|group| group.group).collect())
+        Ok(consumer_groups(admin).await?.into_iter().map(|group| group.group).collect())
     }
+}
+
+/// Share groups and Streams groups have tools of their own.
+async fn consumer_groups(admin: &Admin) -> Result<Vec<klamm_client::GroupSummary>, ClientError> {
+    let mut groups = admin.list_groups().await?;
+    groups.retain(|group| !matches!(group.kind.as_str(), "share" | "streams"));
+    Ok(groups)
 }
 
 fn wanted(filter: Option<&str>, value: &str) -> bool {
@@ -170,7 +177,7 @@ fn wanted(filter: Option<&str>, value: &str) -> bool {
 }
 
 async fn list(args: &Args, admin: &Admin, stdout: &mut impl Write) -> Result<(), Stop> {
-    let mut groups = admin.list_groups().await?;
+    let mut groups = consumer_groups(admin).await?;
     groups.retain(|group| {
         wanted(args.state.as_deref(), &group.state) && wanted(args.kind.as_deref(), &group.kind)
     });

@@ -26,9 +26,13 @@ use crate::retries::Retries;
 mod description;
 mod lag;
 mod membership;
+mod share;
+mod streams;
 
 pub use description::{GroupDescription, GroupMember};
 pub use lag::PartitionLag;
+pub use share::{DeadLetterTopic, ShareGroup, ShareRecords};
+pub use streams::{StreamsMember, StreamsStatus};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupSummary {
@@ -43,8 +47,10 @@ pub struct GroupSummary {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// The next offset that the group reads.
+    /// The next offset that the group reads. For a share group, its start offset: the first unfinished record.
     pub offset: Offset,
+    /// The number of unfinished records of a share group, if the broker reports it. Some after `offset` may be finished.
+    pub unfinished: Option<u64>,
     /// The leader epoch of the last consumed record, if known.
     pub leader_epoch: Option<LeaderEpoch>,
     /// The metadata string that was committed with the offset.
@@ -62,6 +68,38 @@ pub(super) enum KeyType {
 type PerPartition = Vec<(TopicPartition, Result<(), ApiError>)>;
 
 impl CommittedOffset {
+    /// The group's lag, given the number of offsets from this one to the end of the log.
+    #[must_use]
+    pub fn lag(&self, offsets_to_end: u64) -> u64 {
+        // The broker's number may include deleted records.
+        self.unfinished.map_or(offsets_to_end, |unfinished| unfinished.min(offsets_to_end))
+    }
+
+    /// The committed offsets of a group of this kind, or the start offsets of a share group.
+    pub async fn of_group(
+        admin: &Admin,
+        group: &str,
+        kind: &str,
+    ) -> Result<BTreeMap<TopicPartition, Self>, ClientError> {
+        if kind == ShareGroup::KIND {
+            return ShareGroup::new(admin, group).start_offsets().await;
+        }
+        admin.committed_offsets(group).await
+    }
+
+    /// Sets the offsets that [`Self::of_group`] returns. Returns a result for each partition.
+    pub async fn reset(
+        admin: &Admin,
+        group: &str,
+        kind: &str,
+        offsets: &BTreeMap<TopicPartition, Offset>,
+    ) -> Result<PerPartition, ClientError> {
+        if kind == ShareGroup::KIND {
+            return ShareGroup::new(admin, group).alter_start_offsets(offsets).await;
+        }
+        admin.alter_committed_offsets(group, offsets).await
+    }
+
     /// Like [`Admin::committed_offsets`], but only for the given partitions.
     pub async fn of_partitions(
         admin: &Admin,
@@ -345,7 +383,8 @@ fn committed(answer: OffsetFetchResponse) -> Result<BTreeMap<TopicPartition, Com
         if let Some(at) = partition(topic, number).filter(|_| offset >= 0) {
             let leader_epoch = (epoch >= 0).then_some(LeaderEpoch(epoch));
             let metadata = metadata.unwrap_or_default();
-            offsets.insert(at, CommittedOffset { offset: Offset(offset), leader_epoch, metadata });
+            let offset = Offset(offset);
+            offsets.insert(at, CommittedOffset { offset, unfinished: None, leader_epoch, metadata });
         }
     };
     for topic in answer.topics {

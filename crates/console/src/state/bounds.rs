@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use klamm_client::status::LogRange;
-use klamm_client::{ApiError, ClientError, Cluster, Isolation, OffsetSpec, PartitionOffset, TopicView};
+use klamm_client::{ApiError, ClientError, Cluster, CommittedOffset, Isolation, OffsetSpec, PartitionOffset, TopicView};
 use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, Timestamp, TopicName, TopicPartition};
 
@@ -148,6 +148,11 @@ impl Bounds {
                 }
             }
         }
+    }
+
+    /// Like [`Self::lag`], without the records that a share group has finished.
+    pub(crate) fn group_lag(&self, at: &TopicPartition, committed: &CommittedOffset) -> Option<u64> {
+        Some(committed.lag(self.lag(at, committed.offset)?))
     }
 
     /// The number of offsets in all partitions that responded.

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_client::{Admin, CommittedOffset, GroupDescription, GroupMember, PartitionLag};
+use klamm_client::{Admin, ApiError, ClientError, CommittedOffset, DeadLetterTopic, GroupDescription, GroupMember, PartitionLag, ShareGroup, ShareRecords};
+use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, TopicName, TopicPartition};
 
 use crate::failure::Failure;
 use crate::html::text::count;
 use crate::state::bounds::Bounds;
 use crate::state::cached::Load;
-use crate::state::group_kinds;
 use crate::state::loader::SLICE_PARTITIONS;
 
 /// The lag of several partitions.
@@ -32,6 +32,16 @@ pub(crate) struct GroupLag {
     pub(crate) partitions: Arc<[OwnedPartition]>,
     /// Empty in the first part of a load.
     pub(crate) sums: LagSums,
+    /// Only for a share group, and not in the first part of a load.
+    pub(crate) queue: Option<Queue>,
+}
+
+/// What a share group has besides its lag.
+#[derive(Debug)]
+pub(crate) struct Queue {
+    pub(crate) records: BTreeMap<TopicPartition, ShareRecords>,
+    /// Also `None` if the user may not see the group's settings.
+    pub(crate) dead_letters: Option<DeadLetterTopic>,
 }
 
 #[derive(Debug, Default)]
@@ -62,21 +72,52 @@ impl LagSum {
     }
 }
 
+/// Describes a group of any type.
+pub(crate) async fn describe(admin: &Admin, id: &str) -> Result<GroupDescription, Failure> {
+    match GroupDescription::of_any_kind(admin, id).await {
+        Err(ClientError::Api(ApiError { code: ErrorCode::GroupIdNotFound, .. })) => {
+            Err(Failure::NotFound { what: format!("group {id}") })
+        }
+        outcome => Ok(outcome?),
+    }
+}
+
+impl Queue {
+    async fn load(
+        admin: &Admin,
+        group: &GroupDescription,
+        partitions: &[OwnedPartition],
+    ) -> Result<Option<Self>, Failure> {
+        if !group.is_share() {
+            return Ok(None);
+        }
+        let share = ShareGroup::new(admin, &group.group);
+        let partitions: Vec<_> = partitions.iter().map(|(lag, _)| lag.partition.clone()).collect();
+        let dead_letters = match share.dead_letter_topic().await {
+            Err(error) if error.is_denied() => None,
+            outcome => outcome?,
+        };
+        Ok(Some(Self { records: share.records(&partitions).await, dead_letters }))
+    }
+}
+
 impl GroupLag {
     pub(crate) async fn load(admin: Admin, id: String, load: Load<Self>) -> Result<Self, Failure> {
-        let group = Arc::new(group_kinds::describe(&admin, &id).await?);
-        let committed = group_kinds::offsets(&admin, &id, group.kind).await?;
+        let group = Arc::new(describe(&admin, &id).await?);
+        let committed = CommittedOffset::of_group(&admin, &id, group.kind).await?;
         let mut partitions = partitions_of(&group, committed);
         if partitions.len() <= SLICE_PARTITIONS {
             let bounds = add_bounds(&admin, &mut partitions).await;
             let sums = LagSums::new(&group, &partitions, &bounds);
-            return Ok(Self { group, partitions: partitions.into(), sums });
+            let queue = Queue::load(&admin, &group, &partitions).await?;
+            return Ok(Self { group, partitions: partitions.into(), sums, queue });
         }
         let partitions: Arc<[_]> = partitions.into();
         load.publish(|| Self {
             group: Arc::clone(&group),
             partitions: Arc::clone(&partitions),
             sums: LagSums::default(),
+            queue: None,
         });
         let commit = |lag: &PartitionLag| {
             lag.committed.as_ref().map_or(Offset(i64::MAX), |committed| committed.offset)
@@ -84,7 +125,8 @@ impl GroupLag {
         let commits: Vec<_> =
             partitions.iter().map(|(lag, _)| (lag.partition.clone(), commit(lag))).collect();
         let bounds = Bounds::for_lag(admin.cluster(), &commits, &load.pace).await;
-        Ok(Self { sums: LagSums::new(&group, &partitions, &bounds), group, partitions })
+        let queue = Queue::load(&admin, &group, &partitions).await?;
+        Ok(Self { sums: LagSums::new(&group, &partitions, &bounds), group, partitions, queue })
     }
 
     /// Whether the sums take several requests, and a page must get the offsets of its rows with [`Self::refresh`].
@@ -100,7 +142,7 @@ impl GroupLag {
         rows: &mut [OwnedPartition],
     ) -> Result<(), Failure> {
         // A share group keeps the start offsets of its last load.
-        if self.group.kind != group_kinds::SHARE {
+        if !self.group.is_share() {
             let partitions: Vec<_> = rows.iter().map(|(lag, _)| lag.partition.clone()).collect();
             let mut committed = CommittedOffset::of_partitions(admin, id, &partitions).await?;
             for (lag, _) in rows.iter_mut() {
@@ -145,7 +187,7 @@ async fn add_bounds(admin: &Admin, rows: &mut [OwnedPartition]) -> Bounds {
 
 impl LagSums {
     fn new(group: &GroupDescription, partitions: &[OwnedPartition], bounds: &Bounds) -> Self {
-        let records = |lag: &PartitionLag| bounds.lag(&lag.partition, lag.committed.as_ref()?.offset);
+        let records = |lag: &PartitionLag| bounds.group_lag(&lag.partition, lag.committed.as_ref()?);
         // The members of a share group read the same partitions, so each is summed separately.
         let of_member = |member: &GroupMember| {
             let mut sum = LagSum::default();

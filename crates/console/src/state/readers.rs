@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use klamm_client::{Admin, GroupSummary};
+use klamm_client::{Admin, CommittedOffset, GroupSummary};
 use klamm_types::{Offset, TopicPartition};
 
 use crate::failure::Failure;
 use crate::html::page::Pagination;
 use crate::html::text::count;
 use crate::state::bounds::Bounds;
-use crate::state::group_kinds;
 use crate::state::lag::LagSum;
 use crate::state::loader::Pace;
 
@@ -49,7 +48,7 @@ impl AllReaders {
         let mut all = Self::default();
         for chunk in groups.chunks(GROUPS_AT_ONCE) {
             let requests: Vec<_> =
-                chunk.iter().map(|group| group_kinds::offsets(&admin, &group.group, &group.kind)).collect();
+                chunk.iter().map(|group| CommittedOffset::of_group(&admin, &group.group, &group.kind)).collect();
             let results = join_all(requests).await;
             let commit_count: usize = results.iter().flatten().map(BTreeMap::len).sum();
             let mut oldest: BTreeMap<&TopicPartition, Offset> = BTreeMap::new();
@@ -69,7 +68,7 @@ impl AllReaders {
                 let mut lags: BTreeMap<&str, LagSum> = BTreeMap::new();
                 let mut total = LagSum::default();
                 for (at, committed) in &commits {
-                    let lag = bounds.lag(at, committed.offset);
+                    let lag = bounds.group_lag(at, committed);
                     lags.entry(at.topic.as_str()).or_default().add(lag);
                     total.add(lag);
                 }

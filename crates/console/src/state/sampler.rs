@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_client::{Admin, TopicView};
+use klamm_client::{Admin, CommittedOffset, TopicView};
 use klamm_types::TopicPartition;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -29,7 +29,8 @@ const RATE_LABEL: &str = "Records per second";
 enum Subject {
     Cluster,
     Topic(String),
-    Group(String),
+    /// With its type.
+    Group(String, &'static str),
 }
 
 #[derive(Debug)]
@@ -63,9 +64,10 @@ impl Sampler {
     pub(crate) fn group_lag(
         &self,
         group: &str,
+        kind: &'static str,
         partitions: impl Iterator<Item = TopicPartition>,
     ) -> Option<Picture> {
-        self.chart(Subject::Group(group.to_owned()), "Lag in records", partitions)
+        self.chart(Subject::Group(group.to_owned(), kind), "Lag in records", partitions)
     }
 
     fn chart(
@@ -97,8 +99,8 @@ impl Sampler {
         let subjects: Vec<_> = self.series.lock().keys().cloned().collect();
         let mut commits = BTreeMap::new();
         for subject in subjects {
-            if let Subject::Group(group) = subject
-                && let Ok(committed) = admin.committed_offsets(&group).await
+            if let Subject::Group(group, kind) = subject
+                && let Ok(committed) = CommittedOffset::of_group(admin, &group, kind).await
                 && !committed.is_empty()
             {
                 pace.pause_after(committed.len()).await;
@@ -112,8 +114,8 @@ impl Sampler {
         let mut previous = self.previous.lock();
         for (subject, series) in self.series.lock().iter_mut() {
             let value: Option<u64> = match subject {
-                Subject::Group(group) => commits.get(group).and_then(|committed| {
-                    committed.iter().map(|(at, committed)| bounds.lag(at, committed.offset)).sum()
+                Subject::Group(group, _) => commits.get(group).and_then(|committed| {
+                    committed.iter().map(|(at, committed)| bounds.group_lag(at, committed)).sum()
                 }),
                 Subject::Cluster | Subject::Topic(_) => previous
                     .as_ref()
@@ -154,10 +156,10 @@ mod tests {
     #[test]
     fn the_sampled_partitions_are_limited() {
         let (sampler, at) = (Sampler::default(), TopicPartition::parse_dir_name("t-0").unwrap());
-        sampler.group_lag("large", std::iter::repeat_n(at.clone(), SERIES_PARTITIONS_MAX + 1));
+        sampler.group_lag("large", "classic", std::iter::repeat_n(at.clone(), SERIES_PARTITIONS_MAX + 1));
         assert!(sampler.series.lock().is_empty());
         for group in 0..20 {
-            sampler.group_lag(&group.to_string(), std::iter::repeat_n(at.clone(), 1_000));
+            sampler.group_lag(&group.to_string(), "classic", std::iter::repeat_n(at.clone(), 1_000));
         }
         assert_eq!(sampler.series.lock().len(), PARTITIONS_MAX / 1_000);
     }

@@ -14,7 +14,7 @@ use klamm_security::Operation;
 use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, message, remove_denied,
 };
-use crate::handlers::configs::alarms;
+use crate::handlers::configs::{alarms, share_records};
 
 /// Kafka's numbers of resource types in these requests.
 const TOPIC: i8 = 2;
@@ -33,7 +33,7 @@ fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) 
         TOPIC => access.topic(operation, name),
         GROUP => access.group(operation, name),
         // The same permission as for the other requests of `klamm cluster health`.
-        alarms::RESOURCE_TYPE if operation == Operation::DescribeConfigs => {
+        alarms::RESOURCE_TYPE | share_records::RESOURCE_TYPE if operation == Operation::DescribeConfigs => {
             access.cluster(Operation::Describe)
         }
         _ => access.cluster(operation),

@@ -8,4 +8,5 @@ pub(crate) mod incremental_alter_configs;
 pub(crate) mod list_config_resources;
 pub(crate) mod log_levels;
 pub(crate) mod resource;
+pub(crate) mod share_records;
 pub(crate) mod view;

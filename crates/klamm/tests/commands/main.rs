@@ -18,6 +18,7 @@ mod fixture;
 mod groups;
 mod kafka_names;
 mod log;
+mod queues;
 mod server;
 mod waiting;
 mod without_broker;
@@ -33,7 +34,7 @@ struct Cluster {
 impl Cluster {
     fn start() -> Self {
         let home = tempfile::tempdir().unwrap();
-        let settings = [("offsets.topic.num.partitions", "1")];
+        let settings = [("offsets.topic.num.partitions", "1"), ("share.coordinator.state.topic.num.partitions", "1")];
         Self { node: SingleNode::start(klamm(), &home.path().join("data"), &settings).unwrap(), home }
     }
 

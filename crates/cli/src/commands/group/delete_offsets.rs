@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use klamm_client::{ClientError, CommittedOffset, GroupDescription, ShareGroup};
 use serde::Serialize;
 
 use super::{TopicSelection, complain};
@@ -15,7 +16,8 @@ pub struct DeleteOffsetsArgs {
     /// Id of the group.
     #[arg(value_name = "GROUP")]
     group: String,
-    /// A topic that the group no longer subscribes to, or some of its partitions as TOPIC:0,1. May be repeated.
+    /// A topic that the group no longer subscribes to, or some of its partitions as TOPIC:0,1. May be repeated. A share
+    /// group must have no members, and loses its state for whole topics.
     #[arg(long = "topic", value_name = "TOPIC", required = true)]
     topics: Vec<TopicSelection>,
     /// Only show which offsets are selected.
@@ -38,7 +40,20 @@ struct DeletedRow<'a> {
 
 pub(super) async fn run(args: &DeleteOffsetsArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
-    let committed = admin.committed_offsets(&args.group).await?;
+    let kind = match GroupDescription::of_any_kind(&admin, &args.group).await {
+        Ok(group) => group.kind,
+        // Committed offsets can be deleted without the permission to describe all topics of the group.
+        Err(ClientError::Api(_)) => "",
+        Err(error) => return Err(error.into()),
+    };
+    let is_share = kind == ShareGroup::KIND;
+    if is_share && args.topics.iter().any(|topic| !topic.partitions.is_empty()) {
+        return Err(Failure::Usage {
+            message: format!("the offsets of share group {} can only be deleted for whole topics", args.group),
+            hint: "leave out the partitions, or move them with `klamm group reset-offsets`",
+        });
+    }
+    let committed = CommittedOffset::of_group(&admin, &args.group, kind).await?;
     let is_chosen = |at: &&klamm_types::TopicPartition| args.topics.iter().any(|topic| topic.has(at));
     let partitions: Vec<_> = committed.keys().filter(is_chosen).cloned().collect();
     if partitions.is_empty() {
@@ -49,6 +64,8 @@ pub(super) async fn run(args: &DeleteOffsetsArgs, stdout: &mut impl Write) -> Re
     }
     let outcomes = if args.dry_run {
         partitions.into_iter().map(|at| (at, Ok(()))).collect()
+    } else if is_share {
+        ShareGroup::new(&admin, &args.group).delete_start_offsets(&partitions).await?
     } else {
         admin.delete_committed_offsets(&args.group, &partitions).await?
     };

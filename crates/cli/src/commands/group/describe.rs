@@ -1,15 +1,15 @@
 //! `klamm group describe`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::Write;
 
-use klamm_client::{GroupDescription, GroupMember, PartitionLag};
+use klamm_client::{DeadLetterTopic, GroupDescription, GroupMember, PartitionLag};
 use klamm_types::{Timestamp, TopicPartition};
 use serde::Serialize;
 
-use super::complain;
+use super::{complain, share, streams};
 use crate::exit::{Exit, Failure};
-use crate::output::columns::{Columns, or_hyphen};
+use crate::output::columns::{Columns, or_hyphen, printable};
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs, wall_clock};
 
@@ -19,13 +19,34 @@ pub struct DescribeArgs {
     /// Ids of the groups.
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
-    /// Show the members instead of the partitions.
+    /// Show the members instead of the partitions; those of a Streams group with their tasks.
     #[arg(long)]
     members: bool,
+    /// Show only the group itself: its state, and its dead-letter topic or its statuses.
+    #[arg(long, conflicts_with = "members")]
+    state: bool,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
     format: FormatArgs,
+}
+
+/// A group, in JSON.
+#[derive(Serialize)]
+struct StateRow<'a> {
+    group: &'a str,
+    r#type: &'a str,
+    state: &'a str,
+    members: usize,
+    dead_letter_topic: Option<&'a str>,
+    dead_letter_topic_records: Option<u64>,
+    statuses: Vec<StatusRow<'a>>,
+}
+
+#[derive(Serialize)]
+struct StatusRow<'a> {
+    status: &'a str,
+    detail: &'a str,
 }
 
 /// A partition, in JSON. What is unknown is `null`; so is the committed offset where there is none.
@@ -59,7 +80,7 @@ pub(super) async fn run(args: &DescribeArgs, stdout: &mut impl Write) -> Result<
     let admin = args.connect.admin().await?;
     let mut exit = Exit::Done;
     for group in &args.groups {
-        let group = match admin.describe_group(group).await {
+        let group = match GroupDescription::of_any_kind(&admin, group).await {
             Ok(found) => found,
             Err(klamm_client::ClientError::Api(error)) => {
                 exit = exit.max(complain(&Failure::Rejected { subject: format!("group {group}"), error }));
@@ -67,22 +88,47 @@ pub(super) async fn run(args: &DescribeArgs, stdout: &mut impl Write) -> Result<
             }
             Err(error) => return Err(error.into()),
         };
-        if args.members {
-            print_members(&group, args.format.format(), stdout)?;
-            continue;
+        let format = args.format.format();
+        if format == Format::Table || args.state {
+            let dead_letters = share::dead_letter_topic(&admin, &group).await?;
+            print_state(&group, dead_letters.as_ref(), format, stdout)?;
         }
-        let owned: BTreeSet<_> = group.members.iter().flat_map(|member| member.partitions.clone()).collect();
-        let lags = admin.group_lag(&group.group, &owned).await?;
-        print_partitions(&group, &lags, args.format.format(), stdout)?;
+        match (args.state, args.members) {
+            (true, _) => {}
+            (_, true) if group.is_streams() => streams::print_members(&group, format, stdout)?,
+            (_, true) => print_members(&group, format, stdout)?,
+            _ if group.is_share() => share::print_partitions(&admin, &group, format, stdout).await?,
+            _ => print_partitions(&group, &admin.group_lag(&group).await?, format, stdout)?,
+        }
     }
     Ok(exit)
 }
 
-fn title(group: &GroupDescription, stdout: &mut impl Write) -> std::io::Result<()> {
-    let GroupDescription { group: id, kind, state, assignor, members, .. } = group;
+fn print_state(
+    group: &GroupDescription,
+    dead_letters: Option<&DeadLetterTopic>,
+    format: Format,
+    stdout: &mut impl Write,
+) -> std::io::Result<()> {
+    let GroupDescription { group: id, kind, state, assignor, members, statuses, .. } = group;
+    if format == Format::Json {
+        let row = StateRow {
+            group: id,
+            r#type: kind,
+            state,
+            members: members.len(),
+            dead_letter_topic: dead_letters.map(|topic| topic.name.as_str()),
+            dead_letter_topic_records: dead_letters.and_then(|topic| topic.records),
+            statuses: statuses.iter().map(|one| StatusRow { status: &one.name, detail: &one.detail }).collect(),
+        };
+        return json::line(stdout, &row);
+    }
     let assignor = if assignor.is_empty() { String::new() } else { format!(", assignor {assignor}") };
     let noun = if members.len() == 1 { "member" } else { "members" };
-    writeln!(stdout, "{id}: {kind} group, {state}, {} {noun}{assignor}", members.len())
+    let title = format!("{id}: {kind} group, {state}, {} {noun}{assignor}", members.len());
+    let statuses = statuses.iter().map(|status| format!("{}: {}", status.name, status.detail));
+    let mut lines = [title].into_iter().chain(dead_letters.map(share::dead_letter_line)).chain(statuses);
+    lines.try_for_each(|line| writeln!(stdout, "{}", printable(&line)))
 }
 
 fn print_partitions(
@@ -104,7 +150,6 @@ fn print_partitions(
         }
         return Ok(());
     }
-    title(group, stdout)?;
     let mut columns =
         Columns::new(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "BEHIND", "MEMBER", "HOST"]);
     for row in rows {
@@ -115,7 +160,7 @@ fn print_partitions(
             or_hyphen(row.log_end_offset),
             or_hyphen(row.lag),
             row.lag_ms.map_or_else(|| "-".to_owned(), duration),
-            or_hyphen(row.member),
+            or_hyphen(row.member.map(printable)),
             or_hyphen(row.host),
         ]);
     }
@@ -158,14 +203,13 @@ fn print_members(group: &GroupDescription, format: Format, stdout: &mut impl Wri
         }
         return Ok(());
     }
-    title(group, stdout)?;
     let mut columns = Columns::new(["MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS"]);
     for row in rows {
         let owned = if row.partitions.is_empty() { "none".to_owned() } else { row.partitions.join(",") };
         columns.row([
-            row.member.to_owned(),
-            or_hyphen(row.instance),
-            row.client_id.to_owned(),
+            printable(row.member),
+            or_hyphen(row.instance.map(printable)),
+            printable(row.client_id),
             row.host.to_owned(),
             owned,
         ]);

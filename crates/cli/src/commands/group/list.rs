@@ -5,11 +5,11 @@ use std::io::Write;
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure};
-use crate::output::columns::{Columns, or_hyphen};
+use crate::output::columns::{Columns, or_hyphen, printable};
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs};
 
-/// The states of all types of groups, including those that only Apache Kafka has.
+/// The states of all types of groups.
 const STATES: [&str; 8] = [
     "Stable",
     "Empty",
@@ -59,10 +59,10 @@ pub(super) async fn run(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit
         }
         Format::Table => {
             let mut columns = Columns::new(["GROUP", "TYPE", "STATE", "PROTOCOL"]);
-            let shown = |text: &str| or_hyphen(Some(text).filter(|text| !text.is_empty()));
+            let shown = |text: &str| or_hyphen(Some(printable(text)).filter(|text| !text.is_empty()));
             for row in rows {
                 columns.row([
-                    row.group.to_owned(),
+                    printable(row.group),
                     shown(row.r#type),
                     shown(row.state),
                     shown(row.protocol_type),

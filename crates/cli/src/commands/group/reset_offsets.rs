@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use klamm_client::{Admin, ApiError, ClientError, CommittedOffset};
+use klamm_client::{Admin, ApiError, ClientError, CommittedOffset, GroupDescription, ShareGroup};
 use klamm_protocol::ErrorCode;
 use klamm_types::TopicPartition;
 use serde::Serialize;
@@ -32,6 +32,9 @@ pub struct ResetArgs {
     /// All topics for which the group has committed offsets.
     #[arg(long)]
     all_topics: bool,
+    /// The group is a share group. Only needed to create one; an existing one is recognized.
+    #[arg(long)]
+    share: bool,
     #[command(flatten)]
     target: TargetArgs,
     /// Make the change. Otherwise it is only shown.
@@ -59,14 +62,14 @@ struct ChangeRow<'a> {
 
 pub(super) async fn run(args: &ResetArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
-    check_group(args, &admin).await?;
-    let committed = admin.committed_offsets(&args.group).await?;
+    let kind = check_group(args, &admin).await?;
+    let committed = CommittedOffset::of_group(&admin, &args.group, kind).await?;
     let partitions = partitions(args, &admin, &committed).await?;
     let targets = target::offsets(&args.target, &admin, &partitions, &committed, wall_clock()).await?;
     let mut exit = Exit::Done;
     let mut rejected = Vec::new();
     if args.execute {
-        for (at, outcome) in admin.alter_committed_offsets(&args.group, &targets).await? {
+        for (at, outcome) in CommittedOffset::reset(&admin, &args.group, kind, &targets).await? {
             if let Err(error) = outcome {
                 exit = exit.max(complain(&Failure::Rejected { subject: at.to_string(), error }));
                 rejected.push(at);
@@ -88,12 +91,13 @@ pub(super) async fn run(args: &ResetArgs, stdout: &mut impl Write) -> Result<Exi
             }
         }
         Format::Table => {
-            let mut columns = Columns::new(["TOPIC", "PARTITION", "COMMITTED", "NEW"]);
+            let (title, none) = if kind == ShareGroup::KIND { ("START", "-") } else { ("COMMITTED", "no commit") };
+            let mut columns = Columns::new(["TOPIC", "PARTITION", title, "NEW"]);
             for row in rows {
                 columns.row([
                     row.topic.to_owned(),
                     row.partition.to_string(),
-                    row.committed_offset.map_or_else(|| "no commit".to_owned(), |offset| offset.to_string()),
+                    row.committed_offset.map_or_else(|| none.to_owned(), |offset| offset.to_string()),
                     row.new_offset.to_string(),
                 ]);
             }
@@ -106,10 +110,18 @@ pub(super) async fn run(args: &ResetArgs, stdout: &mut impl Write) -> Result<Exi
     Ok(exit)
 }
 
-/// Fails if the change is certain to be rejected, and warns if it may not be what was meant.
-async fn check_group(args: &ResetArgs, admin: &Admin) -> Result<(), Failure> {
+/// Fails if the change is certain to be rejected, and warns if it may not be what was meant. Returns the
+/// group's type.
+async fn check_group(args: &ResetArgs, admin: &Admin) -> Result<&'static str, Failure> {
     let subject = format!("group {}", args.group);
-    match admin.describe_group(&args.group).await {
+    let described = GroupDescription::of_any_kind(admin, &args.group).await;
+    let new_kind = if args.share { ShareGroup::KIND } else { "classic" };
+    let kind = described.as_ref().map_or(new_kind, |group| group.kind);
+    match described {
+        Ok(found) if args.share && !found.is_share() => {
+            let message = format!("{subject} is a {kind} group");
+            return Err(Failure::Usage { message, hint: "leave out --share, or choose another name" });
+        }
         Ok(found) if found.members.is_empty() => {}
         Ok(_) if args.execute => {
             let error = ApiError { code: ErrorCode::NonEmptyGroup, message: None };
@@ -123,7 +135,7 @@ async fn check_group(args: &ResetArgs, admin: &Admin) -> Result<(), Failure> {
         Err(ClientError::Api(error)) => return Err(Failure::Rejected { subject, error }),
         Err(error) => return Err(error.into()),
     }
-    Ok(())
+    Ok(kind)
 }
 
 /// The partitions that are meant, in order.

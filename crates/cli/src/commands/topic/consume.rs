@@ -22,6 +22,8 @@ use crate::records::stalls::StallWarnings;
 use crate::session::registry::RegistryArgs;
 use crate::session::{ConnectArgs, FormatArgs};
 
+mod share;
+
 /// How long one look for new records takes.
 const PATIENCE: Duration = Duration::from_millis(500);
 
@@ -49,6 +51,11 @@ pub struct ConsumeArgs {
     /// Leave out records of transactions that were aborted or are not committed yet.
     #[arg(long)]
     committed: bool,
+    /// Take the records as a member of this share group, and accept each after printing it. A new group starts where
+    /// its setting share.auto.offset.reset says, by default at the end. Without --follow, ends when the group has no lag,
+    /// or has delivered nothing for 3 seconds.
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["partition", "from", "committed"])]
+    share: Option<String>,
     /// Print keys and values unchanged. By default those with a schema of the registry are printed as JSON.
     #[arg(long, conflicts_with = "schema_registry")]
     raw: bool,
@@ -70,6 +77,20 @@ pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<E
     for topic in &args.topics {
         partitions.extend(partitions_of(&cluster, &topic.0, &args.partition).await?);
     }
+    let mut decoder = RecordDecoder::new(cluster.clone(), registry);
+    let decodes_keys = !args.raw && line.shows_decoded(RecordPart::Key);
+    let decodes_values = !args.raw && line.shows_decoded(RecordPart::Value);
+    let print = async |records: &[ConsumedRecord]| {
+        for record in records {
+            let key = if decodes_keys { decoder.decode(record, RecordPart::Key).await } else { None };
+            let value = if decodes_values { decoder.decode(record, RecordPart::Value).await } else { None };
+            line.write(stdout, record, &DecodedRecord { key, value })?;
+        }
+        stdout.flush()
+    };
+    if let Some(group) = &args.share {
+        return share::run(args, group, &cluster, &partitions, print).await;
+    }
     let reading = Reading {
         from: args.from.unwrap_or(if args.follow { Place::End } else { Place::Beginning }),
         isolation: if args.committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted },
@@ -83,20 +104,7 @@ pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<E
             NewPartitions::new(&cluster, Some(topics), &partitions)
         }),
     };
-    let mut decoder = RecordDecoder::new(cluster.clone(), registry);
-    let decodes_keys = !args.raw && line.shows_decoded(RecordPart::Key);
-    let decodes_values = !args.raw && line.shows_decoded(RecordPart::Value);
-    reading
-        .run(&cluster, async |records| {
-            for record in records {
-                let key = if decodes_keys { decoder.decode(record, RecordPart::Key).await } else { None };
-                let value =
-                    if decodes_values { decoder.decode(record, RecordPart::Value).await } else { None };
-                line.write(stdout, record, &DecodedRecord { key, value })?;
-            }
-            stdout.flush()
-        })
-        .await?;
+    reading.run(&cluster, print).await?;
     Ok(Exit::Done)
 }
 

@@ -34,7 +34,6 @@ async fn offsets(
     admin: &Admin,
     stdout: &mut impl Write,
 ) -> Result<(), Stop> {
-    let owned: BTreeSet<_> = group.members.iter().flat_map(|member| member.partitions.clone()).collect();
     let owners: BTreeMap<_, _> = group
         .members
         .iter()
@@ -53,7 +52,7 @@ async fn offsets(
         "CLIENT-ID",
     ])
     .only_if(verbose, &["LEADER-EPOCH"]);
-    for lag in admin.group_lag(&group.group, &owned).await? {
+    for lag in admin.group_lag(group).await? {
         let owner = owners.get(&lag.partition);
         columns.row([
             group.group.clone(),

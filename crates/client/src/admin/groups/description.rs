@@ -10,13 +10,13 @@ use klamm_protocol::messages::{
 use klamm_protocol::{Budget, DecodeError, ErrorCode, Reader};
 use klamm_types::TopicPartition;
 
-use super::{Admin, partition};
+use super::{Admin, ShareGroup, StreamsMember, StreamsStatus, partition, streams};
 use crate::error::{ApiError, ClientError};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
     pub group: String,
-    /// The group type: `classic` or `consumer`.
+    /// The group type: `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
     /// The group's state, such as `Stable`.
     pub state: String,
@@ -27,6 +27,8 @@ pub struct GroupDescription {
     /// The group epoch of the target assignment; not in classic groups.
     pub target_epoch: Option<i32>,
     pub members: Vec<GroupMember>,
+    /// What keeps a Streams group from running normally.
+    pub statuses: Vec<StreamsStatus>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,21 +45,54 @@ pub struct GroupMember {
     /// The partitions that the member owns after the rebalance; only in consumer groups.
     pub target_partitions: Option<BTreeSet<TopicPartition>>,
     pub uses_classic_protocol: bool,
+    /// Only in Streams groups.
+    pub streams: Option<StreamsMember>,
+}
+
+impl GroupDescription {
+    /// Like [`Admin::describe_group`], but also for share groups and Streams groups, which have their own requests.
+    pub async fn of_any_kind(admin: &Admin, group: &str) -> Result<Self, ClientError> {
+        let first = admin.describe_group(group).await;
+        if !is_missing(&first) {
+            return first;
+        }
+        let mut other = ShareGroup::new(admin, group).describe().await;
+        if is_missing(&other) {
+            other = streams::describe(admin, group).await;
+        }
+        if is_missing(&other) { first } else { other }
+    }
+
+    #[must_use]
+    pub fn is_share(&self) -> bool {
+        self.kind == ShareGroup::KIND
+    }
+
+    #[must_use]
+    pub fn is_streams(&self) -> bool {
+        self.kind == streams::KIND
+    }
+}
+
+/// Whether there is no group of the requested kind.
+fn is_missing(outcome: &Result<GroupDescription, ClientError>) -> bool {
+    use ErrorCode::{GroupIdNotFound, UnsupportedVersion};
+    matches!(
+        outcome,
+        Err(ClientError::Unsupported { .. }
+            | ClientError::Api(ApiError { code: GroupIdNotFound | UnsupportedVersion, .. }))
+    )
 }
 
 impl Admin {
-    /// Describes a group with its members.
+    /// Describes a classic group or a consumer group with its members.
     ///
     /// # Errors
     /// [`ClientError`]; `GROUP_ID_NOT_FOUND` if the group does not exist.
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, ClientError> {
-        match self.describe_consumer_group(group).await {
-            Err(ClientError::Api(ApiError {
-                code: ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion,
-                ..
-            })) => {}
-            Err(ClientError::Unsupported { .. }) => {}
-            outcome => return outcome,
+        let outcome = self.describe_consumer_group(group).await;
+        if !is_missing(&outcome) {
+            return outcome;
         }
         let request = DescribeGroupsRequest { groups: vec![group.to_owned()], ..Default::default() };
         self.ask_coordinator(
@@ -96,7 +131,7 @@ impl Admin {
     }
 }
 
-fn not_found() -> ApiError {
+pub(super) fn not_found() -> ApiError {
     ApiError { code: ErrorCode::GroupIdNotFound, message: None }
 }
 
@@ -118,6 +153,7 @@ fn consumer(group: consumer_group_describe_response::DescribedGroup) -> GroupDes
         epoch: Some(member.member_epoch),
         target_partitions: Some(partitions(&member.target_assignment)),
         uses_classic_protocol: member.member_type == 0,
+        streams: None,
     });
     GroupDescription {
         group: group.group_id,
@@ -127,6 +163,7 @@ fn consumer(group: consumer_group_describe_response::DescribedGroup) -> GroupDes
         epoch: Some(group.group_epoch),
         target_epoch: Some(group.assignment_epoch),
         members: members.collect(),
+        statuses: Vec::new(),
     }
 }
 
@@ -142,6 +179,7 @@ fn classic(group: describe_groups_response::DescribedGroup) -> GroupDescription 
         epoch: None,
         target_partitions: None,
         uses_classic_protocol: true,
+        streams: None,
     });
     GroupDescription {
         group: group.group_id,
@@ -151,6 +189,7 @@ fn classic(group: describe_groups_response::DescribedGroup) -> GroupDescription 
         epoch: None,
         target_epoch: None,
         members: members.collect(),
+        statuses: Vec::new(),
     }
 }
 

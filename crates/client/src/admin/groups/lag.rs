@@ -6,7 +6,7 @@ use std::time::Duration;
 use klamm_types::{Offset, Timestamp, TopicPartition};
 use tokio::time::Instant;
 
-use super::{Admin, CommittedOffset};
+use super::{Admin, CommittedOffset, GroupDescription};
 use crate::cluster::Cluster;
 use crate::consumer::{Consumer, ConsumerOptions, Position, Reset};
 use crate::error::ClientError;
@@ -37,7 +37,8 @@ impl PartitionLag {
     #[must_use]
     pub fn records(&self) -> Option<u64> {
         let log = LogRange { start: self.log_start?, end: self.log_end? };
-        Some(log.lag(self.committed.as_ref()?.offset))
+        let committed = self.committed.as_ref()?;
+        Some(committed.lag(log.lag(committed.offset)))
     }
 
     /// The age of the next unread record in milliseconds; 0 if there is none.
@@ -51,17 +52,14 @@ impl PartitionLag {
 }
 
 impl Admin {
-    /// Computes the lag of a group in all partitions for which it has a committed offset, and in those in `owned`.
+    /// Computes the lag of a group in all partitions for which it has a committed offset, and in those of its members.
     ///
     /// # Errors
     /// [`ClientError`] if the coordinator does not respond. If a leader does not respond, its partitions have no
     /// offsets.
-    pub async fn group_lag(
-        &self,
-        group: &str,
-        owned: &BTreeSet<TopicPartition>,
-    ) -> Result<Vec<PartitionLag>, ClientError> {
-        let mut committed = self.committed_offsets(group).await?;
+    pub async fn group_lag(&self, group: &GroupDescription) -> Result<Vec<PartitionLag>, ClientError> {
+        let mut committed = CommittedOffset::of_group(self, &group.group, group.kind).await?;
+        let owned = group.members.iter().flat_map(|member| &member.partitions);
         let partitions: BTreeSet<_> = committed.keys().chain(owned).cloned().collect();
         let of = |spec| partitions.iter().map(move |at| (at.clone(), spec)).collect::<Vec<_>>();
         let (earliest, latest) = (of(OffsetSpec::Earliest), of(OffsetSpec::Latest));
@@ -126,6 +124,7 @@ mod tests {
     fn lag(committed: Option<i64>, end: Option<i64>) -> PartitionLag {
         let committed = committed.map(|offset| CommittedOffset {
             offset: Offset(offset),
+            unfinished: None,
             leader_epoch: None,
             metadata: String::new(),
         });
@@ -145,6 +144,15 @@ mod tests {
         assert_eq!(lag(Some(20), Some(30)).records(), Some(10));
         assert_eq!(lag(Some(5), Some(30)).records(), Some(20), "deleted records are not left to read");
         assert_eq!(lag(Some(31), Some(30)).records(), Some(0));
+    }
+
+    #[test]
+    fn finished_and_deleted_records_are_no_lag_of_a_share_group() {
+        for (start, unfinished, expected) in [(20, 4, 4), (5, 25, 20)] {
+            let mut lag = lag(Some(start), Some(30));
+            lag.committed.as_mut().unwrap().unfinished = Some(unfinished);
+            assert_eq!(lag.records(), Some(expected));
+        }
     }
 
     #[test]

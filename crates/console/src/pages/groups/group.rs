@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::extract::Query;
 use axum::response::Response;
-use klamm_client::{GroupMember, PartitionLag};
+use klamm_client::{DeadLetterTopic, GroupMember, PartitionLag, ShareRecords, StreamsStatus};
 use klamm_types::{Timestamp, TopicName};
 use serde::Deserialize;
 
@@ -13,8 +13,7 @@ use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::picture::Picture;
 use crate::html::text::{count, now, span};
 use crate::state::cached::Freshness;
-use crate::state::group_kinds::SHARE;
-use crate::state::lag::LagSum;
+use crate::state::lag::{LagSum, Queue};
 
 /// The group id. It can be any text, so it is in the query string, not in the path.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -28,6 +27,8 @@ pub(crate) struct GroupQuery {
 const MEMBERS_MAX: usize = 50;
 /// Topics on the page: those with the largest lag.
 const TOPICS_MAX: usize = 10;
+/// Tasks of a member that are named.
+const TASKS_MAX: usize = 20;
 
 struct Row {
     topic: String,
@@ -41,12 +42,25 @@ struct Row {
     read: u64,
     member: Option<String>,
     host: String,
+    /// Of a share group: the records in flight, those that are delayed, and those that wait for their dead letter.
+    states: [String; 3],
 }
 
 struct MemberRow<'a> {
     member: &'a GroupMember,
     partitions: usize,
     lag: String,
+    /// Of a Streams group: the active tasks and the copies.
+    tasks: Option<[String; 2]>,
+}
+
+/// The sums of a share group.
+struct QueueFacts<'a> {
+    /// `None` if a leader has not told.
+    in_flight: Option<String>,
+    pending_dead_letters: u64,
+    dead_letters: Option<&'a DeadLetterTopic>,
+    dead_letter_records: Option<String>,
 }
 
 #[derive(Template)]
@@ -56,6 +70,11 @@ struct GroupPage<'a> {
     id: String,
     kind: &'static str,
     is_share: bool,
+    is_streams: bool,
+    /// Whether the lag of a share group includes finished records, since the broker has not counted them.
+    is_upper_bound: bool,
+    queue: Option<QueueFacts<'a>>,
+    statuses: &'a [StreamsStatus],
     state: String,
     assignor: String,
     /// In records and in time; only partitions with a commit count. `None` if no partition has a known lag.
@@ -97,19 +116,28 @@ pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Re
     let (mut lags, owners): (Vec<_>, Vec<_>) = shown.into_iter().unzip();
     PartitionLag::find_unread(app.cluster(), &mut lags).await;
     let row = |(lag, owner): (&PartitionLag, Option<usize>)| {
-        Row::new(lag, owner.and_then(|index| group.members.get(index)), now)
+        let records = all.queue.as_ref().and_then(|queue| queue.records.get(&lag.partition).copied());
+        Row::new(lag, owner.and_then(|index| group.members.get(index)), records.unwrap_or_default(), now)
     };
     let members = group.members.iter().enumerate().take(MEMBERS_MAX).map(|(index, member)| MemberRow {
         member,
         partitions: member.partitions.len(),
         lag: sums.members.get(index).map_or_else(|| "–".to_owned(), LagSum::text),
+        tasks: member.streams.as_ref().map(|streams| {
+            let copies = [&streams.standby_tasks[..], &streams.warmup_tasks[..]].concat();
+            [task_list(&streams.active_tasks), task_list(&copies)]
+        }),
     });
-    let is_share = group.kind == SHARE;
+    let mut starts = all.partitions.iter().filter_map(|(lag, _)| lag.committed.as_ref());
     let partitions = all.partitions.iter().map(|(lag, _)| lag.partition.clone());
     Ok(page::show(&GroupPage {
         frame: app.frame(Section::Groups),
         kind: group.kind,
-        is_share,
+        is_share: group.is_share(),
+        is_streams: group.is_streams(),
+        is_upper_bound: group.is_share() && starts.any(|start| start.unfinished.is_none()),
+        queue: all.queue.as_ref().map(|queue| QueueFacts::new(queue, all.partitions.len())),
+        statuses: &group.statuses,
         assignor: group.assignor.clone(),
         lag: (sums.total.unknown < sums.total.partitions).then(|| count(sums.total.records)),
         lag_time: lags
@@ -121,7 +149,7 @@ pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Re
             .unwrap_or_default(),
         uncommitted: sums.uncommitted,
         unavailable: sums.unavailable,
-        picture: if is_share { None } else { app.sampler().group_lag(&id, partitions) },
+        picture: app.sampler().group_lag(&id, group.kind, partitions),
         rows: lags.iter().zip(owners).map(row).collect(),
         topic_count: sums.topics.len(),
         topics: sums.topics.iter().take(TOPICS_MAX).cloned().collect(),
@@ -135,8 +163,29 @@ pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Re
     }))
 }
 
+impl<'a> QueueFacts<'a> {
+    fn new(queue: &'a Queue, partitions: usize) -> Self {
+        let records = queue.records.values();
+        let in_flight = records.clone().map(|records| records.in_flight).sum::<Option<u64>>();
+        Self {
+            in_flight: in_flight.filter(|_| queue.records.len() == partitions).map(count),
+            pending_dead_letters: records.filter_map(|records| records.pending_dead_letters).sum(),
+            dead_letters: queue.dead_letters.as_ref(),
+            dead_letter_records: queue.dead_letters.as_ref().and_then(|topic| topic.records).map(count),
+        }
+    }
+}
+
+fn task_list(tasks: &[String]) -> String {
+    match tasks.split_at_checked(TASKS_MAX) {
+        Some((named, rest)) if !rest.is_empty() => format!("{} and {} more", named.join(", "), rest.len()),
+        _ if tasks.is_empty() => "–".to_owned(),
+        _ => tasks.join(", "),
+    }
+}
+
 impl Row {
-    fn new(lag: &PartitionLag, owner: Option<&GroupMember>, now: Timestamp) -> Self {
+    fn new(lag: &PartitionLag, owner: Option<&GroupMember>, records: ShareRecords, now: Timestamp) -> Self {
         Self {
             topic: lag.partition.topic.to_string(),
             partition: lag.partition.partition.0,
@@ -148,6 +197,8 @@ impl Row {
             read: read_part(lag),
             member: owner.map(|member| member.client_id.clone()),
             host: owner.map(|member| member.host.trim_start_matches('/').to_owned()).unwrap_or_default(),
+            states: [records.in_flight, records.delayed, records.pending_dead_letters]
+                .map(|records| records.map_or_else(|| "–".to_owned(), count)),
         }
     }
 }

@@ -6,8 +6,8 @@ use askama::Template;
 use axum::Form;
 use axum::extract::Query;
 use axum::response::{IntoResponse as _, Redirect, Response};
-use klamm_client::CommittedOffset;
 use klamm_client::status::{LogRange, NoCommitToShift, ResetTarget};
+use klamm_client::{CommittedOffset, GroupDescription};
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 use serde::Deserialize;
 
@@ -17,7 +17,7 @@ use crate::html::page::{self, Frame, Section};
 use crate::html::text::{self, count};
 use crate::html::token::Token;
 use crate::state::bounds::{Bounds, partitions_of};
-use crate::state::group_kinds;
+use crate::state::lag::describe;
 
 /// Where a group shall go on.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -77,6 +77,7 @@ struct ResetPage {
     /// Suggestions for the field; it takes any topic.
     topics: Vec<String>,
     members: usize,
+    is_share: bool,
     changes: Vec<Change>,
     /// How many there are; the page shows the first.
     change_count: usize,
@@ -108,10 +109,7 @@ impl ResetForm {
 
 /// `GET /group/reset?id=`: without `to` only the form.
 pub(crate) async fn preview(app: App, Query(form): Query<ResetForm>) -> Result<Response, Failure> {
-    let group = group_kinds::describe(app.admin(), &form.id).await?;
-    if group.kind == group_kinds::SHARE {
-        return Err(Failure::form("Group", "reset the offsets of a share group with kafka-share-groups.sh"));
-    }
+    let group = describe(app.admin(), &form.id).await?;
     let Some(known) = app.snapshot().group(&form.id).await? else {
         return Ok(page::loading(app.frame(Section::Groups), "Reset offsets"));
     };
@@ -121,7 +119,7 @@ pub(crate) async fn preview(app: App, Query(form): Query<ResetForm>) -> Result<R
         if form.topic.is_empty() && known.partitions.len() > CHANGES_MAX {
             return Err(too_many(known.partitions.len()));
         }
-        (changes, notes) = changes_of(&app, &form).await?;
+        (changes, notes) = changes_of(&app, &group, &form).await?;
     }
     let offset = |change: &Change| format!("{}:{}", change.partition, change.new);
     let offsets = changes.iter().map(offset).collect::<Vec<_>>().join(",");
@@ -133,6 +131,7 @@ pub(crate) async fn preview(app: App, Query(form): Query<ResetForm>) -> Result<R
         token: app.token(),
         topics: known.sums.topics.iter().take(SHOWN_MAX).map(|(topic, _)| topic.to_string()).collect(),
         members: group.members.len(),
+        is_share: group.is_share(),
         offsets,
         change_count: changes.len(),
         changes: changes.into_iter().take(SHOWN_MAX).collect(),
@@ -147,15 +146,20 @@ fn too_many(partitions: usize) -> Failure {
 }
 
 /// The changes, from current offsets, and notes on the partitions that are left out.
-async fn changes_of(app: &App, form: &ResetForm) -> Result<(Vec<Change>, Vec<String>), Failure> {
+async fn changes_of(app: &App, group: &GroupDescription, form: &ResetForm) -> Result<(Vec<Change>, Vec<String>), Failure> {
     let (committed, partitions) = if form.topic.is_empty() {
-        let committed = app.admin().committed_offsets(&form.id).await?;
+        let committed = CommittedOffset::of_group(app.admin(), &form.id, group.kind).await?;
         let partitions: Vec<_> = committed.keys().cloned().collect();
         (committed, partitions)
     } else {
         // All partitions of the topic, also those without a commit.
         let partitions = partitions_of(&app.topic(form.topic.trim()).await?.view);
-        (CommittedOffset::of_partitions(app.admin(), &form.id, &partitions).await?, partitions)
+        let committed = if group.is_share() {
+            CommittedOffset::of_group(app.admin(), &form.id, group.kind).await?
+        } else {
+            CommittedOffset::of_partitions(app.admin(), &form.id, &partitions).await?
+        };
+        (committed, partitions)
     };
     if partitions.len() > CHANGES_MAX {
         return Err(too_many(partitions.len()));
@@ -206,7 +210,8 @@ pub(crate) async fn apply(app: App, Form(form): Form<ApplyForm>) -> Result<Respo
     let offsets: Option<BTreeMap<_, _>> = form.offsets.split(',').map(read).collect();
     let offsets =
         offsets.ok_or_else(|| Failure::form("Offsets", "this form is damaged: preview the reset again"))?;
-    let results = app.admin().alter_committed_offsets(&form.id, &offsets).await;
+    let group = describe(app.admin(), &form.id).await?;
+    let results = CommittedOffset::reset(app.admin(), &form.id, group.kind, &offsets).await;
     app.snapshot().on_offsets_reset(&form.id);
     for (at, result) in results? {
         if let Err(error) = result {

@@ -1,4 +1,7 @@
 //! StreamsGroupDescribe.
+//!
+//! Kafka tells only the members why a group does not run. Klamm also names the reasons in the error message of a
+//! successful response, which other clients ignore.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +13,7 @@ use klamm_protocol::records::streams_group_topology_value::{Subtopology, TopicIn
 use super::group::StreamsGroup;
 use super::record::{Role, Task, Tasks, task_list};
 use super::topology::Topology;
-use super::topology::layout::Layout;
+use super::topology::layout::{Layout, MISSING_INTERNAL_TOPICS, MISSING_SOURCE_TOPICS};
 use crate::Context;
 use crate::group::ApiError;
 use crate::group::shard::GroupShard;
@@ -36,13 +39,14 @@ impl GroupShard {
             };
         };
         let topology = group.topology.as_deref();
+        let layout = topology.map(|topology| Layout::new(topology, &context.image));
         described::DescribedGroup {
+            error_message: group.describe_statuses(layout.as_ref()),
             group_id,
             group_state: group.state_name().to_owned(),
             group_epoch: group.epoch(),
             assignment_epoch: group.assignment_epoch(),
-            topology: topology
-                .map(|topology| describe_topology(topology, &Layout::new(topology, &context.image))),
+            topology: topology.zip(layout).map(|(topology, layout)| describe_topology(topology, &layout)),
             members: group.members.iter().map(|(id, member)| group.describe_member(id, member)).collect(),
             assignor_name: Some(ASSIGNOR.to_owned()),
             ..described::DescribedGroup::default()
@@ -72,6 +76,22 @@ fn describe_topology(topology: &Topology, layout: &Layout) -> described::Topolog
 }
 
 impl StreamsGroup {
+    /// One line, `NAME: detail`, for each status that the other fields do not reveal.
+    fn describe_statuses(&self, layout: Option<&Layout>) -> Option<String> {
+        let problem = layout.and_then(|layout| layout.problem.as_ref()).map(|problem| {
+            let name = match problem.status_code {
+                MISSING_SOURCE_TOPICS => "MISSING_SOURCE_TOPICS",
+                MISSING_INTERNAL_TOPICS => "MISSING_INTERNAL_TOPICS",
+                _ => "INCORRECTLY_PARTITIONED_TOPICS",
+            };
+            format!("{name}: {}", problem.status_detail)
+        });
+        let shutdown = self.soft.shutdown_requester.as_ref().map(|member| {
+            format!("SHUTDOWN_APPLICATION: Member {member:?} has requested a shutdown of the application.")
+        });
+        problem.into_iter().chain(shutdown).reduce(|first, second| format!("{first}\n{second}"))
+    }
+
     fn describe_member(&self, id: &str, member: &StreamsGroupMemberMetadataValue) -> described::Member {
         let assignment = self.assignment(id);
         let offsets = self.soft.offsets.get(id).cloned().unwrap_or_default();

@@ -1,11 +1,13 @@
 //! DescribeConfigs (32): the settings of topics, brokers, broker loggers, groups and metrics subscriptions (KIP-133,
 //! KIP-226, KIP-569, KIP-714, KIP-848).
 //!
-//! A broker's own settings, loggers and [alarms] are known only to that broker, so clients send such a request to it.
+//! A broker's own settings, loggers, [alarms] and [share partitions](share_records) are known only to that broker, so
+//! clients send such a request to it.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use klamm_broker_coordinators::SharePartitions;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -22,6 +24,7 @@ use crate::handlers::configs::alarms;
 use crate::handlers::configs::alarms::Alarms;
 use crate::handlers::configs::log_levels::LogLevels;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
+use crate::handlers::configs::share_records;
 use crate::handlers::configs::view::{ConfigView, Detail, log_level};
 
 /// The approximate memory limit of a response; the settings of some 20,000 topics fit. It is not configurable, since
@@ -32,13 +35,18 @@ pub(crate) struct DescribeConfigsHandler {
     cluster: Arc<Cluster>,
     loggers: Arc<dyn LogLevels>,
     alarms: Arc<dyn Alarms>,
+    share_partitions: Option<SharePartitions>,
 }
 
 type Entries = Vec<DescribeConfigsResourceResult>;
 
 impl DescribeConfigsHandler {
     pub(crate) fn new(cluster: Arc<Cluster>, loggers: Arc<dyn LogLevels>, alarms: Arc<dyn Alarms>) -> Self {
-        Self { cluster, loggers, alarms }
+        Self { cluster, loggers, alarms, share_partitions: None }
+    }
+
+    pub(crate) fn with_share_partitions(self, partitions: SharePartitions) -> Self {
+        Self { share_partitions: Some(partitions), ..self }
     }
 
     fn entries(&self, view: &ConfigView, kind: i8, name: &str, detail: Detail) -> Result<Entries, ApiError> {
@@ -123,7 +131,14 @@ impl DescribeConfigsHandler {
         detail: Detail,
     ) -> DescribeConfigsResult {
         let DescribeConfigsResource { resource_type, resource_name, configuration_keys } = resource;
-        let mut entries = self.entries(view, resource_type, &resource_name, detail);
+        let is_share = resource_type == share_records::RESOURCE_TYPE
+            && resource_name == self.cluster.broker.to_string();
+        let mut entries = match &self.share_partitions {
+            Some(partitions) if is_share => {
+                Ok(share_records::entries(partitions, configuration_keys.as_deref().unwrap_or_default()))
+            }
+            _ => self.entries(view, resource_type, &resource_name, detail),
+        };
         // An empty list requests all settings, as a missing one does.
         let wanted = configuration_keys.filter(|keys| !keys.is_empty());
         if let (Ok(entries), Some(wanted)) = (&mut entries, wanted) {

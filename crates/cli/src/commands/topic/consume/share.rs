@@ -1,0 +1,140 @@
+//! `klamm topic consume --share`.
+
+use std::cell::Cell;
+use std::io;
+use std::time::Duration;
+
+use klamm_client::{Admin, ApiError, ClientError, Cluster, ConsumedRecord, ShareConsumer, ShareGroup};
+use klamm_protocol::ErrorCode;
+use klamm_types::TopicPartition;
+use tokio::time::Instant;
+
+use super::{ConsumeArgs, say};
+use crate::exit::{Exit, Failure};
+use crate::records::signals::StopSignals;
+use crate::records::stalls::StallWarnings;
+
+/// The most records that are held at a time.
+const RECORDS_MAX: i32 = 500;
+/// How long to wait for the rest of the lag, which may be delayed or belong to other members.
+const IDLE_MAX: Duration = Duration::from_secs(3);
+
+/// A running read as a member of a share group.
+struct Reading<'a> {
+    args: &'a ConsumeArgs,
+    group: &'a str,
+    admin: Admin,
+    /// All partitions of the topics.
+    partitions: &'a [TopicPartition],
+    consumer: ShareConsumer,
+    started: Instant,
+    /// Since when the member could have got records, and has not.
+    idle_since: Instant,
+}
+
+pub(super) async fn run(
+    args: &ConsumeArgs,
+    group: &str,
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+    print: impl AsyncFnMut(&[ConsumedRecord]) -> io::Result<()>,
+) -> Result<Exit, Failure> {
+    let topics = args.topics.iter().map(|topic| topic.0.clone()).collect();
+    let mut reading = Reading {
+        args,
+        group,
+        admin: Admin::new(cluster.clone()),
+        partitions,
+        consumer: ShareConsumer::new(cluster, group.to_owned(), topics)?,
+        started: Instant::now(),
+        idle_since: Instant::now(),
+    };
+    let mut signals = StopSignals::new()?;
+    let is_stopping = Cell::new(false);
+    // A signal cancels no fetch: its records would count as delivered, without being printed.
+    let stop = async {
+        signals.next().await;
+        is_stopping.set(true);
+        signals.insisted().await;
+    };
+    let work = async {
+        let ended = reading.run(&is_stopping, print).await;
+        if let Err(error) = reading.consumer.close().await {
+            say(&format!("the group keeps this member until its session times out: {error}"));
+        }
+        ended
+    };
+    tokio::select! {
+        ended = Box::pin(work) => ended,
+        () = stop => {
+            say("stopped before leaving the group; the last records may be delivered again");
+            Ok(Exit::Failed)
+        }
+    }
+}
+
+impl Reading<'_> {
+    async fn run(
+        &mut self,
+        is_stopping: &Cell<bool>,
+        mut print: impl AsyncFnMut(&[ConsumedRecord]) -> io::Result<()>,
+    ) -> Result<Exit, Failure> {
+        let mut exit = Exit::Done;
+        let mut warnings = StallWarnings::default();
+        let mut left = self.args.count.unwrap_or(u64::MAX);
+        while left > 0 && !is_stopping.get() {
+            let wanted = i32::try_from(left).unwrap_or(RECORDS_MAX).min(RECORDS_MAX);
+            let mut records = self.consumer.poll(wanted).await.map_err(|error| self.failure(error))?;
+            let stall = self.consumer.coordinator_stall();
+            let warning = stall.and_then(|stall| warnings.of("the group's coordinator", stall));
+            warning.or_else(|| warnings.of_partitions(self.consumer.stalls())).inspect(|warning| say(warning));
+            if records.is_empty() {
+                if !self.args.follow && self.is_finished().await? {
+                    break;
+                }
+                continue;
+            }
+            records.truncate(usize::try_from(left).unwrap_or(usize::MAX));
+            left -= records.len() as u64;
+            print(&records).await?;
+            if let Err(error) = self.consumer.accept(records.len()).await {
+                say(&format!("the last records were printed, but may be delivered again: {error}"));
+                exit = Exit::Failed;
+            }
+            self.idle_since = Instant::now();
+        }
+        Ok(exit)
+    }
+
+    /// Whether no more records are to be expected. Fails if the group or a partition stays unavailable.
+    async fn is_finished(&mut self) -> Result<bool, Failure> {
+        let timeout = self.admin.cluster().options().operation_timeout;
+        if let Some((at, stall)) = self.consumer.stalls().find(|(_, stall)| stall.since.elapsed() >= timeout) {
+            return Err(Failure::Partition { partition: at.clone(), error: stall.last.clone() });
+        }
+        let has_assignment = self.consumer.has_assignment();
+        if !has_assignment && self.started.elapsed() >= timeout {
+            let message = Some("no partition was assigned in time".to_owned());
+            let unassigned = || ApiError { code: ErrorCode::CoordinatorNotAvailable, message }.into();
+            let stall = self.consumer.coordinator_stall();
+            return Err(self.failure(stall.map_or_else(unassigned, |stall| stall.last.clone())));
+        }
+        if !has_assignment || self.consumer.stalls().next().is_some() {
+            self.idle_since = Instant::now();
+            return Ok(false);
+        }
+        if self.idle_since.elapsed() >= IDLE_MAX {
+            return Ok(true);
+        }
+        let offsets = ShareGroup::new(&self.admin, self.group).start_offsets().await;
+        let offsets = offsets.map_err(|error| self.failure(error))?;
+        Ok(self.partitions.iter().all(|at| offsets.get(at).is_some_and(|start| start.unfinished == Some(0))))
+    }
+
+    fn failure(&self, error: ClientError) -> Failure {
+        match error {
+            ClientError::Api(error) => Failure::Rejected { subject: format!("group {}", self.group), error },
+            error => error.into(),
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! The pages of share groups and Streams groups.
+
+use std::collections::BTreeMap;
+
+use klamm_client::{CommittedOffset, ConfigOperation, ConfigResource, ShareGroup};
+use klamm_tests::share_member::ShareMember;
+use klamm_tests::streams_requests::{join, subtopology};
+use klamm_types::{Offset, TopicPartition};
+
+use super::browser::Browser;
+use super::{DRAWN, HOSTILE, one_node, produce};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn share_groups_and_streams_groups_are_seen_and_reset() {
+    let cluster = one_node().await;
+    let admin = cluster.admin();
+    let browser = Browser::open(cluster.bootstrap()).await;
+    assert_eq!(browser.post("/new-topic", &[("name", "jobs"), ("partitions", "1")]).await.status, 303);
+    let at = TopicPartition::parse_dir_name("jobs-0").unwrap();
+    for timestamp in 1..=4 {
+        produce(&admin, &at, timestamp, "key", b"job").await;
+    }
+    let start = BTreeMap::from([(at.clone(), Offset(0))]);
+    for group in ["workers", "idle"] {
+        CommittedOffset::reset(&admin, group, ShareGroup::KIND, &start).await.unwrap().remove(0).1.unwrap();
+    }
+    let setting = ("errors.deadletterqueue.topic.name".to_owned(), ConfigOperation::Set("dlq.jobs".to_owned()));
+    admin.alter_configs(&ConfigResource::Group("workers".to_owned()), &[setting]).await.unwrap();
+    let mut member = ShareMember::join(&cluster.client(), "workers", "first", "jobs").await.unwrap();
+    assert_eq!(member.acquire().await.unwrap(), [(0, 3, 1)]);
+    // Reject the first job, and accept the second.
+    member.send(&member.request(0, &[(0, 1, &[3, 1])])).await.unwrap();
+    let page = browser.see("/group?id=workers", "In flight</span><strong>2<").await;
+    for part in ["<strong>3 records<", "dlq.jobs</bdi> does not exist", "waiting for a dead letter: 1 record"] {
+        assert!(page.contains(part), "{part}: {page}");
+    }
+    browser.see("/groups", "<td class=\"number\">3</td>").await;
+
+    let preview = browser.get("/group/reset?id=idle&topic=jobs&to=shift&at=3").await.body;
+    assert!(preview.contains("3 skipped") && preview.contains("value=\"jobs-0:3\""), "{preview}");
+    assert_eq!(browser.post("/group/reset", &[("id", "idle"), ("offsets", "jobs-0:3")]).await.status, 303);
+    assert_eq!(ShareGroup::new(&admin, "idle").start_offsets().await.unwrap()[&at].offset, Offset(3));
+    assert_eq!(browser.post("/group/reset", &[("id", "workers"), ("offsets", "jobs-0:3")]).await.status, 400);
+
+    let broker = admin.cluster().any_broker().await.unwrap();
+    for (group, source) in [("ready", "jobs"), ("waiting", "absent")] {
+        let request = join(group, "thread", vec![subtopology(HOSTILE, [source, "", "", ""])]);
+        assert_eq!(broker.call(&request).await.unwrap().error_code, 0);
+    }
+    browser.see("/group?id=ready", &format!("{DRAWN}_0")).await;
+    browser.see("/group?id=waiting", "Source topics absent are missing").await;
+}
