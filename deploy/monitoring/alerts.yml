@@ -106,3 +106,26 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} transactions of {{ $labels.instance }} do not end, and consumers of committed records wait"
+      - alert: KlammQueueGivesUpRecords
+        expr: increase(klamm_share_given_up_records_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Share groups on {{ $labels.instance }} have given up records that were rejected or delivered too often"
+      - alert: KlammQueueLocksExpire
+        expr: increase(klamm_share_expired_locks_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Members of share groups on {{ $labels.instance }} keep records for longer than their locks last"
+      - alert: KlammQueueStateUnavailable
+        expr: increase(klamm_share_partition_timeouts_total[2m]) > 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load or store the state of share groups, so their members wait"
+      - alert: KlammStreamsGroupNotReady
+        expr: sum(klamm_groups{state="NotReady"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} Streams groups have no tasks: topics are missing or have the wrong number of partitions"

@@ -103,3 +103,40 @@ tests:
           - exp_labels: {severity: warning, instance: two}
             exp_annotations: {summary: "two has found damage in its logs"}
       - {eval_time: 150m, alertname: KlammLogDamageFound}
+  - name: queues with a single fault, and with lasting ones
+    interval: 1m
+    input_series:
+      - {series: 'klamm_share_given_up_records_total{instance="one"}', values: "0 0 1x28"}
+      - {series: 'klamm_share_expired_locks_total{instance="one"}', values: "0 0 9x28"}
+      - {series: 'klamm_share_expired_locks_total{instance="two"}', values: "0+1x30"}
+      - {series: 'klamm_share_partition_timeouts_total{instance="one"}', values: "0 0 3x28"}
+      - {series: 'klamm_share_partition_timeouts_total{instance="two"}', values: "0+3x30"}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: KlammQueueGivesUpRecords
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: one}
+            exp_annotations: {summary: "Share groups on one have given up records that were rejected or delivered too often"}
+      - {eval_time: 15m, alertname: KlammQueueGivesUpRecords}
+      - eval_time: 18m
+        alertname: KlammQueueLocksExpire
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: two}
+            exp_annotations: {summary: "Members of share groups on two keep records for longer than their locks last"}
+      - eval_time: 5m
+        alertname: KlammQueueStateUnavailable
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: two}
+            exp_annotations: {summary: "two cannot load or store the state of share groups, so their members wait"}
+  - name: a Streams group that waits for its topics
+    interval: 1m
+    input_series:
+      - {series: 'klamm_groups{instance="one", state="NotReady"}', values: "1x10"}
+      - {series: 'klamm_groups{instance="one", state="Stable"}', values: "4x10"}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: KlammStreamsGroupNotReady}
+      - eval_time: 5m
+        alertname: KlammStreamsGroupNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "1 Streams groups have no tasks: topics are missing or have the wrong number of partitions"}
