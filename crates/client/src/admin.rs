@@ -30,7 +30,10 @@ mod transactions;
 pub use alarms::{BrokerAlarm, BrokerAlarms};
 pub use cluster_info::{BrokerDescription, ClusterDescription};
 pub use configs::{ConfigEntry, ConfigOperation, ConfigResource, ConfigSource, ConfigSynonym};
-pub use groups::{CommittedOffset, DeadLetterTopic, GroupDescription, GroupMember, GroupSummary, PartitionLag, ShareGroup, ShareRecords, StreamsMember, StreamsStatus};
+pub use groups::{
+    CommittedOffset, DeadLetterTopic, GroupDescription, GroupMember, GroupSummary, PartitionLag, ShareGroup,
+    ShareRecords, StreamsMember, StreamsStatus,
+};
 pub use lifecycle::{FeatureDescription, LifecycleAdmin};
 pub use log_dirs::{LogDirDescription, LogDirReplica, LogDirs};
 pub use partitions::Reassignment;

@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use klamm_client::{ClientOptions, Cluster as Client, NodeAddress};
+
 use crate::cluster::HarnessError;
 use crate::ports;
 use crate::process::{Process, add_overrides, server_command};
@@ -98,6 +100,13 @@ impl SingleNode {
 
     pub fn bootstrap(&self) -> String {
         format!("127.0.0.1:{}", self.client_port)
+    }
+
+    /// A client with the default options. It connects with its first request.
+    #[must_use]
+    pub fn client(&self) -> Client {
+        let address = NodeAddress { host: "127.0.0.1".to_owned(), port: self.client_port };
+        Client::new(vec![address], ClientOptions::default())
     }
 
     /// Stops it in order, and returns its exit code.

@@ -24,14 +24,16 @@ async fn share_groups_and_streams_groups_are_seen_and_reset() {
     for group in ["workers", "idle"] {
         CommittedOffset::reset(&admin, group, ShareGroup::KIND, &start).await.unwrap().remove(0).1.unwrap();
     }
-    let setting = ("errors.deadletterqueue.topic.name".to_owned(), ConfigOperation::Set("dlq.jobs".to_owned()));
+    let setting =
+        ("errors.deadletterqueue.topic.name".to_owned(), ConfigOperation::Set("dlq.jobs".to_owned()));
     admin.alter_configs(&ConfigResource::Group("workers".to_owned()), &[setting]).await.unwrap();
     let mut member = ShareMember::join(&cluster.client(), "workers", "first", "jobs").await.unwrap();
     assert_eq!(member.acquire().await.unwrap(), [(0, 3, 1)]);
     // Reject the first job, and accept the second.
     member.send(&member.request(0, &[(0, 1, &[3, 1])])).await.unwrap();
     let page = browser.see("/group?id=workers", "In flight</span><strong>2<").await;
-    for part in ["<strong>3 records<", "dlq.jobs</bdi> does not exist", "waiting for a dead letter: 1 record"] {
+    for part in ["<strong>3 records<", "dlq.jobs</bdi> does not exist", "waiting for a dead letter: 1 record"]
+    {
         assert!(page.contains(part), "{part}: {page}");
     }
     browser.see("/groups", "<td class=\"number\">3</td>").await;

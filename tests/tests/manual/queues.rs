@@ -50,5 +50,5 @@ async fn the_worker_of_the_page_on_queues_prints_what_it_shows() {
             }
         }
     }
-    assert_eq!(compared, 3);
+    assert_eq!(compared, 4);
 }

@@ -126,7 +126,10 @@ impl ShareConsumer {
                 topic.partitions.push(AcknowledgePartition { partition_index, acknowledgement_batches });
             }
         }
-        let session = self.sessions.get_mut(&leader).ok_or(ApiError { code: ErrorCode::ShareSessionNotFound, message: None })?;
+        let session = self
+            .sessions
+            .get_mut(&leader)
+            .ok_or(ApiError { code: ErrorCode::ShareSessionNotFound, message: None })?;
         let request = acknowledge_request(&self.membership, session.epoch, topics.into_values().collect());
         // After a failure, the next fetch opens a new session.
         session.epoch = OPEN_EPOCH;
@@ -157,7 +160,8 @@ impl ShareConsumer {
         for (at, topic_id) in self.membership.assigned.clone() {
             match self.cluster.leader(&at).await {
                 Ok(leader) => {
-                    let new = Session { connection: leader.connection, partitions: Vec::new(), epoch: OPEN_EPOCH };
+                    let new =
+                        Session { connection: leader.connection, partitions: Vec::new(), epoch: OPEN_EPOCH };
                     wanted.entry(leader.broker).or_insert(new).partitions.push((at, topic_id));
                 }
                 Err(error) => self.on_error(&at, error)?,

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use klamm_client::status::LogRange;
-use klamm_client::{ApiError, ClientError, Cluster, CommittedOffset, Isolation, OffsetSpec, PartitionOffset, TopicView};
+use klamm_client::{
+    ApiError, ClientError, Cluster, CommittedOffset, Isolation, OffsetSpec, PartitionOffset, TopicView,
+};
 use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, Timestamp, TopicName, TopicPartition};
 

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_client::{Admin, ApiError, ClientError, CommittedOffset, DeadLetterTopic, GroupDescription, GroupMember, PartitionLag, ShareGroup, ShareRecords};
+use klamm_client::{
+    Admin, ApiError, ClientError, CommittedOffset, DeadLetterTopic, GroupDescription, GroupMember,
+    PartitionLag, ShareGroup, ShareRecords,
+};
 use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, TopicName, TopicPartition};
 

@@ -47,8 +47,10 @@ impl AllReaders {
         let groups = admin.list_groups().await?;
         let mut all = Self::default();
         for chunk in groups.chunks(GROUPS_AT_ONCE) {
-            let requests: Vec<_> =
-                chunk.iter().map(|group| CommittedOffset::of_group(&admin, &group.group, &group.kind)).collect();
+            let requests: Vec<_> = chunk
+                .iter()
+                .map(|group| CommittedOffset::of_group(&admin, &group.group, &group.kind))
+                .collect();
             let results = join_all(requests).await;
             let commit_count: usize = results.iter().flatten().map(BTreeMap::len).sum();
             let mut oldest: BTreeMap<&TopicPartition, Offset> = BTreeMap::new();

@@ -34,7 +34,8 @@ struct Cluster {
 impl Cluster {
     fn start() -> Self {
         let home = tempfile::tempdir().unwrap();
-        let settings = [("offsets.topic.num.partitions", "1"), ("share.coordinator.state.topic.num.partitions", "1")];
+        let settings =
+            [("offsets.topic.num.partitions", "1"), ("share.coordinator.state.topic.num.partitions", "1")];
         Self { node: SingleNode::start(klamm(), &home.path().join("data"), &settings).unwrap(), home }
     }
 

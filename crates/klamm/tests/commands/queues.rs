@@ -1,6 +1,5 @@
 //! `klamm topic consume --share`, and `klamm group` for share groups and Streams groups.
 
-use klamm_client::{ClientOptions, Cluster as Client};
 use klamm_tests::share_member::ShareMember;
 use klamm_tests::streams_requests::{heartbeat, join, subtopology};
 use serde_json::{Value, json};
@@ -19,10 +18,6 @@ impl Cluster {
         cluster
     }
 
-    fn client(&self) -> Client {
-        Client::new(vec![self.node.bootstrap().parse().unwrap()], ClientOptions::default())
-    }
-
     /// The values of some fields in the first row of a command.
     fn fields(&self, line: &str, names: &str) -> Value {
         let row = self.rows(&words(line)).remove(0);
@@ -34,7 +29,9 @@ impl Cluster {
 fn a_share_consumer_takes_only_what_it_prints() {
     let cluster = Cluster::with_jobs();
     // With this limit, a record that is acquired twice without being printed is lost.
-    cluster.done(&words("config set group/workers share.auto.offset.reset=earliest share.delivery.count.limit=2"));
+    cluster.done(&words(
+        "config set group/workers share.auto.offset.reset=earliest share.delivery.count.limit=2",
+    ));
     let consume = |more: &str| cluster.done(&words(&format!("topic consume jobs --share workers{more}")));
     assert_eq!([consume(" -n 1"), consume(" -n 1"), consume(" -n 1")], ["a\n", "b\n", "c\n"]);
     succeeds_with_a_closed_pipe(&mut cluster.command("topic consume jobs --share workers"));
@@ -45,7 +42,8 @@ fn a_share_consumer_takes_only_what_it_prints() {
     let (mut follower, printed) = cluster.background(follow, "records");
     cluster.done(&words("topic produce jobs --value f"));
     wait_for("the new job", || printed() == "f\n");
-    let error = cluster.rejected(&words("group reset-offsets workers --all-topics --to-earliest --execute"), 1);
+    let error =
+        cluster.rejected(&words("group reset-offsets workers --all-topics --to-earliest --execute"), 1);
     assert!(error.contains("NON_EMPTY_GROUP"), "{error}");
     follower.send_terminate().unwrap();
     assert!(follower.wait().unwrap().success());
@@ -83,35 +81,45 @@ async fn records_in_flight_and_dead_letters_are_shown() {
     let cluster = Cluster::with_jobs();
     let settings = "share.auto.offset.reset=earliest errors.deadletterqueue.topic.name=dlq.jobs";
     cluster.done(&words(&format!("config set group/workers {settings} klamm.share.retry.backoff.ms=600000")));
-    let mut member = ShareMember::join(&cluster.client(), "workers", "red\x1b[31m", "jobs").await.unwrap();
+    let mut member = ShareMember::join(&cluster.node.client(), "workers", "red\x1b[31m", "jobs").await.unwrap();
     assert_eq!(member.acquire().await.unwrap(), [(0, 4, 1)]);
     // Reject `a`, accept `b` and release `c`.
     member.send(&member.request(0, &[(0, 2, &[REJECT, 1, 2])])).await.unwrap();
-    let counts = cluster.fields("group describe workers", "lag in_flight delayed pending_dead_letters members");
+    let counts =
+        cluster.fields("group describe workers", "lag in_flight delayed pending_dead_letters members");
     assert_eq!(counts, json!([4, 2, 1, 1, 1]));
     let members = cluster.done(&words("group describe workers --members"));
-    assert!(members.contains("dlq.jobs, which does not exist") && members.contains(r"red\u{1b}[31m"), "{members}");
+    assert!(
+        members.contains("dlq.jobs, which does not exist") && members.contains(r"red\u{1b}[31m"),
+        "{members}"
+    );
     let problems = || String::from_utf8(cluster.with_input(&words("cluster health"), "").stdout).unwrap();
     wait_for("the alarm", || problems().contains("[dead-letters-failing]"));
     cluster.rejected(&words("cluster health"), 1);
 
     cluster.done(&words("topic create dlq.jobs --config errors.deadletterqueue.group.enable=true"));
     cluster.done(&words("cluster health --wait 60"));
-    let letters = cluster.fields("group describe workers --state", "dead_letter_topic dead_letter_topic_records");
+    let letters =
+        cluster.fields("group describe workers --state", "dead_letter_topic dead_letter_topic_records");
     assert_eq!(letters, json!(["dlq.jobs", 1]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_streams_group_shows_its_statuses_and_tasks() {
     let cluster = Cluster::start();
-    cluster.done(&words("config set group/app streams.initial.rebalance.delay.ms=0 streams.assignment.interval.ms=0"));
-    let broker = cluster.client().any_broker().await.unwrap();
+    cluster.done(&words(
+        "config set group/app streams.initial.rebalance.delay.ms=0 streams.assignment.interval.ms=0",
+    ));
+    let broker = cluster.node.client().any_broker().await.unwrap();
     // This creates the topic of the groups.
     cluster.rejected(&words("group describe app"), 1);
     let first = join("app", "thread-1", vec![subtopology("0", ["orders", "", "", ""])]);
     let mut response = broker.call(&first).await.unwrap();
     let described = cluster.done(&words("group describe app"));
-    assert!(described.contains("NotReady") && described.contains("Source topics orders are missing"), "{described}");
+    assert!(
+        described.contains("NotReady") && described.contains("Source topics orders are missing"),
+        "{described}"
+    );
     let statuses = cluster.fields("group describe app --state", "statuses");
     assert_eq!(statuses[0][0]["status"], "MISSING_SOURCE_TOPICS");
 

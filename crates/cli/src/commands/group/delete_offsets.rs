@@ -49,7 +49,10 @@ pub(super) async fn run(args: &DeleteOffsetsArgs, stdout: &mut impl Write) -> Re
     let is_share = kind == ShareGroup::KIND;
     if is_share && args.topics.iter().any(|topic| !topic.partitions.is_empty()) {
         return Err(Failure::Usage {
-            message: format!("the offsets of share group {} can only be deleted for whole topics", args.group),
+            message: format!(
+                "the offsets of share group {} can only be deleted for whole topics",
+                args.group
+            ),
             hint: "leave out the partitions, or move them with `klamm group reset-offsets`",
         });
     }

@@ -119,7 +119,10 @@ fn print_state(
             members: members.len(),
             dead_letter_topic: dead_letters.map(|topic| topic.name.as_str()),
             dead_letter_topic_records: dead_letters.and_then(|topic| topic.records),
-            statuses: statuses.iter().map(|one| StatusRow { status: &one.name, detail: &one.detail }).collect(),
+            statuses: statuses
+                .iter()
+                .map(|one| StatusRow { status: &one.name, detail: &one.detail })
+                .collect(),
         };
         return json::line(stdout, &row);
     }

@@ -91,7 +91,8 @@ pub(super) async fn run(args: &ResetArgs, stdout: &mut impl Write) -> Result<Exi
             }
         }
         Format::Table => {
-            let (title, none) = if kind == ShareGroup::KIND { ("START", "-") } else { ("COMMITTED", "no commit") };
+            let (title, none) =
+                if kind == ShareGroup::KIND { ("START", "-") } else { ("COMMITTED", "no commit") };
             let mut columns = Columns::new(["TOPIC", "PARTITION", title, "NEW"]);
             for row in rows {
                 columns.row([

@@ -81,8 +81,18 @@ pub(super) async fn print_partitions(
             members: group.members.iter().filter(|member| member.partitions.contains(at)).count(),
         }
     });
-    let titles =
-        ["TOPIC", "PARTITION", "START", "END", "LAG", "BEHIND", "IN-FLIGHT", "DELAYED", "GIVEN-UP", "MEMBERS"];
+    let titles = [
+        "TOPIC",
+        "PARTITION",
+        "START",
+        "END",
+        "LAG",
+        "BEHIND",
+        "IN-FLIGHT",
+        "DELAYED",
+        "GIVEN-UP",
+        "MEMBERS",
+    ];
     Ok(rows::print(stdout, format, found, (titles, PartitionRow::cells))?)
 }
 

@@ -23,7 +23,11 @@ struct MemberRow<'a> {
     warmup_tasks: &'a [String],
 }
 
-pub(super) fn print_members(group: &GroupDescription, format: Format, stdout: &mut impl Write) -> io::Result<()> {
+pub(super) fn print_members(
+    group: &GroupDescription,
+    format: Format,
+    stdout: &mut impl Write,
+) -> io::Result<()> {
     let mut rows = group.members.iter().filter_map(|member| {
         let streams = member.streams.as_ref()?;
         Some(MemberRow {

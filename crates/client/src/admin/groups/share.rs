@@ -111,7 +111,13 @@ impl<'a> ShareGroup<'a> {
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<PerPartition, ClientError> {
         let partitions = offsets.iter().map(|(at, offset)| {
-            (at, AlterShareGroupOffsetsRequestPartition { partition_index: at.partition.0, start_offset: offset.0 })
+            (
+                at,
+                AlterShareGroupOffsetsRequestPartition {
+                    partition_index: at.partition.0,
+                    start_offset: offset.0,
+                },
+            )
         });
         let topic = |(topic_name, partitions)| AlterShareGroupOffsetsRequestTopic { topic_name, partitions };
         let topics = by_topic(partitions).into_iter().map(topic).collect();
@@ -127,10 +133,14 @@ impl<'a> ShareGroup<'a> {
     }
 
     /// Deletes the state of the topics of `partitions`, always for all their partitions. Fails if the group has members.
-    pub async fn delete_start_offsets(self, partitions: &[TopicPartition]) -> Result<PerPartition, ClientError> {
+    pub async fn delete_start_offsets(
+        self,
+        partitions: &[TopicPartition],
+    ) -> Result<PerPartition, ClientError> {
         let names: BTreeSet<_> = partitions.iter().map(|at| at.topic.to_string()).collect();
         let topics = names.into_iter().map(|topic_name| DeleteShareGroupOffsetsRequestTopic { topic_name });
-        let request = DeleteShareGroupOffsetsRequest { group_id: self.id.to_owned(), topics: topics.collect() };
+        let request =
+            DeleteShareGroupOffsetsRequest { group_id: self.id.to_owned(), topics: topics.collect() };
         let decode = |response: DeleteShareGroupOffsetsResponse| {
             ApiError::check(response.error_code, response.error_message.as_deref())?;
             let outcome = |at: &TopicPartition| {
@@ -160,12 +170,16 @@ impl<'a> ShareGroup<'a> {
         let mut records = BTreeMap::new();
         for (response, led) in join_all(requests).await.into_iter().zip(by_leader.into_values()) {
             let Ok(loaded) = response else { continue };
-            records.extend(led.into_iter().map(|at| (at.clone(), loaded.get(at).copied().unwrap_or(unloaded))));
+            records
+                .extend(led.into_iter().map(|at| (at.clone(), loaded.get(at).copied().unwrap_or(unloaded))));
         }
         records
     }
 
-    async fn records_at(self, broker: BrokerId) -> Result<BTreeMap<TopicPartition, ShareRecords>, ClientError> {
+    async fn records_at(
+        self,
+        broker: BrokerId,
+    ) -> Result<BTreeMap<TopicPartition, ShareRecords>, ClientError> {
         let resource = DescribeConfigsResource {
             resource_type: SHARE_RECORDS_RESOURCE,
             resource_name: broker.to_string(),
@@ -200,7 +214,8 @@ impl<'a> ShareGroup<'a> {
         let view = cluster.topic(topic).await?;
         let mut sums = [0_i64; 2];
         for (sum, spec) in sums.iter_mut().zip([OffsetSpec::Earliest, OffsetSpec::Latest]) {
-            let partitions = view.partitions.iter().map(|one| TopicPartition::new(name.clone(), one.partition));
+            let partitions =
+                view.partitions.iter().map(|one| TopicPartition::new(name.clone(), one.partition));
             let queries = partitions.map(|at| (at, spec)).collect();
             for (_, found) in cluster.offsets_once(queries, Isolation::ReadUncommitted).await {
                 *sum = sum.saturating_add(found?.offset.map_or(0, |offset| offset.0));

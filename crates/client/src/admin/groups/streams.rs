@@ -72,7 +72,8 @@ fn description(group: DescribedGroup) -> GroupDescription {
 
 /// Klamm's brokers list statuses in the error message of a successful response. Two more follow from the epochs.
 fn statuses(group: &DescribedGroup) -> Vec<StreamsStatus> {
-    let status = |name: &str, detail: &str| StreamsStatus { name: name.to_owned(), detail: detail.to_owned() };
+    let status =
+        |name: &str, detail: &str| StreamsStatus { name: name.to_owned(), detail: detail.to_owned() };
     let lines = group.error_message.iter().flat_map(|message| message.lines());
     let mut statuses: Vec<_> =
         lines.filter_map(|line| line.split_once(": ")).map(|(name, detail)| status(name, detail)).collect();
@@ -83,7 +84,8 @@ fn statuses(group: &DescribedGroup) -> Vec<StreamsStatus> {
         statuses.push(status("STALE_TOPOLOGY", &detail));
     }
     if group.group_epoch > group.assignment_epoch && !group.members.is_empty() {
-        statuses.push(status("ASSIGNMENT_DELAYED", "The coordinator has not computed the next assignment yet."));
+        statuses
+            .push(status("ASSIGNMENT_DELAYED", "The coordinator has not computed the next assignment yet."));
     }
     statuses
 }

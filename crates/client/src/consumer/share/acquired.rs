@@ -34,7 +34,9 @@ impl Acquired {
         let ranges = data.acquired_records;
         let batches = fetch_response::PartitionData { records: Some(data.records), ..Default::default() };
         let mut found = Vec::new();
-        if let Err(source) = decode::records(&partition, Offset::ZERO, &batches, &ConsumerOptions::default(), &mut found) {
+        if let Err(source) =
+            decode::records(&partition, Offset::ZERO, &batches, &ConsumerOptions::default(), &mut found)
+        {
             return Err(ClientError::Batch { partition, source });
         }
         found.retain(|record| {
@@ -54,7 +56,11 @@ impl Acquired {
             Some(last) if last.last_offset + 1 == first_offset && last.acknowledge_types == [kind] => {
                 last.last_offset = last_offset;
             }
-            _ => batches.push(AcknowledgementBatch { first_offset, last_offset, acknowledge_types: vec![kind] }),
+            _ => batches.push(AcknowledgementBatch {
+                first_offset,
+                last_offset,
+                acknowledge_types: vec![kind],
+            }),
         };
         let last_max = self.offsets.get(count).map_or(i64::MAX, |kept| kept - 1);
         let mut accepted = self.offsets.iter().take(count).copied().peekable();
@@ -77,7 +83,8 @@ mod tests {
 
     #[test]
     fn a_record_that_is_not_accepted_is_never_called_a_gap() {
-        let range = |first_offset, last_offset| AcquiredRecords { first_offset, last_offset, delivery_count: 1 };
+        let range =
+            |first_offset, last_offset| AcquiredRecords { first_offset, last_offset, delivery_count: 1 };
         let acquired = Acquired {
             partition: TopicPartition::parse_dir_name("t-0").unwrap(),
             topic_id: Uuid::default(),
@@ -88,7 +95,15 @@ mod tests {
             let batches = acquired.accept(count).into_iter();
             batches.map(|batch| (batch.first_offset, batch.last_offset, batch.acknowledge_types[0])).collect()
         };
-        let all = [(0, 0, GAP), (1, 2, ACCEPT), (3, 3, GAP), (4, 4, ACCEPT), (8, 8, GAP), (9, 9, ACCEPT), (10, 10, GAP)];
+        let all = [
+            (0, 0, GAP),
+            (1, 2, ACCEPT),
+            (3, 3, GAP),
+            (4, 4, ACCEPT),
+            (8, 8, GAP),
+            (9, 9, ACCEPT),
+            (10, 10, GAP),
+        ];
         assert_eq!(sent(0), all[..1]);
         assert_eq!(sent(1), [(0, 0, GAP), (1, 1, ACCEPT)]);
         assert_eq!(sent(2), all[..3]);

@@ -46,7 +46,8 @@ impl Membership {
             code: ErrorCode::UnknownServerError,
             message: Some(format!("cannot choose a member id: {error}")),
         })?;
-        let impatient = ClientOptions { operation_timeout: COORDINATOR_PATIENCE, ..cluster.options().clone() };
+        let impatient =
+            ClientOptions { operation_timeout: COORDINATOR_PATIENCE, ..cluster.options().clone() };
         Ok(Self {
             admin: Admin::new(cluster.apart_with(impatient)),
             group,
@@ -84,7 +85,8 @@ impl Membership {
     async fn heartbeat(&mut self) -> Result<(), ClientError> {
         let names: Vec<_> = self.topics.iter().map(ToString::to_string).collect();
         let metadata = self.admin.cluster().metadata(Some(&names)).await?;
-        let request = ShareGroupHeartbeatRequest { subscribed_topic_names: Some(names), ..self.request(self.epoch) };
+        let request =
+            ShareGroupHeartbeatRequest { subscribed_topic_names: Some(names), ..self.request(self.epoch) };
         let response = ShareGroup::new(&self.admin, &self.group).heartbeat(&request).await?;
         self.epoch = response.member_epoch;
         let interval = Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0));

@@ -146,7 +146,11 @@ fn too_many(partitions: usize) -> Failure {
 }
 
 /// The changes, from current offsets, and notes on the partitions that are left out.
-async fn changes_of(app: &App, group: &GroupDescription, form: &ResetForm) -> Result<(Vec<Change>, Vec<String>), Failure> {
+async fn changes_of(
+    app: &App,
+    group: &GroupDescription,
+    form: &ResetForm,
+) -> Result<(Vec<Change>, Vec<String>), Failure> {
     let (committed, partitions) = if form.topic.is_empty() {
         let committed = CommittedOffset::of_group(app.admin(), &form.id, group.kind).await?;
         let partitions: Vec<_> = committed.keys().cloned().collect();

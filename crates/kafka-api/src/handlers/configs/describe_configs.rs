@@ -131,8 +131,8 @@ impl DescribeConfigsHandler {
         detail: Detail,
     ) -> DescribeConfigsResult {
         let DescribeConfigsResource { resource_type, resource_name, configuration_keys } = resource;
-        let is_share = resource_type == share_records::RESOURCE_TYPE
-            && resource_name == self.cluster.broker.to_string();
+        let is_share =
+            resource_type == share_records::RESOURCE_TYPE && resource_name == self.cluster.broker.to_string();
         let mut entries = match &self.share_partitions {
             Some(partitions) if is_share => {
                 Ok(share_records::entries(partitions, configuration_keys.as_deref().unwrap_or_default()))

@@ -87,7 +87,9 @@ impl Reading<'_> {
             let mut records = self.consumer.poll(wanted).await.map_err(|error| self.failure(error))?;
             let stall = self.consumer.coordinator_stall();
             let warning = stall.and_then(|stall| warnings.of("the group's coordinator", stall));
-            warning.or_else(|| warnings.of_partitions(self.consumer.stalls())).inspect(|warning| say(warning));
+            warning
+                .or_else(|| warnings.of_partitions(self.consumer.stalls()))
+                .inspect(|warning| say(warning));
             if records.is_empty() {
                 if !self.args.follow && self.is_finished().await? {
                     break;
@@ -109,7 +111,8 @@ impl Reading<'_> {
     /// Whether no more records are to be expected. Fails if the group or a partition stays unavailable.
     async fn is_finished(&mut self) -> Result<bool, Failure> {
         let timeout = self.admin.cluster().options().operation_timeout;
-        if let Some((at, stall)) = self.consumer.stalls().find(|(_, stall)| stall.since.elapsed() >= timeout) {
+        if let Some((at, stall)) = self.consumer.stalls().find(|(_, stall)| stall.since.elapsed() >= timeout)
+        {
             return Err(Failure::Partition { partition: at.clone(), error: stall.last.clone() });
         }
         let has_assignment = self.consumer.has_assignment();
