@@ -16,10 +16,10 @@ use crate::network::{
 };
 use crate::world::{Environment, Flaw};
 
-struct WaitingFetch {
-    member: MemberId,
-    mode: AcquireMode,
-    records_max: u64,
+pub(crate) struct WaitingFetch {
+    pub(crate) member: MemberId,
+    pub(crate) mode: AcquireMode,
+    pub(crate) records_max: u64,
     until: i64,
 }
 
@@ -262,7 +262,7 @@ impl Loaded {
                 break;
             }
         }
-        self.model.deliver(env, waiting.member, &fetch, (waiting.mode, waiting.records_max), &self.partition);
+        self.model.deliver(env, waiting, &fetch, &self.partition);
         if fetch.records() > 0 {
             env.network.send(Message::Fetched(waiting.member, fetch.acquired().to_vec()));
         } else {

@@ -6,6 +6,7 @@ use klamm_coordinator::share::partition::{
 use klamm_coordinator::share::{DeliveryState, ShareState};
 
 use crate::history::{StateId, state_id};
+use crate::leader::WaitingFetch;
 use crate::log::{BATCH_RECORDS_MAX, OFFSETS_MAX};
 use crate::member::{ACCEPT, GAP, REJECT, RENEW};
 use crate::network::{Acknowledged, MemberId};
@@ -155,17 +156,17 @@ impl Model {
             .collect()
     }
 
-    /// Checks and applies what a fetch has acquired. `limits` are its mode and the most records that it wants.
+    /// Checks and applies what a fetch has acquired.
     pub(crate) fn deliver(
         &mut self,
         env: &mut Environment,
-        member: MemberId,
+        asked: &WaitingFetch,
         fetch: &Fetch,
-        limits: (AcquireMode, u64),
         partition: &SharePartition,
     ) {
-        let excess = if limits.0 == AcquireMode::RecordLimit { 0 } else { BATCH_RECORDS_MAX - 1 };
-        assert!(fetch.records() <= limits.1 + excess.cast_unsigned(), "{fetch:?} exceeds its limit");
+        let WaitingFetch { member, mode, records_max, .. } = *asked;
+        let excess = if mode == AcquireMode::RecordLimit { 0 } else { BATCH_RECORDS_MAX - 1 };
+        assert!(fetch.records() <= records_max + excess.cast_unsigned(), "{fetch:?} exceeds its limit");
         assert!(fetch.acquired().is_sorted_by(|one, next| one.last < next.first), "Q-1: {fetch:?}");
         let allowed = env.config.record_locks_max.cast_signed() + excess;
         let limit = env.config.delivery_count_limit;
