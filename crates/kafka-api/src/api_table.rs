@@ -8,6 +8,7 @@ use std::sync::Arc;
 use klamm_broker_coordinators::{Groups, ShareStateApi, TransactionApi};
 use klamm_metadata::FeatureRange;
 
+use crate::client_metrics::ClientMetrics;
 use crate::dispatch::table::ApiTable;
 use crate::errors::TableError;
 use crate::handlers::cluster::Cluster;
@@ -32,6 +33,7 @@ use crate::handlers::records::DataDependencies;
 use crate::handlers::security::add_security_apis;
 use crate::handlers::share_state::add_share_state_apis;
 use crate::handlers::streams::add_streams_apis;
+use crate::handlers::telemetry::add_telemetry_apis;
 use crate::handlers::topics::alter_partition_reassignments::AlterPartitionReassignmentsHandler;
 use crate::handlers::topics::create_partitions::CreatePartitionsHandler;
 use crate::handlers::topics::create_topics::CreateTopicsHandler;
@@ -50,6 +52,8 @@ pub struct ApiDependencies {
     pub log_levels: Arc<dyn LogLevels>,
     pub key_stores: Arc<dyn KeyStores>,
     pub alarms: Arc<dyn Alarms>,
+    /// `None` if the broker does not collect the metrics of clients.
+    pub client_metrics: Option<Arc<ClientMetrics>>,
     /// The features that this build supports ([`klamm_metadata::supported_features`]).
     pub supported_features: Vec<FeatureRange>,
     /// For the APIs that read and write records.
@@ -66,6 +70,7 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
         log_levels,
         key_stores,
         alarms,
+        client_metrics,
         supported_features,
         data,
         share_coordinator,
@@ -89,6 +94,7 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
     let table = add_streams_apis(table, &cluster, &groups);
     let table = add_security_apis(table, &cluster);
     let table = add_share_state_apis(table, &cluster, &share_coordinator);
+    let table = add_telemetry_apis(table, &cluster, client_metrics);
     let find_coordinator =
         FindCoordinatorHandler::new(cluster.clone(), groups, transactions, share_coordinator);
     table

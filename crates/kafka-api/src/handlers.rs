@@ -9,5 +9,6 @@ pub(crate) mod records;
 pub(crate) mod security;
 pub(crate) mod share_state;
 pub(crate) mod streams;
+pub(crate) mod telemetry;
 pub(crate) mod topics;
 pub(crate) mod transactions;

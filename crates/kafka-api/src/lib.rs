@@ -34,6 +34,7 @@
 mod api_table;
 mod audit;
 mod authorization;
+mod client_metrics;
 mod connection;
 mod dispatch;
 mod errors;
@@ -46,6 +47,7 @@ mod server;
 
 pub use api_table::{ApiDependencies, api_table};
 pub use authorization::{AccessCheck, Authorize, Decision};
+pub use client_metrics::ClientMetrics;
 pub use connection::file_payload::FilePayloads;
 pub use dispatch::context::{ConnectionId, RequestContext, RequestMemory};
 pub use dispatch::table::{ApiTable, ApiTableBuilder, BoxFuture, Handler, PendingResponse, Response, Row};

@@ -403,6 +403,7 @@ impl Node {
                 broker: broker.broker().clone(),
                 coordinators: broker.coordinators().clone(),
                 socket_server: broker.socket_server().clone(),
+                client_metrics: broker.client_metrics.clone(),
             });
             started.broker = Some(broker);
         }

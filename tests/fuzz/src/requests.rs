@@ -56,6 +56,7 @@ requests! {
     ExpireDelegationTokenRequest
     FetchRequest
     FindCoordinatorRequest
+    GetTelemetrySubscriptionsRequest
     HeartbeatRequest
     IncrementalAlterConfigsRequest
     InitProducerIdRequest
@@ -73,6 +74,7 @@ requests! {
     OffsetFetchRequest
     OffsetForLeaderEpochRequest
     ProduceRequest
+    PushTelemetryRequest
     ReadShareGroupStateRequest
     ReadShareGroupStateSummaryRequest
     RemoveRaftVoterRequest

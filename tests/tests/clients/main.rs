@@ -16,6 +16,7 @@ mod rack;
 mod records;
 mod secured;
 mod tail;
+mod telemetry;
 mod transactions;
 mod verify;
 mod work;

@@ -42,6 +42,7 @@ impl Bed {
     pub(crate) async fn start() -> Self {
         let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
             .with("group.initial.rebalance.delay.ms", "0")
+            .with("klamm.client.metrics.export", "prometheus")
             .with("transaction.state.log.num.partitions", "1");
         let mut cluster = Cluster::start(&spec).await.unwrap();
         let admin = cluster.admin();
@@ -116,6 +117,11 @@ impl Bed {
         let mut names: Vec<_> = answer.topics.into_iter().filter_map(|topic| topic.name).collect();
         names.sort();
         names
+    }
+
+    /// The most resident memory that the node has had, in bytes.
+    pub(crate) fn peak_memory(&mut self) -> u64 {
+        status_bytes(&mut self.cluster, "VmHWM:")
     }
 
     /// The node must free everything that it received. Memory freed by a thread of the blocking pool returns to the
@@ -198,9 +204,13 @@ impl Bed {
 
 /// The resident memory of the node, in bytes.
 fn memory(cluster: &mut Cluster) -> u64 {
+    status_bytes(cluster, "VmRSS:")
+}
+
+fn status_bytes(cluster: &mut Cluster, field: &str) -> u64 {
     let pid = cluster.node(1).pid().unwrap();
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
     let kib: u64 = line.trim().trim_end_matches("kB").trim().parse().unwrap();
     kib << 10
 }

@@ -12,6 +12,7 @@ mod frames;
 mod groups;
 mod records;
 mod streams_groups;
+mod telemetry;
 mod transactions;
 
 use bed::Bed;
@@ -19,6 +20,8 @@ use bed::Bed;
 #[tokio::test]
 async fn nothing_that_a_client_sends_harms_a_node() {
     let mut bed = Bed::start().await;
+    // This is first, since it measures the peak of the memory.
+    telemetry::send_all(&mut bed).await;
     frames::send_all(&mut bed).await;
     records::send_all(&mut bed).await;
     administration::send_all(&mut bed).await;

@@ -10,6 +10,7 @@ mod settings;
 mod share_groups;
 mod share_state;
 mod streams_groups;
+mod telemetry;
 mod topics;
 mod transactions;
 
@@ -34,6 +35,7 @@ async fn every_version_is_answered_as_kafka_would() {
     settings::are_replaced(&mut bed).await;
     settings::are_altered(&mut bed).await;
     settings::are_listed(&mut bed).await;
+    telemetry::is_pushed(&mut bed).await;
     cluster::is_described(&mut bed).await;
     cluster::returns_versions(&mut bed).await;
     groups::have_coordinators(&mut bed).await;

@@ -49,10 +49,12 @@ impl Whole {
 
     fn on(test: TestBroker) -> Self {
         let groups = TestGroups::new();
+        test.test.start_with("klamm.client.metrics.export", "prometheus");
         let dependencies = ApiDependencies {
             cluster: test.test.cluster(),
             log_levels: test.test.loggers(),
             alarms: Arc::new(Vec::new()),
+            client_metrics: ClientMetrics::new(&test.test.cluster().settings),
             key_stores: test.test.key_stores(),
             supported_features: supported_features(),
             share_coordinator: Arc::new(crate::fixtures::share_state::NoShareState),

@@ -54,7 +54,8 @@ The second command fails and prints the path of the new page.
 ";
 
 const FOOT: &str = "
-Produce is advertised from version 0 on, as Kafka does, and rejected below 3. Requests that Kafka's brokers send to
+Produce is advertised from version 0 on, as Kafka does, and rejected below 3. The two APIs of
+[client telemetry](../operate/monitoring.md#metrics-of-clients) are advertised only while it is turned on. Requests that Kafka's brokers send to
 each other and to controllers over this protocol are sent over gRPC here (`docs/internals/protocols/node-to-node.md`).
 ";
 

@@ -187,6 +187,7 @@ macro_rules! need_nothing {
 }
 
 need_nothing! { ApiVersionsRequest SaslHandshakeRequest SaslAuthenticateRequest }
+need_nothing! { GetTelemetrySubscriptionsRequest PushTelemetryRequest }
 
 // Their handlers check the ACLs, for each partition of a session and for each group.
 need_nothing! { FetchRequest OffsetFetchRequest }

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use klamm_protocol::{
-    ApiKey, ApiMessage, ApiRequest, Encoded, Reader, VersionRange, Writer, encode_response_header,
+    ApiKey, ApiMessage, ApiRequest, DecodeError, Encoded, Reader, VersionRange, Writer,
+    encode_response_header,
 };
 
 use crate::audit::audited_change::AuditedChange;
@@ -38,6 +39,11 @@ pub trait Handler: Send + Sync + 'static {
     /// Whether byte fields of the request are slices of the received frame instead of copies, as the records of a
     /// Produce request should be.
     const KEEPS_FRAME: bool = false;
+
+    /// Decodes a request. A handler replaces this to accept more than the message's definition allows.
+    fn decode(version: i16, body: Reader<'_>) -> Result<Self::Request, DecodeError> {
+        Self::Request::decode_whole(version, body)
+    }
 
     /// Handles a request. This runs on the connection's task and must not block: slow work belongs in the futures of
     /// the [`PendingResponse`].
@@ -233,11 +239,8 @@ impl<H: Handler> Typed<H> {
         // Kafka does not look at what follows a request, and clients rely on that: librdkafka 2.16 sends three bytes too
         // many in a Metadata request for all topics, and one in AlterUserScramCredentials.
         let body = body.ignoring_behind(usize::MAX);
-        let mut request = H::Request::decode_whole(version, body).map_err(|source| RequestError::Body {
-            key,
-            version,
-            source,
-        })?;
+        let mut request =
+            H::decode(version, body).map_err(|source| RequestError::Body { key, version, source })?;
         *audited = AuditedChange::of(&context, &request);
         let access = context.access.clone();
         Ok(match access.map_or(Decision::Allowed, |access| request.authorize(&access)) {

@@ -48,6 +48,8 @@ with_throttle_time! {
     StreamsGroupDescribeResponse StreamsGroupHeartbeatResponse StreamsGroupTopologyDescriptionUpdateResponse
 }
 
+with_throttle_time! { GetTelemetrySubscriptionsResponse PushTelemetryResponse }
+
 with_throttle_time! {
     AlterShareGroupOffsetsResponse DeleteShareGroupOffsetsResponse DescribeShareGroupOffsetsResponse
     ShareGroupDescribeResponse ShareGroupHeartbeatResponse

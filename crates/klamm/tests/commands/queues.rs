@@ -81,7 +81,8 @@ async fn records_in_flight_and_dead_letters_are_shown() {
     let cluster = Cluster::with_jobs();
     let settings = "share.auto.offset.reset=earliest errors.deadletterqueue.topic.name=dlq.jobs";
     cluster.done(&words(&format!("config set group/workers {settings} klamm.share.retry.backoff.ms=600000")));
-    let mut member = ShareMember::join(&cluster.node.client(), "workers", "red\x1b[31m", "jobs").await.unwrap();
+    let mut member =
+        ShareMember::join(&cluster.node.client(), "workers", "red\x1b[31m", "jobs").await.unwrap();
     assert_eq!(member.acquire().await.unwrap(), [(0, 4, 1)]);
     // Reject `a`, accept `b` and release `c`.
     member.send(&member.request(0, &[(0, 2, &[REJECT, 1, 2])])).await.unwrap();

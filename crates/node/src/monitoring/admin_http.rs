@@ -1,4 +1,4 @@
-//! `/metrics`, `/livez`, `/readyz` and `/metadata` over HTTP/1.1.
+//! `/metrics`, `/metrics/clients`, `/livez`, `/readyz` and `/metadata` over HTTP/1.1.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -29,6 +29,11 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub trait NodeView: Send + Sync + 'static {
     /// All metrics in the text format of `OpenMetrics`.
     fn metrics(&self) -> String;
+
+    /// The metrics that clients have pushed, in Prometheus' text format; `None` if the node collects none.
+    fn client_metrics(&self) -> Option<String> {
+        None
+    }
 
     /// Whether the process works, and the reason, as a line.
     fn liveness(&self) -> (bool, String);
@@ -115,8 +120,11 @@ async fn serve(socket: TcpStream, view: Arc<dyn NodeView>) {
 }
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
+const PROMETHEUS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 const OPEN_METRICS: HeaderValue =
     HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
+
+const NO_CLIENT_METRICS: &str = "this needs a broker with klamm.client.metrics.export=prometheus\n";
 
 async fn answer(request: &Request<Incoming>, view: Arc<dyn NodeView>) -> Response<Full<Bytes>> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
@@ -133,6 +141,10 @@ async fn answer(request: &Request<Incoming>, view: Arc<dyn NodeView>) -> Respons
             Ok(metrics) => response(StatusCode::OK, OPEN_METRICS, metrics),
             Err(_) => response(StatusCode::INTERNAL_SERVER_ERROR, TEXT, "the node is stopping\n".to_owned()),
         },
+        "/metrics/clients" => match tokio::task::spawn_blocking(move || view.client_metrics()).await {
+            Ok(Some(metrics)) => response(StatusCode::OK, PROMETHEUS, metrics),
+            Ok(None) | Err(_) => response(StatusCode::NOT_FOUND, TEXT, NO_CLIENT_METRICS.to_owned()),
+        },
         "/livez" => by_health(view.liveness()),
         "/readyz" => by_health(view.readiness()),
         "/metadata" => match tokio::task::spawn_blocking(move || view.metadata()).await {
@@ -142,7 +154,7 @@ async fn answer(request: &Request<Incoming>, view: Arc<dyn NodeView>) -> Respons
         _ => response(
             StatusCode::NOT_FOUND,
             TEXT,
-            "there are /metrics, /livez, /readyz and /metadata\n".to_owned(),
+            "there are /metrics, /metrics/clients, /livez, /readyz and /metadata\n".to_owned(),
         ),
     }
 }
@@ -198,10 +210,11 @@ mod tests {
         let get = |path: &str| format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
         for (request, status, body) in [
             (get("/metrics"), "200", "klamm_up 1\n# EOF\n"),
+            (get("/metrics/clients"), "404", NO_CLIENT_METRICS),
             (get("/livez"), "200", "alive\n"),
             (get("/readyz"), "503", "broker: Fenced\n"),
             (get("/metadata"), "200", "offset=1\n"),
-            (get("/other"), "404", "there are /metrics, /livez, /readyz and /metadata\n"),
+            (get("/other"), "404", "there are /metrics, /metrics/clients, /livez, /readyz and /metadata\n"),
             (get("/livez").replace("GET", "DELETE"), "405", "only GET\n"),
         ] {
             let response = ask(address, &request).await;

@@ -19,7 +19,7 @@ use klamm_broker::partition::ReplicaLag;
 use klamm_broker::replica_manager::{LaggingReplica, ReplicaLags};
 use klamm_broker_coordinators::Coordinators;
 use klamm_controller::{ControllerMetrics, ControllerStatus, QuorumRole};
-use klamm_kafka_api::SocketServer;
+use klamm_kafka_api::{ClientMetrics, SocketServer};
 use klamm_metadata::{MetadataProvenance, SnapshotWriter};
 use klamm_registry::Monitor;
 use klamm_types::{DurationCounts, ErrorCode};
@@ -44,6 +44,7 @@ pub(crate) struct BrokerView {
     pub(crate) broker: Arc<Broker>,
     pub(crate) coordinators: Coordinators,
     pub(crate) socket_server: Arc<SocketServer>,
+    pub(crate) client_metrics: Option<Arc<ClientMetrics>>,
 }
 
 /// The sources of a controller's metrics.
@@ -127,6 +128,11 @@ impl NodeView for Observed {
         // Writing to a string does not fail.
         let _ = encode(&mut text, &self.registry);
         text
+    }
+
+    fn client_metrics(&self) -> Option<String> {
+        let metrics = self.parts.lock().broker.as_ref()?.client_metrics.clone()?;
+        Some(metrics.page())
     }
 
     fn liveness(&self) -> (bool, String) {
@@ -223,7 +229,7 @@ impl Collector for NodeCollector {
             of_controller(&status, &mut samples)?;
             of_cluster(&metrics, &mut samples)?;
         }
-        if let Some(BrokerView { broker, coordinators, socket_server }) = broker {
+        if let Some(BrokerView { broker, coordinators, socket_server, .. }) = broker {
             of_broker(&broker, &mut samples)?;
             samples.alarms(&broker)?;
             of_followers(&broker, &mut samples)?;

@@ -10,7 +10,7 @@ use klamm_broker::Isolation;
 use klamm_broker::broker::{Broker, BrokerOptions, StartingBroker};
 use klamm_broker::controller::lifecycle::BrokerPhase;
 use klamm_broker_coordinators::Coordinators;
-use klamm_kafka_api::{ListenerSecurity, SocketServer};
+use klamm_kafka_api::{ClientMetrics, ListenerSecurity, SocketServer};
 use klamm_log::fs::LogFs;
 use klamm_metadata::{Endpoint, IncarnationId, SecurityProtocol};
 use klamm_rpc::{Deadline, KnownQuorum};
@@ -64,6 +64,7 @@ pub(crate) struct BrokerRole {
     broker: Arc<Broker>,
     coordinators: Coordinators,
     socket_server: Arc<SocketServer>,
+    pub(crate) client_metrics: Option<Arc<ClientMetrics>>,
     data: Handle,
     bound: Option<BoundSockets>,
     served: Option<ServedListeners>,
@@ -121,9 +122,9 @@ impl BrokerRole {
         let security =
             tokio::task::block_in_place(|| security(config, &broker, &known_quorum, audit.as_ref()))?;
         let renewal = Arc::new(Renewal::new(config, broker.metadata().clone(), &security, links));
-        let key_stores = renewal.clone();
         let watched = renewal.clone();
         broker.add_alarm_source(move || watched.expiry_alarm());
+        let client_metrics = ClientMetrics::new(&config.settings);
         let socket_server = socket_server(HandlerDependencies {
             config,
             derived,
@@ -131,7 +132,8 @@ impl BrokerRole {
             broker: &broker,
             coordinators: &coordinators,
             telemetry,
-            key_stores,
+            key_stores: renewal.clone(),
+            client_metrics: client_metrics.clone(),
         })?;
         let first_user =
             FirstUser::read(config).map_err(|problem| NodeError::unfit("klamm.bootstrap.scram", problem))?;
@@ -141,6 +143,7 @@ impl BrokerRole {
             broker,
             coordinators,
             socket_server,
+            client_metrics,
             data: runtimes.data,
             bound: Some(bound),
             served: None,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use klamm_broker::broker::Broker;
 use klamm_broker_coordinators::Coordinators;
 use klamm_kafka_api::{
-    ApiDependencies, Cluster, DataDependencies, DataPlane, KeyStores, LogLevelError, LogLevels, SocketServer,
-    api_table,
+    ApiDependencies, ClientMetrics, Cluster, DataDependencies, DataPlane, KeyStores, LogLevelError,
+    LogLevels, SocketServer, api_table,
 };
 
 use crate::error::NodeError;
@@ -24,6 +24,7 @@ pub(crate) struct HandlerDependencies<'a> {
     pub(crate) coordinators: &'a Coordinators,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) key_stores: Arc<dyn KeyStores>,
+    pub(crate) client_metrics: Option<Arc<ClientMetrics>>,
 }
 
 /// The socket server with all handlers.
@@ -31,8 +32,16 @@ pub(crate) struct HandlerDependencies<'a> {
 /// # Errors
 /// If the table of handlers is invalid.
 pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<SocketServer>, NodeError> {
-    let HandlerDependencies { config, derived, cluster_id, broker, coordinators, telemetry, key_stores } =
-        parts;
+    let HandlerDependencies {
+        config,
+        derived,
+        cluster_id,
+        broker,
+        coordinators,
+        telemetry,
+        key_stores,
+        client_metrics,
+    } = parts;
     let cluster = Arc::new(Cluster {
         broker: config.node_id,
         cluster_id: cluster_id.into(),
@@ -49,6 +58,7 @@ pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<Socket
         log_levels: Arc::new(LevelsOfNode(telemetry)),
         alarms: Arc::clone(broker) as _,
         key_stores,
+        client_metrics,
         supported_features: derived.control.features.clone(),
         share_coordinator: Arc::new(coordinators.share_coordinator.clone()),
         data: DataDependencies {

@@ -51,6 +51,7 @@ impl Bed {
         let one =
             one.with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
         let one = one.with("super.users", "User:ANONYMOUS");
+        let one = one.with("klamm.client.metrics.export", "prometheus");
         let cluster = Cluster::start(&one).await.unwrap();
         let admin = cluster.admin();
         let topic = NewTopic {

@@ -12,6 +12,7 @@ use klamm_pb::controller::v1::submit_response::Outcome;
 use klamm_pb::controller::v1::{AlterConfigs, AlterResource, AlteredResource, ConfigOperation};
 use klamm_protocol::ErrorCode;
 
+use crate::client_metrics::subscriptions;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::{ApiError, item_result, submit};
 use crate::handlers::configs::log_levels::LogLevels;
@@ -135,6 +136,13 @@ impl ConfigChanges {
                 return invalid("Default topic resources are not allowed.".to_owned());
             }
             ResourceKind::Broker if !change.name.is_empty() => drop(broker_of(&change.name)?),
+            ResourceKind::ClientMetrics => {
+                for added in
+                    change.operations.iter().filter(|operation| matches!(operation.kind, SET | APPEND))
+                {
+                    subscriptions::check_setting(&added.key, added.value.as_deref().unwrap_or_default())?;
+                }
+            }
             _ => {}
         }
         let operations = change.operations.into_iter().map(operation).collect::<Result<_, _>>()?;
