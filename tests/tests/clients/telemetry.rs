@@ -61,12 +61,13 @@ async fn clients_push_the_metrics_of_their_subscription() {
     assert!(page.contains("\nklamm_telemetry_instances 3\n"), "{page}");
     assert!(page.contains("\nklamm_telemetry_dropped_points_total 0\n"), "{page}");
 
-    // librdkafka's consumer has no such metric, and pushes nothing.
+    // librdkafka's consumer has no such metric, and pushes nothing. Its producer counts only the connections since
+    // its first subscription, so its value may be 0.
     subscribe(&cluster, "org.apache.kafka.producer.connection.creation.total").await;
     let name = "klamm_client_producer_connection_creation_total{";
     wait_for_page(&cluster, |page| {
         let lines: Vec<_> = page.lines().filter(|line| line.starts_with("klamm_client_")).collect();
-        lines.len() == 2 && sum(page, name, JAVA) > 0.0 && sum(page, name, PYTHON) > 0.0
+        lines.len() == 2 && sum(page, name, JAVA) > 0.0 && lines.iter().any(|line| line.contains(PYTHON))
     })
     .await;
 }
