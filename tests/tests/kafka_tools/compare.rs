@@ -35,10 +35,13 @@ impl Hits {
         }
     }
 
-    /// The explained differences that no longer occur, ready to print.
-    pub(crate) fn never(&self) -> Vec<String> {
+    /// The explained differences of `steps` that no longer occur, ready to print.
+    pub(crate) fn never(&self, steps: &[&str]) -> Vec<String> {
         let mut never = Vec::new();
         for (number, difference) in DIFFERENCES.iter().enumerate() {
+            if !steps.iter().any(|step| difference.steps.split(' ').any(|pattern| is_like(step, pattern))) {
+                continue;
+            }
             for (is_kafka, patterns) in [(true, difference.kafka), (false, difference.klamm)] {
                 let missed = (0..).zip(patterns).filter(|(at, _)| !self.0.contains(&(number, is_kafka, *at)));
                 let who = if is_kafka { "Kafka" } else { "Klamm" };
@@ -111,6 +114,7 @@ fn differing<'a>(kafka: &'a [String], klamm: &'a [String]) -> Vec<Only<'a>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::script::Script;
 
     fn lines(text: &str) -> Vec<String> {
         text.split(' ').map(str::to_owned).collect()
@@ -148,6 +152,9 @@ mod tests {
     #[test]
     fn a_listed_difference_that_never_occurs_is_reported() {
         let count: usize = DIFFERENCES.iter().map(|entry| entry.kafka.len() + entry.klamm.len()).sum();
-        assert_eq!(Hits::default().never().len(), count);
+        let files = ["steps.txt", crate::share_groups::STEPS, "streams-groups.txt"];
+        let scripts = files.map(|file| Script::parse(&crate::read(file)));
+        let steps: Vec<&str> = scripts.iter().flat_map(Script::names).collect();
+        assert_eq!(Hits::default().never(&steps).len(), count);
     }
 }

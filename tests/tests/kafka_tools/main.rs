@@ -15,6 +15,7 @@ mod own_tools;
 mod page;
 mod recording;
 mod script;
+mod share_groups;
 mod streams_groups;
 mod tool_runner;
 
@@ -58,7 +59,7 @@ async fn kafkas_tools_print_what_they_print_against_kafka() {
         hits.note(&step.name, expected, &found);
         findings.extend(unexplained(&step.name, expected, &found));
     }
-    findings.extend(hits.never());
+    findings.extend(hits.never(&script.names()));
     assert!(findings.is_empty(), "{}", findings.join("\n"));
     Record::check("kafka-tools", &asked).unwrap();
 }
@@ -167,4 +168,9 @@ async fn jars() -> Result<Jars, ToolError> {
 /// The directory of the Java sources.
 fn java() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/interop/java"))
+}
+
+/// A script or a recording of this folder.
+fn read(name: &str) -> String {
+    fs::read_to_string(klamm_tests::tools::workspace().join("tests/tests/kafka_tools").join(name)).unwrap()
 }

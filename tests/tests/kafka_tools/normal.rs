@@ -49,6 +49,7 @@ impl Normal {
             "MetadataQuorumCommand" => mask_numbers(&line),
             // The id of the static member is its instance id and a random part.
             "ConsumerGroupCommand" => mask_after(&mask_coordinator(&line), " static-", "ID", |c| c != ' '),
+            "ShareGroupCommand" => mask_coordinator(&line),
             "VerifiableProducer" => mask_after(&line, "\"avg_throughput\":", "N", |c| c != ','),
             "ProducerPerformance" | "ConsumerPerformance" => mask_speeds(&line),
             "BrokerApiVersionsCommand" => line.trim_end_matches(',').to_owned(),

@@ -14,12 +14,16 @@ pub(crate) struct Recording(Vec<(String, Vec<String>)>);
 
 impl Recording {
     pub(crate) fn read() -> Self {
+        Self::parse(TEXT)
+    }
+
+    pub(crate) fn parse(text: &str) -> Self {
         let mut recording = Self::default();
-        for line in TEXT.lines() {
+        for line in text.lines() {
             match (line.strip_prefix(HEAD), recording.0.last_mut()) {
                 (Some(name), _) => recording.add(name, Vec::new()),
                 (None, Some((_, lines))) => lines.push(line.to_owned()),
-                (None, None) => panic!("{NAME} does not begin with a step"),
+                (None, None) => panic!("the recording does not begin with a step"),
             }
         }
         recording

@@ -33,8 +33,12 @@ impl Step {
     /// The name of the class to run.
     pub(crate) fn class(&self) -> String {
         match self.tool.as_str() {
-            "ConsumerGroupCommand" => "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand".to_owned(),
-            "ConsoleConsumer" => "org.apache.kafka.tools.consumer.ConsoleConsumer".to_owned(),
+            tool @ ("ConsumerGroupCommand" | "ShareGroupCommand") => {
+                format!("org.apache.kafka.tools.consumer.group.{tool}")
+            }
+            tool @ ("ConsoleConsumer" | "ConsoleShareConsumer") => {
+                format!("org.apache.kafka.tools.consumer.{tool}")
+            }
             tool => format!("org.apache.kafka.tools.{tool}"),
         }
     }

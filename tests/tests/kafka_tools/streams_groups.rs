@@ -78,7 +78,7 @@ async fn transcript(jars: &Jars, nodes: Vec<NodeAddress>, names: BTreeMap<String
 
     let mut bench = Bench::new(Tools::Kafka(Box::new(ToolRunner::start(jars).unwrap())), nodes, names);
     let mut have_left = false;
-    for step in Script::parse(include_str!("streams-groups.txt")).steps() {
+    for step in Script::parse(&crate::read("streams-groups.txt")).steps() {
         if step.name.starts_with(AFTER_LEAVING) && !std::mem::replace(&mut have_left, true) {
             members.send("a leaves", heartbeat("app", "a", -1)).await;
             members.send("b leaves", heartbeat("app", "b", -1)).await;

@@ -230,6 +230,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["kafka_tools", "console"], &["the_recording_is", "apache_kafka_is_seen"]),
     },
     Campaign {
+        name: "share-tools",
+        what: "Kafka's tools for share groups, against their recorded output",
+        minutes: 2,
+        work: with_nodes(&["kafka_tools"], &["share_tools_print_what"]),
+    },
+    Campaign {
         name: "registry",
         what: "1,000 registrations of schemas while nodes are killed and paused, and registries beside Apache Kafka",
         minutes: 3,
