@@ -1,5 +1,5 @@
 //! `kafka-share-groups.sh` and `kafka-console-share-consumer.sh`, against one node. They have a script and a recording
-//! of their own, because a share consumer takes seconds to join a group of Kafka.
+//! of their own, which are too slow for the test command.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,13 +20,26 @@ use crate::tool_runner::ToolRunner;
 
 pub(crate) const STEPS: &str = "share-groups.txt";
 const RECORDING: &str = "share-groups-4.4.0.txt";
+/// Small internal topics on one node, and members that get their partitions soon.
+const SETTINGS: [(&str, &str); 8] = [
+    ("offsets.topic.replication.factor", "1"),
+    ("offsets.topic.num.partitions", "1"),
+    ("share.coordinator.state.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
+    ("group.share.min.heartbeat.interval.ms", "500"),
+    ("group.share.heartbeat.interval.ms", "500"),
+    ("group.share.assignment.interval.ms", "0"),
+];
 
 #[ignore = "runs 60 Java tools, which takes a minute"]
 #[tokio::test]
 async fn share_tools_print_what_they_print_against_kafka() {
     let test = "share_tools_print_what_they_print_against_kafka";
     let Some(jars) = skip::unless(test, crate::jars().await) else { return };
-    let cluster = Cluster::start(&ClusterSpec { nodes: 1, ..ClusterSpec::default() }).await.unwrap();
+    let one = ClusterSpec { nodes: 1, ..ClusterSpec::default() };
+    let spec = SETTINGS.iter().fold(one, |spec, (name, value)| spec.with(name, value));
+    let cluster = Cluster::start(&spec).await.unwrap();
     let script = Script::parse(&crate::read(STEPS));
     let recording = Recording::parse(&crate::read(RECORDING));
     assert_eq!(recording.names(), script.names(), "the recording is of another script: record it again");
@@ -49,9 +62,7 @@ async fn share_tools_print_what_they_print_against_kafka() {
 async fn the_recording_is_what_kafka_has_its_share_tools_print() {
     let test = "the_recording_is_what_kafka_has_its_share_tools_print";
     let Some(jars) = skip::unless(test, crate::jars().await) else { return };
-    let spec = KafkaSpec::light(1)
-        .with("share.coordinator.state.topic.replication.factor", "1")
-        .with("share.coordinator.state.topic.min.isr", "1");
+    let spec = SETTINGS.iter().fold(KafkaSpec::light(1), |spec, (name, value)| spec.with(name, value));
     let kafka = Kafka::start(&jars, &spec).await.unwrap();
     let recording = Recording::parse(&crate::read(RECORDING));
     let is_expected = |step: &str, lines: &[String]| {
@@ -79,7 +90,9 @@ async fn run(
         if step.name.starts_with("share-active-") {
             keep_member(&node).await;
         }
-        found.add(&step.name, bench.run(step, |lines| is_expected(&step.name, lines)).await);
+        let lines = bench.run(step, |lines| is_expected(&step.name, lines)).await;
+        println!("== {}\n{}", step.name, lines.join("\n"));
+        found.add(&step.name, lines);
     }
     found
 }

@@ -106,6 +106,7 @@ impl Members {
         lines.extend(
             statuses.map(|status| format!("status {}: {}", status.status_code, status.status_detail)),
         );
+        println!("{step}: {lines:?}");
         self.transcript.push((step.to_owned(), lines));
         response
     }
@@ -150,7 +151,15 @@ impl Members {
             });
             created.await.unwrap();
         }
-        a = self.send("a gets all tasks", heartbeat("app", "a", a.member_epoch)).await;
+        // The coordinator may learn of the topics later than the node's other parts.
+        let ready = wait_for("the coordinator knows the topics", PATIENCE, async || {
+            a = self.send("a gets all tasks", heartbeat("app", "a", a.member_epoch)).await;
+            if a.active_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty()) {
+                return Ok(());
+            }
+            Err(format!("{:?}", self.transcript.pop()))
+        });
+        ready.await.unwrap();
         let b = self.send("b joins", join("app", "b", topology())).await;
         a = self.send("a must revoke", heartbeat("app", "a", a.member_epoch)).await;
         let owned = |tasks: Option<Vec<Assigned>>| {
