@@ -282,7 +282,8 @@ impl Connection {
                 Err(error) => return self.reject(RequestError::from(error)),
             };
             let bytes = as_u64(decode_bytes_of(&self.server.table, &frame.bytes));
-            match self.server.decode_memory.take(bytes).try_now() {
+            let pool = &self.server.decode_memory;
+            match pool.take(bytes.min(pool.capacity())).try_now() {
                 Ok(decoded) => self.dispatch(frame, decoded),
                 Err(waiting) => {
                     self.server.metrics.memory_waited();

@@ -24,14 +24,15 @@ pub(crate) fn key_of(frame: &[u8]) -> Option<ApiKey> {
 
 /// How many bytes may be allocated to decode `frame`.
 pub(crate) fn decode_bytes_of(table: &ApiTable, frame: &[u8]) -> usize {
-    if key_of(frame).is_some_and(|key| table.keeps_frame(key)) {
-        frame.len().min(KEPT_DECODE_BYTES_MAX).saturating_add(4 << 10)
-    } else {
-        decode_bytes(frame.len())
+    match key_of(frame) {
+        Some(key) if table.keeps_frame(key) => frame.len().min(KEPT_DECODE_BYTES_MAX).saturating_add(4 << 10),
+        // A subtopology is mostly empty lists, which take one byte in a request and 24 in memory.
+        Some(ApiKey::StreamsGroupHeartbeat) => decode_bytes(frame.len().saturating_mul(3)),
+        _ => decode_bytes(frame.len()),
     }
 }
 
-/// Decodes a request and passes it to its handler. `decoded` covers the bytes from [`decode_bytes_of`].
+/// Decodes a request and passes it to its handler. Decoding allocates no more than `decoded` covers.
 ///
 /// # Errors
 /// [`RequestError`] if the request is invalid or not supported. No handler was called then.
@@ -41,7 +42,8 @@ pub(crate) fn dispatch(
     frame: Frame,
     decoded: MemoryPermit,
 ) -> Result<Dispatched, RequestError> {
-    let budget = Budget::new(decode_bytes_of(table, &frame.bytes), Budget::REQUEST_ELEMENTS_MAX);
+    let decoded_bytes = usize::try_from(decoded.bytes()).unwrap_or(usize::MAX);
+    let budget = Budget::new(decoded_bytes, Budget::REQUEST_ELEMENTS_MAX);
     let Frame { bytes, memory } = frame;
     if peer.session.expects_bare_token() {
         return Ok(login_step(peer, &bytes));

@@ -30,6 +30,12 @@ pub(crate) async fn send_all(bed: &mut Bed) {
         bed.expect(case, &[answer.error_code], ErrorCode::StreamsInvalidTopology);
     }
 
+    // It is valid, and takes twelve times its length in memory.
+    let case = "many subtopologies with short names";
+    let plain = (0..500).map(|n| subtopology(&n.to_string(), [&format!("t{n}"), "", "", ""]));
+    let answer = bed.answered(case, 1, &join("plain", "m", plain.collect())).await;
+    bed.expect(case, &[answer.error_code], ErrorCode::None);
+
     let case = "a topology that is larger than a record";
     let mut large = subtopology("0", ["t", "", "", "changelog"]);
     large.state_changelog_topics[0].topic_configs =

@@ -63,6 +63,10 @@ impl MemoryPool {
         Acquire::Waiting(receiver)
     }
 
+    pub(crate) fn capacity(&self) -> u64 {
+        self.capacity.unsigned_abs()
+    }
+
     pub(crate) fn used(&self) -> u64 {
         (self.capacity - self.lock().available).max(0).unsigned_abs()
     }
