@@ -105,10 +105,11 @@ func franzGroups(c *calls, name string, id kadm.TopicID) {
 	c.call("DeleteGroup", name, name)
 	c.call("DeleteGroups", "!GROUP_ID_NOT_FOUND", name)
 	c.call("FindShareCoordinators", "!INVALID_REQUEST", name)
-	c.call("DescribeShareGroups", franzUnsupported, name)
-	c.call("DescribeShareGroupOffsets", franzUnsupported, name)
-	c.call("AlterShareGroupOffsets", franzUnsupported, name, kadm.Offsets{name: offsets(7)})
-	c.call("DeleteShareGroupOffsets", franzUnsupported, name, name)
+	workers := name + "-share"
+	c.call("AlterShareGroupOffsets", name, workers, kadm.Offsets{name: offsets(7)})
+	c.call("DescribeShareGroups", "Empty", workers)
+	c.call("DescribeShareGroupOffsets", "StartOffset:7", workers)
+	c.call("DeleteShareGroupOffsets", name, workers, name)
 }
 
 func franzSecurity(c *calls, name string) {

@@ -132,6 +132,10 @@ func main() {
 		logIn(os.Args[2], os.Args[3])
 		return
 	}
+	if os.Args[1] == "share" {
+		share(strings.Split(os.Args[2], ","), os.Args[3])
+		return
+	}
 	if os.Args[1] == "read" {
 		readPartition(os.Args[2], strings.Split(os.Args[3], ","), os.Args[4], os.Args[5])
 		return

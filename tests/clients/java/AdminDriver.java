@@ -135,16 +135,17 @@ public final class AdminDriver {
     /** Share groups and Streams groups. Some of their functions use the requests of consumer groups. */
     private void otherGroups() throws Exception {
         String group = name + "-streams";
-        call(UNSUPPORTED, () -> admin.describeStreamsGroups(List.of(group)).all());
+        call("!GroupIdNotFound", () -> admin.describeStreamsGroups(List.of(group)).all());
         call("", () -> admin.alterStreamsGroupOffsets(group, Map.of(at, new OffsetAndMetadata(7))).all());
         call("offset=7", () -> admin.listStreamsGroupOffsets(Map.of(group, new ListStreamsGroupOffsetsSpec())).all());
         call("", () -> admin.deleteStreamsGroupOffsets(group, Set.of(at)).all());
         call("!GroupIdNotFound", () -> admin.deleteStreamsGroups(List.of("none")).all());
-        call(UNSUPPORTED, () -> admin.describeShareGroups(List.of(group)).all());
-        call(UNSUPPORTED, () -> admin.alterShareGroupOffsets(group, Map.of(at, 7L)).all());
-        call(UNSUPPORTED, () -> admin.listShareGroupOffsets(Map.of(group, new ListShareGroupOffsetsSpec())).all());
-        call(UNSUPPORTED, () -> admin.deleteShareGroupOffsets(group, Set.of(name)).all());
-        call("!GroupIdNotFound", () -> admin.deleteShareGroups(List.of("none")).all());
+        String workers = name + "-share";
+        call("", () -> admin.alterShareGroupOffsets(workers, Map.of(at, 7L)).all());
+        call("Empty", () -> admin.describeShareGroups(List.of(workers)).all());
+        call("startOffset=7", () -> admin.listShareGroupOffsets(Map.of(workers, new ListShareGroupOffsetsSpec())).all());
+        call("", () -> admin.deleteShareGroupOffsets(workers, Set.of(name)).all());
+        call("", () -> admin.deleteShareGroups(List.of(workers)).all());
     }
 
     private void transactions() throws Exception {

@@ -57,6 +57,7 @@ async fn every_admin_function_of_every_client_works() {
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("super.users", "User:ANONYMOUS")
         .with("offsets.topic.num.partitions", "2")
+        .with("share.coordinator.state.topic.num.partitions", "2")
         .with("transaction.state.log.num.partitions", "2");
     let cluster = Cluster::start(&one).await.unwrap();
     for client in &drivers {

@@ -1,0 +1,294 @@
+//! The share consumers of librdkafka and franz-go against three nodes. The scenarios run side by side, each with a topic
+//! and a group of its own, and each member is a process.
+
+use std::collections::BTreeSet;
+use std::process::Stdio;
+use std::time::Duration;
+
+use klamm_client::{ConfigOperation, ConfigResource, OwnedRecord, Producer, ProducerOptions};
+use klamm_protocol::messages::DescribeShareGroupOffsetsRequest;
+use klamm_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::skip;
+use klamm_tests::tools::{GoProgram, PythonEnvironment, workspace};
+use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
+use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout};
+
+use crate::dead_letters::{LIMIT_MESSAGE, REJECTED_MESSAGE, create_topic, read_letters, wall};
+use crate::{PATIENCE, bootstrap, create_queue, nodes};
+
+const LOCK: &str = "share.record.lock.duration.ms";
+
+#[tokio::test]
+async fn librdkafka_and_franz_go_work_through_queues() {
+    let test = "librdkafka_and_franz_go_work_through_queues";
+    let packages: Vec<_> = include_str!("../../interop/requirements.txt").lines().collect();
+    let python = spawn_blocking(move || PythonEnvironment::with("clients", &packages)).await.unwrap();
+    let source = workspace().join("tests/clients/go-groups");
+    let go = spawn_blocking(move || GoProgram::build("go-groups", &source)).await.unwrap();
+    let librdkafka = skip::unless(&format!("{test} (librdkafka)"), python).map(Client::Librdkafka);
+    let franz_go = skip::unless(&format!("{test} (franz-go)"), go).map(Client::FranzGo);
+    let spec = nodes(3)
+        .with("group.share.min.record.lock.duration.ms", "1000")
+        .with("group.share.record.lock.duration.ms", "60000")
+        .with("group.share.min.heartbeat.interval.ms", "500")
+        .with("group.share.heartbeat.interval.ms", "500");
+    let cluster = Cluster::start(&spec).await.unwrap();
+    tokio::join!(run_scenarios(&cluster, librdkafka), run_scenarios(&cluster, franz_go));
+}
+
+async fn run_scenarios(cluster: &Cluster, client: Option<Client>) {
+    let Some(client) = &client else { return };
+    let queue = |scenario: &str| Queue { cluster, client, name: format!("{}-{scenario}", client.name()) };
+    tokio::join!(
+        Box::pin(accept(queue("accept"))),
+        Box::pin(release_and_reject(queue("release"))),
+        Box::pin(renew(queue("renew"))),
+        Box::pin(expiry(queue("expiry"))),
+        Box::pin(crash(queue("crash"))),
+        Box::pin(poison(queue("poison"))),
+        Box::pin(crowd(queue("crowd"))),
+    );
+}
+
+async fn accept(queue: Queue<'_>) {
+    queue.create(3, &[]).await;
+    for partition in 0..3 {
+        queue.produce(partition, partition * 300..(partition + 1) * 300).await;
+    }
+    let mut member = queue.member();
+    let mut seen = Vec::new();
+    while seen.len() < 900 {
+        let records = member.next().await;
+        member.confirm(&vec!["accept"; records.len()]).await;
+        seen.extend(records);
+    }
+    seen.sort_unstable();
+    assert_eq!(seen, Vec::from_iter((0..900).map(|value| (value, 1))), "{}", queue.name);
+    queue.until_finished(&[]).await;
+}
+
+async fn release_and_reject(queue: Queue<'_>) {
+    queue.create(1, &[]).await;
+    queue.produce(0, 0..3).await;
+    let mut member = queue.member();
+    member.expect(&[(0, 1), (1, 1), (2, 1)]).await;
+    member.confirm(&["release", "reject", "accept"]).await;
+    member.expect(&[(0, 2)]).await;
+    member.confirm(&["accept"]).await;
+    queue.until_finished(&[(1, 1, REJECTED_MESSAGE)]).await;
+}
+
+/// A member that renews keeps its record for longer than a lock, while another one asks for it.
+async fn renew(queue: Queue<'_>) {
+    queue.create(1, &[(LOCK, "4000")]).await;
+    let mut holder = queue.member();
+    if matches!(queue.client, Client::Librdkafka(_)) {
+        assert_eq!(holder.ask("types").await, "accept release reject", "test its renewals, if it has them");
+        return;
+    }
+    queue.produce(0, 0..1).await;
+    holder.expect(&[(0, 1)]).await;
+    let mut rival = queue.member();
+    let end = Instant::now() + Duration::from_secs(6);
+    while Instant::now() < end {
+        holder.confirm(&["renew"]).await;
+        assert_eq!(rival.ask("poll").await, "", "{}", queue.name);
+    }
+    holder.confirm(&["accept"]).await;
+    queue.until_finished(&[]).await;
+}
+
+async fn expiry(queue: Queue<'_>) {
+    queue.create(1, &[(LOCK, "3000")]).await;
+    queue.produce(0, 0..1).await;
+    let mut slow = queue.member();
+    slow.expect(&[(0, 1)]).await;
+    let mut rival = queue.member();
+    rival.expect(&[(0, 2)]).await;
+    let late = slow.ask("accept").await;
+    assert!(late.starts_with("INVALID_RECORD_STATE"), "{}: {late}", queue.name);
+    rival.confirm(&["accept"]).await;
+    queue.until_finished(&[]).await;
+}
+
+/// The record of a process that dies comes again long before its lock or its session would expire.
+async fn crash(queue: Queue<'_>) {
+    queue.create(1, &[]).await;
+    queue.produce(0, 0..1).await;
+    let mut victim = queue.member();
+    victim.expect(&[(0, 1)]).await;
+    victim.process.kill().await.unwrap();
+    let died = Instant::now();
+    let mut successor = queue.member();
+    successor.expect(&[(0, 2)]).await;
+    assert!(died.elapsed() < Duration::from_secs(30), "{}", queue.name);
+    successor.confirm(&["accept"]).await;
+    queue.until_finished(&[]).await;
+}
+
+/// Each poll that has record 5 fails as a whole. Only that record becomes a dead letter.
+async fn poison(queue: Queue<'_>) {
+    queue.create(1, &[]).await;
+    queue.produce(0, 0..8).await;
+    let mut member = queue.member();
+    let mut accepted = BTreeSet::new();
+    let mut counts = Vec::new();
+    while accepted.len() < 7 || counts.len() < 5 {
+        let records = member.next().await;
+        let poison = records.iter().find(|(value, _)| *value == 5);
+        member.confirm(&vec![if poison.is_some() { "release" } else { "accept" }; records.len()]).await;
+        match poison {
+            Some((_, count)) => counts.push(*count),
+            None => accepted.extend(records.iter().map(|(value, _)| *value)),
+        }
+    }
+    assert_eq!(counts, [1, 2, 3, 4, 5], "{}", queue.name);
+    queue.until_finished(&[(5, 5, LIMIT_MESSAGE)]).await;
+}
+
+/// Four members hold records of one partition at the same time.
+async fn crowd(queue: Queue<'_>) {
+    queue.create(1, &[]).await;
+    let mut members = [(); 4].map(|()| queue.member());
+    for (value, member) in (0..).zip(&mut members) {
+        queue.produce(0, value..value + 1).await;
+        member.expect(&[(value, 1)]).await;
+    }
+    for member in members.iter_mut().rev() {
+        member.confirm(&["accept"]).await;
+    }
+    queue.until_finished(&[]).await;
+}
+
+enum Client {
+    Librdkafka(PythonEnvironment),
+    FranzGo(GoProgram),
+}
+
+impl Client {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Librdkafka(_) => "librdkafka",
+            Self::FranzGo(_) => "franz-go",
+        }
+    }
+
+    fn driver(&self) -> Command {
+        let (command, argument) = match self {
+            Self::Librdkafka(python) => {
+                (python.command(), workspace().join("tests/clients/python/share_driver.py"))
+            }
+            Self::FranzGo(program) => (program.command(), "share".into()),
+        };
+        let mut command = Command::from(command);
+        command.arg(argument);
+        command
+    }
+}
+
+/// A topic, a group of the same name, and its dead-letter topic.
+struct Queue<'a> {
+    cluster: &'a Cluster,
+    client: &'a Client,
+    name: String,
+}
+
+impl Queue<'_> {
+    fn letters(&self) -> String {
+        format!("dlq.{}", self.name)
+    }
+
+    async fn create(&self, partitions: i32, settings: &[(&str, &str)]) {
+        let admin = self.cluster.admin();
+        let letters = self.letters();
+        create_topic(&admin, &letters, 1, &[("errors.deadletterqueue.group.enable", "true")]).await;
+        let named = [("errors.deadletterqueue.topic.name", letters.as_str())];
+        let changes: Vec<_> = (settings.iter().chain(&named))
+            .map(|(name, value)| ((*name).to_owned(), ConfigOperation::Set((*value).to_owned())))
+            .collect();
+        admin.alter_configs(&ConfigResource::Group(self.name.clone()), &changes).await.unwrap();
+        create_queue(self.cluster, &self.name, partitions).await;
+    }
+
+    async fn produce(&self, partition: i32, values: std::ops::Range<i32>) {
+        let at = TopicPartition::new(TopicName::new(&self.name).unwrap(), PartitionId(partition));
+        let producer = Producer::new(self.cluster.client(), ProducerOptions::default());
+        let mut deliveries = Vec::new();
+        for value in values {
+            let record = OwnedRecord::of_value(Timestamp(wall()), value.to_string().into());
+            deliveries.push(producer.send(&at, record).await.unwrap());
+        }
+        for delivery in deliveries {
+            delivery.wait().await.unwrap();
+        }
+    }
+
+    fn member(&self) -> Member {
+        let mut command = self.client.driver();
+        command.arg(bootstrap(self.cluster)).arg(&self.name).kill_on_drop(true);
+        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let commands = process.stdin.take().unwrap();
+        let answers = BufReader::new(process.stdout.take().unwrap()).lines();
+        Member { group: self.name.clone(), process, commands, answers }
+    }
+
+    /// Waits until no partition has a lag, and then compares the offset, the count and the message of each dead letter.
+    async fn until_finished(&self, expected: &[(i64, i16, &str)]) {
+        let client = self.cluster.client();
+        let coordinator = self.cluster.admin().group_coordinator(&self.name).await.unwrap();
+        let coordinator = client.broker(coordinator).await.unwrap();
+        let group = DescribeShareGroupOffsetsRequestGroup { group_id: self.name.clone(), topics: None };
+        let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
+        let finished = wait_for(&self.name, PATIENCE, async || {
+            let response = coordinator.call(&request).await.map_err(|error| error.to_string())?;
+            let partitions = response.groups[0].topics.iter().flat_map(|topic| &topic.partitions);
+            let lags: BTreeSet<i64> = partitions.map(|partition| partition.lag).collect();
+            if lags == BTreeSet::from([0]) { Ok(()) } else { Err(format!("{response:?}")) }
+        });
+        finished.await.unwrap();
+        let letters = read_letters(&client, &self.letters()).await;
+        let found = letters.iter().map(|letter| (letter.place.1, letter.count, letter.message.as_str()));
+        assert_eq!(Vec::from_iter(found), expected, "{}", self.name);
+    }
+}
+
+/// A running driver, which is killed when this is dropped.
+struct Member {
+    group: String,
+    process: Child,
+    commands: ChildStdin,
+    answers: Lines<BufReader<ChildStdout>>,
+}
+
+impl Member {
+    async fn ask(&mut self, command: &str) -> String {
+        self.commands.write_all(format!("{command}\n").as_bytes()).await.unwrap();
+        let answer = timeout(PATIENCE, self.answers.next_line()).await;
+        let answer = answer.unwrap_or_else(|_| panic!("{}: no answer to {command}", self.group));
+        answer.unwrap().unwrap_or_else(|| panic!("{}: the driver has ended", self.group))
+    }
+
+    /// The value and the delivery count of each record of the next poll that has any.
+    async fn next(&mut self) -> Vec<(i32, i16)> {
+        let what = format!("records for {}", self.group);
+        let polled = wait_for(&what, PATIENCE, async || {
+            Some(self.ask("poll").await).filter(|line| !line.is_empty()).ok_or_else(|| "none".to_owned())
+        });
+        let line = polled.await.unwrap();
+        let records = line.split_whitespace().map(|record| record.split_once('#').unwrap());
+        records.map(|(value, count)| (value.parse().unwrap(), count.parse().unwrap())).collect()
+    }
+
+    async fn expect(&mut self, records: &[(i32, i16)]) {
+        assert_eq!(self.next().await, records, "{}", self.group);
+    }
+
+    /// Acknowledges each record of the last poll, which must succeed.
+    async fn confirm(&mut self, types: &[&str]) {
+        assert_eq!(self.ask(&types.join(" ")).await, "ok", "{}", self.group);
+    }
+}
