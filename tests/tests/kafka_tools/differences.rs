@@ -198,6 +198,18 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         why: "Klamm's records have levels of their own; they are shown by the names that Kafka's tools know",
     },
     Difference {
+        steps: "share-consumed share-consumed-verbose",
+        kafka: &["workers jobs 0 0 0", "workers jobs 0 0 0 0"],
+        klamm: &["workers jobs 0 6 0", "workers jobs 0 0 6 0"],
+        why: "the start offset is current; Kafka stores the one from before the last acknowledgement",
+    },
+    Difference {
+        steps: "empty-delete",
+        kafka: &["*UnknownTopicOrPartitionException: This server does not host this topic-partition."],
+        klamm: &["*UnknownTopicOrPartitionException: the topic does not exist"],
+        why: WORDS,
+    },
+    Difference {
         steps: "elect-unknown",
         kafka: &["*UnknownTopicOrPartitionException: No such topic as nowhere"],
         klamm: &["*UnknownTopicOrPartitionException: the partition does not exist"],

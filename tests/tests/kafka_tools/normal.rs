@@ -26,6 +26,7 @@ impl Normal {
             "BrokerApiVersionsCommand" => out = in_order_of_brokers(out),
             // The order is that of the brokers' responses.
             "DeleteRecordsCommand" => out.sort(),
+            "GroupsCommand" | "ShareGroupCommand" | "streams.StreamsGroupCommand" => sort_rows(&mut out),
             _ => {}
         }
         lines.append(&mut out);
@@ -56,6 +57,15 @@ impl Normal {
             _ => line,
         };
         one_blank(&line)
+    }
+}
+
+/// Kafka returns groups and members in the order of its hash tables. A list of bare names has no header.
+fn sort_rows(lines: &mut [String]) {
+    if let Some(header) = lines.iter().position(|line| line.starts_with("GROUP ")) {
+        lines[header + 1..].sort();
+    } else if lines.iter().all(|line| !line.is_empty() && !line.contains(' ')) {
+        lines.sort();
     }
 }
 

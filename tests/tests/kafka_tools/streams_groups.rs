@@ -13,6 +13,7 @@ use klamm_tests::kafka::{Kafka, KafkaSpec};
 use klamm_tests::skip;
 use klamm_tests::streams_requests::{heartbeat, join, subtopology};
 use klamm_tests::tools::Jars;
+use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 
 use crate::bench::{Bench, Tools};
 use crate::compare::unexplained;
@@ -82,6 +83,10 @@ async fn transcript(jars: &Jars, nodes: Vec<NodeAddress>, names: BTreeMap<String
         if step.name.starts_with(AFTER_LEAVING) && !std::mem::replace(&mut have_left, true) {
             members.send("a leaves", heartbeat("app", "a", -1)).await;
             members.send("b leaves", heartbeat("app", "b", -1)).await;
+            // The tool resets only topics for which the group has offsets.
+            let input = |number| TopicPartition::new(TopicName::new("in").unwrap(), PartitionId(number));
+            let offsets = BTreeMap::from([(input(0), Offset(1)), (input(1), Offset(1))]);
+            admin.alter_committed_offsets("app", &offsets).await.unwrap();
         }
         members.transcript.push((step.name.clone(), bench.run(step, |_| true).await));
     }
@@ -106,7 +111,6 @@ impl Members {
         lines.extend(
             statuses.map(|status| format!("status {}: {}", status.status_code, status.status_detail)),
         );
-        println!("{step}: {lines:?}");
         self.transcript.push((step.to_owned(), lines));
         response
     }

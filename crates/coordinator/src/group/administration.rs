@@ -70,11 +70,12 @@ impl GroupShard {
             Some(simple @ Membership::Simple) => {
                 DescribedGroup { group_id, group_state: simple.state_name().to_owned(), ..Default::default() }
             }
-            Some(_) | None => {
+            other => {
                 let is_error = caller.version >= VERSION_WITH_NOT_FOUND;
+                let problem = if other.is_some() { "is not a classic group" } else { "not found" };
                 DescribedGroup {
                     error_code: if is_error { ErrorCode::GroupIdNotFound.code() } else { 0 },
-                    error_message: is_error.then(|| format!("Group {id} not found.")),
+                    error_message: is_error.then(|| format!("Group {id} {problem}.")),
                     group_id,
                     group_state: DEAD.to_owned(),
                     ..Default::default()

@@ -52,7 +52,7 @@ impl Formatter {
             Some("NoOpMessageFormatter") => Self::Nothing,
             Some(name @ ("ShareGroupMessageFormatter" | "ShareGroupStateMessageFormatter")) => {
                 return Err(Ended::err(format!(
-                    "there is no formatter {name} here: Klamm has no share groups"
+                    "there is no formatter {name} here; `klamm group describe` shows share groups"
                 )));
             }
             Some(name) => {
@@ -315,7 +315,7 @@ mod tests {
             assert_eq!(refusal(name), None);
         }
         for name in ["ShareGroup", "ShareGroupState"] {
-            assert!(refusal(name).unwrap().ends_with("Klamm has no share groups"));
+            assert!(refusal(name).unwrap().ends_with("shows share groups"));
         }
         assert!(refusal("ConsumerGroup").unwrap().ends_with("--help lists the others"));
     }

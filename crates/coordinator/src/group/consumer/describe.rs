@@ -9,7 +9,7 @@ use klamm_protocol::messages::consumer_group_describe_response::{
 use klamm_types::{PartitionId, TopicId};
 
 use super::group::ConsumerGroup;
-use super::heartbeat::not_found;
+use super::heartbeat::{not_a_consumer_group, not_found};
 use crate::Context;
 use crate::group::shard::GroupShard;
 use crate::group::{ConsumerMemberValue, GroupId, MemberId};
@@ -23,7 +23,7 @@ impl GroupShard {
     ) -> DescribedGroup {
         let group_id = id.to_string();
         let Some(group) = self.consumer_group(id) else {
-            let error = not_found(id);
+            let error = if self.group(id).is_some() { not_a_consumer_group(id) } else { not_found(id) };
             return DescribedGroup {
                 error_code: error.code.code(),
                 error_message: Some(error.message),

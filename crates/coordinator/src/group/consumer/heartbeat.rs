@@ -73,8 +73,7 @@ impl ConsumerStep<'_, '_> {
             return self.leave_by_heartbeat(request);
         }
         if self.shard.is_share_group(self.id) || self.shard.streams_group(self.id).is_some() {
-            let message = format!("Group {} is not a consumer group.", self.id);
-            return Err(ApiError::new(ErrorCode::GroupIdNotFound, message));
+            return Err(not_a_consumer_group(self.id));
         }
         let joins = request.member_epoch == JOIN_EPOCH;
         if joins && self.shard.classic_group(self.id).is_some() {
@@ -329,7 +328,10 @@ fn unknown_member(id: &str) -> ApiError {
     ApiError::new(ErrorCode::UnknownMemberId, format!("Member {id} is not a member of the group."))
 }
 
-/// The error for a group that does not exist or is not a consumer group.
+pub(super) fn not_a_consumer_group(id: &str) -> ApiError {
+    ApiError::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a consumer group."))
+}
+
 pub(super) fn not_found(id: &str) -> ApiError {
     ApiError::new(ErrorCode::GroupIdNotFound, format!("Group {id} not found."))
 }
