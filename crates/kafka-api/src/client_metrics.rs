@@ -28,7 +28,7 @@ use self::subscriptions::{Client, Subscription, Subscriptions};
 use crate::dispatch::context::RequestContext;
 use crate::server::blocking::spawn_for_client;
 
-/// The most pushes that are decoded at a time. Each takes at most about 20 times `telemetry.max.bytes`.
+/// The most pushes that are decoded at a time. In the worst case, each two bytes of one take 32 in a list.
 const DECODERS_MAX: usize = 2;
 /// The most client instances, as in Kafka.
 const INSTANCES_MAX: usize = 16_384;
