@@ -85,6 +85,8 @@ impl Bed {
         let mut theirs = KafkaSpec::as_shipped(nodes)
             .with("offsets.topic.replication.factor", &replicas)
             .with("default.replication.factor", &replicas)
+            .with("share.coordinator.state.topic.replication.factor", &replicas)
+            .with("share.coordinator.state.topic.min.isr", &nodes.min(2).to_string())
             .with(FIRST_TASK_DELAY.0, FIRST_TASK_DELAY.1);
         theirs.data_disks = spec.data_disks.to_vec();
         let mut ours = ClusterSpec { nodes, data_disks: spec.data_disks.to_vec(), ..ClusterSpec::default() };

@@ -16,6 +16,7 @@ use crate::machine;
 pub(crate) mod latency;
 pub(crate) mod paced;
 pub(crate) mod partition_writers;
+pub(crate) mod share;
 pub(crate) mod steady;
 pub(crate) mod streaming;
 

@@ -9,6 +9,7 @@ mod footprint;
 mod groups;
 mod latency;
 mod produce;
+mod queues;
 mod replicated;
 mod scale;
 mod security;
@@ -80,6 +81,10 @@ enum Work {
     Rebalances,
     /// Commits of offsets.
     Commits,
+    /// Share consumers that accept all records.
+    Queues,
+    /// Records that wait for their due times.
+    Delays,
     /// Compaction of a topic.
     Compaction,
     /// Transactions of one producer.
@@ -110,6 +115,7 @@ impl Work {
                 | Self::Shares
                 | Self::StreamingAtRate
                 | Self::StreamingAtMost
+                | Self::Delays
                 | Self::Handshakes
                 | Self::Authorisation
                 | Self::Fault(faults::Fault::Leader | faults::Fault::Join)
@@ -141,6 +147,8 @@ const ROWS: &[Row] = &[
     single("idle-connections", "10,000 idle connections", Work::Connections),
     single("rebalances", "groups of 100 members rebalance", Work::Rebalances),
     single("offset-commits", "10,000 commits of offsets a second", Work::Commits),
+    single("share-consumers", "1 to 100 share consumers on 1 and 12 partitions", Work::Queues),
+    single("delayed-records", "1,000,000 records wait for their due times; Klamm only", Work::Delays),
     single("compaction", "compaction of 4 GiB", Work::Compaction),
     // For nodes that have not had any load yet.
     replicated("footprint", "memory and start", Work::Footprint),
@@ -154,6 +162,7 @@ const ROWS: &[Row] = &[
         Work::Replicated(&replicated::SINGLE),
     ),
     replicated("transactions", "three replicas, transactions of 100 records", Work::Transactions),
+    replicated("replicated-queues", "share-consumers with three replicas", Work::Queues),
     replicated("keyed-producers", "three replicas, 100 producers of keyed records", Work::Keyed),
     replicated("replicated-synced", "three replicas, all on disk", Work::Replicated(&replicated::SYNCED)),
     replicated("replicated-latency", "three replicas, latency of single records", Work::Slow),
@@ -319,6 +328,8 @@ impl Run<'_> {
             Work::Shares => replicated::latency::shares(self, row.name).await,
             Work::Rebalances => groups::rebalances(self, row.name).await,
             Work::Commits => groups::commits(self, row.name).await,
+            Work::Queues => queues::consumers(self, row.name).await,
+            Work::Delays => queues::delays::run(self, row.name).await,
             Work::Compaction => compaction::run(self, row.name).await,
             Work::Transactions => transactions::run(self, row.name).await,
             Work::StreamingAtRate => replicated::streaming::at_fixed_rate(self, row.name).await,

@@ -214,7 +214,7 @@ impl Pass<'_> {
         self.room.is_empty = false;
         match self.parts.last_mut() {
             Some((last, before)) if Arc::ptr_eq(last, run) && before.end == bytes.start => {
-                before.end = bytes.end
+                before.end = bytes.end;
             }
             _ => self.parts.push((Arc::clone(run), bytes)),
         }

@@ -134,7 +134,7 @@ async fn reset_offset(served: &ServedPartition) -> Result<Offset, ShareError> {
             Ok(Some(listed)) => return Ok(listed.offset),
             Ok(None) if end_offset >= served.replica.role().epoch_start_offset => return Ok(end_offset),
             Ok(None) | Err(ReadFailure::OffsetNotAvailable { .. }) => {
-                tokio::time::sleep(backoff.next_pause()).await
+                tokio::time::sleep(backoff.next_pause()).await;
             }
             Err(failure) => return Err(failure.into()),
         }

@@ -238,7 +238,7 @@ async fn costs(run: &mut Run<'_>, system: System, groups: usize, members: usize)
 }
 
 /// Stops the only node in order and starts it again. Returns the time from its start until `served` has ended.
-async fn restart(
+pub(super) async fn restart(
     run: &mut Run<'_>,
     system: System,
     served: impl Future<Output = Result<(), HarnessError>>,
