@@ -12,6 +12,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
@@ -22,14 +23,29 @@ import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.ListShareGroupOffsetsSpec;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.admin.RecordsToDelete;
 import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.GroupState;
 import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.acl.AccessControlEntry;
+import org.apache.kafka.common.acl.AclBinding;
+import org.apache.kafka.common.acl.AclOperation;
+import org.apache.kafka.common.acl.AclPermissionType;
 import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.errors.AuthorizationException;
+import org.apache.kafka.common.errors.GroupAuthorizationException;
 import org.apache.kafka.common.errors.InvalidRecordStateException;
+import org.apache.kafka.common.errors.TopicAuthorizationException;
+import org.apache.kafka.common.quota.ClientQuotaAlteration;
+import org.apache.kafka.common.quota.ClientQuotaEntity;
+import org.apache.kafka.common.resource.PatternType;
+import org.apache.kafka.common.resource.ResourcePattern;
+import org.apache.kafka.common.resource.ResourceType;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
@@ -37,7 +53,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
  * Runs scenarios of Java's share consumer side by side: ShareScenarios BOOTSTRAP NAME...
  *
  * <p>Each has a topic and a group of its name, and prints "ok NAME" or "failed NAME: REASON". The brokers must allow locks
- * of three seconds.
+ * of three seconds, and have an authorizer that allows access to resources without ACLs.
  */
 public final class ShareScenarios {
     private static final Duration PATIENCE = Duration.ofSeconds(90);
@@ -86,6 +102,11 @@ public final class ShareScenarios {
                 case "crowd" -> crowd();
                 case "transactions" -> transactions();
                 case "delay" -> delay();
+                case "postponed" -> postponed();
+                case "latest" -> latest();
+                case "deleted" -> deleted();
+                case "forbidden" -> forbidden();
+                case "quota" -> quota();
                 default -> throw new IllegalArgumentException("there is no such scenario");
             }
             return "ok " + name;
@@ -280,6 +301,103 @@ public final class ShareScenarios {
         awaitNoLag();
     }
 
+    /** The group's delay counts from the timestamp of a record. */
+    private void postponed() throws Exception {
+        create(1, Map.of("klamm.share.delivery.delay.ms", "3000"));
+        producer.send(new ProducerRecord<>(name, 0, System.currentTimeMillis() - 3_000, null, "old")).get();
+        try (var consumer = consumer()) {
+            check(List.of("0#1"), process(consumer, 1, record -> ACCEPT));
+            long produced = System.currentTimeMillis();
+            produce(1);
+            check(List.of("1#1"), process(consumer, 1, record -> ACCEPT));
+            check(true, System.currentTimeMillis() >= produced + 3_000);
+        }
+        awaitNoLag();
+    }
+
+    /** A group that has acknowledged nothing gets what was written while it had no member. Kafka skips these records. */
+    private void latest() throws Exception {
+        admin.createTopics(List.of(new NewTopic(name, Optional.of(1), Optional.empty()))).all().get();
+        produce(1);
+        try (var first = consumer()) {
+            until(() -> {
+                check(0, first.poll(POLL).count());
+                return hasMembers() && lag() == 0;
+            });
+        }
+        produce(2);
+        try (var second = consumer()) {
+            check(List.of("1#1", "2#1"), process(second, 2, record -> ACCEPT));
+        }
+    }
+
+    /** Kafka also delivers the deleted records of the batch with the log start. */
+    private void deleted() throws Exception {
+        create(1, Map.of());
+        try (var batching = producer(Map.of("linger.ms", "60000"))) {
+            for (int number = 0; number < 5; number++) {
+                batching.send(new ProducerRecord<>(name, "job"));
+            }
+        }
+        admin.deleteRecords(Map.of(new TopicPartition(name, 0), RecordsToDelete.beforeOffset(3))).all().get();
+        try (var consumer = consumer()) {
+            check(List.of("3#1", "4#1"), process(consumer, 2, record -> ACCEPT));
+        }
+        awaitNoLag();
+    }
+
+    /** A member that is at work loses its access to the topic, and then another one to the group. */
+    private void forbidden() throws Exception {
+        create(1, Map.of());
+        check(TopicAuthorizationException.class, failureWithoutRead(ResourceType.TOPIC).getClass());
+        check(GroupAuthorizationException.class, failureWithoutRead(ResourceType.GROUP).getClass());
+    }
+
+    private AuthorizationException failureWithoutRead(ResourceType type) throws Exception {
+        var entry = new AccessControlEntry("User:*", "*", AclOperation.DESCRIBE, AclPermissionType.ALLOW);
+        var onlyDescribe = new AclBinding(new ResourcePattern(type, name, PatternType.LITERAL), entry);
+        // The leader may not know yet that the last ACL is gone.
+        until(() -> {
+            try (var writer = producer(Map.of())) {
+                return writer.send(new ProducerRecord<>(name, "job")).get() != null;
+            } catch (ExecutionException | InterruptedException failure) {
+                return false;
+            }
+        });
+        var consumer = consumer();
+        process(consumer, 1, record -> ACCEPT);
+        admin.createAcls(List.of(onlyDescribe)).all().get();
+        try {
+            until(() -> !consumer.poll(POLL).isEmpty());
+            throw new AssertionError("a record came");
+        } catch (AuthorizationException failure) {
+            return failure;
+        } finally {
+            admin.deleteAcls(List.of(onlyDescribe.toFilter())).all().get();
+            consumer.close(Duration.ZERO);
+        }
+    }
+
+    private void quota() throws Exception {
+        create(1, Map.of());
+        var client = new ClientQuotaEntity(Map.of(ClientQuotaEntity.CLIENT_ID, name));
+        var limit = new ClientQuotaAlteration.Op("consumer_byte_rate", 10_000.0);
+        admin.alterClientQuotas(List.of(new ClientQuotaAlteration(client, List.of(limit)))).all().get();
+        try (var consumer = consumer(Map.of("client.id", name))) {
+            until(() -> {
+                produce(500);
+                consumer.poll(POLL);
+                var metrics = consumer.metrics().values().stream();
+                return metrics.anyMatch(it -> it.metricName().name().equals("fetch-throttle-time-max") && (double) it.metricValue() > 0);
+            });
+        }
+    }
+
+    private boolean hasMembers() {
+        var groups = result(admin.listGroups().all()).stream();
+        return groups.anyMatch(group -> group.groupId().equals(name) && group.groupState().equals(Optional.of(GroupState.STABLE)));
+    }
+
     private void create(int partitions, Map<String, String> settings) throws Exception {
         admin.createTopics(List.of(new NewTopic(name, Optional.of(partitions), Optional.empty()))).all().get();
         configure(settings);
@@ -376,9 +494,11 @@ public final class ShareScenarios {
         check(Optional.empty(), failure(consumer));
     }
 
+    /** A partition without a start offset counts as 1, and so does a group without partitions. */
     private long lag() {
         var offsets = admin.listShareGroupOffsets(Map.of(name, new ListShareGroupOffsetsSpec())).partitionsToOffsetInfo(name);
-        return result(offsets).values().stream().mapToLong(info -> info == null ? 1 : info.lag().orElse(1L)).sum();
+        var partitions = result(offsets).values();
+        return partitions.isEmpty() ? 1 : partitions.stream().mapToLong(info -> info == null ? 1 : info.lag().orElse(1L)).sum();
     }
 
     private void awaitNoLag() {

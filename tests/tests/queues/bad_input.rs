@@ -1,10 +1,15 @@
-//! Invalid requests and lost connections of one member leave the others of its group unharmed.
+//! Invalid requests, lost connections and stale sessions of one member leave the others of its group unharmed.
 
 use bytes::Bytes;
 use klamm_client::{OwnedRecord, Producer, ProducerOptions};
 use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
 use klamm_protocol::messages::share_fetch_request::FetchPartition;
-use klamm_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
+use klamm_protocol::messages::{
+    AlterShareGroupOffsetsRequest, ShareFetchRequest, ShareFetchResponse, ShareGroupHeartbeatRequest,
+};
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::requests::admin_page;
 use klamm_tests::share_member::ShareMember;
@@ -58,7 +63,7 @@ async fn invalid_requests_and_lost_connections_harm_no_other_member() {
     produce(&cluster).await;
     assert_eq!(bad.acquire().await.unwrap(), [(1, 1, 1)]);
 
-    let many_types = vec![1; 1_000_000];
+    let many_types = vec![1; 900_000];
     let many_ranges = vec![(1, 1, ACCEPT); 10_000];
     for (ranges, expected) in [
         (&[(0, 0, ACCEPT)][..], ErrorCode::InvalidRecordState),
@@ -67,7 +72,7 @@ async fn invalid_requests_and_lost_connections_harm_no_other_member() {
         (&[(1, i64::MAX, ACCEPT)], ErrorCode::InvalidRequest),
         (&[(1, 1, &[])], ErrorCode::InvalidRequest),
         (&[(1, 1, &[-1])], ErrorCode::InvalidRequest),
-        (&[(1, 1_000_000, &many_types)], ErrorCode::InvalidRequest),
+        (&[(1, 900_000, &many_types)], ErrorCode::InvalidRequest),
         (&many_ranges, ErrorCode::InvalidRequest),
     ] {
         let response = bad.send(&bad.request(0, ranges)).await.unwrap();
@@ -108,4 +113,30 @@ async fn invalid_requests_and_lost_connections_harm_no_other_member() {
     assert_eq!(code(&good.send(&good.request(0, &[(0, 1, ACCEPT)])).await.unwrap()), ErrorCode::None);
     drop(good);
     until_metric(&cluster, "klamm_share_partitions 0").await;
+}
+
+#[tokio::test]
+async fn the_session_of_a_former_member_cannot_undo_a_reset() {
+    let cluster = Cluster::start(&nodes(1)).await.unwrap();
+    create_queue(&cluster, QUEUE, 1).await;
+    let mut former = join(&cluster, "former").await;
+    produce(&cluster).await;
+    assert_eq!(former.acquire().await.unwrap(), [(0, 0, 1)]);
+
+    let leave = ShareGroupHeartbeatRequest {
+        group_id: QUEUE.to_owned(),
+        member_id: "former".to_owned(),
+        member_epoch: -1,
+        ..ShareGroupHeartbeatRequest::default()
+    };
+    assert_eq!(former.connection().call(&leave).await.unwrap().error_code, 0);
+    let partitions = vec![AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset: 0 }];
+    let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: QUEUE.to_owned(), partitions }];
+    let reset = AlterShareGroupOffsetsRequest { group_id: QUEUE.to_owned(), topics };
+    let response = former.connection().call(&reset).await.unwrap();
+    assert_eq!((response.error_code, response.responses[0].partitions[0].error_code), (0, 0));
+
+    let late = ShareFetchRequest { max_records: 0, ..former.request(0, &[(0, 0, ACCEPT)]) };
+    assert_ne!(code(&former.send(&late).await.unwrap()), ErrorCode::None);
+    assert_eq!(join(&cluster, "new").await.acquire().await.unwrap(), [(0, 0, 1)]);
 }

@@ -27,6 +27,8 @@ async fn run_scenarios(test: &str, scenarios: &[&str]) {
     let Some(mut command) = java(test, "ShareScenarios").await else { return };
     let spec = nodes(3)
         .with("group.share.min.record.lock.duration.ms", "1000")
+        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("allow.everyone.if.no.acl.found", "true")
         .with("transaction.state.log.num.partitions", "1");
     let cluster = Cluster::start(&spec).await.unwrap();
     let running = command.arg(bootstrap(&cluster)).args(scenarios).output();
@@ -38,13 +40,18 @@ async fn run_scenarios(test: &str, scenarios: &[&str]) {
 
 #[tokio::test]
 async fn java_accepts_releases_and_rejects() {
-    run_scenarios("java_accepts_releases_and_rejects", &["accept", "release", "reject"]).await;
+    run_scenarios(
+        "java_accepts_releases_and_rejects",
+        &["accept", "release", "reject", "latest", "deleted", "forbidden"],
+    )
+    .await;
 }
 
 #[ignore = "waits for locks and delays"]
 #[tokio::test]
 async fn java_meets_expired_locks_crashes_and_poison_records() {
-    let scenarios = ["renew", "expiry", "crash", "poison", "crowd", "transactions", "delay"];
+    let scenarios =
+        ["renew", "expiry", "crash", "poison", "crowd", "transactions", "delay", "postponed", "quota"];
     run_scenarios("java_meets_expired_locks_crashes_and_poison_records", &scenarios).await;
 }
 

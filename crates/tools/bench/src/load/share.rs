@@ -48,8 +48,9 @@ pub(crate) async fn form_group(
     settings: &[(&str, &str)],
 ) -> anyhow::Result<Vec<ShareSession>> {
     let settings = settings.iter().chain(&[("share.auto.offset.reset", "earliest")]);
-    let changes: Vec<_> =
-        settings.map(|(name, value)| ((*name).to_owned(), ConfigOperation::Set((*value).to_owned()))).collect();
+    let changes: Vec<_> = settings
+        .map(|(name, value)| ((*name).to_owned(), ConfigOperation::Set((*value).to_owned())))
+        .collect();
     side.admin.alter_configs(&ConfigResource::Group(group.to_owned()), &changes).await?;
     let client = side.admin.cluster();
     let view = client.topic(topic).await?;
@@ -89,7 +90,12 @@ pub(crate) async fn form_group(
 }
 
 /// Sends a heartbeat for each member. Fails unless all have partitions of the same assignment, which has all partitions.
-async fn assign(client: &Client, group: &str, members: &mut [Member], partitions: usize) -> anyhow::Result<()> {
+async fn assign(
+    client: &Client,
+    group: &str,
+    members: &mut [Member],
+    partitions: usize,
+) -> anyhow::Result<()> {
     let connection = coordinator(client, group).await?;
     for member in &mut *members {
         let response = connection.call(&member.heartbeat).await?;
@@ -120,9 +126,11 @@ impl ShareSession {
             last_offset: *range.end(),
             acknowledge_types: vec![ACCEPT],
         };
-        let partitions = std::mem::take(&mut self.held).into_iter().map(|(partition_index, ranges)| {
-            FetchPartition { partition_index, acknowledgement_batches: ranges.into_iter().map(batch).collect() }
-        });
+        let partitions =
+            std::mem::take(&mut self.held).into_iter().map(|(partition_index, ranges)| FetchPartition {
+                partition_index,
+                acknowledgement_batches: ranges.into_iter().map(batch).collect(),
+            });
         let topic = FetchTopic { topic_id: self.topic_id, partitions: partitions.collect() };
         let request = ShareFetchRequest {
             group_id: Some(self.group.clone()),
@@ -144,7 +152,10 @@ impl ShareSession {
             check(data.acknowledge_error_code)?;
             for range in &data.acquired_records {
                 ensure!(range.delivery_count == 1, "delivered again: {range:?}");
-                self.held.entry(data.partition_index).or_default().push(range.first_offset..=range.last_offset);
+                self.held
+                    .entry(data.partition_index)
+                    .or_default()
+                    .push(range.first_offset..=range.last_offset);
             }
         }
         Ok(accepted)

@@ -119,7 +119,8 @@ async fn pass(run: &mut Run<'_>, entry: &Entry, queue: &Queue, members: usize) -
 async fn configure_state_topic(side: &Side, entry: &Entry) -> anyhow::Result<()> {
     let change = |(name, value): &(&str, &str)| {
         let is_set = entry.topic.contains(&(name, value));
-        let operation = if is_set { ConfigOperation::Set((*value).to_owned()) } else { ConfigOperation::Delete };
+        let operation =
+            if is_set { ConfigOperation::Set((*value).to_owned()) } else { ConfigOperation::Delete };
         ((*name).to_owned(), operation)
     };
     let changes: Vec<_> = KLAMM_CACHED.topic.iter().map(change).collect();

@@ -108,7 +108,10 @@ async fn produce(side: &Side, topic: &str, schedule: &Schedule) -> anyhow::Resul
         drop(producer.send(&at, record).await?);
     }
     let last = producer.send(&at, OwnedRecord::of_value(now, VALUE)).await?.wait().await?;
-    ensure!(last.offset.is_none_or(|offset| offset.0.unsigned_abs() == schedule.records), "records are missing");
+    ensure!(
+        last.offset.is_none_or(|offset| offset.0.unsigned_abs() == schedule.records),
+        "records are missing"
+    );
     Ok(())
 }
 
