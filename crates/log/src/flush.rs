@@ -48,15 +48,15 @@ impl Log {
         LogFlusher { reader: self.reader(), flush: &self.flush }
     }
 
-    /// Lets small flushes use `journal`, which must be that of the log's directory. Only the first call has an effect.
+    /// Lets small flushes use `journal`, which must be that of the log's directory.
     pub fn use_journal(&self, journal: &Arc<Journal>) {
-        self.flush.journal.get_or_init(|| Arc::clone(journal));
+        *self.flush.journal.write() = Some(Arc::clone(journal));
     }
 
     /// Waits at most `timeout` until the flushed end offset reaches `end`. Returns whether it has.
     #[must_use]
     pub fn wait_flushed(&self, end: Offset, timeout: Duration) -> bool {
-        let waiting = |_: &mut Unflushed| self.flushed_end_offset() < end && self.dir.log_dir.check().is_ok();
+        let waiting = |_: &mut Unflushed| self.flushed_end_offset() < end && self.dir.log_dir().check().is_ok();
         self.flush.flushed.wait_while_for(&mut self.flush.lock(), waiting, timeout);
         self.flushed_end_offset() >= end
     }
@@ -113,13 +113,13 @@ impl Deref for LogFlusher<'_> {
 impl LogFlusher<'_> {
     /// Like [`Log::flush`], without calling the listener.
     pub(crate) fn flush(&self) -> Result<Offset, LogError> {
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         let running = self.flush.exclude();
         if self.dir.is_deleted() {
             return Ok(self.flushed_end_offset());
         }
         // A panic would drop the work, and the next flush would publish its end without it.
-        let _guard = FailOnPanic(&self.dir.log_dir);
+        let _guard = FailOnPanic(self.dir.log_dir());
         let (end, work, active) = self.begin_flush();
         let is_synced = self.flush.tail.lock().is_none_or(|tail| tail.synced_bytes == tail.flushed_bytes);
         if end <= self.flushed_end_offset() && work.is_empty() && is_synced {
@@ -134,7 +134,7 @@ impl LogFlusher<'_> {
             Ok(postponed) => postponed,
             Err(error) => return Err(self.give_back(work, error)),
         };
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         self.flush.lock().sealed.splice(..0, postponed);
         // After a roll or for a checkpoint.
         if !work.sealed.is_empty() || !work.snapshots.is_empty() {
@@ -153,7 +153,7 @@ impl LogFlusher<'_> {
     /// What a flush through the journal would copy now: the active segment from the returned position on. Also returns
     /// the state after that flush. `None` if the flush is too large for the journal, or must sync other files too.
     pub(crate) fn journal_range(&self) -> Option<(Arc<Segment>, u64, FlushedTail)> {
-        let limits = self.flush.journal.get()?.limits();
+        let limits = *self.flush.journal.read().as_ref()?.limits();
         let unflushed = self.flush.lock();
         let active = self.active_segment();
         // Read the size while no roll can be recorded, so that it covers no batch that needs one.
@@ -180,12 +180,14 @@ impl LogFlusher<'_> {
     /// Syncs the files of a flush. Returns the sealed segments whose indexes did not fit on the disk: their records
     /// are durable, but the recovery point must stay below them.
     fn sync_all(&self, work: &Unflushed, active: &Segment) -> Result<Vec<Arc<Segment>>, LogError> {
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         for (offset, bytes) in &work.snapshots {
             // Never synced: a snapshot that did not survive, or found no room, only makes recovery start from an
             // older one.
             let path = self.dir.file(&segment_file_name(*offset, FileKind::Snapshot));
-            match write_file(self.dir.fs(), &path, bytes).describe("write", &path) {
+            let written = write_file(self.dir.fs(), &path, bytes).describe("write", &path);
+            self.dir.note_changed(*offset, FileKind::Snapshot);
+            match written {
                 Err(error) if error.is_full() => {}
                 written => written?,
             }
@@ -227,7 +229,7 @@ impl LogFlusher<'_> {
     /// ends the directory's service.
     fn give_back(&self, work: Unflushed, error: LogError) -> LogError {
         let error = match error {
-            LogError::Storage(error) if !error.is_full() => LogError::Storage(self.dir.log_dir.fail(error)),
+            LogError::Storage(error) if !error.is_full() => LogError::Storage(self.dir.log_dir().fail(error)),
             other => other,
         };
         let mut unflushed = self.flush.lock();

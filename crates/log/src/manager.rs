@@ -21,10 +21,14 @@ use crate::recovery::{FlushPoint, OpenOptions, RecoveryReport};
 
 mod deletion;
 mod housekeeping;
+mod log_move;
 mod missing_logs;
+mod move_recovery;
+mod move_switch;
 mod startup;
 
 pub use crate::disk::log_dir::HIGH_WATERMARK_FILE;
+pub use log_move::{LogMove, MoveError, MoveProgress, MoveStep};
 pub use startup::{DirContent, DirStart, METADATA_DIR, StartReport, make_log_dir};
 
 use deletion::DeletedDir;
@@ -95,6 +99,8 @@ pub struct LogManager {
     /// Held while a log is created or deleted.
     changes: Mutex<()>,
     deleted: Mutex<Vec<DeletedDir>>,
+    /// The moves that the start has found, until they are taken.
+    interrupted: Mutex<Vec<LogMove>>,
 }
 
 /// A log directory that was in service when the manager started.
@@ -110,6 +116,9 @@ struct ManagedDir {
     /// Partitions that have a directory here and no open log. Their files and their checkpoint entries are left
     /// unchanged.
     unopened: BTreeSet<TopicPartition>,
+    /// Partitions that are being switched to or from this directory. Their checkpoint entries are kept, since a crash
+    /// may leave their logs here.
+    switching: Mutex<BTreeSet<TopicPartition>>,
     /// The recovery points are lost, and at least one log could not be given a new one. None is written, so that the
     /// next start finds them lost, too.
     points_lost: bool,
@@ -192,12 +201,26 @@ impl LogManager {
         config: Arc<LogConfig>,
         now: Timestamp,
     ) -> Result<Arc<Log>, ManagerError> {
+        self.create_in(None, partition, topic_id, config, now)
+    }
+
+    /// Like [`create`](Self::create), in the directory `preferred` if that is in service and not avoided.
+    pub fn create_in(
+        &self,
+        preferred: Option<&Path>,
+        partition: &TopicPartition,
+        topic_id: TopicId,
+        config: Arc<LogConfig>,
+        now: Timestamp,
+    ) -> Result<Arc<Log>, ManagerError> {
         let _changing = self.changes.lock();
         if self.get(partition).is_some() {
             return Err(ManagerError::Exists(partition.clone()));
         }
         self.check_unoccupied(partition)?;
-        let managed = self.dir_for_new()?;
+        let is_usable = |managed: &&ManagedDir| managed.dir.check().is_ok() && !managed.dir.is_avoided();
+        let preferred = preferred.and_then(|path| self.managed_at(path)).filter(is_usable);
+        let managed = preferred.map_or_else(|| self.dir_for_new(), Ok)?;
         self.forget_deleted(managed, partition)?;
         let opened = Log::open(OpenOptions {
             log_dir: Arc::clone(&managed.dir),
@@ -349,6 +372,10 @@ impl LogManager {
 
     fn managed(&self, dir: &Arc<LogDir>) -> Option<&ManagedDir> {
         self.dirs.iter().find(|managed| Arc::ptr_eq(&managed.dir, dir))
+    }
+
+    fn managed_at(&self, path: &Path) -> Option<&ManagedDir> {
+        self.dirs.iter().find(|managed| managed.dir.path() == path)
     }
 
     /// The identity of a directory.

@@ -127,7 +127,7 @@ impl LogReader {
         bytes_max: usize,
         isolation: FetchIsolation,
     ) -> Result<ReadOutcome, ReadError> {
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         // Read the bounds first, and only once (KAFKA-9807). Segments only grow, so they then contain all records
         // below.
         let log_end_offset = self.log_end_offset();

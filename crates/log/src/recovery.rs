@@ -333,7 +333,7 @@ impl LogReader {
         let mut removed = false;
         for offset in names::snapshots(&self.dir)?.into_iter().filter(|offset| unwanted(*offset)) {
             let path = self.dir.file(&segment_file_name(offset, FileKind::Snapshot));
-            self.dir.log_dir.fail_on_error(self.dir.fs().remove_file(&path).describe("remove", &path))?;
+            self.dir.log_dir().fail_on_error(self.dir.fs().remove_file(&path).describe("remove", &path))?;
             removed = true;
         }
         Ok(removed)

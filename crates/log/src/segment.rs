@@ -178,6 +178,7 @@ impl Segment {
     pub(crate) fn create_log(&self) -> Result<Arc<dyn LogFile>, StorageError> {
         let file = self.log.open(OpenMode::Truncate)?;
         file.set_len(0).describe("truncate", &self.log.path())?;
+        self.log.note_changed();
         Ok(file)
     }
 
@@ -455,7 +456,7 @@ impl Segment {
         Ok(())
     }
 
-    fn files(&self) -> [&Arc<CachedFile>; 4] {
+    pub(crate) fn files(&self) -> [&Arc<CachedFile>; 4] {
         [&self.log, self.offsets.file(), self.times.file(), self.txns.file()]
     }
 

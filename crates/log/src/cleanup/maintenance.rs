@@ -19,7 +19,7 @@ impl Log {
     /// Also writes data that speeds up recovery, without syncing it: a producer snapshot, and the entries of the
     /// active segment's offset index that were in memory. If a crash loses them, recovery reads more.
     pub fn checkpoint(&self) -> Result<Offset, LogError> {
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         if self.dir.is_deleted() {
             return Ok(self.recovery_point());
         }
@@ -42,7 +42,7 @@ impl Log {
                 self.flush()?;
                 return Ok(self.recovery_point());
             }
-            Err(error) => return Err(self.dir.log_dir.fail(error).into()),
+            Err(error) => return Err(self.dir.log_dir().fail(error).into()),
         }
         let bytes = snapshot::encode(&writer.state.producers);
         writer.state.bytes_since_checkpoint = 0;
@@ -89,7 +89,7 @@ impl Log {
         let path = self.dir.file(&segment_file_name(offset, FileKind::Snapshot));
         match self.dir.fs().remove_file(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            removed => Ok(self.dir.log_dir.fail_on_error(removed.describe("remove", &path))?),
+            removed => Ok(self.dir.log_dir().fail_on_error(removed.describe("remove", &path))?),
         }
     }
 

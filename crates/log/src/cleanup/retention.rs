@@ -16,7 +16,7 @@ impl Log {
     /// next [`apply_retention`](Self::apply_retention) removes complete segments below it. Returns whether it
     /// increased.
     pub fn advance_log_start(&self, to: Offset) -> Result<bool, LogError> {
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         let writer = self.writer();
         if to > self.high_watermark() {
             return Err(self.out_of_range("move the log start", to));
@@ -31,7 +31,7 @@ impl Log {
     /// Reads in progress can continue: [`remove_deleted`](Self::remove_deleted) removes the files after
     /// `file.delete.delay.ms`.
     pub fn apply_retention(&self, now: Timestamp) -> Result<usize, LogError> {
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         if self.dir.is_deleted() {
             return Ok(0);
         }

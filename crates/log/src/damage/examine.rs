@@ -71,7 +71,7 @@ impl Repairer<'_> {
         must_reach_end: bool,
         throttle: &mut dyn Throttle,
     ) -> Result<(), CleaningError> {
-        self.dir.log_dir.check().map_err(LogError::from)?;
+        self.dir.log_dir().check().map_err(LogError::from)?;
         let writer = self.writer();
         let truncations = self.truncations();
         let mut extent = self.extent_of(segment).ok_or(CleaningError::Changed)?;

@@ -36,7 +36,7 @@ impl Freshness<'_> {
     /// damaged offsets, and `listed_end`, the end of the sealed segments in the segment list.
     pub(crate) fn compare_with_cleaner(self, listed_end: Offset) {
         let log = self.0;
-        let cleaned = log.dir.log_dir.offset_in(OffsetKind::Cleaned, log.partition());
+        let cleaned = log.dir.log_dir().offset_in(OffsetKind::Cleaned, log.partition());
         if listed_end < cleaned && log.is_damaged_in(Offset::ZERO, cleaned) {
             log.offsets.outdated_end.fetch_max(cleaned.0, Ordering::AcqRel);
         }

@@ -155,7 +155,7 @@ impl Repairer<'_> {
     /// recovery expects the batches after it to be as appended.
     fn seal_for_repair(&self, is_whole: bool, now: Timestamp) -> Result<(), LogError> {
         let mut writer = self.writer();
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         let active = self.active_segment();
         let end = self.log_end_offset();
         let is_replaced =
@@ -165,7 +165,7 @@ impl Repairer<'_> {
         }
         drop(writer);
         self.checkpoint()?;
-        self.dir.log_dir.raise_recovery_point(self.partition(), || self.recovery_point())
+        self.dir.log_dir().raise_recovery_point(self.partition(), || self.recovery_point())
     }
 
     /// The segments to replace, by their index.
@@ -239,7 +239,7 @@ impl Job<'_> {
         if self.is_whole {
             // The peer may have compacted less, or more.
             let lower = |cleaned: Option<Offset>| (cleaned? > offsets.start).then_some(offsets.start);
-            log.dir.log_dir.update_offset(OffsetKind::Cleaned, log.partition(), lower)?;
+            log.dir.log_dir().update_offset(OffsetKind::Cleaned, log.partition(), lower)?;
             log.remove_snapshots(|snapshot| offsets.start < snapshot && snapshot < offsets.end)?;
         }
         // Damaged segments last: if a crash interrupts this, the next start finds the damage and copies all again.
@@ -269,7 +269,7 @@ impl Job<'_> {
     fn insert_after(&self, old: &Arc<Segment>, new: &Arc<Segment>) -> Result<(), CleaningError> {
         let log = self.log;
         let writer = log.writer();
-        log.dir.log_dir.check().map_err(LogError::from)?;
+        log.dir.log_dir().check().map_err(LogError::from)?;
         let mut segments = log.segments().to_vec();
         let at = segments.iter().position(|segment| Arc::ptr_eq(segment, old));
         let is_unchanged = log.truncations() == self.truncations && !log.dir.is_deleted();

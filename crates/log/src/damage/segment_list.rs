@@ -219,11 +219,11 @@ impl LogFlusher<'_> {
                 self.expect_no_list(&mut stored)?;
                 match self.dir.fs().remove_file(&path) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    removed => self.dir.log_dir.fail_on_error(removed.describe("remove", &path))?,
+                    removed => self.dir.log_dir().fail_on_error(removed.describe("remove", &path))?,
                 }
                 stored.content = None;
             }
-            Err(error) => return Err(self.dir.log_dir.fail(error)),
+            Err(error) => return Err(self.dir.log_dir().fail(error)),
         }
         Ok(true)
     }
@@ -256,7 +256,7 @@ impl LogFlusher<'_> {
         match written {
             Ok(()) => Ok(true),
             Err(error) if error.is_full() => Ok(false),
-            Err(error) => Err(self.dir.log_dir.fail(error)),
+            Err(error) => Err(self.dir.log_dir().fail(error)),
         }
     }
 

@@ -112,7 +112,7 @@ impl Repairer<'_> {
     /// The producer snapshots from which batches at `offset` and later can be replayed.
     pub(super) fn snapshots_for(&self, offset: Offset) -> Result<Vec<Offset>, LogError> {
         // Compaction may have removed the marker of a transaction that is open in an earlier snapshot.
-        let cleaned = self.dir.log_dir.offset_in(OffsetKind::Cleaned, self.partition());
+        let cleaned = self.dir.log_dir().offset_in(OffsetKind::Cleaned, self.partition());
         let mut usable = snapshots(&self.dir)?;
         usable.retain(|snapshot| (cleaned..=offset).contains(snapshot));
         Ok(usable)
@@ -162,7 +162,7 @@ impl Repairer<'_> {
         for (i, segment) in segments.iter().enumerate() {
             let entries = &aborted[first_in(segment)..segments.get(i + 1).map_or(aborted.len(), first_in)];
             if segment.sound_txns()?.as_deref() != Some(entries) {
-                self.dir.log_dir.fail_on_disk_error(segment.replace_txns(entries).map_err(LogError::from))?;
+                self.dir.log_dir().fail_on_disk_error(segment.replace_txns(entries).map_err(LogError::from))?;
             }
         }
         Ok(self.dir.sync()?)

@@ -81,7 +81,7 @@ impl CachedFile {
         state.created |= matches!(mode, OpenMode::Create | OpenMode::Truncate);
         drop(state);
         let file: Arc<dyn Closable> = Arc::<Self>::clone(self);
-        self.dir.log_dir.files().opened(&file, handle.as_std_file().is_some_and(is_among_last));
+        self.dir.log_dir().files().opened(&file, handle.as_std_file().is_some_and(is_among_last));
         Ok(handle)
     }
 
@@ -101,6 +101,22 @@ impl CachedFile {
         state.dirty = true;
         // The cache may have closed it meanwhile. Keep the handle that wrote, since that one reports lost pages.
         state.handle.get_or_insert_with(|| Arc::clone(file));
+        drop(state);
+        if self.kind != FileKind::Log {
+            self.note_changed();
+        }
+    }
+
+    /// See [`PartitionDir::note_changed`].
+    pub(crate) fn note_changed(&self) {
+        self.dir.note_changed(self.base_offset, self.kind);
+    }
+
+    /// Closes the file after a move, which has made a durable copy of it.
+    pub(crate) fn on_moved(&self) {
+        let mut state = self.lock();
+        state.handle = None;
+        state.dirty = false;
     }
 
     /// Notes that bytes were written which no sync has covered.
@@ -128,7 +144,7 @@ impl CachedFile {
         };
         state.dirty = false;
         drop(state);
-        self.dir.log_dir.fail_on_error(sync(handle.as_ref()).describe("sync", &path))
+        self.dir.log_dir().fail_on_error(sync(handle.as_ref()).describe("sync", &path))
     }
 
     /// Closes the file if all its bytes are durable. Returns whether it is closed.
@@ -168,9 +184,11 @@ impl CachedFile {
             state.dirty = false;
         }
         let to = self.path_in(&state);
-        match self.dir.fs().rename(&from, &to) {
+        let renamed = self.dir.fs().rename(&from, &to);
+        self.note_changed();
+        match renamed {
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-            renamed => self.dir.log_dir.fail_on_error(renamed.describe("rename", &from)),
+            renamed => self.dir.log_dir().fail_on_error(renamed.describe("rename", &from)),
         }
     }
 
@@ -180,9 +198,14 @@ impl CachedFile {
         state.handle = None;
         state.dirty = false;
         let path = self.path_in(&state);
-        match self.dir.fs().remove_file(&path) {
+        let removed = self.dir.fs().remove_file(&path);
+        // A deleted segment may have the base offset of one in the log.
+        if state.ending == Ending::None {
+            self.note_changed();
+        }
+        match removed {
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => self.dir.log_dir.fail_on_error(removed.describe("remove", &path)),
+            removed => self.dir.log_dir().fail_on_error(removed.describe("remove", &path)),
         }
     }
 }
@@ -193,7 +216,7 @@ impl Closable for CachedFile {
     }
 
     fn is_on_avoided_disk(&self) -> bool {
-        self.dir.log_dir.is_avoided()
+        self.dir.log_dir().is_avoided()
     }
 
     fn close_if_unused(&self) -> Closing {

@@ -14,7 +14,7 @@ pub use self::offsets::{CLEANED_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOV
 use crate::disk::file_cache::FileCache;
 use crate::disk::fs::LogFs;
 use crate::disk::room::Room;
-use crate::error::{DirOffline, LogError, StorageError};
+use crate::error::{Describe as _, DirOffline, LogError, StorageError};
 
 /// Called once when a directory goes out of service, on the thread whose disk call failed. That thread may hold a
 /// log's locks, so the listener must not call into a log.
@@ -126,6 +126,11 @@ impl LogDir {
             None => Ok(()),
             Some(reason) => Err(DirOffline { dir: self.path.clone(), reason: reason.clone() }),
         }
+    }
+
+    /// Makes the names in this directory durable. A failure ends its service.
+    pub(crate) fn sync(&self) -> Result<(), StorageError> {
+        self.fail_on_error(self.fs.sync_dir(&self.path).describe("sync", &self.path))
     }
 
     /// Sets whether the disk is hung or slow. It then gets no new logs, and work for other directories leaves it alone.

@@ -1,33 +1,55 @@
 //! The directory of one partition.
 
+use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
-use klamm_types::TopicPartition;
-use parking_lot::RwLock;
+use klamm_types::{Offset, TopicPartition};
+use parking_lot::{Mutex, RwLock};
 
 use crate::disk::fs::LogFs;
 use crate::disk::log_dir::LogDir;
+use crate::disk::names::FileKind;
 use crate::error::{Describe as _, StorageError};
+
+/// The files that have changed in another way than by an append to a segment.
+pub(crate) type ChangedFiles = Mutex<BTreeSet<(Offset, FileKind)>>;
 
 /// The directory of one partition within a [`LogDir`].
 #[derive(Debug)]
 pub(crate) struct PartitionDir {
-    pub(crate) log_dir: Arc<LogDir>,
+    opened_in: Arc<LogDir>,
+    /// After a move: all log directories, and the index of the current one. Reading it takes no lock.
+    moved_to: OnceLock<(Box<[Arc<LogDir>]>, AtomicUsize)>,
     pub(crate) partition: TopicPartition,
-    /// Changes once, when the partition is deleted.
+    /// Changes when the partition is moved or deleted.
     path: RwLock<Arc<Path>>,
     deleted: AtomicBool,
+    /// One for each move that copies the files.
+    watches: Mutex<Vec<Weak<ChangedFiles>>>,
 }
 
 impl PartitionDir {
     pub(crate) fn new(log_dir: Arc<LogDir>, partition: TopicPartition) -> Arc<Self> {
         let path = log_dir.path().join(partition.to_string());
-        Arc::new(Self { log_dir, partition, path: RwLock::new(path.into()), deleted: AtomicBool::new(false) })
+        Arc::new(Self {
+            opened_in: log_dir,
+            moved_to: OnceLock::new(),
+            partition,
+            path: RwLock::new(path.into()),
+            deleted: AtomicBool::new(false),
+            watches: Mutex::default(),
+        })
     }
 
-    /// The current path, which changes when the partition is deleted or set aside.
+    /// The log directory that contains it now.
+    pub(crate) fn log_dir(&self) -> &Arc<LogDir> {
+        self.moved_to.get().map_or(&self.opened_in, |(all, index)| &all[index.load(Ordering::Acquire)])
+    }
+
+    /// The current path, which changes when the partition is moved, deleted or set aside.
     pub(crate) fn path(&self) -> Arc<Path> {
         Arc::clone(&self.path.read())
     }
@@ -37,19 +59,25 @@ impl PartitionDir {
     }
 
     pub(crate) fn fs(&self) -> &dyn LogFs {
-        self.log_dir.fs().as_ref()
+        self.log_dir().fs().as_ref()
     }
 
     /// Makes the names in this directory durable. A failure ends the log directory's service.
     pub(crate) fn sync(&self) -> Result<(), StorageError> {
-        let path = self.path();
-        self.log_dir.fail_on_error(self.fs().sync_dir(&path).describe("sync", &path))
+        loop {
+            let log_dir = self.log_dir();
+            let path = self.path();
+            match self.fs().sync_dir(&path) {
+                // It was renamed in between.
+                Err(error) if error.kind() == io::ErrorKind::NotFound && self.path() != path => {}
+                synced => return log_dir.fail_on_error(synced.describe("sync", &path)),
+            }
+        }
     }
 
     /// Makes the directory's own name durable. A failure ends the log directory's service.
     pub(crate) fn sync_parent(&self) -> Result<(), StorageError> {
-        let parent = self.log_dir.path();
-        self.log_dir.fail_on_error(self.fs().sync_dir(parent).describe("sync", parent))
+        self.log_dir().sync()
     }
 
     /// Whether the partition has been deleted. Its files may disappear at any time.
@@ -57,15 +85,47 @@ impl PartitionDir {
         self.deleted.load(Ordering::Acquire)
     }
 
-    /// Gives the directory the name `name` in the same log directory.
+    /// Marks the partition as deleted, and gives the directory the name `name` in the same log directory.
     pub(crate) fn rename(&self, name: &str) -> Result<(), StorageError> {
+        self.rename_then(name, || self.deleted.store(true, Ordering::Release))
+    }
+
+    /// Durably renames the directory within its log directory. `renamed` runs before the new path is visible.
+    pub(crate) fn rename_then(&self, name: &str, renamed: impl FnOnce()) -> Result<(), StorageError> {
         let mut path = self.path.write();
-        let to = self.log_dir.path().join(name);
-        let renamed = self.fs().rename(&path, &to).describe("rename", &path);
-        self.log_dir.fail_on_error(renamed)?;
+        let to = self.log_dir().path().join(name);
+        self.log_dir().fail_on_error(self.fs().rename(&path, &to).describe("rename", &path))?;
+        renamed();
         *path = to.into();
-        self.deleted.store(true, Ordering::Release);
         drop(path);
         self.sync_parent()
+    }
+
+    /// Continues with the partition's directory in `all[index]`. Every call must pass the same directories.
+    pub(crate) fn move_to(&self, all: &[Arc<LogDir>], index: usize) {
+        let mut path = self.path.write();
+        let (_, current) = self.moved_to.get_or_init(|| (all.into(), AtomicUsize::new(index)));
+        current.store(index, Ordering::Release);
+        *path = all[index].path().join(self.partition.to_string()).into();
+    }
+
+    /// Collects the changes of files until the result is dropped.
+    pub(crate) fn watch(&self) -> Arc<ChangedFiles> {
+        let changed = Arc::default();
+        let mut watches = self.watches.lock();
+        watches.retain(|watch| watch.strong_count() > 0);
+        watches.push(Arc::downgrade(&changed));
+        changed
+    }
+
+    pub(crate) fn is_watched(&self) -> bool {
+        self.watches.lock().iter().any(|watch| watch.strong_count() > 0)
+    }
+
+    /// Must be called after each change of a file, except for an append to a segment: a copy of it is outdated.
+    pub(crate) fn note_changed(&self, offset: Offset, kind: FileKind) {
+        for watch in self.watches.lock().iter().filter_map(Weak::upgrade) {
+            watch.lock().insert((offset, kind));
+        }
     }
 }

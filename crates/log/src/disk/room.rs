@@ -23,6 +23,18 @@ pub(crate) fn can_spare(fs: &dyn LogFs, dir: &Path, bytes: u64) -> bool {
     matches!(fs.space(dir), Ok(Some(space)) if space.available >= PLENTY + bytes)
 }
 
+/// Fails like a full disk if `bytes` more would take the reserve of `dir`. Reserves nothing.
+pub(crate) fn check_fit(fs: &dyn LogFs, dir: &Path, bytes: u64) -> Result<(), StorageError> {
+    match fs.space(dir) {
+        Ok(Some(space)) if usable(space) < bytes => Err(io::Error::from(Errno::NOSPC)).describe("copy to", dir),
+        _ => Ok(()),
+    }
+}
+
+fn usable(space: Space) -> u64 {
+    space.available.saturating_sub(RESERVE.min(space.total / RESERVE_PART))
+}
+
 /// Rejects records before the disk is completely full. The metadata log and the checkpoints, which may be on the same
 /// disk, need space as well, and without it the node would fail.
 #[derive(Debug, Default)]
@@ -45,11 +57,11 @@ impl Room {
             return Ok(());
         }
         // A file system that does not report its free space will reject writes by itself.
-        let Ok(Some(Space { available, total })) = fs.space(dir) else {
+        let Ok(Some(space)) = fs.space(dir) else {
             self.unchecked.store(UNCHECKED_MAX as i64, Ordering::Relaxed);
             return Ok(());
         };
-        let free = available.saturating_sub(RESERVE.min(total / RESERVE_PART));
+        let free = usable(space);
         if free < bytes {
             self.unchecked.store(0, Ordering::Relaxed);
             self.missing.store(bytes - free, Ordering::Relaxed);

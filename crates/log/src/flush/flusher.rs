@@ -35,8 +35,15 @@ pub struct Flusher {
 }
 
 /// Accepts requests for flushes. Cheap to clone.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct FlushQueue(Arc<Shared>);
+
+/// Leaves out the logs, which may refer to the queue.
+impl std::fmt::Debug for FlushQueue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("FlushQueue")
+    }
+}
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -139,7 +146,8 @@ impl FlushQueue {
     /// effect.
     pub fn request(&self, log: &Arc<Log>) {
         if log.flush.request() {
-            self.enqueue(Arc::clone(log)).notify_one();
+            let moved = log.flush.moved_queue.lock().clone();
+            moved.as_ref().unwrap_or(self).enqueue(Arc::clone(log)).notify_one();
         }
     }
 
@@ -162,7 +170,8 @@ impl FlushQueue {
     /// Ends a requested flush on a thread that waits for `own` when it is idle.
     fn finish(&self, log: Arc<Log>, own: &Condvar) {
         if log.flush.finish_requested() {
-            let wake = self.enqueue(log);
+            let moved = log.flush.moved_queue.lock().clone();
+            let wake = moved.as_ref().unwrap_or(self).enqueue(log);
             // This thread is about to look at its own queue.
             if !std::ptr::eq(wake, own) {
                 wake.notify_one();

@@ -81,6 +81,8 @@ impl GroupFlush {
     fn add<'a>(&mut self, log: &'a Arc<Log>) -> Option<PendingFlush<'a>> {
         // Do not wait for a truncation or another flush, which would delay all other logs.
         let running = log.flush.try_exclude()?;
+        // The log may have moved to another directory since it was queued.
+        log.flush.journal.read().as_ref().filter(|own| Arc::ptr_eq(own, &self.journal))?;
         // An append publishes the segment's size before the log end, so the size that is read later covers this end.
         let end = log.log_end_offset();
         let (segment, position, tail) = log.flusher().journal_range()?;

@@ -1,13 +1,14 @@
 //! The state that the writer of a log shares with the threads that flush it.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset};
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 
 use crate::damage::segment_list::StoredList;
 use crate::error::StorageError;
+use crate::flush::flusher::FlushQueue;
 use crate::flush::journal::Journal;
 use crate::segment::Segment;
 
@@ -72,7 +73,10 @@ pub(crate) struct FlushState {
     pub(crate) flushed: Condvar,
     /// `None` from the start or a truncation until the next flush. Changes only under `running`.
     pub(crate) tail: Mutex<Option<FlushedTail>>,
-    pub(crate) journal: OnceLock<Arc<Journal>>,
+    /// That of the log's directory. A move changes it under `running`.
+    pub(crate) journal: RwLock<Option<Arc<Journal>>>,
+    /// After a move, the queue of the new directory. Other queues pass the log on to it.
+    pub(crate) moved_queue: Mutex<Option<FlushQueue>>,
     /// The file `segment-list`. Changes only under `running`.
     pub(crate) segment_list: Mutex<StoredList>,
     /// The newest leader epoch in the file; -1 if there is none. Changes only under `running`.
@@ -104,7 +108,8 @@ impl FlushState {
             unflushed: Mutex::default(),
             flushed: Condvar::new(),
             tail: Mutex::default(),
-            journal: OnceLock::new(),
+            journal: RwLock::default(),
+            moved_queue: Mutex::default(),
             segment_list: Mutex::default(),
             stored_epoch: AtomicI32::default(),
             request: AtomicU8::default(),
@@ -174,7 +179,8 @@ impl FlushState {
 
     /// Must be called before the file of `segment` is truncated, renamed or removed (`journal-reset-order`).
     pub(crate) fn release_from_journal(&self, segment: &Segment) -> Result<(), StorageError> {
-        self.journal.get().map_or(Ok(()), |journal| journal.release(segment.log()))
+        let journal = self.journal.read().clone();
+        journal.map_or(Ok(()), |journal| journal.release(segment.log()))
     }
 
     /// Records a roll. `publish` makes the new segments visible, so that a flush sees either both changes or neither.

@@ -14,13 +14,13 @@ use crate::error::{Describe as _, LogError};
 use crate::log::Log;
 
 /// Ends the name of a partition's directory that waits for its removal.
-const DELETED: &str = "-delete";
+pub(super) const DELETED: &str = "-delete";
 
 /// Ends the name of a partition's directory that was set aside.
 const STRAY: &str = "-stray";
 
 /// The longest name that file systems allow, in bytes.
-const NAME_LEN_MAX: usize = 255;
+pub(super) const NAME_LEN_MAX: usize = 255;
 
 /// A partition's directory that has been renamed and waits for its removal.
 #[derive(Debug)]
@@ -74,6 +74,22 @@ impl LogManager {
         Ok(())
     }
 
+    /// Durably deletes a copy of `partition` at `path` in `dir`. [`tick`](Self::tick) removes it after `delay_ms`.
+    pub(super) fn delete_copy(
+        &self,
+        dir: &LogDir,
+        partition: &TopicPartition,
+        path: &Path,
+        (since, delay_ms): (Timestamp, i64),
+    ) -> Result<(), LogError> {
+        dir.check()?;
+        let to = dir.path().join(name_out_of_the_way(partition, DELETED));
+        dir.fail_on_disk_error(self.fs.rename(path, &to).describe("rename", path).map_err(LogError::from))?;
+        dir.sync()?;
+        self.deleted.lock().push(DeletedDir { since, delay_ms, path: to });
+        Ok(())
+    }
+
     /// Whether [`remove_deleted_dirs`](Self::remove_deleted_dirs) has work.
     pub(super) fn has_dirs_to_remove(&self, log_dir: &LogDir, now: Timestamp) -> bool {
         self.deleted.lock().iter().any(|dir| dir.is_due(log_dir, now))
@@ -94,7 +110,7 @@ impl LogManager {
 
 /// The name of the directory of a deleted or stray partition. It is unique, so that the partition can be created and
 /// deleted again meanwhile.
-fn name_out_of_the_way(partition: &TopicPartition, ending: &str) -> String {
+pub(super) fn name_out_of_the_way(partition: &TopicPartition, ending: &str) -> String {
     let suffix = format!("-{}.{}{ending}", partition.partition, Uuid::new_v4().simple());
     let topic = partition.topic.as_str();
     let kept = topic.len().min(NAME_LEN_MAX - suffix.len());

@@ -117,10 +117,14 @@ impl LogManager {
         managed.dir.replace_offsets(kind, |stored| {
             // List the logs under the checkpoint's lock. Recreating a deleted log takes this lock first, so the new log
             // never inherits the offsets written here.
+            // A log that arrives leaves `switching` only when it is in the directory, and one that goes enters it
+            // before. So `switching` is read before and after the logs.
+            let mut kept = managed.switching.lock().clone();
             let logs = self.logs_in(&managed.dir);
+            kept.extend(managed.switching.lock().iter().cloned());
             let known = logs.iter().filter_map(|log| Some((log.partition().clone(), offset(log)?)));
-            let unopened = managed.unopened.iter().filter_map(|p| Some((p.clone(), *stored.0.get(p)?)));
-            OffsetCheckpoint(known.chain(unopened).collect())
+            let kept = managed.unopened.iter().chain(&kept).filter_map(|p| Some((p.clone(), *stored.0.get(p)?)));
+            OffsetCheckpoint(kept.chain(known).collect())
         })
     }
 }

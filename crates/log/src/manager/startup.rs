@@ -10,6 +10,7 @@ use parking_lot::{Mutex, RwLock};
 use uuid::Uuid;
 
 use super::housekeeping::Schedule;
+use super::move_recovery::{self, MoveRemains};
 use super::{Lock, LogManager, LogStart, ManagedDir, ManagerError, ManagerOptions, deletion, missing_logs};
 use crate::config::LogConfig;
 use crate::disk::checkpoint::{CleanShutdown, MetaProperties, OffsetCheckpoint, Siblings};
@@ -61,6 +62,9 @@ pub struct DirContent {
     pub missing: Vec<TopicPartition>,
 }
 
+/// The lock and the identity of a directory.
+type Claim = (Lock, MetaProperties);
+
 /// A directory that is this node's, before its logs are opened.
 struct PreparedDir {
     dir: Arc<LogDir>,
@@ -99,14 +103,21 @@ impl LogManager {
             logs: RwLock::default(),
             changes: Mutex::default(),
             deleted: Mutex::default(),
+            interrupted: Mutex::default(),
             options,
         };
         let mut report = StartReport { dirs: Vec::new(), lacks_dir: false };
         let paths = manager.options.dirs.iter();
-        let prepared: Vec<_> = paths.map(|path| (path.clone(), manager.prepare_dir(path))).collect();
+        let mut claimed: Vec<_> = paths.map(|path| (path.clone(), manager.claim_dir(path))).collect();
+        let remains = move_recovery::settle(manager.fs.as_ref(), &mut claimed);
+        let prepare = |(path, claim): (PathBuf, Result<Claim, LogError>)| {
+            let prepared = claim.and_then(|claim| manager.prepare_dir(&path, claim, &remains));
+            (path, prepared)
+        };
+        let prepared: Vec<_> = claimed.into_iter().map(prepare).collect();
         let places = Places::of(prepared.iter().filter_map(|(_, dir)| dir.as_ref().ok()));
         for (path, dir) in prepared {
-            let opened = dir.and_then(|dir| manager.open_logs(dir, &places, config_of, now));
+            let opened = dir.and_then(|dir| manager.open_logs(dir, (&places, &remains), config_of, now));
             let result = opened.map(|(managed, logs, content)| {
                 manager.dirs.push(managed);
                 manager.logs.write().extend(logs);
@@ -121,16 +132,20 @@ impl LogManager {
         let present = |id: &Uuid| manager.dirs.iter().any(|managed| managed.properties.directory_id == *id);
         let misses = |managed: &ManagedDir| managed.siblings().0.iter().any(|id| !present(id));
         report.lacks_dir = manager.dirs.iter().any(misses);
+        move_recovery::resume(&manager, remains, now);
         Ok((manager, report))
     }
 
-    /// Prepares a directory: creates and locks it, checks its cluster and node, reads its checkpoints, lists its
-    /// partitions.
-    fn prepare_dir(&self, path: &Path) -> Result<PreparedDir, LogError> {
-        let fs = self.fs.as_ref();
+    /// Creates and locks a directory, and checks its cluster and node.
+    fn claim_dir(&self, path: &Path) -> Result<Claim, LogError> {
         make_log_dir(self.fs.as_ref(), path)?;
-        let lock = self.lock(path)?;
-        let properties = self.identify(path)?;
+        Ok((self.lock(path)?, self.identify(path)?))
+    }
+
+    /// Reads the checkpoints of a directory, and lists its partitions.
+    fn prepare_dir(&self, path: &Path, claim: Claim, remains: &MoveRemains) -> Result<PreparedDir, LogError> {
+        let fs = self.fs.as_ref();
+        let (lock, properties) = claim;
         let mut siblings = Siblings::read(fs, path)?;
         let clean_shutdown = CleanShutdown::take(fs, path)?;
         let dir = LogDir::for_partitions(Arc::clone(&self.fs), path, Arc::clone(&self.files));
@@ -141,10 +156,11 @@ impl LogManager {
         // The loss must outlast a crash before the registration.
         let journal = Journal::open_noting_loss(&dir, self.options.journal, || siblings.note_loss(fs, path))?;
         let mut strays = Vec::new();
-        let mut partitions = BTreeSet::new();
+        let mut partitions: BTreeSet<_> = remains.unsettled_in(path).collect();
         let entries = fs.list(path).describe("list", path)?.into_iter();
         let names = entries.filter(|entry| entry.stat.is_dir).map(|entry| entry.name).collect();
-        let missing = missing_logs::find(&dir, &names, &self.options.dirs)?;
+        let mut missing = missing_logs::find(&dir, &names, &self.options.dirs)?;
+        missing.retain(|partition| remains.check_settled(partition).is_ok());
         if !missing.is_empty() {
             // The checkpoints forget these partitions below, and the loss must outlast a crash before the registration.
             siblings.note_loss(fs, path)?;
@@ -154,7 +170,7 @@ impl LogManager {
                 deletion::remove_dir_all(fs, &path.join(&name))?;
             } else if let Some(partition) = TopicPartition::parse_dir_name(&name) {
                 partitions.insert(partition);
-            } else if name != METADATA_DIR {
+            } else if name != METADATA_DIR && !move_recovery::is_of_move(&name) {
                 strays.push(name);
             }
         }
@@ -177,7 +193,7 @@ impl LogManager {
     fn open_logs(
         &self,
         prepared: PreparedDir,
-        places: &Places,
+        (places, remains): (&Places, &MoveRemains),
         config_of: &(dyn Fn(&TopicPartition) -> Arc<LogConfig> + Sync),
         now: Timestamp,
     ) -> Result<(ManagedDir, BTreeMap<TopicPartition, Arc<Log>>, DirContent), LogError> {
@@ -195,6 +211,7 @@ impl LogManager {
         } = prepared;
         let (journal, replayed) = journal;
         let open = |partition: &TopicPartition| {
+            remains.check_settled(partition)?;
             places.check_only(partition, &dir)?;
             let opened = self.open_log(&dir, partition, config_of(partition), points_lost, now)?;
             opened.0.use_journal(&journal);
@@ -230,6 +247,7 @@ impl LogManager {
             journal,
             schedule,
             unopened,
+            switching: Mutex::default(),
             points_lost,
             _lock: lock,
         };

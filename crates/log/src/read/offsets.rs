@@ -29,7 +29,7 @@ pub(crate) struct Offsets {
     pub(crate) last_append: AtomicI64,
     /// The offset and the time of the first append after the last flush. `flush.ms` counts from then.
     pub(crate) unflushed_since: (AtomicI64, AtomicI64),
-    /// The number of truncations, to detect one during a longer operation. Incremented before any stored offset is
+    /// The number of truncations and moves, to detect one during a longer operation. Incremented before any stored offset is
     /// lowered.
     pub(crate) truncations: AtomicU64,
 }

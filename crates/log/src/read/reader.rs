@@ -65,7 +65,13 @@ impl LogReader {
     /// The log directory that contains it.
     #[must_use]
     pub fn log_dir(&self) -> &Arc<LogDir> {
-        &self.dir.log_dir
+        self.dir.log_dir()
+    }
+
+    /// Whether its files are being copied to another log directory. Compaction should wait, or the copy may never end.
+    #[must_use]
+    pub fn is_moving(&self) -> bool {
+        self.dir.is_watched()
     }
 
     /// The settings in force.

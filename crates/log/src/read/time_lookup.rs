@@ -18,7 +18,7 @@ const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;
 impl LogReader {
     /// The first record at or after the log start whose timestamp is `target` or later. `None` if there is none.
     pub fn offset_for_timestamp(&self, target: Timestamp) -> Result<Option<TimestampedOffset>, ReadError> {
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         let start = self.log_start_offset();
         for segment in self.segments().iter() {
             if segment.max_timestamp()?.timestamp < target {
@@ -52,7 +52,7 @@ impl LogReader {
 
     /// The record with the largest timestamp; of several, the first. `None` if no record has a timestamp.
     pub fn max_timestamp_offset(&self) -> Result<Option<TimestampedOffset>, ReadError> {
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         let segments = self.segments();
         let mut newest = Vec::with_capacity(segments.len());
         for segment in segments.iter() {

@@ -183,7 +183,7 @@ impl Log {
     }
 
     fn check_online(&self) -> Result<(), AppendError> {
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         match self.dir.is_deleted() {
             true => Err(AppendError::Deleted(self.partition().clone())),
             false => Ok(()),
@@ -306,7 +306,7 @@ impl LogWriter<'_> {
     ) -> Result<(), AppendError> {
         let Some(last) = ready.last() else { return Err(AppendError::Empty) };
         let bytes = ready.iter().map(|batch| batch.header.size() as u64).sum();
-        self.dir.log_dir.take_room(bytes).map_err(|error| self.write_error(error))?;
+        self.dir.log_dir().take_room(bytes).map_err(|error| self.write_error(error))?;
         self.maybe_roll(bytes, ready, now)?;
         let active = self.active_segment();
         self.note_gaps(&active, ready).map_err(|error| self.write_error(error))?;
@@ -353,7 +353,7 @@ impl LogWriter<'_> {
     /// Allocates disk blocks ahead of an append of `bytes`, if it is time for that. The write reports any error.
     fn preallocate(&self, active: &Segment, bytes: u64) {
         if let Some(range) = range_to_allocate(active.size(), bytes)
-            && can_spare(self.dir.fs(), self.dir.log_dir.path(), range.end - range.start)
+            && can_spare(self.dir.fs(), self.dir.log_dir().path(), range.end - range.start)
             && let Ok(file) = active.open_log()
         {
             file.preallocate(range);

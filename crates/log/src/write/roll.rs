@@ -90,7 +90,7 @@ impl LogWriter<'_> {
             Err(error) => {
                 let source = std::io::Error::other(error);
                 let error = StorageError { verb: "flush", path: self.dir.path().to_path_buf(), source };
-                Err(AppendError::Storage(self.dir.log_dir.fail(error)))
+                Err(AppendError::Storage(self.dir.log_dir().fail(error)))
             }
         }
     }

@@ -41,7 +41,7 @@ impl Log {
     }
 
     fn check_present(&self) -> Result<(), LogError> {
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         match self.dir.is_deleted() {
             true => Err(LogError::Deleted(self.partition().clone())),
             false => Ok(()),
@@ -100,7 +100,7 @@ impl<'a> LogWriter<'a> {
         let reloaded = self.reload_writer(end, now);
         if let Err(LogError::Storage(error) | LogError::Read(ReadError::Storage(error))) = reloaded {
             // The log must not continue without its producer state.
-            return Err(self.dir.log_dir.fail(error).into());
+            return Err(self.dir.log_dir().fail(error).into());
         }
         reloaded?;
         self.check_invariants();
@@ -127,7 +127,7 @@ impl<'a> LogWriter<'a> {
         if goes_back {
             // Lower it on disk before records are written there, or the old log start would hide them after a crash.
             // Lower it in memory first, or a concurrent checkpoint would write the old one again.
-            self.dir.log_dir.lower_log_start(self.partition(), offset)?;
+            self.dir.log_dir().lower_log_start(self.partition(), offset)?;
         }
         self.publish_segments(vec![Segment::create(&self.dir, offset)]);
         self.forget_bound_position();
@@ -144,7 +144,7 @@ impl<'a> LogWriter<'a> {
         unflushed.snapshots.clear();
         drop(unflushed);
         // The empty file records where the log continues, also after a crash.
-        self.dir.log_dir.fail_on_disk_error(self.active_segment().create_log().map_err(LogError::from))?;
+        self.dir.log_dir().fail_on_disk_error(self.active_segment().create_log().map_err(LogError::from))?;
         self.dir.sync()?;
         self.flusher().sync_segment_list(Offset::ZERO)?;
         drop(running);
@@ -167,7 +167,7 @@ impl<'a> LogWriter<'a> {
     fn lower_recovery_point(&self, end: Offset) -> Result<(), LogError> {
         // Lower it in memory first, or a concurrent checkpoint would write the old one again.
         Offsets::store(&self.offsets.recovery_point, self.recovery_point().min(end));
-        self.dir.log_dir.update_recovery_points(|points| match points.0.get_mut(self.partition()) {
+        self.dir.log_dir().update_recovery_points(|points| match points.0.get_mut(self.partition()) {
             Some(point) if *point > end => {
                 *point = end;
                 true
@@ -179,7 +179,7 @@ impl<'a> LogWriter<'a> {
     /// Durably lowers the cleaner's checkpoint to `end`, since records appended after it are dirty.
     fn lower_cleaned_offset(&self, end: Offset) -> Result<(), LogError> {
         self.dir
-            .log_dir
+            .log_dir()
             .update_offset(OffsetKind::Cleaned, self.partition(), |cleaned| (cleaned? > end).then_some(end))
     }
 
@@ -204,7 +204,7 @@ impl<'a> LogWriter<'a> {
         }
         if self.flush.stored_epoch() > epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch) {
             let written = write_epochs(self.dir.fs(), &self.dir.file(LEADER_EPOCH_FILE), &epochs);
-            self.dir.log_dir.fail_on_disk_error(written)?;
+            self.dir.log_dir().fail_on_disk_error(written)?;
             self.dir.sync()?;
             self.flush.set_stored_epoch(&epochs);
         }
@@ -240,13 +240,14 @@ impl<'a> LogWriter<'a> {
 
     /// Cuts the file of what is now the active segment, and its indexes, and makes that durable.
     fn cut_segment(&self, active: &Segment, position: u64, end: Offset) -> Result<(), LogError> {
-        let watch = |result: Result<(), StorageError>| self.dir.log_dir.fail_on_error(result);
+        let watch = |result: Result<(), StorageError>| self.dir.log_dir().fail_on_error(result);
         active.publish_size(position);
         watch(self.flush.release_from_journal(active))?;
         watch(truncate_indexes(active, position, end))?;
         if let Some(file) = active.log().open_existing()? {
             let cut = file.set_len(position).describe("truncate", &active.log().path());
             active.log().mark_written(&file);
+            active.log().note_changed();
             watch(cut)?;
         }
         Ok(active.sync(true)?)

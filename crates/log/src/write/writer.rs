@@ -87,14 +87,14 @@ impl LogWriter<'_> {
         if error.verb != "truncate" && error.is_full() {
             return AppendError::Full(error);
         }
-        AppendError::Storage(self.dir.log_dir.fail(error))
+        AppendError::Storage(self.dir.log_dir().fail(error))
     }
 
     /// If the disk has no space for an index, it stays in memory and is written later.
     pub(crate) fn tolerate_full(&self, result: Result<(), StorageError>) -> Result<(), AppendError> {
         match result {
             Err(error) if error.is_full() => Ok(()),
-            Err(error) => Err(AppendError::Storage(self.dir.log_dir.fail(error))),
+            Err(error) => Err(AppendError::Storage(self.dir.log_dir().fail(error))),
             Ok(()) => Ok(()),
         }
     }

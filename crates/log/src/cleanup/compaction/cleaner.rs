@@ -214,7 +214,7 @@ impl<'l> Pass<'l> {
     fn prepare(log: &'l Log, truncations: u64, now: Timestamp) -> Result<Option<Self>, CleaningError> {
         // Recovery expects batches after the recovery point to be as appended, so advance it first.
         log.checkpoint()?;
-        log.dir.log_dir.raise_recovery_point(log.partition(), || log.recovery_point())?;
+        log.dir.log_dir().raise_recovery_point(log.partition(), || log.recovery_point())?;
         let Some(found) = log.cleanable_range(now)? else { return Ok(None) };
         log.store_log_start()?;
         let all = log.segments();
@@ -250,7 +250,7 @@ impl<'l> Pass<'l> {
 
     /// Records up to where the log is clean, unless it was truncated or deleted meanwhile.
     fn store_end(&self, end: Offset) -> Result<(), LogError> {
-        self.log.dir.log_dir.update_offset(OffsetKind::Cleaned, self.log.partition(), |stored| {
+        self.log.dir.log_dir().update_offset(OffsetKind::Cleaned, self.log.partition(), |stored| {
             let is_valid = self.log.truncations() == self.truncations && !self.log.dir.is_deleted();
             (is_valid && stored != Some(end)).then_some(end)
         })

@@ -75,7 +75,7 @@ impl<'l> NewSegment<'l> {
 
     fn write(&mut self) -> Result<(), CleaningError> {
         let len = self.buffer.len() as u64;
-        self.fail_on_disk_error(self.log.dir.log_dir.take_room(len))?;
+        self.fail_on_disk_error(self.log.dir.log_dir().take_room(len))?;
         self.fail_on_disk_error(self.segment.write(&mut [IoSlice::new(&self.buffer)]))?;
         self.segment.publish_size(self.segment.size() + len);
         self.buffer.clear();
@@ -96,7 +96,7 @@ impl<'l> NewSegment<'l> {
 
     fn try_finish(&mut self) -> Result<(), CleaningError> {
         self.write()?;
-        self.log.dir.log_dir.fail_on_disk_error(seal_times(&self.segment, &self.active))?;
+        self.log.dir.log_dir().fail_on_disk_error(seal_times(&self.segment, &self.active))?;
         self.fail_on_disk_error(self.segment.spill_indexes())?;
         self.fail_on_disk_error(self.segment.sync(true))
     }
@@ -111,6 +111,6 @@ impl<'l> NewSegment<'l> {
         &self,
         result: Result<T, crate::error::StorageError>,
     ) -> Result<T, CleaningError> {
-        Ok(self.log.dir.log_dir.fail_on_disk_error(result.map_err(LogError::from))?)
+        Ok(self.log.dir.log_dir().fail_on_disk_error(result.map_err(LogError::from))?)
     }
 }

@@ -55,7 +55,7 @@ impl Log {
         if !config.cleanup_policy.compact || self.dir.is_deleted() {
             return Ok(None);
         }
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         // Read the bounds before the segments: both only grow, so the segments then cover the bounds.
         let mut high_watermark = self.high_watermark();
         let mut last_stable_offset = self.last_stable_offset();
@@ -115,7 +115,7 @@ impl Log {
     /// The first offset that no cleaning has looked at.
     fn first_dirty_offset(&self) -> Offset {
         let log_start = self.log_start_offset();
-        match self.dir.log_dir.offset_in(OffsetKind::Cleaned, self.partition()) {
+        match self.dir.log_dir().offset_in(OffsetKind::Cleaned, self.partition()) {
             // Written by another log of this name.
             cleaned if cleaned > self.log_end_offset() => log_start,
             cleaned => cleaned.max(log_start),
@@ -125,7 +125,7 @@ impl Log {
     /// Makes the log start durable. A pass does not read the keys before it, and later ones take those records for clean.
     /// If a crash lowered the log start, they would be visible again, and a value would outlive its tombstone.
     pub(super) fn store_log_start(&self) -> Result<(), LogError> {
-        self.dir.log_dir.update_offset(OffsetKind::LogStart, self.partition(), |stored| {
+        self.dir.log_dir().update_offset(OffsetKind::LogStart, self.partition(), |stored| {
             // Read it under the checkpoint's lock, since a truncation may lower it.
             let start = self.log_start_offset();
             (start > stored.unwrap_or(Offset::ZERO) && !self.dir.is_deleted()).then_some(start)
@@ -137,7 +137,7 @@ impl Log {
     pub(crate) fn reset_cleaned_offset_past_end(&self) -> Result<(), LogError> {
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
         self.dir
-            .log_dir
+            .log_dir()
             .update_offset(OffsetKind::Cleaned, self.partition(), |cleaned| (cleaned? > end).then_some(start))
     }
 
@@ -145,7 +145,7 @@ impl Log {
     /// log would never be cleaned.
     pub fn seal_expired_segment(&self, now: Timestamp) -> Result<(), LogError> {
         let mut writer = self.writer();
-        self.dir.log_dir.check()?;
+        self.dir.log_dir().check()?;
         let is_expired = now.millis_since(writer.state.active.created) > self.config().segment_ms_max();
         if is_expired && !self.dir.is_deleted() && self.active_segment().size() > 0 {
             writer.roll_at(self.log_end_offset(), now).map_err(into_log_error)?;

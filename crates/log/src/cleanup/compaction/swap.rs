@@ -30,7 +30,7 @@ impl Log {
         now: Timestamp,
     ) -> Result<(), CleaningError> {
         let mut writer = self.writer();
-        self.dir.log_dir.check().map_err(crate::LogError::from)?;
+        self.dir.log_dir().check().map_err(crate::LogError::from)?;
         let segments = self.segments();
         let first = segments.iter().position(|segment| Arc::ptr_eq(segment, &old[0]));
         let replaced = first.and_then(|first| segments.get(first..first + old.len()));

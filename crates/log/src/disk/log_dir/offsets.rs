@@ -5,7 +5,7 @@ use parking_lot::MutexGuard;
 
 use super::LogDir;
 use crate::disk::checkpoint::OffsetCheckpoint;
-use crate::error::{Describe as _, LogError};
+use crate::error::LogError;
 
 /// The file with the high watermarks of a directory's partitions.
 pub const HIGH_WATERMARK_FILE: &str = "replication-offset-checkpoint";
@@ -67,7 +67,7 @@ impl LogDir {
     /// Reads one of the checkpoints; empty if there is no such file.
     pub(crate) fn load_offsets(&self, kind: OffsetKind) -> Result<OffsetCheckpoint, LogError> {
         // Decisions will be based on this content, so make it durable: a power cut must not restore an older file.
-        self.fail_on_error(self.fs.sync_dir(&self.path).describe("sync", &self.path))?;
+        self.sync()?;
         let mut stored = self.lock_offsets(kind);
         let read = OffsetCheckpoint::read(self.fs.as_ref(), &self.path.join(kind.file()))?;
         // An empty one may as well be no file.
