@@ -17,6 +17,7 @@
 mod append;
 mod deletion;
 mod describe;
+mod disks;
 mod effects;
 mod errors;
 mod follower_selection;
@@ -55,6 +56,7 @@ use crate::storage::disks::Disk;
 pub use append::{AppendOptions, Appended, FirstSequence, PendingAppend};
 pub use deletion::PendingDeletion;
 pub use describe::PartitionDescription;
+pub(crate) use disks::switch_log;
 pub use errors::{AppendFailure, DeletionFailure, NotServing, ReadFailure};
 pub use klamm_log::{AppendOrigin, TransactionGuard};
 pub use klamm_replica::{
@@ -73,6 +75,7 @@ pub use role::Role;
 pub(crate) use timers::PartitionTimers;
 pub use waiters::{Interest, PartitionWakeUp, WakeTarget, Watch};
 
+use disks::PartitionDisks;
 use effects::StepIo;
 use lock::{Entered, News, PartitionLock, WaitingAppends};
 
@@ -110,7 +113,7 @@ struct Shared {
     log: Arc<Log>,
     flush_queue: FlushQueue,
     timers: PartitionTimers,
-    disk: Arc<Disk>,
+    disks: PartitionDisks,
     /// Whether the disk was found full or demoted, and this is not reported yet.
     lacks_room: AtomicBool,
     appends: WaitingAppends,
@@ -181,7 +184,7 @@ impl PartitionHandle {
                 traffic: PartitionTraffic::default(),
             },
             lacks_room: AtomicBool::new(false),
-            disk,
+            disks: PartitionDisks::new(disk),
             appends: WaitingAppends::default(),
             lock: PartitionLock::new(State {
                 replica,

@@ -19,11 +19,13 @@ use klamm_types::{BrokerEpoch, BrokerId, PartitionId, TopicId, TopicName};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
+use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::metrics::{BrokerMetrics, PartitionGauges};
 use crate::partition::{PartitionContext, PartitionHandle, PartitionTimers};
 use crate::storage::cleaner::LogCleaner;
 use crate::storage::log_dirs::LogDirs;
+use crate::storage::moves::DirMoves;
 use crate::storage::repair::RequestedScrubs;
 
 pub(crate) use apply::delete_removed_log;
@@ -45,6 +47,7 @@ pub struct ReplicaManager {
     timers: PartitionTimers,
     hosted: RwLock<HashMap<Key, Hosted, foldhash::fast::FixedState>>,
     removed: RemovedLogs,
+    moves: DirMoves,
     pub(crate) requested_scrubs: RequestedScrubs,
     image: ArcSwap<MetadataImage>,
     /// The current broker epoch, which new replicas get.
@@ -104,6 +107,7 @@ impl ReplicaManager {
             dirs,
             hosted: RwLock::default(),
             removed: RemovedLogs::default(),
+            moves: DirMoves::default(),
             requested_scrubs: RequestedScrubs::default(),
             image: ArcSwap::default(),
             broker_epoch: AtomicI64::new(BrokerEpoch::NONE.0),
@@ -165,6 +169,16 @@ impl ReplicaManager {
     #[must_use]
     pub fn log_dirs(&self) -> &Arc<LogDirs> {
         &self.dirs
+    }
+
+    /// The moves of replicas between log directories.
+    #[must_use]
+    pub fn dir_moves(&self) -> &DirMoves {
+        &self.moves
+    }
+
+    pub(crate) fn clock(&self) -> Clock {
+        self.context.clock
     }
 
     #[must_use]

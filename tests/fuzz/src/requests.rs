@@ -23,6 +23,7 @@ requests! {
     AlterClientQuotasRequest
     AlterConfigsRequest
     AlterPartitionReassignmentsRequest
+    AlterReplicaLogDirsRequest
     AlterShareGroupOffsetsRequest
     AlterUserScramCredentialsRequest
     ApiVersionsRequest

@@ -319,7 +319,7 @@ fn complete_deletion(
 
 /// Whether this follower must not catch up, because its disk is demoted.
 fn must_stay_out(partition: &PartitionHandle) -> bool {
-    let health = partition.shared.disk.health();
+    let health = partition.shared.disks.current().health();
     health.is_demoted() && {
         let role = partition.role.load();
         !role.in_sync_replicas.contains(&partition.context.node)

@@ -115,7 +115,7 @@ impl PartitionHandle {
     pub(super) fn enter(&self) -> Result<Entered<'_>, Unavailable> {
         let lock = &self.shared.lock;
         let state = lock.state.try_lock().or_else(|| {
-            let is_hung = || self.shared.disk.health().is_hung();
+            let is_hung = || self.shared.disks.is_hung();
             let is_stuck = lock.is_suspended.load(Ordering::Acquire) && is_hung();
             if is_stuck { None } else { wait_unless(is_hung, |time| lock.state.try_lock_for(time)) }
         });
@@ -172,7 +172,7 @@ pub(super) fn write<T: Send + 'static>(
     handle: &PartitionHandle,
     step: impl FnOnce(&PartitionHandle, &mut State) -> T + Send + 'static,
 ) -> Result<T, Unavailable> {
-    let disk = &handle.shared.disk;
+    let disk = handle.shared.disks.current();
     if disk.hangs_in_writes() {
         return Err(Unavailable::Hung);
     }
@@ -196,7 +196,7 @@ pub(super) fn write<T: Send + 'static>(
         drop(sender.send(result));
     });
     let ended = |time| Some(result.recv_timeout(time)).filter(|ended| !is_timeout(ended));
-    if let Some(Ok(Some(result))) = wait_unless(|| disk.health().is_hung(), ended) {
+    if let Some(Ok(Some(result))) = wait_unless(|| disk.health().is_hung() || handle.shared.disks.is_hung(), ended) {
         return Ok(result);
     }
     if unclaimed.lock().take().is_some() {
@@ -213,7 +213,8 @@ pub(super) fn write_fetched(handle: &PartitionHandle, work: impl FnOnce(&Partiti
         work(partition);
         partition.shared.lock.pending_writes.fetch_sub(1, Ordering::Relaxed);
     };
-    match handle.shared.disk.threads() {
+    let disk = handle.shared.disks.current();
+    match disk.threads() {
         Some(threads) => {
             let partition = handle.clone();
             threads.spawn(move || counted(&partition));
@@ -232,7 +233,7 @@ pub(crate) fn awaits_disk(handle: &PartitionHandle) -> bool {
 }
 
 pub(crate) fn is_on(handle: &PartitionHandle, disk: &Disk) -> bool {
-    std::ptr::eq(handle.shared.disk.as_ref(), disk)
+    handle.shared.disks.any(|own| std::ptr::eq(own, disk))
 }
 
 fn suspend(handle: &PartitionHandle, step: Option<(Option<News>, Step)>) {

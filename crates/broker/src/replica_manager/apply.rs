@@ -15,6 +15,7 @@ use klamm_types::{BrokerEpoch, BrokerId, TopicPartition};
 use super::removed::RemovedLog;
 use super::{Hosted, Key, ReplicaManager};
 use crate::partition::{PartitionHandle, Setup};
+use crate::storage::moves::DirMoves;
 
 impl ReplicaManager {
     /// Applies a newer image: opens and creates logs, sets the replicas' roles and settings, deletes replicas that
@@ -72,6 +73,7 @@ impl ReplicaManager {
         self.give_up_unassigned(image);
         self.step(&MetadataDelta::between(MetadataImage::empty(), image.clone()), image, true);
         self.set_strays_aside(image);
+        DirMoves::resume(self);
         self.has_settings.store(true, Ordering::Release);
         self.look_for_offline();
     }
@@ -215,7 +217,8 @@ impl ReplicaManager {
                 return Err("its log may be in a directory that is not in service".to_owned());
             }
             None => {
-                let made = self.logs().create(&partition, change.topic, Arc::clone(&config), now);
+                let preferred = self.moves.take_preferred(&partition);
+                let made = self.logs().create_in(preferred.as_deref(), &partition, change.topic, Arc::clone(&config), now);
                 made.map_err(|error: ManagerError| error.to_string())?
             }
         };

@@ -10,6 +10,7 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 use super::ReplicaManager;
 use crate::storage::log_dirs::LogDirs;
+use crate::storage::moves;
 
 /// The interval of log maintenance.
 const TICK: Duration = Duration::from_secs(1);
@@ -21,10 +22,10 @@ fn ticks() -> Interval {
 }
 
 impl ReplicaManager {
-    /// Runs the timers of the replicas and the maintenance of the logs (retention, checkpoints, removal of deleted
-    /// files), as long as it is polled.
+    /// Runs the timers of the replicas, their moves, and the maintenance of the logs (retention, checkpoints, removal of
+    /// deleted files), as long as it is polled.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.timers.run(), maintain_logs(&self), self.maintain_replicas(), self.watch_dirs());
+        tokio::join!(self.timers.run(), maintain_logs(&self), self.maintain_replicas(), self.watch_dirs(), moves::run(&self));
     }
 
     async fn maintain_replicas(&self) {

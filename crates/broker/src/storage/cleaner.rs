@@ -301,7 +301,7 @@ fn find_cleanable(
     failed: &mut Vec<Uncleanable>,
 ) -> Option<(Arc<Log>, CleanableRange, Arc<LogConfig>)> {
     let config = log.config();
-    if !config.cleanup_policy.compact || log.log_dir().is_avoided() {
+    if !config.cleanup_policy.compact || log.log_dir().is_avoided() || log.is_moving() {
         return None;
     }
     // As in Kafka, an idle log keeps its active segment, unless the topic has a deadline for compaction. If the segment

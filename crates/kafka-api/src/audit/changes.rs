@@ -56,6 +56,9 @@ changes! { |request|
     ElectLeadersRequest => [if request.election_type == 0 { "preferred election" } else { "unclean election" }]
         .into_iter().chain(request.topic_partitions.iter().flatten().map(|topic| topic.topic.as_str()));
     AlterPartitionReassignmentsRequest => request.topics.iter().map(|topic| &topic.name);
+    AlterReplicaLogDirsRequest => request.dirs.iter().flat_map(|dir| {
+        dir.topics.iter().map(move |topic| format!("{} to {}", topic.name, shortened(&dir.path)))
+    });
     UpdateFeaturesRequest unless validate_only => request.feature_updates.iter().map(|update| {
         format!("{}={}", update.feature, update.max_version_level)
     });

@@ -17,6 +17,7 @@ use super::{AccessCheck, Authorize, CLUSTER_DENIED, Decision, message};
 use crate::handlers::cluster::controller_request::ApiError;
 use crate::handlers::security::alter_client_quotas;
 use crate::handlers::share_state::StateRequest as _;
+use crate::handlers::topics::alter_replica_log_dirs;
 
 /// Rules for requests that need one permission on the cluster, each with the response to a client without it.
 macro_rules! need_cluster {
@@ -66,6 +67,9 @@ need_cluster! {
     ReadShareGroupStateRequest: ClusterAction => |request| request.refusal(ErrorCode::ClusterAuthorizationFailed);
     ReadShareGroupStateSummaryRequest: ClusterAction => |request| request.refusal(ErrorCode::ClusterAuthorizationFailed);
     WriteShareGroupStateRequest: ClusterAction => |request| request.refusal(ErrorCode::ClusterAuthorizationFailed);
+    AlterReplicaLogDirsRequest: Alter => |request| {
+        alter_replica_log_dirs::respond(request, |_, _, _| ErrorCode::ClusterAuthorizationFailed)
+    };
     DescribeLogDirsRequest: Describe => |_request| DescribeLogDirsResponse {
         error_code: CLUSTER_DENIED,
         ..DescribeLogDirsResponse::default()

@@ -22,6 +22,7 @@ use crate::handlers::records::fetch::FetchHandler;
 use crate::handlers::records::list_offsets::ListOffsetsHandler;
 use crate::handlers::records::offset_for_leader_epoch::OffsetForLeaderEpochHandler;
 use crate::handlers::records::produce::ProduceHandler;
+use crate::handlers::topics::alter_replica_log_dirs::AlterReplicaLogDirsHandler;
 use crate::handlers::topics::describe_log_dirs::DescribeLogDirsHandler;
 use crate::handlers::transactions::describe_producers::DescribeProducersHandler;
 use crate::handlers::transactions::init_producer_id::InitProducerIdHandler;
@@ -55,6 +56,7 @@ impl DataDependencies {
             .handler(ListOffsetsHandler::new(plane.clone()))
             .handler(OffsetForLeaderEpochHandler::new(plane.clone()))
             .handler(DeleteRecordsHandler::new(plane.clone()))
+            .handler(AlterReplicaLogDirsHandler::new(plane.replicas.clone()))
             .handler(DescribeLogDirsHandler::new(plane.clone()))
             .handler(DescribeProducersHandler::new(plane))
             .handler(InitProducerIdHandler::new(producer_ids, transactions.clone()))

@@ -1,6 +1,7 @@
 //! The APIs that create, describe and delete topics, and place their partitions.
 
 pub(crate) mod alter_partition_reassignments;
+pub(crate) mod alter_replica_log_dirs;
 pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
 pub(crate) mod delete_topics;

@@ -30,7 +30,8 @@ macro_rules! with_throttle_time {
 
 with_throttle_time! {
     AddOffsetsToTxnResponse AddPartitionsToTxnResponse AddRaftVoterResponse AlterClientQuotasResponse
-    AlterConfigsResponse AlterPartitionReassignmentsResponse AlterUserScramCredentialsResponse
+    AlterConfigsResponse AlterPartitionReassignmentsResponse AlterReplicaLogDirsResponse
+    AlterUserScramCredentialsResponse
     ApiVersionsResponse ConsumerGroupDescribeResponse ConsumerGroupHeartbeatResponse CreateAclsResponse
     CreateDelegationTokenResponse CreatePartitionsResponse CreateTopicsResponse DeleteAclsResponse
     DeleteGroupsResponse DeleteRecordsResponse DeleteTopicsResponse DescribeAclsResponse

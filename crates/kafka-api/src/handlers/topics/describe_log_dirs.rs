@@ -71,6 +71,17 @@ fn describe(plane: &DataPlane, request: DescribeLogDirsRequest) -> DescribeLogDi
     let mut contents: HashMap<PathBuf, Contents> = HashMap::new();
     for handle in handles {
         let (topic, partition) = (handle.partition().topic.as_str(), handle.partition().partition.0);
+        // The copy first: after a switch in between, the replica's entry replaces it.
+        if let Some(future) = plane.replicas.dir_moves().future_of(&handle) {
+            let entry = DescribeLogDirsPartition {
+                partition_index: partition,
+                partition_size: signed(future.size_bytes),
+                offset_lag: signed(future.offset_lag),
+                is_future_key: true,
+            };
+            let topics = contents.entry(future.log_dir).or_default();
+            topics.entry(topic.to_owned()).or_default().insert(partition, entry);
+        }
         let described = handle.describe();
         let entry = DescribeLogDirsPartition {
             partition_index: partition,

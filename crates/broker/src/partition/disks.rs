@@ -1,0 +1,57 @@
+//! The disk of a partition, which changes when its log moves to another directory.
+
+use std::sync::Arc;
+
+use arc_swap::{ArcSwap, ArcSwapOption, Guard};
+use klamm_log::{LogError, LogManager, LogMove};
+
+use super::PartitionHandle;
+use crate::storage::disks::Disk;
+
+pub(super) struct PartitionDisks {
+    current: ArcSwap<Disk>,
+    /// The new disk during a switch, in which the partition waits for both.
+    next: ArcSwapOption<Disk>,
+}
+
+impl PartitionDisks {
+    pub(super) fn new(disk: Arc<Disk>) -> Self {
+        Self { current: ArcSwap::new(disk), next: ArcSwapOption::empty() }
+    }
+
+    pub(super) fn current(&self) -> Guard<Arc<Disk>> {
+        self.current.load()
+    }
+
+    /// Whether `test` holds for a disk that the partition may wait for.
+    pub(super) fn any(&self, test: impl Fn(&Disk) -> bool) -> bool {
+        test(&self.current()) || self.next.load().as_deref().is_some_and(test)
+    }
+
+    pub(super) fn is_hung(&self) -> bool {
+        self.any(|disk| disk.health().is_hung())
+    }
+}
+
+/// Runs [`LogManager::switch`] to the directory on `disk`. It holds the partition's lock, since callers give up
+/// waiting for that one if a disk hangs, and since no file may change after the partition was closed.
+pub(crate) fn switch_log(
+    handle: &PartitionHandle,
+    logs: &LogManager,
+    moving: &mut LogMove,
+    disk: &Arc<Disk>,
+) -> Result<Option<u64>, LogError> {
+    let Ok(state) = handle.enter() else { return Ok(None) };
+    if state.closed {
+        return Ok(None);
+    }
+    let disks = &handle.shared.disks;
+    disks.next.store(Some(Arc::clone(disk)));
+    let switched = logs.switch(moving, handle.context.clock.wall());
+    if Arc::ptr_eq(handle.log().log_dir(), moving.target()) {
+        disks.current.store(Arc::clone(disk));
+    }
+    disks.next.store(None);
+    handle.leave(state);
+    switched
+}

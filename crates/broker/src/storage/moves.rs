@@ -1,0 +1,229 @@
+//! Moves replicas between the log directories of this broker (KIP-113). [`LogMove`] does the work on the files.
+
+mod copying;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use klamm_log::{LogManager, LogMove, MoveProgress};
+use klamm_types::TopicPartition;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
+
+pub(crate) use copying::run;
+
+use crate::partition::PartitionHandle;
+use crate::replica_manager::{PartitionUnavailable, ReplicaManager};
+use crate::storage::disks::{Disk, wait_unless};
+
+/// The most replicas that do not exist yet and whose directory is remembered.
+const PREFERRED_MAX: usize = 100_000;
+
+/// Why a replica does not move.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum MoveRefused {
+    #[error("the topic's name is too long for the directory of a copy")]
+    NameTooLong,
+    #[error("the path is not one of log.dirs")]
+    UnknownDirectory,
+    #[error("a log directory is offline, hung or full")]
+    Storage,
+    /// If the replica is created later, it gets the directory.
+    #[error(transparent)]
+    Unavailable(#[from] PartitionUnavailable),
+}
+
+/// The copy of a replica in the directory to which it moves.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FutureReplica {
+    pub log_dir: PathBuf,
+    pub size_bytes: u64,
+    /// How many offsets of the replica it lacks.
+    pub offset_lag: u64,
+}
+
+/// The moves of a broker.
+#[derive(Debug, Default)]
+pub struct DirMoves {
+    moves: Mutex<BTreeMap<TopicPartition, Arc<Move>>>,
+    preferred: Mutex<BTreeMap<TopicPartition, PathBuf>>,
+    added: watch::Sender<()>,
+}
+
+#[derive(Debug)]
+struct Move {
+    partition: PartitionHandle,
+    source: Arc<Disk>,
+    target: Arc<Disk>,
+    /// Locked during each step on the files. `None` before the move has begun, and after its end.
+    files: Mutex<Option<LogMove>>,
+    progress: Mutex<MoveProgress>,
+}
+
+impl Move {
+    fn is_hung(&self) -> bool {
+        self.source.health().is_hung() || self.target.health().is_hung()
+    }
+
+    /// `None` if a step is stuck on a disk.
+    fn lock(&self) -> Option<MutexGuard<'_, Option<LogMove>>> {
+        self.files.try_lock().or_else(|| wait_unless(|| self.is_hung(), |time| self.files.try_lock_for(time)))
+    }
+}
+
+impl DirMoves {
+    /// Begins to move this broker's replica of `name` to the log directory `dir`. Cancels a move to another directory,
+    /// so the replica's current directory only cancels. Waits for the disk.
+    pub fn request(manager: &ReplicaManager, name: &TopicPartition, dir: &str) -> Result<(), MoveRefused> {
+        if !LogManager::can_name_copy(name) {
+            return Err(MoveRefused::NameTooLong);
+        }
+        let dirs = manager.log_dirs();
+        // The text is compared, as in Kafka: a path with a trailing slash is another one.
+        let target = dirs.disks().iter().find(|disk| disk.path().as_os_str() == dir);
+        let target = target.ok_or(MoveRefused::UnknownDirectory)?;
+        let has_failed = dirs.statuses().iter().any(|dir| dir.path == target.path() && dir.failure.is_some());
+        if has_failed || target.health().is_hung() {
+            return Err(MoveRefused::Storage);
+        }
+        let this = manager.dir_moves();
+        // Before the lookup, since the replica may be created right after it.
+        this.prefer(name, target.path());
+        let found = manager.partition_by_name(&name.topic, name.partition);
+        if matches!(found, Ok(_) | Err(PartitionUnavailable::Offline)) {
+            this.take_preferred(name);
+        }
+        let partition = found?;
+        partition.log().log_dir().check().map_err(|_| PartitionUnavailable::Offline)?;
+        this.move_to(manager, &partition, target)
+    }
+
+    fn move_to(
+        &self,
+        manager: &ReplicaManager,
+        partition: &PartitionHandle,
+        target: &Arc<Disk>,
+    ) -> Result<(), MoveRefused> {
+        let log = partition.log();
+        let begin = || manager.log_dirs().manager.begin_move(log, target.path());
+        loop {
+            let earlier = self.moves.lock().get(partition.partition()).cloned();
+            let Some(earlier) = earlier else {
+                if log.log_dir().path() == target.path() || self.add(manager, partition, target, begin)? {
+                    return Ok(());
+                }
+                continue;
+            };
+            let mut files = earlier.lock().ok_or(MoveRefused::Storage)?;
+            if files.is_some() && Arc::ptr_eq(&earlier.target, target) && earlier.partition.is_same(partition) {
+                return Ok(());
+            }
+            if files.is_some() {
+                tracing::info!(partition = %partition.partition(), to = %earlier.target.path().display(), "move cancelled");
+            }
+            self.end(manager, &earlier, &mut files);
+        }
+    }
+
+    /// Adds the move that `begin` returns. Returns false, without calling that, if the partition has one.
+    fn add(
+        &self,
+        manager: &ReplicaManager,
+        partition: &PartitionHandle,
+        target: &Arc<Disk>,
+        begin: impl FnOnce() -> Result<LogMove, klamm_log::MoveError>,
+    ) -> Result<bool, MoveRefused> {
+        let name = partition.partition();
+        let added = Arc::new(Move {
+            partition: partition.clone(),
+            source: Arc::clone(manager.log_dirs().disk_of(partition.log()).ok_or(MoveRefused::Storage)?),
+            target: Arc::clone(target),
+            files: Mutex::new(None),
+            progress: Mutex::new(MoveProgress { size_bytes: 0, end_offset: partition.log().log_start_offset() }),
+        });
+        let mut files = added.files.lock();
+        if !Arc::ptr_eq(self.moves.lock().entry(name.clone()).or_insert_with(|| Arc::clone(&added)), &added) {
+            return Ok(false);
+        }
+        let to = target.path().display();
+        match begin() {
+            Ok(begun) => *files = Some(begun),
+            Err(error) => {
+                tracing::error!(partition = %name, %to, %error, "cannot move the replica");
+                self.end(manager, &added, &mut files);
+                return Err(MoveRefused::Storage);
+            }
+        }
+        tracing::info!(partition = %name, %to, "moving the replica to another log directory");
+        self.added.send_replace(());
+        Ok(true)
+    }
+
+    /// Ends a move, whose locked `files` are passed, and deletes the copy unless the log uses it.
+    fn end(&self, manager: &ReplicaManager, ended: &Arc<Move>, files: &mut Option<LogMove>) {
+        if let Some(files) = files.take() {
+            end_files(manager, files);
+        }
+        let name = ended.partition.partition();
+        let mut moves = self.moves.lock();
+        if moves.get(name).is_some_and(|known| Arc::ptr_eq(known, ended)) {
+            moves.remove(name);
+        }
+    }
+
+    /// Continues the moves that were in progress when the broker stopped. The replicas must have been created.
+    pub(crate) fn resume(manager: &ReplicaManager) {
+        let dirs = manager.log_dirs();
+        for files in dirs.manager.take_interrupted_moves() {
+            let name = files.log().partition();
+            let partition = manager.partition_by_name(&name.topic, name.partition).ok();
+            let partition = partition.filter(|partition| Arc::ptr_eq(partition.log(), files.log()));
+            let target = dirs.disks().iter().find(|disk| disk.path() == files.target().path());
+            let mut files = Some(files);
+            if let Some((partition, target)) = partition.zip(target) {
+                let take = || files.take().ok_or(klamm_log::MoveError::NoSuchDirectory(target.path().into()));
+                // If it is not added, its copy is deleted below.
+                _ = manager.dir_moves().add(manager, &partition, target, take);
+            }
+            if let Some(files) = files {
+                end_files(manager, files);
+            }
+        }
+    }
+
+    /// The copy of `partition`, if that is moving.
+    #[must_use]
+    pub fn future_of(&self, partition: &PartitionHandle) -> Option<FutureReplica> {
+        let moving = self.moves.lock().get(partition.partition()).cloned()?;
+        let log = partition.log();
+        let progress = *moving.progress.lock();
+        (moving.partition.is_same(partition) && log.log_dir().path() != moving.target.path()).then(|| {
+            FutureReplica {
+                log_dir: moving.target.path().to_owned(),
+                size_bytes: progress.size_bytes,
+                offset_lag: progress.end_offset.distance_to(log.log_end_offset()),
+            }
+        })
+    }
+
+    fn prefer(&self, name: &TopicPartition, dir: &Path) {
+        let mut preferred = self.preferred.lock();
+        if preferred.len() >= PREFERRED_MAX {
+            preferred.pop_first();
+        }
+        preferred.insert(name.clone(), dir.to_owned());
+    }
+
+    /// The directory that was requested for a replica before it existed.
+    pub(crate) fn take_preferred(&self, name: &TopicPartition) -> Option<PathBuf> {
+        self.preferred.lock().remove(name)
+    }
+}
+
+fn end_files(manager: &ReplicaManager, files: LogMove) {
+    let partition = files.log().partition().clone();
+    if let Err(error) = manager.log_dirs().manager.end_move(files, manager.clock().wall()) {
+        tracing::error!(%partition, %error, "cannot clean up after a move");
+    }
+}

@@ -1,0 +1,142 @@
+//! Runs the moves: one at a time for each target directory, all within one limit of bytes per second.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use klamm_log::{LogError, LogMove};
+use tokio::time::Instant;
+
+use super::Move;
+use crate::partition::switch_log;
+use crate::replica_manager::ReplicaManager;
+use crate::replication::fetcher::throttle::Throttle;
+use crate::storage::disks::Disk;
+
+const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+
+/// The most bytes of a step. Each step ends with a sync, and a cancellation waits for it.
+const STEP_BYTES_MAX: u64 = 8 << 20;
+/// Under a limit, the bytes of a second take this many steps.
+const STEPS_PER_SECOND: u64 = 10;
+const PAUSE: Duration = Duration::from_millis(1000 / STEPS_PER_SECOND);
+
+/// What follows a step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Next {
+    Step,
+    /// The move cannot end now, and the others get their turn.
+    OtherMoves,
+    Ended,
+}
+
+/// Runs the moves as long as it is polled.
+pub(crate) async fn run(manager: &Arc<ReplicaManager>) {
+    let throttle = Throttle::new();
+    join_all(manager.log_dirs().disks().iter().map(|target| fill(manager, target, &throttle))).await;
+}
+
+async fn fill(manager: &Arc<ReplicaManager>, target: &Arc<Disk>, throttle: &Throttle) {
+    let mut added = manager.dir_moves().added.subscribe();
+    loop {
+        let moves = moves_to(manager, target);
+        if moves.is_empty() && added.changed().await.is_err() {
+            return;
+        }
+        for moving in moves {
+            if take_turn(manager, &moving, throttle).await == Next::OtherMoves {
+                tokio::time::sleep(PAUSE).await;
+            }
+        }
+    }
+}
+
+fn moves_to(manager: &ReplicaManager, target: &Arc<Disk>) -> Vec<Arc<Move>> {
+    let moves = manager.dir_moves().moves.lock();
+    moves.values().filter(|moving| Arc::ptr_eq(&moving.target, target)).cloned().collect()
+}
+
+async fn take_turn(manager: &Arc<ReplicaManager>, moving: &Arc<Move>, throttle: &Throttle) -> Next {
+    loop {
+        if moving.is_hung() {
+            return Next::OtherMoves;
+        }
+        let rate = rate(manager);
+        let is_exhausted = rate.is_some_and(|rate| throttle.is_exhausted(rate, Instant::now()));
+        // Without bytes, a step still finds that the replica is gone.
+        let bytes_max = match rate {
+            _ if is_exhausted => 0,
+            Some(rate) => (rate / STEPS_PER_SECOND).clamp(1, STEP_BYTES_MAX),
+            None => STEP_BYTES_MAX,
+        };
+        let manager = Arc::clone(manager);
+        let moving = Arc::clone(moving);
+        let stepped = tokio::task::spawn_blocking(move || step(&manager, &moving, bytes_max)).await;
+        let (bytes, next) = match stepped.map_err(tokio::task::JoinError::try_into_panic) {
+            Ok(stepped) => stepped,
+            // It is unknown which directory has the log.
+            Err(Ok(panic)) => std::panic::resume_unwind(panic),
+            Err(Err(_)) => return Next::OtherMoves,
+        };
+        if rate.is_some() {
+            throttle.take(usize::try_from(bytes).unwrap_or(usize::MAX));
+        }
+        if next != Next::Step {
+            return next;
+        }
+        if is_exhausted {
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
+
+fn rate(manager: &ReplicaManager) -> Option<u64> {
+    let rate: i64 = manager.properties(&manager.image()).get(RATE)?.trim().parse().ok()?;
+    u64::try_from(rate).ok().filter(|_| rate < i64::MAX)
+}
+
+/// Returns the number of copied bytes.
+fn step(manager: &ReplicaManager, moving: &Arc<Move>, bytes_max: u64) -> (u64, Next) {
+    let mut locked = moving.files.lock();
+    let Some(files) = locked.as_mut() else { return (0, Next::Ended) };
+    let partition = moving.partition.partition();
+    let to = moving.target.path().display();
+    let hosted = manager.partition(moving.partition.topic_id(), partition.partition);
+    let mut bytes = 0;
+    match hosted.is_ok_and(|hosted| hosted.is_same(&moving.partition)).then(|| advance(manager, moving, files, bytes_max)) {
+        Some(Ok((last_bytes, Next::Ended))) => {
+            bytes = last_bytes;
+            tracing::info!(%partition, %to, "replica moved to another log directory");
+        }
+        Some(Ok(stepped)) => return stepped,
+        None | Some(Err(LogError::Deleted(_))) => {
+            tracing::info!(%partition, %to, "move cancelled: the replica was removed");
+        }
+        Some(Err(error)) => {
+            let dir = moving.partition.log().log_dir().path().display();
+            tracing::error!(%partition, %to, %error, replica_in = %dir, "the move of a replica has failed");
+        }
+    }
+    manager.dir_moves().end(manager, moving, &mut locked);
+    (bytes, Next::Ended)
+}
+
+fn advance(
+    manager: &ReplicaManager,
+    moving: &Move,
+    files: &mut LogMove,
+    bytes_max: u64,
+) -> Result<(u64, Next), LogError> {
+    if bytes_max == 0 {
+        return Ok((0, Next::Step));
+    }
+    let copied = files.copy(bytes_max)?;
+    *moving.progress.lock() = files.progress();
+    if !copied.ends_pass {
+        return Ok((copied.bytes, Next::Step));
+    }
+    Ok(match switch_log(&moving.partition, &manager.log_dirs().manager, files, &moving.target)? {
+        Some(bytes) => (copied.bytes + bytes, Next::Ended),
+        None => (copied.bytes, Next::OtherMoves),
+    })
+}
