@@ -367,6 +367,12 @@ async fn the_cluster_needs_permissions_in_every_version() {
     let request =
         |_| AlterUserScramCredentialsRequest { deletions: vec![Default::default()], ..Default::default() };
     whole.refuses(CLUSTER, request).await;
+    let request = |_| {
+        use alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+        let topics = vec![AlterReplicaLogDirTopic { name: "t".to_owned(), partitions: vec![0] }];
+        AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: "/data".to_owned(), topics }] }
+    };
+    whole.refuses(CLUSTER, request).await;
     // The first versions have no error code for the whole response.
     let check = |version, response: DescribeLogDirsResponse| {
         assert_eq!((response.error_code, response.results.len()), (if version < 3 { 0 } else { CLUSTER }, 0));

@@ -2,7 +2,7 @@
 //! every legal choice of what survives (all choices where they are few, a systematic and a random selection where
 //! they are many); what is left is recovered and compared with what had been promised at that instant.
 
-mod plans;
+pub(crate) mod plans;
 mod second_life;
 
 use std::collections::HashSet;

@@ -8,6 +8,7 @@ mod compacted;
 mod crash;
 mod faults;
 mod model;
+mod moves;
 mod node;
 mod oracle;
 mod plain_log;
