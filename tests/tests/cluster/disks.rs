@@ -6,3 +6,4 @@ pub(crate) mod full_disk;
 pub(crate) mod hung_disks;
 pub(crate) mod lost;
 pub(crate) mod misplaced;
+pub(crate) mod moves;

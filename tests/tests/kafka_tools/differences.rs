@@ -174,12 +174,6 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         why: "Klamm's own settings ([configuration](settings.md))",
     },
     Difference {
-        steps: "api-versions",
-        kafka: &["\tAlterReplicaLogDirs(34): *usable*"],
-        klamm: &["\tAlterReplicaLogDirs(34): UNSUPPORTED"],
-        why: "replicas do not move between the directories of a broker yet",
-    },
-    Difference {
         steps: "cluster-unregister-unknown",
         kafka: &["! *BrokerIdNotRegisteredException: Broker ID 99 is not currently registered"],
         klamm: &["! *BrokerIdNotRegisteredException: broker 99 is not registered"],

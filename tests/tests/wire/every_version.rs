@@ -28,6 +28,7 @@ async fn every_version_is_answered_as_kafka_would() {
     records::are_found(&mut bed).await;
     records::have_producers(&mut bed).await;
     records::have_a_size(&mut bed).await;
+    records::stay_in_their_directory(&mut bed).await;
     share_groups::have_members(&mut bed).await;
     share_groups::read_records(&mut bed).await;
     records::are_deleted(&mut bed).await;

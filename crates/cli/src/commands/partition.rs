@@ -10,6 +10,7 @@ use crate::session::block_on;
 
 mod accept_loss;
 mod cancel;
+mod dirs;
 mod elect;
 mod list;
 mod progress;
@@ -26,6 +27,10 @@ pub enum PartitionCommand {
     Progress(progress::ProgressArgs),
     /// Cancel reassignments and restore the previous replicas.
     Cancel(cancel::CancelArgs),
+    /// Show the log directories of a broker's replicas, and their moves.
+    Dirs(dirs::DirsArgs),
+    /// Move replicas to another log directory of their broker.
+    MoveDir(dirs::MoveDirArgs),
     /// Elect the preferred replicas as leaders.
     Elect(elect::ElectArgs),
     /// Give up damaged records of which no replica has a sound copy.
@@ -39,6 +44,8 @@ impl PartitionCommand {
             Self::Move(args) => block_on(relocate::run(&args, stdout)),
             Self::Progress(args) => block_on(progress::run(&args, stdout)),
             Self::Cancel(args) => block_on(cancel::run(&args, stdout)),
+            Self::Dirs(args) => block_on(dirs::list(&args, stdout)),
+            Self::MoveDir(args) => block_on(dirs::relocate(&args, stdout)),
             Self::Elect(args) => elect::run(&args, stdout),
             Self::AcceptLoss(args) => accept_loss::run(&args, stdout),
         }

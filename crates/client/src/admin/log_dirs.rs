@@ -1,7 +1,8 @@
-//! Describes the log directories of brokers.
+//! Describes the log directories of brokers, and moves replicas between them.
 
 use futures_util::future::join_all;
-use klamm_protocol::messages::DescribeLogDirsRequest;
+use klamm_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use klamm_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 use klamm_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use klamm_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use klamm_types::{BrokerId, PartitionId, TopicPartition};
@@ -67,6 +68,28 @@ impl Admin {
             (*id, answer.await)
         });
         join_all(asked).await
+    }
+
+    /// Begins to move the replicas of `partitions` on `broker` to its log directory `dir`.
+    ///
+    /// # Errors
+    /// That of the first partition that is refused; the others move nevertheless.
+    pub async fn move_to_log_dir(
+        &self,
+        broker: BrokerId,
+        partitions: &[TopicPartition],
+        dir: &str,
+    ) -> Result<(), ClientError> {
+        let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|of| AlterReplicaLogDirTopic {
+            name: of[0].topic.to_string(),
+            partitions: of.iter().map(|at| at.partition.0).collect(),
+        });
+        let dirs = vec![AlterReplicaLogDir { path: dir.to_owned(), topics: topics.collect() }];
+        let answer = self.cluster.broker(broker).await?.call(&AlterReplicaLogDirsRequest { dirs }).await?;
+        for partition in answer.results.iter().flat_map(|topic| &topic.partitions) {
+            ApiError::check(partition.error_code, None)?;
+        }
+        Ok(())
     }
 }
 

@@ -1,8 +1,9 @@
 //! Produce, Fetch, ListOffsets, OffsetForLeaderEpoch, InitProducerId, DescribeProducers, DescribeLogDirs,
-//! DeleteRecords.
+//! AlterReplicaLogDirs, DeleteRecords.
 
 use bytes::Bytes;
 use klamm_protocol::Uuid;
+use klamm_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use klamm_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use klamm_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -12,7 +13,7 @@ use klamm_protocol::messages::offset_for_leader_epoch_request::{
 };
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_protocol::messages::{
-    DeleteRecordsRequest, DescribeLogDirsRequest, DescribeProducersRequest, FetchRequest,
+    AlterReplicaLogDirsRequest, DeleteRecordsRequest, DescribeLogDirsRequest, DescribeProducersRequest, FetchRequest,
     InitProducerIdRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest, ProduceRequest,
     describe_producers_request,
 };
@@ -190,6 +191,23 @@ pub(crate) async fn have_a_size(bed: &mut Bed) {
         let written: usize = versions::<ProduceRequest>().map(|version| value(version).len()).sum();
         assert!(partition.partition_size > i64::try_from(written).unwrap(), "version {version}");
         assert_eq!((partition.offset_lag, partition.is_future_key), (0, false));
+    }
+}
+
+pub(crate) async fn stay_in_their_directory(bed: &mut Bed) {
+    let data = bed.cluster.home(1).join("data").display().to_string();
+    let slashed = format!("{data}/");
+    let long = "t".repeat(249);
+    let cases = [(&data, TOPIC, 0, 0), (&slashed, TOPIC, 0, 57), (&data, TOPIC, 99, 3), (&data, &long, 0, 17)];
+    for version in versions::<AlterReplicaLogDirsRequest>() {
+        for (path, name, index, code) in cases {
+            let topics = vec![AlterReplicaLogDirTopic { name: name.to_owned(), partitions: vec![index] }];
+            let dirs = vec![AlterReplicaLogDir { path: path.clone(), topics }];
+            let answer = bed.ask(version, &AlterReplicaLogDirsRequest { dirs }).await;
+            let topic = &answer.results[0];
+            let partition = &topic.partitions[0];
+            assert_eq!((&*topic.topic_name, partition.partition_index, partition.error_code), (name, index, code));
+        }
     }
 }
 

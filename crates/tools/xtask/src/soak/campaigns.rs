@@ -55,7 +55,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "crashes",
         what: "every state that a power cut can leave of a log",
         minutes: 10,
-        work: tests("klamm-log", &["storage"], &["crash_enumeration_full"]),
+        work: tests("klamm-log", &["storage"], &["crash_enumeration_full", "a_crash_at_every_step"]),
     },
     Campaign {
         name: "model",
@@ -174,6 +174,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         what: "cuts, a forgetful firewall and packet loss between hosts",
         minutes: 5,
         work: with_nodes(&["cluster"], &["stalls_clients_for", "loses_packets", "that_was_cut_off"]),
+    },
+    Campaign {
+        name: "directory-moves",
+        what: "replicas move between log directories under load, and their broker is killed",
+        minutes: 2,
+        work: with_nodes(&["cluster"], &["move_between_directories"]),
     },
     Campaign {
         name: "hung-disks",

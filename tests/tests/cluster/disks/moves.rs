@@ -1,0 +1,110 @@
+//! Replicas move between the log directories of their brokers.
+
+use std::fs;
+use std::time::Duration;
+
+use klamm_client::{Admin, NewTopic, ProducerOptions};
+use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::workload::{Writers, verify};
+use klamm_types::{PartitionId, TopicName, TopicPartition};
+use serde_json::Value;
+
+use super::directories::{ends_of, until_written};
+use crate::admin::verbs::Verbs;
+use crate::{SECOND, broker, three};
+
+const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+
+/// One replica on node 1, so that no other can hide a loss, and one partition with three.
+async fn create(admin: &Admin) -> Vec<TopicPartition> {
+    let mut partitions = Vec::new();
+    for (name, replicas) in [("alone", &[1][..]), ("shared", &[1, 2, 3])] {
+        let configs = [("internal.segment.bytes", "16384"), ("min.insync.replicas", "1"), ("file.delete.delay.ms", "0")];
+        let topic = NewTopic {
+            assignment: vec![replicas.iter().copied().map(broker).collect()],
+            configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec(),
+            ..NewTopic::named(name)
+        };
+        admin.create_topics(&[topic], false).await.unwrap().into_iter().for_each(|(_, made)| drop(made.unwrap()));
+        admin.wait_for_leaders(name).await.unwrap();
+        partitions.push(TopicPartition::new(TopicName::new(name).unwrap(), PartitionId(0)));
+    }
+    partitions
+}
+
+fn dir(cluster: &Cluster, name: &str) -> String {
+    cluster.home(1).join(name).display().to_string()
+}
+
+/// Waits until the replicas on node 1 are all in `wanted`, and nothing is left of them elsewhere.
+async fn until_only_in(cluster: &Cluster, wanted: &str) {
+    let expected = ["alone-0", "shared-0"].map(|name| format!("{wanted}/{name}"));
+    wait_for("the replicas have moved", 60 * SECOND, async || {
+        let of = |name: &'static str| {
+            let entries = fs::read_dir(dir(cluster, name)).unwrap();
+            entries.map(move |entry| format!("{name}/{}", entry.unwrap().file_name().display()))
+        };
+        let mut found: Vec<_> = of("data").chain(of("disk")).filter(|name| name.contains("-0")).collect();
+        found.sort();
+        if found == expected { Ok(()) } else { Err(format!("{found:?}")) }
+    })
+    .await
+    .unwrap();
+}
+
+async fn move_to(cluster: &Cluster, name: &str, more: &str) -> Vec<Value> {
+    let line = format!("partition move-dir alone-0 shared-0 --broker 1 --to {}{more}", dir(cluster, name));
+    Verbs::at(cluster, 1).rows(&line).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes half a minute"]
+async fn replicas_move_between_directories_under_load_and_kills() {
+    let mut cluster = Cluster::start(&three().with("log.dirs", "data,disk")).await.unwrap();
+    let admin = cluster.admin();
+    let later = TopicPartition::new(TopicName::new("alone").unwrap(), PartitionId(0));
+    let refused = admin.move_to_log_dir(broker(1), &[later], &dir(&cluster, "disk")).await.unwrap_err();
+    assert!(refused.to_string().contains("UNKNOWN_TOPIC_OR_PARTITION"), "{refused}");
+    let partitions = create(&admin).await;
+    assert!(cluster.home(1).join("disk/alone-0").is_dir(), "the directory was remembered");
+    let client = cluster.client();
+    let writers = Writers::start(&client, &ProducerOptions::default(), &partitions, Duration::from_millis(2));
+    until_written(&client, &partitions, 300).await;
+    let epoch = async || admin.wait_for_leaders("shared").await.unwrap().partitions[0].leader_epoch;
+    let before = epoch().await;
+    for name in ["data", "disk", "data"] {
+        move_to(&cluster, name, " --wait").await;
+    }
+    until_only_in(&cluster, "data").await;
+    assert_eq!(epoch().await, before);
+
+    // Throttled moves are shown, can be cancelled, and outlast a kill.
+    let verbs = Verbs::at(&cluster, 1);
+    verbs.rows(&format!("config set broker/1 {RATE}=1")).await;
+    let moving = move_to(&cluster, "disk", "").await;
+    assert!(moving.iter().all(|row| row["moving_to"] == dir(&cluster, "disk").as_str()), "{moving:?}");
+    assert!(move_to(&cluster, "data", "").await.iter().all(|row| row["moving_to"].is_null()));
+    until_only_in(&cluster, "data").await;
+    move_to(&cluster, "disk", "").await;
+    cluster.node(1).kill().unwrap();
+    cluster.node(1).restart().unwrap();
+    cluster.wait_ready().await.unwrap();
+    verbs.rows(&format!("config set broker/1 {RATE}=100000000")).await;
+    until_only_in(&cluster, "disk").await;
+
+    for (round, name) in (0..).zip(["data", "disk"].repeat(3)) {
+        admin.move_to_log_dir(broker(1), &partitions, &dir(&cluster, name)).await.unwrap();
+        // The delay chooses the moment of the kill.
+        tokio::time::sleep(Duration::from_millis(5 << round)).await;
+        cluster.node(1).kill().unwrap();
+        cluster.node(1).restart().unwrap();
+        cluster.wait_ready().await.unwrap();
+        until_only_in(&cluster, name).await;
+    }
+    let (_, written) = ends_of(&client, &partitions).await.unwrap();
+    until_written(&client, &partitions, written + 50).await;
+    let verification = verify(&client, &writers.stop().await).await.unwrap();
+    assert_eq!(verification.finding_count, 0, "{verification:?}");
+    let logged = cluster.node(1).log_end(10_000);
+    assert!(!["damage", "are lost", "has failed"].iter().any(|text| logged.contains(text)), "{logged}");
+}
