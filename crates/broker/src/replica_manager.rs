@@ -19,7 +19,6 @@ use klamm_types::{BrokerEpoch, BrokerId, PartitionId, TopicId, TopicName};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
-use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::metrics::{BrokerMetrics, PartitionGauges};
 use crate::partition::{PartitionContext, PartitionHandle, PartitionTimers};
@@ -41,13 +40,13 @@ type Key = (TopicId, PartitionId);
 #[derive(Debug)]
 pub struct ReplicaManager {
     config: BrokerConfig,
-    context: PartitionContext,
+    pub(crate) context: PartitionContext,
     dirs: Arc<LogDirs>,
     cleaner: Arc<LogCleaner>,
     timers: PartitionTimers,
     hosted: RwLock<HashMap<Key, Hosted, foldhash::fast::FixedState>>,
     removed: RemovedLogs,
-    moves: DirMoves,
+    pub(crate) moves: DirMoves,
     pub(crate) requested_scrubs: RequestedScrubs,
     image: ArcSwap<MetadataImage>,
     /// The current broker epoch, which new replicas get.
@@ -169,16 +168,6 @@ impl ReplicaManager {
     #[must_use]
     pub fn log_dirs(&self) -> &Arc<LogDirs> {
         &self.dirs
-    }
-
-    /// The moves of replicas between log directories.
-    #[must_use]
-    pub fn dir_moves(&self) -> &DirMoves {
-        &self.moves
-    }
-
-    pub(crate) fn clock(&self) -> Clock {
-        self.context.clock
     }
 
     #[must_use]

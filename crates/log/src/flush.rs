@@ -56,7 +56,8 @@ impl Log {
     /// Waits at most `timeout` until the flushed end offset reaches `end`. Returns whether it has.
     #[must_use]
     pub fn wait_flushed(&self, end: Offset, timeout: Duration) -> bool {
-        let waiting = |_: &mut Unflushed| self.flushed_end_offset() < end && self.dir.log_dir().check().is_ok();
+        let waiting =
+            |_: &mut Unflushed| self.flushed_end_offset() < end && self.dir.log_dir().check().is_ok();
         self.flush.flushed.wait_while_for(&mut self.flush.lock(), waiting, timeout);
         self.flushed_end_offset() >= end
     }

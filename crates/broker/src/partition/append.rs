@@ -151,7 +151,8 @@ impl PartitionHandle {
         epoch: ProducerEpoch,
     ) -> Result<Option<TransactionGuard>, AppendFailure> {
         // The log's lock may be held by a write that hangs.
-        let entered = if self.shared.disks.current().hangs_in_writes() { Err(Unavailable::Hung) } else { self.enter() };
+        let entered =
+            if self.shared.disks.current().hangs_in_writes() { Err(Unavailable::Hung) } else { self.enter() };
         let _state = entered.map_err(|_| AppendError::LogFailed { appended: false })?;
         let begun = self.shared.log.begin_transaction(producer, epoch);
         begun.map_err(|error| LogAppendError::Producer(error).into())

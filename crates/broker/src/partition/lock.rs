@@ -196,7 +196,9 @@ pub(super) fn write<T: Send + 'static>(
         drop(sender.send(result));
     });
     let ended = |time| Some(result.recv_timeout(time)).filter(|ended| !is_timeout(ended));
-    if let Some(Ok(Some(result))) = wait_unless(|| disk.health().is_hung() || handle.shared.disks.is_hung(), ended) {
+    if let Some(Ok(Some(result))) =
+        wait_unless(|| disk.health().is_hung() || handle.shared.disks.is_hung(), ended)
+    {
         return Ok(result);
     }
     if unclaimed.lock().take().is_some() {

@@ -218,7 +218,13 @@ impl ReplicaManager {
             }
             None => {
                 let preferred = self.moves.take_preferred(&partition);
-                let made = self.logs().create_in(preferred.as_deref(), &partition, change.topic, Arc::clone(&config), now);
+                let made = self.logs().create_in(
+                    preferred.as_deref(),
+                    &partition,
+                    change.topic,
+                    Arc::clone(&config),
+                    now,
+                );
                 made.map_err(|error: ManagerError| error.to_string())?
             }
         };

@@ -25,7 +25,13 @@ impl ReplicaManager {
     /// Runs the timers of the replicas, their moves, and the maintenance of the logs (retention, checkpoints, removal of
     /// deleted files), as long as it is polled.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.timers.run(), maintain_logs(&self), self.maintain_replicas(), self.watch_dirs(), moves::run(&self));
+        tokio::join!(
+            self.timers.run(),
+            maintain_logs(&self),
+            self.maintain_replicas(),
+            self.watch_dirs(),
+            moves::run(&self)
+        );
     }
 
     async fn maintain_replicas(&self) {

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use klamm_log::{
     Aborted, Candidate, CleanableRange, Cleaner, CleanerSchedule, CleaningError, Log, LogConfig, LogError,
-    LogManager, Throttle, Uncleanable,
+    LogManager, LogMove, Throttle, Uncleanable,
 };
 use klamm_types::{BrokerId, Offset, Timestamp, TopicPartition};
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -301,7 +301,7 @@ fn find_cleanable(
     failed: &mut Vec<Uncleanable>,
 ) -> Option<(Arc<Log>, CleanableRange, Arc<LogConfig>)> {
     let config = log.config();
-    if !config.cleanup_policy.compact || log.log_dir().is_avoided() || log.is_moving() {
+    if !config.cleanup_policy.compact || log.log_dir().is_avoided() || LogMove::is_copying(&log) {
         return None;
     }
     // As in Kafka, an idle log keeps its active segment, unless the topic has a deadline for compaction. If the segment

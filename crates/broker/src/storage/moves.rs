@@ -87,7 +87,7 @@ impl DirMoves {
         if has_failed || target.health().is_hung() {
             return Err(MoveRefused::Storage);
         }
-        let this = manager.dir_moves();
+        let this = &manager.moves;
         // Before the lookup, since the replica may be created right after it.
         this.prefer(name, target.path());
         let found = manager.partition_by_name(&name.topic, name.partition);
@@ -116,7 +116,8 @@ impl DirMoves {
                 continue;
             };
             let mut files = earlier.lock().ok_or(MoveRefused::Storage)?;
-            if files.is_some() && Arc::ptr_eq(&earlier.target, target) && earlier.partition.is_same(partition) {
+            if files.is_some() && Arc::ptr_eq(&earlier.target, target) && earlier.partition.is_same(partition)
+            {
                 return Ok(());
             }
             if files.is_some() {
@@ -140,7 +141,10 @@ impl DirMoves {
             source: Arc::clone(manager.log_dirs().disk_of(partition.log()).ok_or(MoveRefused::Storage)?),
             target: Arc::clone(target),
             files: Mutex::new(None),
-            progress: Mutex::new(MoveProgress { size_bytes: 0, end_offset: partition.log().log_start_offset() }),
+            progress: Mutex::new(MoveProgress {
+                size_bytes: 0,
+                end_offset: partition.log().log_start_offset(),
+            }),
         });
         let mut files = added.files.lock();
         if !Arc::ptr_eq(self.moves.lock().entry(name.clone()).or_insert_with(|| Arc::clone(&added)), &added) {
@@ -184,7 +188,7 @@ impl DirMoves {
             if let Some((partition, target)) = partition.zip(target) {
                 let take = || files.take().ok_or(klamm_log::MoveError::NoSuchDirectory(target.path().into()));
                 // If it is not added, its copy is deleted below.
-                _ = manager.dir_moves().add(manager, &partition, target, take);
+                _ = manager.moves.add(manager, &partition, target, take);
             }
             if let Some(files) = files {
                 end_files(manager, files);
@@ -194,8 +198,8 @@ impl DirMoves {
 
     /// The copy of `partition`, if that is moving.
     #[must_use]
-    pub fn future_of(&self, partition: &PartitionHandle) -> Option<FutureReplica> {
-        let moving = self.moves.lock().get(partition.partition()).cloned()?;
+    pub fn future_of(manager: &ReplicaManager, partition: &PartitionHandle) -> Option<FutureReplica> {
+        let moving = manager.moves.moves.lock().get(partition.partition()).cloned()?;
         let log = partition.log();
         let progress = *moving.progress.lock();
         (moving.partition.is_same(partition) && log.log_dir().path() != moving.target.path()).then(|| {
@@ -223,7 +227,7 @@ impl DirMoves {
 
 fn end_files(manager: &ReplicaManager, files: LogMove) {
     let partition = files.log().partition().clone();
-    if let Err(error) = manager.log_dirs().manager.end_move(files, manager.clock().wall()) {
+    if let Err(error) = manager.log_dirs().manager.end_move(files, manager.context.clock.wall()) {
         tracing::error!(%partition, %error, "cannot clean up after a move");
     }
 }

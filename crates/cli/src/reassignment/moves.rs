@@ -117,7 +117,8 @@ pub(crate) async fn copies(admin: &Admin, under_way: &[Reassignment]) -> BTreeMa
     let brokers: Vec<BrokerId> = brokers.into_iter().collect();
     let mut sizes: BTreeMap<(BrokerId, String, i32), u64> = BTreeMap::new();
     for (broker, dirs) in admin.describe_log_dirs(&brokers, None).await {
-        for replica in dirs.into_iter().flatten().flat_map(|dir| dir.replicas) {
+        let replicas = dirs.into_iter().flatten().flat_map(|dir| dir.replicas);
+        for replica in replicas.filter(|replica| !replica.is_future) {
             sizes.insert((broker, replica.topic, replica.partition.0), replica.size);
         }
     }

@@ -2,9 +2,9 @@
 
 use futures_util::future::join_all;
 use klamm_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
-use klamm_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 use klamm_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use klamm_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use klamm_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 use klamm_types::{BrokerId, PartitionId, TopicPartition};
 
 use super::Admin;
@@ -69,13 +69,15 @@ impl Admin {
         });
         join_all(asked).await
     }
+}
 
+impl LogDirReplica {
     /// Begins to move the replicas of `partitions` on `broker` to its log directory `dir`.
     ///
     /// # Errors
     /// That of the first partition that is refused; the others move nevertheless.
-    pub async fn move_to_log_dir(
-        &self,
+    pub async fn move_all(
+        admin: &Admin,
         broker: BrokerId,
         partitions: &[TopicPartition],
         dir: &str,
@@ -85,7 +87,7 @@ impl Admin {
             partitions: of.iter().map(|at| at.partition.0).collect(),
         });
         let dirs = vec![AlterReplicaLogDir { path: dir.to_owned(), topics: topics.collect() }];
-        let answer = self.cluster.broker(broker).await?.call(&AlterReplicaLogDirsRequest { dirs }).await?;
+        let answer = admin.cluster.broker(broker).await?.call(&AlterReplicaLogDirsRequest { dirs }).await?;
         for partition in answer.results.iter().flat_map(|topic| &topic.partitions) {
             ApiError::check(partition.error_code, None)?;
         }

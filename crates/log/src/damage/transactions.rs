@@ -162,7 +162,9 @@ impl Repairer<'_> {
         for (i, segment) in segments.iter().enumerate() {
             let entries = &aborted[first_in(segment)..segments.get(i + 1).map_or(aborted.len(), first_in)];
             if segment.sound_txns()?.as_deref() != Some(entries) {
-                self.dir.log_dir().fail_on_disk_error(segment.replace_txns(entries).map_err(LogError::from))?;
+                self.dir
+                    .log_dir()
+                    .fail_on_disk_error(segment.replace_txns(entries).map_err(LogError::from))?;
             }
         }
         Ok(self.dir.sync()?)

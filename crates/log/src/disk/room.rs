@@ -26,7 +26,9 @@ pub(crate) fn can_spare(fs: &dyn LogFs, dir: &Path, bytes: u64) -> bool {
 /// Fails like a full disk if `bytes` more would take the reserve of `dir`. Reserves nothing.
 pub(crate) fn check_fit(fs: &dyn LogFs, dir: &Path, bytes: u64) -> Result<(), StorageError> {
     match fs.space(dir) {
-        Ok(Some(space)) if usable(space) < bytes => Err(io::Error::from(Errno::NOSPC)).describe("copy to", dir),
+        Ok(Some(space)) if usable(space) < bytes => {
+            Err(io::Error::from(Errno::NOSPC)).describe("copy to", dir)
+        }
         _ => Ok(()),
     }
 }

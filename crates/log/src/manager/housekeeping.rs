@@ -123,7 +123,8 @@ impl LogManager {
             let logs = self.logs_in(&managed.dir);
             kept.extend(managed.switching.lock().iter().cloned());
             let known = logs.iter().filter_map(|log| Some((log.partition().clone(), offset(log)?)));
-            let kept = managed.unopened.iter().chain(&kept).filter_map(|p| Some((p.clone(), *stored.0.get(p)?)));
+            let kept =
+                managed.unopened.iter().chain(&kept).filter_map(|p| Some((p.clone(), *stored.0.get(p)?)));
             OffsetCheckpoint(kept.chain(known).collect())
         })
     }

@@ -108,7 +108,8 @@ impl LogManager {
         for managed in self.dirs.iter().filter(|managed| !managed.dir.is_avoided()) {
             let forgotten = managed.dir.forget_offsets(|stored| {
                 let is_here = self.get(partition).is_some_and(|log| Arc::ptr_eq(log.log_dir(), &managed.dir));
-                let is_kept = managed.unopened.contains(partition) || managed.switching.lock().contains(partition);
+                let is_kept =
+                    managed.unopened.contains(partition) || managed.switching.lock().contains(partition);
                 let is_stale = stored.0.contains_key(partition) && !is_here && !is_kept;
                 is_stale.then(|| partition.clone()).into_iter().collect()
             });
@@ -137,6 +138,12 @@ impl LogMove {
         }
     }
 
+    /// Whether a move copies the files of `log`. Compaction should wait, or the copy may never end.
+    #[must_use]
+    pub fn is_copying(log: &Log) -> bool {
+        log.dir.is_watched()
+    }
+
     fn create(&self) -> Result<(), LogError> {
         self.check()?;
         self.on_target(self.target.fs().create_dir_all(&self.path).describe("create", &self.path))?;
@@ -154,8 +161,7 @@ impl LogMove {
         &self.target
     }
 
-    /// Durably copies up to `bytes_max` more bytes. From the first call on, the log
-    /// [`is_moving`](crate::LogReader::is_moving).
+    /// Durably copies up to `bytes_max` more bytes. From the first call on, [`is_copying`](Self::is_copying) is true.
     ///
     /// # Errors
     /// The log is deleted, a directory has failed, a file is unreadable, or the rest does not fit into the target. The

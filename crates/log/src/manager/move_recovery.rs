@@ -105,7 +105,8 @@ impl MoveRemains {
 
     /// The partitions with an old log in `dir` that could not be settled.
     pub(super) fn unsettled_in(&self, dir: &Path) -> impl Iterator<Item = TopicPartition> {
-        let in_dir = self.moved.iter().filter(move |(_, paths)| paths.iter().any(|p| p.parent() == Some(dir)));
+        let in_dir =
+            self.moved.iter().filter(move |(_, paths)| paths.iter().any(|p| p.parent() == Some(dir)));
         in_dir.map(|(partition, _)| partition.clone())
     }
 
@@ -113,7 +114,9 @@ impl MoveRemains {
     pub(super) fn check_settled(&self, partition: &TopicPartition) -> Result<(), LogError> {
         let reason = match self.moved.get(partition).map(Vec::as_slice) {
             None | Some([]) => return Ok(()),
-            Some([_]) => "a log directory that is offline may have a newer log; bring it back, or remove it from log.dirs",
+            Some([_]) => {
+                "a log directory that is offline may have a newer log; bring it back, or remove it from log.dirs"
+            }
             Some(_) => "another log directory has one too; remove the suffix from the name of the newer one",
         };
         let reason = format!("it is the log of an interrupted move, and {reason}");

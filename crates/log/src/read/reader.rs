@@ -68,12 +68,6 @@ impl LogReader {
         self.dir.log_dir()
     }
 
-    /// Whether its files are being copied to another log directory. Compaction should wait, or the copy may never end.
-    #[must_use]
-    pub fn is_moving(&self) -> bool {
-        self.dir.is_watched()
-    }
-
     /// The settings in force.
     #[must_use]
     pub fn config(&self) -> Arc<LogConfig> {

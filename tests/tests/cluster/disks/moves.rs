@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use klamm_client::{Admin, NewTopic, ProducerOptions};
+use klamm_client::{Admin, LogDirReplica, NewTopic, ProducerOptions};
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::workload::{Writers, verify};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
@@ -19,13 +19,17 @@ const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 async fn create(admin: &Admin) -> Vec<TopicPartition> {
     let mut partitions = Vec::new();
     for (name, replicas) in [("alone", &[1][..]), ("shared", &[1, 2, 3])] {
-        let configs = [("internal.segment.bytes", "16384"), ("min.insync.replicas", "1"), ("file.delete.delay.ms", "0")];
+        let configs = [
+            ("internal.segment.bytes", "16384"),
+            ("min.insync.replicas", "1"),
+            ("file.delete.delay.ms", "0"),
+        ];
         let topic = NewTopic {
             assignment: vec![replicas.iter().copied().map(broker).collect()],
             configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec(),
             ..NewTopic::named(name)
         };
-        admin.create_topics(&[topic], false).await.unwrap().into_iter().for_each(|(_, made)| drop(made.unwrap()));
+        admin.create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
         admin.wait_for_leaders(name).await.unwrap();
         partitions.push(TopicPartition::new(TopicName::new(name).unwrap(), PartitionId(0)));
     }
@@ -63,7 +67,8 @@ async fn replicas_move_between_directories_under_load_and_kills() {
     let mut cluster = Cluster::start(&three().with("log.dirs", "data,disk")).await.unwrap();
     let admin = cluster.admin();
     let later = TopicPartition::new(TopicName::new("alone").unwrap(), PartitionId(0));
-    let refused = admin.move_to_log_dir(broker(1), &[later], &dir(&cluster, "disk")).await.unwrap_err();
+    let refused =
+        LogDirReplica::move_all(&admin, broker(1), &[later], &dir(&cluster, "disk")).await.unwrap_err();
     assert!(refused.to_string().contains("UNKNOWN_TOPIC_OR_PARTITION"), "{refused}");
     let partitions = create(&admin).await;
     assert!(cluster.home(1).join("disk/alone-0").is_dir(), "the directory was remembered");
@@ -93,7 +98,7 @@ async fn replicas_move_between_directories_under_load_and_kills() {
     until_only_in(&cluster, "disk").await;
 
     for (round, name) in (0..).zip(["data", "disk"].repeat(3)) {
-        admin.move_to_log_dir(broker(1), &partitions, &dir(&cluster, name)).await.unwrap();
+        LogDirReplica::move_all(&admin, broker(1), &partitions, &dir(&cluster, name)).await.unwrap();
         // The delay chooses the moment of the kill.
         tokio::time::sleep(Duration::from_millis(5 << round)).await;
         cluster.node(1).kill().unwrap();

@@ -13,8 +13,8 @@ use klamm_protocol::messages::offset_for_leader_epoch_request::{
 };
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_protocol::messages::{
-    AlterReplicaLogDirsRequest, DeleteRecordsRequest, DescribeLogDirsRequest, DescribeProducersRequest, FetchRequest,
-    InitProducerIdRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest, ProduceRequest,
+    AlterReplicaLogDirsRequest, DeleteRecordsRequest, DescribeLogDirsRequest, DescribeProducersRequest,
+    FetchRequest, InitProducerIdRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest, ProduceRequest,
     describe_producers_request,
 };
 use klamm_record::{BatchBuilder, Batches, Compression, NewRecord};
@@ -198,7 +198,8 @@ pub(crate) async fn stay_in_their_directory(bed: &mut Bed) {
     let data = bed.cluster.home(1).join("data").display().to_string();
     let slashed = format!("{data}/");
     let long = "t".repeat(249);
-    let cases = [(&data, TOPIC, 0, 0), (&slashed, TOPIC, 0, 57), (&data, TOPIC, 99, 3), (&data, &long, 0, 17)];
+    let cases =
+        [(&data, TOPIC, 0, 0), (&slashed, TOPIC, 0, 57), (&data, TOPIC, 99, 3), (&data, &long, 0, 17)];
     for version in versions::<AlterReplicaLogDirsRequest>() {
         for (path, name, index, code) in cases {
             let topics = vec![AlterReplicaLogDirTopic { name: name.to_owned(), partitions: vec![index] }];
@@ -206,7 +207,10 @@ pub(crate) async fn stay_in_their_directory(bed: &mut Bed) {
             let answer = bed.ask(version, &AlterReplicaLogDirsRequest { dirs }).await;
             let topic = &answer.results[0];
             let partition = &topic.partitions[0];
-            assert_eq!((&*topic.topic_name, partition.partition_index, partition.error_code), (name, index, code));
+            assert_eq!(
+                (&*topic.topic_name, partition.partition_index, partition.error_code),
+                (name, index, code)
+            );
         }
     }
 }

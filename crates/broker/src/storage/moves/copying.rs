@@ -37,7 +37,7 @@ pub(crate) async fn run(manager: &Arc<ReplicaManager>) {
 }
 
 async fn fill(manager: &Arc<ReplicaManager>, target: &Arc<Disk>, throttle: &Throttle) {
-    let mut added = manager.dir_moves().added.subscribe();
+    let mut added = manager.moves.added.subscribe();
     loop {
         let moves = moves_to(manager, target);
         if moves.is_empty() && added.changed().await.is_err() {
@@ -52,7 +52,7 @@ async fn fill(manager: &Arc<ReplicaManager>, target: &Arc<Disk>, throttle: &Thro
 }
 
 fn moves_to(manager: &ReplicaManager, target: &Arc<Disk>) -> Vec<Arc<Move>> {
-    let moves = manager.dir_moves().moves.lock();
+    let moves = manager.moves.moves.lock();
     moves.values().filter(|moving| Arc::ptr_eq(&moving.target, target)).cloned().collect()
 }
 
@@ -103,7 +103,10 @@ fn step(manager: &ReplicaManager, moving: &Arc<Move>, bytes_max: u64) -> (u64, N
     let to = moving.target.path().display();
     let hosted = manager.partition(moving.partition.topic_id(), partition.partition);
     let mut bytes = 0;
-    match hosted.is_ok_and(|hosted| hosted.is_same(&moving.partition)).then(|| advance(manager, moving, files, bytes_max)) {
+    match hosted
+        .is_ok_and(|hosted| hosted.is_same(&moving.partition))
+        .then(|| advance(manager, moving, files, bytes_max))
+    {
         Some(Ok((last_bytes, Next::Ended))) => {
             bytes = last_bytes;
             tracing::info!(%partition, %to, "replica moved to another log directory");
@@ -117,7 +120,7 @@ fn step(manager: &ReplicaManager, moving: &Arc<Move>, bytes_max: u64) -> (u64, N
             tracing::error!(%partition, %to, %error, replica_in = %dir, "the move of a replica has failed");
         }
     }
-    manager.dir_moves().end(manager, moving, &mut locked);
+    manager.moves.end(manager, moving, &mut locked);
     (bytes, Next::Ended)
 }
 

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
-use klamm_client::{Admin, LogDirDescription};
+use klamm_client::{Admin, LogDirDescription, LogDirReplica};
 use klamm_types::{BrokerId, TopicPartition};
 use serde::Serialize;
 use tokio::time::sleep;
@@ -93,7 +93,7 @@ pub(super) async fn relocate(args: &MoveDirArgs, stdout: &mut impl Write) -> Res
             hint: "`klamm partition list` shows the replicas",
         });
     }
-    admin.move_to_log_dir(broker, &partitions, &args.to).await?;
+    LogDirReplica::move_all(&admin, broker, &partitions, &args.to).await?;
     let mut progress = Progress::new();
     let found = loop {
         let found = look(&admin, broker, &partitions).await?;
@@ -132,7 +132,11 @@ async fn describe(
     Ok(described.map_or(Ok(Vec::new()), |(_, dirs)| dirs)?)
 }
 
-async fn look(admin: &Admin, broker: BrokerId, partitions: &[TopicPartition]) -> Result<Vec<DirRow>, Failure> {
+async fn look(
+    admin: &Admin,
+    broker: BrokerId,
+    partitions: &[TopicPartition],
+) -> Result<Vec<DirRow>, Failure> {
     Ok(rows_of(&describe(admin, broker, Some(partitions).filter(|named| !named.is_empty())).await?))
 }
 
