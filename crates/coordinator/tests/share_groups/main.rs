@@ -67,6 +67,11 @@ fn a_share_group_keeps_its_invariants_with_many_seeds() {
 }
 
 #[test]
+fn a_late_initialization_after_a_deletion_harms_no_later_group() {
+    assert!(run(166..167, None).contains_key("orphaned state"));
+}
+
+#[test]
 fn a_seed_repeats_its_run() {
     assert_eq!(run(3..4, None), run(3..4, None));
 }
