@@ -72,8 +72,7 @@ enum Slot {
         get: fn(&LogConfig) -> &ThrottledReplicas,
         set: fn(&mut LogConfig, ThrottledReplicas),
     },
-    /// Belongs to a part that is not there (tiered storage, share groups): a value of this kind, and only the default
-    /// is supported.
+    /// Belongs to a part that is not there (tiered storage): a value of this kind, and only the default is supported.
     DefaultOnly {
         kind: ConfigKind,
         least: i64,
