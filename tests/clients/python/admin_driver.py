@@ -98,7 +98,7 @@ def kafka_python(name, bootstrap):
     call = Calls(admin, local=["close"])
     new, at = f"{name}-new", TopicPartition(name, 0)
     # It fails on the API UnregisterController, which Kafka 4.4 lists too.
-    call("api_versions", "!94 is not a valid ApiKey")
+    call("api_versions", "!93 is not a valid ApiKey")
     call("get_broker_version_data", "BrokerVersionData", 1)
     call("describe_cluster", "kLaMm")
     call("describe_features", "metadata.version")

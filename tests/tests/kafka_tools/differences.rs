@@ -198,6 +198,12 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         why: "the start offset is current; Kafka stores the one from before the last acknowledgement",
     },
     Difference {
+        steps: "share-delete-offsets-unknown-topic share-active-delete-offsets",
+        kafka: &["nowhere Error: This server does not host this topic-partition.", "*Error: The group is not empty."],
+        klamm: &["nowhere Error: this broker does not host the topic or partition", "*Error: the group is not empty"],
+        why: WORDS,
+    },
+    Difference {
         steps: "empty-delete",
         kafka: &["*UnknownTopicOrPartitionException: This server does not host this topic-partition."],
         klamm: &["*UnknownTopicOrPartitionException: the topic does not exist"],
