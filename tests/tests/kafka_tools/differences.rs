@@ -199,8 +199,14 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         steps: "share-delete-offsets-unknown-topic share-active-delete-offsets",
-        kafka: &["nowhere Error: This server does not host this topic-partition.", "*Error: The group is not empty."],
-        klamm: &["nowhere Error: this broker does not host the topic or partition", "*Error: the group is not empty"],
+        kafka: &[
+            "nowhere Error: This server does not host this topic-partition.",
+            "*Error: The group is not empty.",
+        ],
+        klamm: &[
+            "nowhere Error: this broker does not host the topic or partition",
+            "*Error: the group is not empty",
+        ],
         why: WORDS,
     },
     Difference {
