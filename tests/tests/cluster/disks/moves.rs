@@ -36,16 +36,12 @@ async fn create(admin: &Admin) -> Vec<TopicPartition> {
     partitions
 }
 
-fn dir(cluster: &Cluster, name: &str) -> String {
-    cluster.home(1).join(name).display().to_string()
-}
-
 /// Waits until the replicas on node 1 are all in `wanted`, and nothing is left of them elsewhere.
 async fn until_only_in(cluster: &Cluster, wanted: &str) {
     let expected = ["alone-0", "shared-0"].map(|name| format!("{wanted}/{name}"));
     wait_for("the replicas have moved", 60 * SECOND, async || {
         let of = |name: &'static str| {
-            let entries = fs::read_dir(dir(cluster, name)).unwrap();
+            let entries = fs::read_dir(cluster.home(1).join(name)).unwrap();
             entries.map(move |entry| format!("{name}/{}", entry.unwrap().file_name().display()))
         };
         let mut found: Vec<_> = of("data").chain(of("disk")).filter(|name| name.contains("-0")).collect();
@@ -57,7 +53,7 @@ async fn until_only_in(cluster: &Cluster, wanted: &str) {
 }
 
 async fn move_to(cluster: &Cluster, name: &str, more: &str) -> Vec<Value> {
-    let line = format!("partition move-dir alone-0 shared-0 --broker 1 --to {}{more}", dir(cluster, name));
+    let line = format!("partition move-dir alone-0 shared-0 --broker 1 --to {name}{more}");
     Verbs::at(cluster, 1).rows(&line).await
 }
 
@@ -67,8 +63,7 @@ async fn replicas_move_between_directories_under_load_and_kills() {
     let mut cluster = Cluster::start(&three().with("log.dirs", "data,disk")).await.unwrap();
     let admin = cluster.admin();
     let later = TopicPartition::new(TopicName::new("alone").unwrap(), PartitionId(0));
-    let refused =
-        LogDirReplica::move_all(&admin, broker(1), &[later], &dir(&cluster, "disk")).await.unwrap_err();
+    let refused = LogDirReplica::move_all(&admin, broker(1), &[later], "disk").await.unwrap_err();
     assert!(refused.to_string().contains("UNKNOWN_TOPIC_OR_PARTITION"), "{refused}");
     let partitions = create(&admin).await;
     assert!(cluster.home(1).join("disk/alone-0").is_dir(), "the directory was remembered");
@@ -87,7 +82,7 @@ async fn replicas_move_between_directories_under_load_and_kills() {
     let verbs = Verbs::at(&cluster, 1);
     verbs.rows(&format!("config set broker/1 {RATE}=1")).await;
     let moving = move_to(&cluster, "disk", "").await;
-    assert!(moving.iter().all(|row| row["moving_to"] == dir(&cluster, "disk").as_str()), "{moving:?}");
+    assert!(moving.iter().all(|row| row["moving_to"] == "disk"), "{moving:?}");
     assert!(move_to(&cluster, "data", "").await.iter().all(|row| row["moving_to"].is_null()));
     until_only_in(&cluster, "data").await;
     move_to(&cluster, "disk", "").await;
@@ -98,7 +93,7 @@ async fn replicas_move_between_directories_under_load_and_kills() {
     until_only_in(&cluster, "disk").await;
 
     for (round, name) in (0..).zip(["data", "disk"].repeat(3)) {
-        LogDirReplica::move_all(&admin, broker(1), &partitions, &dir(&cluster, name)).await.unwrap();
+        LogDirReplica::move_all(&admin, broker(1), &partitions, name).await.unwrap();
         // The delay chooses the moment of the kill.
         tokio::time::sleep(Duration::from_millis(5 << round)).await;
         cluster.node(1).kill().unwrap();

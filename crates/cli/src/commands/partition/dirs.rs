@@ -42,7 +42,7 @@ pub struct MoveDirArgs {
     /// The broker.
     #[arg(long, value_name = "ID")]
     broker: i32,
-    /// The absolute path of one of its log directories. A replica's current one cancels its move.
+    /// One of its log directories, as written in log.dirs. A replica's current one cancels its move.
     #[arg(long, value_name = "DIR")]
     to: String,
     /// Wait until all moves are complete.
