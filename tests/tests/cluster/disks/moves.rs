@@ -106,5 +106,8 @@ async fn replicas_move_between_directories_under_load_and_kills() {
     let verification = verify(&client, &writers.stop().await).await.unwrap();
     assert_eq!(verification.finding_count, 0, "{verification:?}");
     let logged = cluster.node(1).log_end(10_000);
-    assert!(!["damage", "are lost", "has failed"].iter().any(|text| logged.contains(text)), "{logged}");
+    assert!(
+        !["damaged", "are lost", "is missing", "has failed"].iter().any(|text| logged.contains(text)),
+        "{logged}"
+    );
 }
