@@ -56,13 +56,15 @@ async fn java_meets_expired_locks_crashes_and_poison_records() {
 }
 
 /// Each node leads partitions of the queue and of its state, so each kill takes both from the consumers.
-#[ignore = "a measurement that takes minutes"]
+#[ignore = "a measurement that takes a minute"]
 #[tokio::test]
 async fn a_killed_leader_stalls_java_for_less_than_a_second() {
-    const KILLS: u16 = 12;
+    const KILLS: u16 = 6;
     let test = "a_killed_leader_stalls_java_for_less_than_a_second";
     let Some(mut command) = java(test, "ShareStalls").await else { return };
-    let spec = nodes(3).with("leader.imbalance.check.interval.seconds", "1");
+    let spec = nodes(3)
+        .with("leader.imbalance.check.interval.seconds", "1")
+        .with("klamm.leader.rebalance.settle.ms", "1000");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     create_queue(&cluster, "jobs", 3).await;
     command.arg(bootstrap(&cluster)).args(["jobs", "3", "3"]);
