@@ -1,5 +1,7 @@
 //! Invalid requests, lost connections and stale sessions of one member leave the others of its group unharmed.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use klamm_client::{OwnedRecord, Producer, ProducerOptions};
 use klamm_protocol::ErrorCode;
@@ -106,8 +108,9 @@ async fn invalid_requests_and_lost_connections_harm_no_other_member() {
     .await;
 
     // Its fetch still waits when its connection ends, and must not acquire the released record again.
-    drop(bad.connection().start(&bad.request(300_000, &[]), 2, PATIENCE).await.unwrap());
-    drop(bad);
+    // The client closes its connection after a timeout.
+    let fetch = bad.request(300_000, &[]);
+    bad.connection().call_within(&fetch, Duration::from_millis(300)).await.unwrap_err();
     until_metric(&cluster, "klamm_share_sessions 1").await;
     assert_eq!(good.acquire().await.unwrap(), [(1, 1, 2)]);
     assert_eq!(code(&good.send(&good.request(0, &[(0, 1, ACCEPT)])).await.unwrap()), ErrorCode::None);

@@ -75,12 +75,7 @@ impl Handler for MetadataHandler {
         let view = cluster.view(&context.listener);
         let includes_leaders = includes_leaders(&cluster, &view, &request, context.version);
         if missing.is_empty() && !includes_leaders {
-            return PendingResponse::ready(Response::Message(describe(
-                &cluster,
-                &view,
-                &request,
-                context.version,
-            )));
+            return PendingResponse::ready(Response::Message(describe(&cluster, &view, &request, &context)));
         }
         let creations = self.creations.clone();
         PendingResponse::later(async move {
@@ -95,7 +90,7 @@ impl Handler for MetadataHandler {
                 create(&cluster, creation).await;
             }
             let view = cluster.view(&context.listener);
-            Response::Message(describe(&cluster, &view, &request, context.version))
+            Response::Message(describe(&cluster, &view, &request, &context))
         })
     }
 }
@@ -197,13 +192,17 @@ fn describe(
     cluster: &Cluster,
     view: &ClusterView,
     request: &MetadataRequest,
-    version: i16,
+    context: &RequestContext,
 ) -> MetadataResponse {
+    let version = context.version;
+    // Java's share consumer (4.4) keeps to a dead leader for as long as that broker is listed.
+    let is_java = context.software.name() == Some("apache-kafka-java");
+    let recently_fenced = if is_java { BTreeSet::new() } else { cluster.metadata.recently_fenced() };
     let asked = request.include_cluster_authorized_operations && (8..=10).contains(&version);
     MetadataResponse {
         throttle_time_ms: 0,
         brokers: view
-            .advertised_nodes(&cluster.metadata.recently_fenced())
+            .advertised_nodes(&recently_fenced)
             .into_iter()
             .map(|node| MetadataResponseBroker {
                 node_id: node.id.0,

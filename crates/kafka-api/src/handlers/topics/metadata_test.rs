@@ -43,11 +43,16 @@ fn active_brokers_are_returned_with_the_addresses_of_the_listener() {
 }
 
 #[test]
-fn a_recently_fenced_broker_is_still_returned() {
+fn a_recently_fenced_broker_is_still_returned_except_to_java() {
     let test = test();
     test.recently_fenced.lock().insert(BrokerId(3));
     let response = ask(&test, 13, quiet(&[]));
     assert_eq!(response.brokers.iter().map(|broker| broker.node_id).collect::<Vec<_>>(), [1, 2, 3]);
+
+    let java = context_of::<MetadataRequest>(13);
+    java.software.set("apache-kafka-java", "4.4.0");
+    let response = answer(MetadataHandler::new(test.cluster()).handle(java, quiet(&[])));
+    assert_eq!(response.brokers.iter().map(|broker| broker.node_id).collect::<Vec<_>>(), [1, 2]);
 }
 
 #[test]
