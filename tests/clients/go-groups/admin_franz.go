@@ -22,8 +22,6 @@ func franzAdmin(name, bootstrap string) {
 	c.finish()
 }
 
-const franzUnsupported = "!broker is too old"
-
 func franzCluster(c *calls, name string) {
 	at := kadm.TopicsSet{name: {0: {}}}
 	c.call("ApiVersions", "NodeID:1")
@@ -39,8 +37,8 @@ func franzCluster(c *calls, name string) {
 	c.call("ListConfigResources", name)
 	c.call("DescribeAllLogDirs", name, at)
 	c.call("DescribeBrokerLogDirs", name, 1, at)
-	c.call("AlterAllReplicaLogDirs", franzUnsupported, kadm.AlterReplicaLogDirsReq{"/none": at})
-	c.call("AlterBrokerReplicaLogDirs", franzUnsupported, 1, kadm.AlterReplicaLogDirsReq{"/none": at})
+	c.call("AlterAllReplicaLogDirs", "!LOG_DIR_NOT_FOUND", kadm.AlterReplicaLogDirsReq{"/none": at})
+	c.call("AlterBrokerReplicaLogDirs", "!LOG_DIR_NOT_FOUND", 1, kadm.AlterReplicaLogDirsReq{"/none": at})
 	c.call("ElectLeaders", "!ELECTION_NOT_NEEDED", kadm.ElectPreferredReplica, at)
 	c.call("AlterPartitionAssignments", name, kadm.AlterPartitionAssignmentsReq{name: {0: {1}}})
 	c.call("ListPartitionReassignments", "", at)

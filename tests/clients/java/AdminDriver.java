@@ -21,7 +21,6 @@ import org.apache.kafka.common.resource.*;
 /** Calls every function of Kafka's own admin interface: AdminDriver NAME BOOTSTRAP. See the README. */
 public final class AdminDriver {
     private static final ObjectMapper JSON = new ObjectMapper();
-    private static final String UNSUPPORTED = "!UnsupportedVersionException";
 
     private final Set<String> uncalled = new TreeSet<>();
     private final String name;
@@ -97,7 +96,7 @@ public final class AdminDriver {
         call(name + "-0", () -> admin.describeLogDirs(List.of(1)).allDescriptions());
         TopicPartitionReplica replica = new TopicPartitionReplica(name, 0, 1);
         call("currentReplicaLogDir=/", () -> admin.describeReplicaLogDirs(List.of(replica)).all());
-        call(UNSUPPORTED, () -> admin.alterReplicaLogDirs(Map.of(replica, "/none")).all());
+        call("!LogDirNotFound", () -> admin.alterReplicaLogDirs(Map.of(replica, "/none")).all());
     }
 
     private void topics() throws Exception {

@@ -119,7 +119,7 @@ def kafka_python(name, bootstrap):
     call("alter_partition_reassignments", name, {at: [1]})
     call("list_partition_reassignments", "{}")
     call("describe_log_dirs", name)
-    call("alter_replica_log_dirs", "!IncompatibleBrokerVersion", {(name, 0, 1): "/none"})
+    call("alter_replica_log_dirs", "!LogDirNotFound", {(name, 0, 1): "/none"})
     call("list_partition_offsets", "offset=10", {at: a.OffsetSpec.LATEST})
     call("delete_records", "low_watermark: 2", {at: 2})
     call("list_groups", name)
