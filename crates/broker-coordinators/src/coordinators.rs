@@ -58,8 +58,12 @@ impl Coordinators {
         let share_partitions = SharePartitions::new(Arc::clone(&replicas), store, started_with, clock);
         broker.add_publisher(share_partitions.clone());
 
-        let clients = (controller.clone(), share_state.clone());
-        let groups = GroupCoordinator::new(groups, Arc::clone(&replicas), clock, clients, peers.clone());
+        let clients = crate::groups::GroupClients {
+            controller: controller.clone(),
+            share_state: share_state.clone(),
+            peers: peers.clone(),
+        };
+        let groups = GroupCoordinator::new(groups, Arc::clone(&replicas), clock, clients);
         broker.add_publisher(groups.runtime().clone());
         broker.spawn_on_control("the maintenance of group offsets", groups.maintain_topic());
 

@@ -106,6 +106,13 @@ pub trait Groups: Send + Sync + fmt::Debug {
     ) -> BoxFuture<'static, Result<Vec<ListedGroup>, CoordinatorError>>;
 }
 
+/// The services that the group coordinator calls.
+pub(crate) struct GroupClients {
+    pub(crate) controller: ControllerClient,
+    pub(crate) share_state: ShareStateClient,
+    pub(crate) peers: BrokerPeers,
+}
+
 /// The group coordinator of this broker. Clones share it.
 #[derive(Clone, Debug)]
 pub struct GroupCoordinator {
@@ -123,9 +130,9 @@ impl GroupCoordinator {
         config: GroupCoordinatorConfig,
         replicas: Arc<ReplicaManager>,
         clock: Clock,
-        (controller, share_state): (ControllerClient, ShareStateClient),
-        peers: BrokerPeers,
+        clients: GroupClients,
     ) -> Self {
+        let GroupClients { controller, share_state, peers } = clients;
         let GroupCoordinatorConfig { groups, topic, commit_timeout } = config;
         let runtime = CoordinatorConfig {
             append_timeout: commit_timeout,

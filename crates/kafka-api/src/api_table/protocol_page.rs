@@ -131,7 +131,8 @@ fn file(key: ApiKey) -> String {
     }
     let handlers = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/handlers");
     let families = std::fs::read_dir(&handlers).unwrap().map(|entry| entry.unwrap().file_name());
-    let mut files = families.map(|family| format!("{}/{snake}.rs", family.display()));
+    let mut files = families
+        .flat_map(|family| ["", "share/"].map(|part| format!("{}/{part}{snake}.rs", family.display())));
     files
         .find(|file| handlers.join(file).is_file())
         .unwrap_or_else(|| panic!("no handler is named {snake}.rs"))

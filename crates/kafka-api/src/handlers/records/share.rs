@@ -3,9 +3,9 @@
 //! Both requests step their session and apply their acknowledgements on arrival, so that these take effect in request
 //! order. The leader does not check that the member is in the group or is assigned the partition.
 
-mod acknowledge;
-mod fetch;
 mod sessions;
+mod share_acknowledge;
+mod share_fetch;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use klamm_protocol::{ErrorCode, Uuid};
 use klamm_security::Operation;
 use klamm_types::{Offset, PartitionId, TopicId};
 
-use self::acknowledge::ShareAcknowledgeHandler;
-use self::fetch::ShareFetchHandler;
 use self::sessions::{SessionKey, ShareSessions};
+use self::share_acknowledge::ShareAcknowledgeHandler;
+use self::share_fetch::ShareFetchHandler;
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::ApiTableBuilder;
 use crate::handlers::cluster::Cluster;
