@@ -24,6 +24,7 @@ use crate::metrics::{BrokerMetrics, PartitionGauges};
 use crate::partition::{PartitionContext, PartitionHandle, PartitionTimers};
 use crate::storage::cleaner::LogCleaner;
 use crate::storage::log_dirs::LogDirs;
+use crate::storage::moves::DirMoves;
 use crate::storage::repair::RequestedScrubs;
 
 pub(crate) use apply::delete_removed_log;
@@ -39,12 +40,13 @@ type Key = (TopicId, PartitionId);
 #[derive(Debug)]
 pub struct ReplicaManager {
     config: BrokerConfig,
-    context: PartitionContext,
+    pub(crate) context: PartitionContext,
     dirs: Arc<LogDirs>,
     cleaner: Arc<LogCleaner>,
     timers: PartitionTimers,
     hosted: RwLock<HashMap<Key, Hosted, foldhash::fast::FixedState>>,
     removed: RemovedLogs,
+    pub(crate) moves: DirMoves,
     pub(crate) requested_scrubs: RequestedScrubs,
     image: ArcSwap<MetadataImage>,
     /// The current broker epoch, which new replicas get.
@@ -104,6 +106,7 @@ impl ReplicaManager {
             dirs,
             hosted: RwLock::default(),
             removed: RemovedLogs::default(),
+            moves: DirMoves::default(),
             requested_scrubs: RequestedScrubs::default(),
             image: ArcSwap::default(),
             broker_epoch: AtomicI64::new(BrokerEpoch::NONE.0),

@@ -5,9 +5,10 @@ pub(crate) mod protocol_page;
 
 use std::sync::Arc;
 
-use klamm_broker_coordinators::{Groups, TransactionApi};
+use klamm_broker_coordinators::{Groups, ShareStateApi, TransactionApi};
 use klamm_metadata::FeatureRange;
 
+use crate::client_metrics::ClientMetrics;
 use crate::dispatch::table::ApiTable;
 use crate::errors::TableError;
 use crate::handlers::cluster::Cluster;
@@ -27,8 +28,12 @@ use crate::handlers::configs::incremental_alter_configs::IncrementalAlterConfigs
 use crate::handlers::configs::list_config_resources::ListConfigResourcesHandler;
 use crate::handlers::configs::log_levels::LogLevels;
 use crate::handlers::groups::add_group_apis;
+use crate::handlers::groups::find_coordinator::FindCoordinatorHandler;
 use crate::handlers::records::DataDependencies;
 use crate::handlers::security::add_security_apis;
+use crate::handlers::share_state::add_share_state_apis;
+use crate::handlers::streams::add_streams_apis;
+use crate::handlers::telemetry::add_telemetry_apis;
 use crate::handlers::topics::alter_partition_reassignments::AlterPartitionReassignmentsHandler;
 use crate::handlers::topics::create_partitions::CreatePartitionsHandler;
 use crate::handlers::topics::create_topics::CreateTopicsHandler;
@@ -47,10 +52,13 @@ pub struct ApiDependencies {
     pub log_levels: Arc<dyn LogLevels>,
     pub key_stores: Arc<dyn KeyStores>,
     pub alarms: Arc<dyn Alarms>,
+    /// `None` if the broker does not collect the metrics of clients.
+    pub client_metrics: Option<Arc<ClientMetrics>>,
     /// The features that this build supports ([`klamm_metadata::supported_features`]).
     pub supported_features: Vec<FeatureRange>,
     /// For the APIs that read and write records.
     pub data: DataDependencies,
+    pub share_coordinator: Arc<dyn ShareStateApi>,
     pub groups: Arc<dyn Groups>,
     pub transactions: Arc<dyn TransactionApi>,
 }
@@ -62,14 +70,18 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
         log_levels,
         key_stores,
         alarms,
+        client_metrics,
         supported_features,
         data,
+        share_coordinator,
         groups,
         transactions,
     } = dependencies;
     let changes = Arc::new(ConfigChanges::new(cluster.clone(), log_levels.clone(), key_stores));
     let features = ClusterFeatures::new(cluster.clone(), supported_features);
     let plane = data.plane.clone();
+    let describe_configs = DescribeConfigsHandler::new(cluster.clone(), log_levels, alarms)
+        .with_share_partitions(data.share_partitions.clone());
     let of_transactions = TransactionDependencies {
         cluster: cluster.clone(),
         groups: groups.clone(),
@@ -77,16 +89,22 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
         producer_ids: data.producer_ids.clone(),
     };
     let table = data.add_rows(ApiTable::builder(), &transactions);
-    let table = add_group_apis(table, &cluster, (&groups, &transactions));
+    let table = add_group_apis(table, &cluster, &groups);
     let table = add_transaction_apis(table, &of_transactions);
+    let table = add_streams_apis(table, &cluster, &groups);
     let table = add_security_apis(table, &cluster);
+    let table = add_share_state_apis(table, &cluster, &share_coordinator);
+    let table = add_telemetry_apis(table, &cluster, client_metrics);
+    let find_coordinator =
+        FindCoordinatorHandler::new(cluster.clone(), groups, transactions, share_coordinator);
     table
+        .handler(find_coordinator)
         .handler(MetadataHandler::new(cluster.clone()))
         .handler(DescribeClusterHandler::new(cluster.clone()))
         .handler(CreateTopicsHandler::new(cluster.clone()))
         .handler(DeleteTopicsHandler::new(cluster.clone()))
         .handler(CreatePartitionsHandler::new(cluster.clone()))
-        .handler(DescribeConfigsHandler::new(cluster.clone(), log_levels, alarms))
+        .handler(describe_configs)
         .handler(AlterConfigsHandler::new(changes.clone()))
         .handler(IncrementalAlterConfigsHandler::new(changes))
         .handler(ListConfigResourcesHandler::new(cluster.clone()))

@@ -7,5 +7,8 @@ pub(crate) mod groups;
 pub(crate) mod offsets;
 pub(crate) mod records;
 pub(crate) mod security;
+pub(crate) mod share_state;
+pub(crate) mod streams;
+pub(crate) mod telemetry;
 pub(crate) mod topics;
 pub(crate) mod transactions;

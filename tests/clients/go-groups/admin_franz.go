@@ -22,8 +22,6 @@ func franzAdmin(name, bootstrap string) {
 	c.finish()
 }
 
-const franzUnsupported = "!broker is too old"
-
 func franzCluster(c *calls, name string) {
 	at := kadm.TopicsSet{name: {0: {}}}
 	c.call("ApiVersions", "NodeID:1")
@@ -39,8 +37,8 @@ func franzCluster(c *calls, name string) {
 	c.call("ListConfigResources", name)
 	c.call("DescribeAllLogDirs", name, at)
 	c.call("DescribeBrokerLogDirs", name, 1, at)
-	c.call("AlterAllReplicaLogDirs", franzUnsupported, kadm.AlterReplicaLogDirsReq{"/none": at})
-	c.call("AlterBrokerReplicaLogDirs", franzUnsupported, 1, kadm.AlterReplicaLogDirsReq{"/none": at})
+	c.call("AlterAllReplicaLogDirs", "!LOG_DIR_NOT_FOUND", kadm.AlterReplicaLogDirsReq{"/none": at})
+	c.call("AlterBrokerReplicaLogDirs", "!LOG_DIR_NOT_FOUND", 1, kadm.AlterReplicaLogDirsReq{"/none": at})
 	c.call("ElectLeaders", "!ELECTION_NOT_NEEDED", kadm.ElectPreferredReplica, at)
 	c.call("AlterPartitionAssignments", name, kadm.AlterPartitionAssignmentsReq{name: {0: {1}}})
 	c.call("ListPartitionReassignments", "", at)
@@ -105,10 +103,11 @@ func franzGroups(c *calls, name string, id kadm.TopicID) {
 	c.call("DeleteGroup", name, name)
 	c.call("DeleteGroups", "!GROUP_ID_NOT_FOUND", name)
 	c.call("FindShareCoordinators", "!INVALID_REQUEST", name)
-	c.call("DescribeShareGroups", franzUnsupported, name)
-	c.call("DescribeShareGroupOffsets", franzUnsupported, name)
-	c.call("AlterShareGroupOffsets", franzUnsupported, name, kadm.Offsets{name: offsets(7)})
-	c.call("DeleteShareGroupOffsets", franzUnsupported, name, name)
+	workers := name + "-share"
+	c.call("AlterShareGroupOffsets", name, workers, kadm.Offsets{name: offsets(7)})
+	c.call("DescribeShareGroups", "Empty", workers)
+	c.call("DescribeShareGroupOffsets", "StartOffset:7", workers)
+	c.call("DeleteShareGroupOffsets", name, workers, name)
 }
 
 func franzSecurity(c *calls, name string) {

@@ -98,7 +98,7 @@ def kafka_python(name, bootstrap):
     call = Calls(admin, local=["close"])
     new, at = f"{name}-new", TopicPartition(name, 0)
     # It fails on the API UnregisterController, which Kafka 4.4 lists too.
-    call("api_versions", "!94 is not a valid ApiKey")
+    call("api_versions", "!93 is not a valid ApiKey")
     call("get_broker_version_data", "BrokerVersionData", 1)
     call("describe_cluster", "kLaMm")
     call("describe_features", "metadata.version")
@@ -119,7 +119,7 @@ def kafka_python(name, bootstrap):
     call("alter_partition_reassignments", name, {at: [1]})
     call("list_partition_reassignments", "{}")
     call("describe_log_dirs", name)
-    call("alter_replica_log_dirs", "!IncompatibleBrokerVersion", {(name, 0, 1): "/none"})
+    call("alter_replica_log_dirs", "!LogDirNotFound", {(name, 0, 1): "/none"})
     call("list_partition_offsets", "offset=10", {at: a.OffsetSpec.LATEST})
     call("delete_records", "low_watermark: 2", {at: 2})
     call("list_groups", name)

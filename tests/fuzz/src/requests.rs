@@ -23,6 +23,8 @@ requests! {
     AlterClientQuotasRequest
     AlterConfigsRequest
     AlterPartitionReassignmentsRequest
+    AlterReplicaLogDirsRequest
+    AlterShareGroupOffsetsRequest
     AlterUserScramCredentialsRequest
     ApiVersionsRequest
     ConsumerGroupDescribeRequest
@@ -34,6 +36,8 @@ requests! {
     DeleteAclsRequest
     DeleteGroupsRequest
     DeleteRecordsRequest
+    DeleteShareGroupOffsetsRequest
+    DeleteShareGroupStateRequest
     DeleteTopicsRequest
     DescribeAclsRequest
     DescribeClientQuotasRequest
@@ -44,6 +48,7 @@ requests! {
     DescribeLogDirsRequest
     DescribeProducersRequest
     DescribeQuorumRequest
+    DescribeShareGroupOffsetsRequest
     DescribeTopicPartitionsRequest
     DescribeTransactionsRequest
     DescribeUserScramCredentialsRequest
@@ -52,9 +57,11 @@ requests! {
     ExpireDelegationTokenRequest
     FetchRequest
     FindCoordinatorRequest
+    GetTelemetrySubscriptionsRequest
     HeartbeatRequest
     IncrementalAlterConfigsRequest
     InitProducerIdRequest
+    InitializeShareGroupStateRequest
     JoinGroupRequest
     LeaveGroupRequest
     ListConfigResourcesRequest
@@ -68,15 +75,26 @@ requests! {
     OffsetFetchRequest
     OffsetForLeaderEpochRequest
     ProduceRequest
+    PushTelemetryRequest
+    ReadShareGroupStateRequest
+    ReadShareGroupStateSummaryRequest
     RemoveRaftVoterRequest
     RenewDelegationTokenRequest
     SaslAuthenticateRequest
     SaslHandshakeRequest
+    ShareAcknowledgeRequest
+    ShareFetchRequest
+    ShareGroupDescribeRequest
+    ShareGroupHeartbeatRequest
+    StreamsGroupDescribeRequest
+    StreamsGroupHeartbeatRequest
+    StreamsGroupTopologyDescriptionUpdateRequest
     SyncGroupRequest
     TxnOffsetCommitRequest
     UnregisterBrokerRequest
     UnregisterControllerRequest
     UpdateFeaturesRequest
+    WriteShareGroupStateRequest
     WriteTxnMarkersRequest
 }
 

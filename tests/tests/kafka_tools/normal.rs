@@ -26,6 +26,7 @@ impl Normal {
             "BrokerApiVersionsCommand" => out = in_order_of_brokers(out),
             // The order is that of the brokers' responses.
             "DeleteRecordsCommand" => out.sort(),
+            "GroupsCommand" | "ShareGroupCommand" | "streams.StreamsGroupCommand" => sort_rows(&mut out),
             _ => {}
         }
         lines.append(&mut out);
@@ -49,12 +50,22 @@ impl Normal {
             "MetadataQuorumCommand" => mask_numbers(&line),
             // The id of the static member is its instance id and a random part.
             "ConsumerGroupCommand" => mask_after(&mask_coordinator(&line), " static-", "ID", |c| c != ' '),
+            "ShareGroupCommand" => mask_coordinator(&line),
             "VerifiableProducer" => mask_after(&line, "\"avg_throughput\":", "N", |c| c != ','),
             "ProducerPerformance" | "ConsumerPerformance" => mask_speeds(&line),
             "BrokerApiVersionsCommand" => line.trim_end_matches(',').to_owned(),
             _ => line,
         };
         one_blank(&line)
+    }
+}
+
+/// Kafka returns groups and members in the order of its hash tables. A list of bare names has no header.
+fn sort_rows(lines: &mut [String]) {
+    if let Some(header) = lines.iter().position(|line| line.starts_with("GROUP ")) {
+        lines[header + 1..].sort();
+    } else if lines.iter().all(|line| !line.is_empty() && !line.contains(' ')) {
+        lines.sort();
     }
 }
 

@@ -33,8 +33,12 @@ impl Step {
     /// The name of the class to run.
     pub(crate) fn class(&self) -> String {
         match self.tool.as_str() {
-            "ConsumerGroupCommand" => "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand".to_owned(),
-            "ConsoleConsumer" => "org.apache.kafka.tools.consumer.ConsoleConsumer".to_owned(),
+            tool @ ("ConsumerGroupCommand" | "ShareGroupCommand") => {
+                format!("org.apache.kafka.tools.consumer.group.{tool}")
+            }
+            tool @ ("ConsoleConsumer" | "ConsoleShareConsumer") => {
+                format!("org.apache.kafka.tools.consumer.{tool}")
+            }
             tool => format!("org.apache.kafka.tools.{tool}"),
         }
     }
@@ -49,7 +53,7 @@ impl Script {
         Self::parse(TEXT)
     }
 
-    fn parse(text: &str) -> Self {
+    pub(crate) fn parse(text: &str) -> Self {
         let mut steps: Vec<Step> = Vec::new();
         let mut files = Vec::new();
         for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {

@@ -7,6 +7,10 @@ mod groups;
 mod records;
 mod security;
 mod settings;
+mod share_groups;
+mod share_state;
+mod streams_groups;
+mod telemetry;
 mod topics;
 mod transactions;
 
@@ -24,11 +28,15 @@ async fn every_version_is_answered_as_kafka_would() {
     records::are_found(&mut bed).await;
     records::have_producers(&mut bed).await;
     records::have_a_size(&mut bed).await;
+    records::stay_in_their_directory(&mut bed).await;
+    share_groups::have_members(&mut bed).await;
+    share_groups::read_records(&mut bed).await;
     records::are_deleted(&mut bed).await;
     settings::are_described(&mut bed).await;
     settings::are_replaced(&mut bed).await;
     settings::are_altered(&mut bed).await;
     settings::are_listed(&mut bed).await;
+    telemetry::is_pushed(&mut bed).await;
     cluster::is_described(&mut bed).await;
     cluster::returns_versions(&mut bed).await;
     groups::have_coordinators(&mut bed).await;
@@ -36,6 +44,8 @@ async fn every_version_is_answered_as_kafka_would() {
     groups::have_offsets(&mut bed).await;
     groups::are_listed_and_deleted(&mut bed).await;
     groups::are_assigned_by_the_coordinator(&mut bed).await;
+    share_state::is_stored(&mut bed).await;
+    streams_groups::run_tasks(&mut bed).await;
     transactions::have_partitions(&mut bed).await;
     transactions::have_ends(&mut bed).await;
     transactions::have_offsets(&mut bed).await;

@@ -10,15 +10,17 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse,
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, SyncGroupRequest, SyncGroupResponse,
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, StreamsGroupHeartbeatRequest,
+    SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use klamm_protocol::messages::{
     consumer_group_describe_response, describe_groups_response, list_groups_response, offset_fetch_request,
-    offset_fetch_response,
+    offset_fetch_response, streams_group_describe_response,
 };
 
 use super::GroupId;
+use super::share::{ShareQuery, ShareRequest, ShareResponse};
+use super::streams::StreamsHeartbeatOutcome;
 
 /// The client that sends a request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -82,6 +84,8 @@ pub enum GroupRequest {
     DeleteOffsets(Caller, OffsetDeleteRequest),
     DeleteGroup(GroupId),
     ConsumerHeartbeat(Caller, ConsumerGroupHeartbeatRequest),
+    Share(GroupId, ShareRequest),
+    StreamsHeartbeat(Caller, Box<StreamsGroupHeartbeatRequest>),
 }
 
 /// A read of committed state.
@@ -93,6 +97,9 @@ pub enum GroupQuery {
     Describe(Caller, GroupId),
     /// One group of a ConsumerGroupDescribe.
     DescribeConsumer(GroupId),
+    Share(GroupId, ShareQuery),
+    /// One group of a StreamsGroupDescribe.
+    DescribeStreams(GroupId),
     /// The groups of this shard, filtered by state and type in lower case. An empty list matches all groups.
     List {
         states: Vec<String>,
@@ -117,6 +124,34 @@ pub enum GroupResponse {
     Describe(describe_groups_response::DescribedGroup),
     DescribeConsumer(consumer_group_describe_response::DescribedGroup),
     List(Vec<list_groups_response::ListedGroup>),
+    Share(ShareResponse),
+    StreamsHeartbeat(Box<StreamsHeartbeatOutcome>),
+    DescribeStreams(Box<streams_group_describe_response::DescribedGroup>),
+}
+
+/// An error code with a message for the user.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ApiError {
+    pub code: ErrorCode,
+    pub message: String,
+}
+
+/// The maximum length of an error message. Messages quote names and expressions of the request, which may be as long as
+/// a string of the protocol can be.
+const MESSAGE_LEN_MAX: usize = 1_000;
+
+impl ApiError {
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+        let mut message = message.into();
+        message.truncate(message.floor_char_boundary(MESSAGE_LEN_MAX));
+        Self { code, message }
+    }
+}
+
+impl From<ErrorCode> for ApiError {
+    fn from(code: ErrorCode) -> Self {
+        Self::new(code, code.message())
+    }
 }
 
 /// The sender of an OffsetCommit or TxnOffsetCommit, by the fields of the request.

@@ -245,6 +245,8 @@ fn durable(shard: &GroupShard) -> BTreeMap<GroupId, String> {
             Membership::Simple => "simple".to_owned(),
             Membership::Classic(classic) => format!("{:?}", classic.stored()),
             Membership::Consumer(consumer) => format!("{:?}", consumer.stored()),
+            Membership::Share(share) => format!("{:?}", share.stored()),
+            Membership::Streams(streams) => format!("{:?}", streams.stored()),
         };
         format!("{membership} {:?}", group.offsets)
     };

@@ -1,5 +1,6 @@
 //! The timers of a group shard.
 
+use super::streams::StreamsTimer;
 use super::{GroupId, MemberId};
 use crate::RequestId;
 
@@ -13,6 +14,8 @@ pub(super) enum TimerKey {
     GroupDeletion(GroupId, RequestId),
     Classic(GroupId, ClassicTimer),
     Consumer(GroupId, ConsumerTimer),
+    Share(GroupId, ShareTimer),
+    Streams(GroupId, StreamsTimer),
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -39,4 +42,12 @@ pub(super) enum ConsumerTimer {
     Sync(MemberId),
     /// Until then, the member gets its assignment again if it does not report it as owned.
     Confirmation(MemberId),
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum ShareTimer {
+    /// The member is removed unless it sends a heartbeat.
+    Session(MemberId),
+    /// The group stops waiting for the outcome of its state change.
+    StateChange,
 }

@@ -16,6 +16,8 @@ use super::*;
 mod authorization;
 #[path = "quotas_test.rs"]
 mod quotas;
+#[path = "streams_test.rs"]
+mod streams;
 
 use crate::api_table::protocol_page;
 use crate::dispatch::table::BoxFuture;
@@ -47,13 +49,16 @@ impl Whole {
 
     fn on(test: TestBroker) -> Self {
         let groups = TestGroups::new();
+        test.test.start_with("klamm.client.metrics.export", "prometheus");
         let dependencies = ApiDependencies {
             cluster: test.test.cluster(),
             log_levels: test.test.loggers(),
             alarms: Arc::new(Vec::new()),
+            client_metrics: ClientMetrics::new(&test.test.cluster().settings),
             key_stores: test.test.key_stores(),
             supported_features: supported_features(),
-            data: DataDependencies { plane: test.plane.clone(), producer_ids: Arc::new(NoProducerIds) },
+            share_coordinator: Arc::new(crate::fixtures::share_state::NoShareState),
+            data: test.data_dependencies(Arc::new(NoProducerIds)),
             groups: groups.clone(),
             transactions: Arc::new(crate::fixtures::transactions::NoTransactions),
         };

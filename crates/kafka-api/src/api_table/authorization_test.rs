@@ -9,13 +9,16 @@ use klamm_protocol::ErrorCode;
 
 use super::*;
 
+#[path = "share_groups_test.rs"]
+mod share_groups;
+
 const TOPIC: i16 = 29;
 const GROUP: i16 = 30;
 const CLUSTER: i16 = 31;
 const TRANSACTION: i16 = 53;
 
 /// Allows this operation to every user, on resources whose names start with `prefix`.
-fn allowed(resource: ResourceType, prefix: &str, operation: Operation) -> MetadataRecord {
+pub(super) fn allowed(resource: ResourceType, prefix: &str, operation: Operation) -> MetadataRecord {
     let pattern = ResourcePattern { resource, pattern: PatternType::Prefixed, name: prefix.to_owned() };
     let entry = AclEntry {
         principal: "User:*".to_owned(),
@@ -26,7 +29,7 @@ fn allowed(resource: ResourceType, prefix: &str, operation: Operation) -> Metada
     setting(ConfigResource::Acls(pattern.stored_name()), &entry.stored_key(), "")
 }
 
-async fn guarded(acls: &[MetadataRecord]) -> Whole {
+pub(super) async fn guarded(acls: &[MetadataRecord]) -> Whole {
     let test = TestBroker::new().await;
     *test.test.authorizer.lock() = Some(Authorizer::default());
     test.test.learn(acls);
@@ -35,7 +38,11 @@ async fn guarded(acls: &[MetadataRecord]) -> Whole {
 
 impl Whole {
     /// Sends the request in every version; the response must contain this error code.
-    async fn refuses<R: ApiRequest<Response: std::fmt::Debug>>(&self, code: i16, request: impl Fn(i16) -> R) {
+    pub(super) async fn refuses<R: ApiRequest<Response: std::fmt::Debug>>(
+        &self,
+        code: i16,
+        request: impl Fn(i16) -> R,
+    ) {
         let expected = format!("error_code: {code},");
         let check = |version, response: R::Response| {
             let text = format!("{response:?} ").replace(" }", ", }");
@@ -109,6 +116,42 @@ async fn records_need_permissions_in_every_version() {
             ..Default::default()
         })
         .await;
+}
+
+#[tokio::test]
+async fn share_sessions_need_the_group_and_each_topic_in_every_version() {
+    let level = MetadataRecord::FeatureLevelSet { name: klamm_metadata::SHARE_VERSION.to_owned(), level: 1 };
+    let whole = guarded(&[level, allowed(ResourceType::Group, "mine", Operation::Read)]).await;
+    let topic_id = whole.test.partition(0).topic_id().into();
+    for (group, code) in [("other", GROUP), ("mine", TOPIC)] {
+        let fetch = |version: i16| ShareFetchRequest {
+            group_id: Some(group.to_owned()),
+            member_id: Some(version.to_string()),
+            max_records: 1,
+            topics: vec![share_fetch_request::FetchTopic { topic_id, partitions: vec![Default::default()] }],
+            ..Default::default()
+        };
+        whole.refuses(code, fetch).await;
+        let range = share_acknowledge_request::AcknowledgementBatch {
+            acknowledge_types: vec![1],
+            ..Default::default()
+        };
+        let partition = share_acknowledge_request::AcknowledgePartition {
+            partition_index: 0,
+            acknowledgement_batches: vec![range],
+        };
+        let acknowledge = |version: i16| ShareAcknowledgeRequest {
+            group_id: Some(group.to_owned()),
+            member_id: Some(version.to_string()),
+            share_session_epoch: 1,
+            topics: vec![share_acknowledge_request::AcknowledgeTopic {
+                topic_id,
+                partitions: vec![partition.clone()],
+            }],
+            ..Default::default()
+        };
+        whole.refuses(code, acknowledge).await;
+    }
 }
 
 #[tokio::test]
@@ -324,6 +367,12 @@ async fn the_cluster_needs_permissions_in_every_version() {
     let request =
         |_| AlterUserScramCredentialsRequest { deletions: vec![Default::default()], ..Default::default() };
     whole.refuses(CLUSTER, request).await;
+    let request = |_| {
+        use alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+        let topics = vec![AlterReplicaLogDirTopic { name: "t".to_owned(), partitions: vec![0] }];
+        AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: "/data".to_owned(), topics }] }
+    };
+    whole.refuses(CLUSTER, request).await;
     // The first versions have no error code for the whole response.
     let check = |version, response: DescribeLogDirsResponse| {
         assert_eq!((response.error_code, response.results.len()), (if version < 3 { 0 } else { CLUSTER }, 0));
@@ -405,4 +454,24 @@ async fn a_request_for_no_coordinator_gets_none() {
         );
     };
     guarded(&[]).await.sweep(request, check).await;
+}
+
+#[tokio::test]
+async fn share_state_needs_the_permission_of_a_broker() {
+    let whole = guarded(&[allowed(ResourceType::Group, "g", Operation::All)]).await;
+    macro_rules! refuses {
+        ($($request:ident $topic:ty;)*) => {$({
+            let mut topic = <$topic>::default();
+            topic.partitions.push(Default::default());
+            let request = $request { group_id: "g".to_owned(), topics: vec![topic] };
+            whole.refuses(CLUSTER, |_| request.clone()).await;
+        })*};
+    }
+    refuses! {
+        InitializeShareGroupStateRequest initialize_share_group_state_request::InitializeStateData;
+        ReadShareGroupStateRequest read_share_group_state_request::ReadStateData;
+        WriteShareGroupStateRequest write_share_group_state_request::WriteStateData;
+        DeleteShareGroupStateRequest delete_share_group_state_request::DeleteStateData;
+        ReadShareGroupStateSummaryRequest read_share_group_state_summary_request::ReadStateSummaryData;
+    }
 }

@@ -54,7 +54,8 @@ The second command fails and prints the path of the new page.
 ";
 
 const FOOT: &str = "
-Produce is advertised from version 0 on, as Kafka does, and rejected below 3. Requests that Kafka's brokers send to
+Produce is advertised from version 0 on, as Kafka does, and rejected below 3. The two APIs of
+[client telemetry](../operate/monitoring.md#metrics-of-clients) are advertised only while it is turned on. Requests that Kafka's brokers send to
 each other and to controllers over this protocol are sent over gRPC here (`docs/internals/protocols/node-to-node.md`).
 ";
 
@@ -130,7 +131,8 @@ fn file(key: ApiKey) -> String {
     }
     let handlers = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/handlers");
     let families = std::fs::read_dir(&handlers).unwrap().map(|entry| entry.unwrap().file_name());
-    let mut files = families.map(|family| format!("{}/{snake}.rs", family.display()));
+    let mut files = families
+        .flat_map(|family| ["", "share/"].map(|part| format!("{}/{part}{snake}.rs", family.display())));
     files
         .find(|file| handlers.join(file).is_file())
         .unwrap_or_else(|| panic!("no handler is named {snake}.rs"))

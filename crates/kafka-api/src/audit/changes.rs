@@ -49,10 +49,16 @@ changes! { |request|
     RenewDelegationTokenRequest => [format!("period of {} ms", request.renew_period_ms)];
     ExpireDelegationTokenRequest => [format!("period of {} ms", request.expiry_time_period_ms)];
     DeleteGroupsRequest => &request.groups_names;
+    InitializeShareGroupStateRequest => [&request.group_id];
+    WriteShareGroupStateRequest => [&request.group_id];
+    DeleteShareGroupStateRequest => [&request.group_id];
     OffsetDeleteRequest => [&request.group_id];
     ElectLeadersRequest => [if request.election_type == 0 { "preferred election" } else { "unclean election" }]
         .into_iter().chain(request.topic_partitions.iter().flatten().map(|topic| topic.topic.as_str()));
     AlterPartitionReassignmentsRequest => request.topics.iter().map(|topic| &topic.name);
+    AlterReplicaLogDirsRequest => request.dirs.iter().flat_map(|dir| {
+        dir.topics.iter().map(move |topic| format!("{} to {}", topic.name, shortened(&dir.path)))
+    });
     UpdateFeaturesRequest unless validate_only => request.feature_updates.iter().map(|update| {
         format!("{}={}", update.feature, update.max_version_level)
     });

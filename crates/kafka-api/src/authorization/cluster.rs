@@ -16,6 +16,8 @@ use klamm_security::{Operation, ResourcePattern, ResourceType};
 use super::{AccessCheck, Authorize, CLUSTER_DENIED, Decision, message};
 use crate::handlers::cluster::controller_request::ApiError;
 use crate::handlers::security::alter_client_quotas;
+use crate::handlers::share_state::StateRequest as _;
+use crate::handlers::topics::alter_replica_log_dirs;
 
 /// Rules for requests that need one permission on the cluster, each with the response to a client without it.
 macro_rules! need_cluster {
@@ -60,6 +62,14 @@ need_cluster_with_message! {
 }
 
 need_cluster! {
+    DeleteShareGroupStateRequest: ClusterAction => |request| request.refusal(ErrorCode::ClusterAuthorizationFailed);
+    InitializeShareGroupStateRequest: ClusterAction => |request| request.refusal(ErrorCode::ClusterAuthorizationFailed);
+    ReadShareGroupStateRequest: ClusterAction => |request| request.refusal(ErrorCode::ClusterAuthorizationFailed);
+    ReadShareGroupStateSummaryRequest: ClusterAction => |request| request.refusal(ErrorCode::ClusterAuthorizationFailed);
+    WriteShareGroupStateRequest: ClusterAction => |request| request.refusal(ErrorCode::ClusterAuthorizationFailed);
+    AlterReplicaLogDirsRequest: Alter => |request| {
+        alter_replica_log_dirs::respond(request, |_, _, _| ErrorCode::ClusterAuthorizationFailed)
+    };
     DescribeLogDirsRequest: Describe => |_request| DescribeLogDirsResponse {
         error_code: CLUSTER_DENIED,
         ..DescribeLogDirsResponse::default()
@@ -181,6 +191,7 @@ macro_rules! need_nothing {
 }
 
 need_nothing! { ApiVersionsRequest SaslHandshakeRequest SaslAuthenticateRequest }
+need_nothing! { GetTelemetrySubscriptionsRequest PushTelemetryRequest }
 
 // Their handlers check the ACLs, for each partition of a session and for each group.
 need_nothing! { FetchRequest OffsetFetchRequest }

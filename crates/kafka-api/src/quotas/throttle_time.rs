@@ -8,9 +8,14 @@ pub trait ThrottleTime {
     fn set_throttle_time_ms(&mut self, _millis: i32) {}
 }
 
+impl ThrottleTime for DeleteShareGroupStateResponse {}
 impl ThrottleTime for DescribeQuorumResponse {}
+impl ThrottleTime for InitializeShareGroupStateResponse {}
+impl ThrottleTime for ReadShareGroupStateResponse {}
+impl ThrottleTime for ReadShareGroupStateSummaryResponse {}
 impl ThrottleTime for SaslAuthenticateResponse {}
 impl ThrottleTime for SaslHandshakeResponse {}
+impl ThrottleTime for WriteShareGroupStateResponse {}
 impl ThrottleTime for WriteTxnMarkersResponse {}
 
 macro_rules! with_throttle_time {
@@ -25,7 +30,8 @@ macro_rules! with_throttle_time {
 
 with_throttle_time! {
     AddOffsetsToTxnResponse AddPartitionsToTxnResponse AddRaftVoterResponse AlterClientQuotasResponse
-    AlterConfigsResponse AlterPartitionReassignmentsResponse AlterUserScramCredentialsResponse
+    AlterConfigsResponse AlterPartitionReassignmentsResponse AlterReplicaLogDirsResponse
+    AlterUserScramCredentialsResponse
     ApiVersionsResponse ConsumerGroupDescribeResponse ConsumerGroupHeartbeatResponse CreateAclsResponse
     CreateDelegationTokenResponse CreatePartitionsResponse CreateTopicsResponse DeleteAclsResponse
     DeleteGroupsResponse DeleteRecordsResponse DeleteTopicsResponse DescribeAclsResponse
@@ -38,5 +44,14 @@ with_throttle_time! {
     ListPartitionReassignmentsResponse ListTransactionsResponse MetadataResponse OffsetCommitResponse
     OffsetDeleteResponse OffsetFetchResponse OffsetForLeaderEpochResponse ProduceResponse
     RemoveRaftVoterResponse RenewDelegationTokenResponse SyncGroupResponse TxnOffsetCommitResponse
+    ShareAcknowledgeResponse ShareFetchResponse
     UnregisterBrokerResponse UnregisterControllerResponse UpdateFeaturesResponse
+    StreamsGroupDescribeResponse StreamsGroupHeartbeatResponse StreamsGroupTopologyDescriptionUpdateResponse
+}
+
+with_throttle_time! { GetTelemetrySubscriptionsResponse PushTelemetryResponse }
+
+with_throttle_time! {
+    AlterShareGroupOffsetsResponse DeleteShareGroupOffsetsResponse DescribeShareGroupOffsetsResponse
+    ShareGroupDescribeResponse ShareGroupHeartbeatResponse
 }

@@ -65,7 +65,7 @@ impl LogReader {
     /// The log directory that contains it.
     #[must_use]
     pub fn log_dir(&self) -> &Arc<LogDir> {
-        &self.dir.log_dir
+        self.dir.log_dir()
     }
 
     /// The settings in force.

@@ -5,6 +5,8 @@ mod host;
 mod partitions;
 mod registry;
 mod samples;
+mod share_partitions;
+mod share_state;
 mod transactions;
 
 use std::fmt;
@@ -17,7 +19,7 @@ use klamm_broker::partition::ReplicaLag;
 use klamm_broker::replica_manager::{LaggingReplica, ReplicaLags};
 use klamm_broker_coordinators::Coordinators;
 use klamm_controller::{ControllerMetrics, ControllerStatus, QuorumRole};
-use klamm_kafka_api::SocketServer;
+use klamm_kafka_api::{ClientMetrics, SocketServer};
 use klamm_metadata::{MetadataProvenance, SnapshotWriter};
 use klamm_registry::Monitor;
 use klamm_types::{DurationCounts, ErrorCode};
@@ -42,6 +44,7 @@ pub(crate) struct BrokerView {
     pub(crate) broker: Arc<Broker>,
     pub(crate) coordinators: Coordinators,
     pub(crate) socket_server: Arc<SocketServer>,
+    pub(crate) client_metrics: Option<Arc<ClientMetrics>>,
 }
 
 /// The sources of a controller's metrics.
@@ -125,6 +128,11 @@ impl NodeView for Observed {
         // Writing to a string does not fail.
         let _ = encode(&mut text, &self.registry);
         text
+    }
+
+    fn client_metrics(&self) -> Option<String> {
+        let metrics = self.parts.lock().broker.as_ref()?.client_metrics.clone()?;
+        Some(metrics.page())
     }
 
     fn liveness(&self) -> (bool, String) {
@@ -221,7 +229,7 @@ impl Collector for NodeCollector {
             of_controller(&status, &mut samples)?;
             of_cluster(&metrics, &mut samples)?;
         }
-        if let Some(BrokerView { broker, coordinators, socket_server }) = broker {
+        if let Some(BrokerView { broker, coordinators, socket_server, .. }) = broker {
             of_broker(&broker, &mut samples)?;
             samples.alarms(&broker)?;
             of_followers(&broker, &mut samples)?;
@@ -230,8 +238,10 @@ impl Collector for NodeCollector {
             host::write_flushes(&broker, &mut samples)?;
             partitions::write_partitions(&broker, &mut samples)?;
             groups::write_groups(&coordinators.groups, &mut samples)?;
+            share_partitions::write_share_partitions(&coordinators.share_partitions, &mut samples)?;
             let coordinator = &coordinators.transactions.coordinator;
             transactions::write_transactions(&broker, coordinator, &self.held, &mut samples)?;
+            share_state::write_share_state(&coordinators, &mut samples)?;
             write_socket_server(&socket_server, &mut samples)?;
         }
         schema_registry.map_or(Ok(()), |monitor| registry::write_registry(&monitor, &mut samples))

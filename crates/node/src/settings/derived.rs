@@ -4,11 +4,15 @@ use std::time::Duration;
 
 use klamm_broker::BrokerConfig;
 use klamm_broker::replication::fetcher::FetcherConfig;
-use klamm_broker_coordinators::{GroupCoordinatorConfig, InternalTopicConfig, TransactionCoordinatorConfig};
+use klamm_broker_coordinators::{
+    CoordinatorsConfig, DeadLetterConfig, GroupCoordinatorConfig, InternalTopicConfig,
+    ShareCoordinatorConfig, TransactionCoordinatorConfig,
+};
 use klamm_config::{Key, Notice, ServerSettings, keys};
 use klamm_control::ControlConfig;
 use klamm_controller::RaftTiming;
-use klamm_coordinator::group::GroupConfig;
+use klamm_coordinator::group::{GroupConfig, ShareGroupConfig, StreamsConfig, StreamsSettings};
+use klamm_coordinator::share::state::StateConfig;
 use klamm_coordinator::transaction::TransactionConfig;
 use klamm_kafka_api::{DataConfig, SocketServerConfig};
 use klamm_log::{ConfigError as LogConfigError, LogConfig};
@@ -34,8 +38,7 @@ pub struct DerivedSettings {
     pub timing: RaftTiming,
     /// Settings of the fetchers of followers.
     pub fetcher: FetcherConfig,
-    pub groups: GroupCoordinatorConfig,
-    pub transactions: TransactionCoordinatorConfig,
+    pub coordinators: CoordinatorsConfig,
     /// Settings with a valid value that is changed to another one.
     pub notices: Vec<(Origin, Notice)>,
 }
@@ -68,8 +71,15 @@ impl DerivedSettings {
                 partition_bytes_max: number::<u32>(settings, keys::REPLICA_FETCH_MAX_BYTES).max(1),
                 streams_per_leader: number(settings, keys::NUM_REPLICA_FETCHERS),
             },
-            groups: groups(settings),
-            transactions: transactions(settings),
+            coordinators: CoordinatorsConfig {
+                groups: groups(settings),
+                transactions: transactions(settings),
+                share_state: share_state(settings),
+                dead_letters: DeadLetterConfig {
+                    topic_prefix: settings.get(keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX),
+                    auto_create_topics: settings.get(keys::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE),
+                },
+            },
             notices: bounded(loaded),
         })
     }
@@ -223,6 +233,8 @@ fn groups(settings: &ServerSettings) -> GroupCoordinatorConfig {
         offset_metadata_len_max: number(settings, keys::OFFSET_METADATA_MAX_BYTES),
         offsets_retention_ms: settings.get(keys::OFFSETS_RETENTION_MINUTES).saturating_mul(60_000),
         offsets_retention_check_interval_ms: settings.get(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS),
+        streams: streams_groups(settings),
+        share: share_groups(settings),
     };
     let topic = InternalTopicConfig {
         partitions: number(settings, keys::OFFSETS_TOPIC_NUM_PARTITIONS),
@@ -232,6 +244,60 @@ fn groups(settings: &ServerSettings) -> GroupCoordinatorConfig {
     };
     let commit_timeout = Duration::from_millis(settings.unsigned(keys::OFFSETS_COMMIT_TIMEOUT_MS));
     GroupCoordinatorConfig { groups, topic, commit_timeout }
+}
+
+fn share_groups(settings: &ServerSettings) -> ShareGroupConfig {
+    let bounds = |min, max| (number(settings, min), number(settings, max));
+    ShareGroupConfig {
+        size_max: number(settings, keys::GROUP_SHARE_MAX_SIZE),
+        session_timeout_ms: number(settings, keys::GROUP_SHARE_SESSION_TIMEOUT_MS),
+        session_timeout_bounds_ms: bounds(
+            keys::GROUP_SHARE_MIN_SESSION_TIMEOUT_MS,
+            keys::GROUP_SHARE_MAX_SESSION_TIMEOUT_MS,
+        ),
+        heartbeat_interval_ms: number(settings, keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS),
+        heartbeat_interval_bounds_ms: bounds(
+            keys::GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS,
+        ),
+        assignment_interval_ms: number(settings, keys::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS),
+        assignment_interval_bounds_ms: bounds(
+            keys::GROUP_SHARE_MIN_ASSIGNMENT_INTERVAL_MS,
+            keys::GROUP_SHARE_MAX_ASSIGNMENT_INTERVAL_MS,
+        ),
+        state_change_timeout_ms: number(settings, keys::GROUP_SHARE_INITIALIZE_RETRY_INTERVAL_MS),
+    }
+}
+
+fn streams_groups(settings: &ServerSettings) -> StreamsConfig {
+    let bounds = |min, max| (number(settings, min), number(settings, max));
+    StreamsConfig {
+        defaults: StreamsSettings {
+            session_timeout_ms: number(settings, keys::GROUP_STREAMS_SESSION_TIMEOUT_MS),
+            heartbeat_interval_ms: number(settings, keys::GROUP_STREAMS_HEARTBEAT_INTERVAL_MS),
+            assignment_interval_ms: number(settings, keys::GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS),
+            initial_rebalance_delay_ms: number(settings, keys::GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS),
+            task_offset_interval_ms: number(settings, keys::GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS),
+            standby_replicas: number(settings, keys::GROUP_STREAMS_NUM_STANDBY_REPLICAS),
+            acceptable_recovery_lag: settings.get(keys::GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG),
+            required_tags: settings.get(keys::GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS),
+        },
+        size_max: number(settings, keys::GROUP_STREAMS_MAX_SIZE),
+        session_timeout_bounds_ms: bounds(
+            keys::GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS,
+            keys::GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS,
+        ),
+        heartbeat_interval_bounds_ms: bounds(
+            keys::GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS,
+        ),
+        assignment_interval_bounds_ms: bounds(
+            keys::GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS,
+            keys::GROUP_STREAMS_MAX_ASSIGNMENT_INTERVAL_MS,
+        ),
+        task_offset_interval_min_ms: number(settings, keys::GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS),
+        standby_replicas_max: number(settings, keys::GROUP_STREAMS_MAX_STANDBY_REPLICAS),
+    }
 }
 
 fn transactions(settings: &ServerSettings) -> TransactionCoordinatorConfig {
@@ -249,6 +315,27 @@ fn transactions(settings: &ServerSettings) -> TransactionCoordinatorConfig {
         ..TransactionCoordinatorConfig::default().topic
     };
     TransactionCoordinatorConfig { transactions, topic }
+}
+
+fn share_state(settings: &ServerSettings) -> ShareCoordinatorConfig {
+    let millis = |key| Duration::from_millis(settings.unsigned(key));
+    let state = StateConfig {
+        updates_per_snapshot: number(settings, keys::SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT),
+        snapshot_interval_ms: settings.get(keys::SHARE_COORDINATOR_COLD_PARTITION_SNAPSHOT_INTERVAL_MS),
+    };
+    let topic = InternalTopicConfig {
+        partitions: number(settings, keys::SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS),
+        replication_factor: number(settings, keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),
+        segment_bytes: number(settings, keys::SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES),
+        min_insync_replicas: Some(number(settings, keys::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR)),
+        ..ShareCoordinatorConfig::default().topic
+    };
+    ShareCoordinatorConfig {
+        state,
+        topic,
+        write_timeout: millis(keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS),
+        prune_interval: millis(keys::SHARE_COORDINATOR_STATE_TOPIC_PRUNE_INTERVAL_MS),
+    }
 }
 
 fn control(settings: &ServerSettings) -> ControlConfig {

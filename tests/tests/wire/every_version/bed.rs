@@ -47,9 +47,11 @@ impl Bed {
     pub(crate) async fn start() -> Self {
         let one = ClusterSpec { nodes: 1, ..ClusterSpec::default() };
         let one = one.with("group.initial.rebalance.delay.ms", "0");
+        let one = one.with("group.streams.initial.rebalance.delay.ms", "0");
         let one =
             one.with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
         let one = one.with("super.users", "User:ANONYMOUS");
+        let one = one.with("klamm.client.metrics.export", "prometheus");
         let cluster = Cluster::start(&one).await.unwrap();
         let admin = cluster.admin();
         let topic = NewTopic {

@@ -70,6 +70,9 @@ fn is_abandoned(group: &Group) -> bool {
         Membership::Simple => true,
         Membership::Classic(classic) => classic.state() == State::Empty && !classic.has_pending_members(),
         Membership::Consumer(group) => group.is_empty(),
+        Membership::Streams(group) => group.is_empty(),
+        // A share group never expires.
+        Membership::Share(_) => false,
     };
     has_no_members && group.offsets.is_empty()
 }
@@ -78,13 +81,14 @@ fn is_abandoned(group: &Group) -> bool {
 fn expired_partitions(group: &Group, context: &Context, retention_ms: i64) -> Vec<Partition> {
     let wall = context.wall;
     let empty_since = match &group.membership {
-        Membership::Simple => None,
+        Membership::Simple | Membership::Share(_) => None,
         Membership::Classic(classic) => match classic.state() {
             State::Empty => classic.empty_since(),
             State::PreparingRebalance { .. } | State::CompletingRebalance => return Vec::new(),
             State::Stable => None,
         },
         Membership::Consumer(group) => group.empty_since(),
+        Membership::Streams(group) => group.empty_since(),
     };
     let has_expired = |offset: &StoredOffset| match offset.value.expire_time {
         Some(at) => wall >= at,

@@ -55,13 +55,25 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "crashes",
         what: "every state that a power cut can leave of a log",
         minutes: 10,
-        work: tests("klamm-log", &["storage"], &["crash_enumeration_full"]),
+        work: tests("klamm-log", &["storage"], &["crash_enumeration_full", "a_crash_at_every_step"]),
     },
     Campaign {
         name: "model",
         what: "the states of the replication model, and many seeds of it",
         minutes: 30,
         work: tests("klamm-replica", &["search", "world"], &[]),
+    },
+    Campaign {
+        name: "share-seeds",
+        what: "3,000 simulated share groups",
+        minutes: 5,
+        work: tests("klamm-coordinator", &["share_groups"], &["with_many_seeds"]),
+    },
+    Campaign {
+        name: "waiting-records",
+        what: "a million delayed records of a share group, each with its own due time",
+        minutes: 1,
+        work: tests("klamm-coordinator", &["share_groups"], &["a_million_waiting_records"]),
     },
     Campaign {
         name: "brokers",
@@ -131,6 +143,21 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["exactly_once"], &["flink_copies_exactly_once", "spark_reads_exactly_once"]),
     },
     Campaign {
+        name: "streams-groups",
+        what: "Kafka Streams with its own group protocol among kills; the same groups on Apache Kafka",
+        minutes: 6,
+        work: with_nodes(
+            &["exactly_once", "kafka_tools"],
+            &["a_streams_group_counts", "streams_groups_look"],
+        ),
+    },
+    Campaign {
+        name: "streams-seeds",
+        what: "2,000 simulated Streams groups",
+        minutes: 3,
+        work: tests("klamm-coordinator", &[], &["many_groups_settle"]),
+    },
+    Campaign {
         name: "transactional-ids",
         what: "a million transactional ids cost a node at most 200 MB",
         minutes: 5,
@@ -147,6 +174,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         what: "cuts, a forgetful firewall and packet loss between hosts",
         minutes: 5,
         work: with_nodes(&["cluster"], &["stalls_clients_for", "loses_packets", "that_was_cut_off"]),
+    },
+    Campaign {
+        name: "directory-moves",
+        what: "replicas move between log directories under load, and their broker is killed",
+        minutes: 2,
+        work: with_nodes(&["cluster"], &["move_between_directories"]),
     },
     Campaign {
         name: "hung-disks",
@@ -173,6 +206,18 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["groups"], &["storms_of_members", "fifty_coordinators", "a_hundred_coordinators"]),
     },
     Campaign {
+        name: "share-consumers",
+        what: "Java's share consumer with expired locks, crashes and poison records; its stall when a leader is killed",
+        minutes: 3,
+        work: with_nodes(&["queues"], &["java_meets", "a_killed_leader_stalls"]),
+    },
+    Campaign {
+        name: "queues",
+        what: "300 faults of leaders, coordinators and members under a share group",
+        minutes: 20,
+        work: with_nodes(&["queues"], &["three_hundred_faults"]),
+    },
+    Campaign {
         name: "mutants",
         what: "every known bug is caught",
         minutes: 10,
@@ -189,6 +234,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         what: "the recorded output of Kafka's tools, and the console, against Apache Kafka",
         minutes: 10,
         work: with_nodes(&["kafka_tools", "console"], &["the_recording_is", "apache_kafka_is_seen"]),
+    },
+    Campaign {
+        name: "share-tools",
+        what: "Kafka's tools for share groups, against their recorded output",
+        minutes: 2,
+        work: with_nodes(&["kafka_tools"], &["share_tools_print_what"]),
     },
     Campaign {
         name: "registry",
