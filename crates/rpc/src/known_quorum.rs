@@ -19,6 +19,8 @@ pub struct KnownQuorum(Arc<watch::Sender<Option<QuorumId>>>, Arc<Mutex<Lineage>>
 
 #[derive(Debug, Default)]
 struct Lineage {
+    /// Whether this node belonged to a quorum when it started.
+    was_bound: bool,
     /// The lost quorums that this node's quorum has replaced.
     replaced: Vec<QuorumId>,
     /// Whether this node's controller has a log of the quorum.
@@ -41,7 +43,14 @@ impl KnownQuorum {
     /// For a node whose directories have the id `quorum`.
     #[must_use]
     pub fn new(quorum: Option<QuorumId>) -> Self {
-        Self(Arc::new(watch::Sender::new(quorum)), Arc::default())
+        let lineage = Lineage { was_bound: quorum.is_some(), ..Lineage::default() };
+        Self(Arc::new(watch::Sender::new(quorum)), Arc::new(Mutex::new(lineage)))
+    }
+
+    /// Whether the node belonged to a quorum when it started. That is the current one, or one that it has replaced.
+    #[must_use]
+    pub fn was_bound_at_start(&self) -> bool {
+        self.1.lock().was_bound
     }
 
     /// The quorum; `None` if this node has not applied any metadata yet.

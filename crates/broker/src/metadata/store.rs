@@ -63,11 +63,14 @@ impl ImageStore {
         for dir in self.dirs.statuses().into_iter().filter(|dir| dir.failure.is_none()) {
             let path = dir.path.join(ImageFile::NAME);
             match ImageFile::read(self.fs.as_ref(), &path) {
-                Ok(file) if file.image.quorum_id == self.identity.quorum().get() => {
-                    self.offer(&Arc::new(file.image));
+                // The image may be of a lost quorum: this node's controller can have joined the new one already.
+                Ok(file) if self.identity.quorum().was_bound_at_start() => self.offer(&Arc::new(file.image)),
+                // Without meta.properties the node starts over, so no later start may use the image either.
+                Ok(_) => {
+                    if let Err(error) = self.fs.rename(&path, &path.with_extension("former")) {
+                        warn!(path = %path.display(), %error, "cannot set aside an outdated copy of the metadata");
+                    }
                 }
-                // Without meta.properties the node starts over.
-                Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {
                     warn!(path = %path.display(), %error, "ignoring this broker's copy of the metadata");

@@ -7,6 +7,8 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use nodes::{Nodes, PAGE, blocks};
 
+use crate::fixture::wait_for;
+
 const CHECKING: &str = "Checking the quorum";
 const BACKING_UP: &str = "Backing up the metadata";
 const RESTORING: &str = "Restoring a controller from a copy";
@@ -163,6 +165,30 @@ fn a_quorum_of_controllers_is_replaced_under_running_brokers() {
     nodes.on(1, from_backup);
     nodes.up(&[1, 2, 3]);
     nodes.wait_for_output("klamm cluster health", "healthy:");
+    nodes.wait_until_healthy();
+    nodes.verify();
+}
+
+#[test]
+fn nodes_that_have_joined_the_new_quorum_still_return_their_newer_metadata() {
+    let mut nodes = Nodes::start(&[1, 2, 3], &[1, 2, 3]);
+    nodes.on(1, blocks(BACKING_UP)[0]);
+    nodes.create("later");
+    nodes.write("later");
+    nodes.kill(&[1, 2, 3]);
+    (1..=3).for_each(|id| drop(nodes.on(id, r#"rm -r "$METADATA""#)));
+    nodes.on(1, r#"rm -f "$DATA/metadata-image""#);
+    nodes.on(1, blocks(REPLACING)[1]);
+    nodes.up(&[1]);
+    // Each joins the new quorum, which has no leader yet, and ends before its broker has registered.
+    for id in [2, 3] {
+        let identity = nodes.data(id).join("meta.properties");
+        let former = fs::read(&identity).unwrap();
+        nodes.up(&[id]);
+        wait_for("the id of the new quorum", || fs::read(&identity).is_ok_and(|now| now != former));
+        nodes.kill(&[id]);
+    }
+    nodes.up(&[2, 3]);
     nodes.wait_until_healthy();
     nodes.verify();
 }
