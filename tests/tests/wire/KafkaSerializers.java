@@ -23,6 +23,7 @@ public final class KafkaSerializers {
     private static final String[] PACKAGES = {
         "org.apache.kafka.common.message.",
         "org.apache.kafka.coordinator.group.generated.",
+        "org.apache.kafka.coordinator.share.generated.",
         "org.apache.kafka.coordinator.transaction.generated.",
     };
 

@@ -167,7 +167,12 @@ fn the_listing_is_what_kafka_publishes() {
         generated_records: directory.path().join("records"),
     };
     fs::create_dir_all(paths.schema.join("records")).unwrap();
-    for artifact in ["kafka-clients", "kafka-group-coordinator", "kafka-transaction-coordinator"] {
+    for artifact in [
+        "kafka-clients",
+        "kafka-group-coordinator",
+        "kafka-share-coordinator",
+        "kafka-transaction-coordinator",
+    ] {
         klamm_codegen::import(&kafka.jar(artifact), &paths).unwrap();
     }
     let committed = Paths::of_workspace(workspace()).schema;
@@ -182,6 +187,6 @@ fn the_listing_is_what_kafka_publishes() {
     assert!(published.len() > 80, "only {} files", published.len());
     assert_eq!(read(&committed), published);
     let published = read(&paths.schema.join("records"));
-    assert_eq!(published.len(), 2);
+    assert_eq!(published.len(), 3);
     assert_eq!(read(&committed.join("records")), published);
 }
