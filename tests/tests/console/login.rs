@@ -88,13 +88,15 @@ async fn people_log_in_as_users_of_the_cluster() {
 }
 
 async fn the_registry_is_used_as_the_user(console: &Browser, anna: &str, token: &str, ben: &str) {
-    let schema =
-        [("subject", "orders-value"), ("kind", "AVRO"), ("schema", "\"int\""), ("operation", "save")];
-    assert_eq!(console.post_with(anna, token, "/new-schema", &schema).await.status, 303);
-    assert!(console.get_as(anna, "/schemas").await.body.contains("orders-value"));
+    for subject in ["orders-value", "salaries-value"] {
+        let schema = [("subject", subject), ("kind", "AVRO"), ("schema", "\"int\""), ("operation", "save")];
+        assert_eq!(console.post_with(anna, token, "/new-schema", &schema).await.status, 303);
+        assert!(console.get_as(anna, "/schemas").await.body.contains(subject));
+    }
+    // Ben may read the topic orders.
     let schemas = console.get_as(ben, "/schemas").await.body;
-    assert!(schemas.contains("Subject contains") && !schemas.contains("orders-value"), "{schemas}");
-    let subject = console.get_as(ben, "/schema?subject=orders-value").await.body;
+    assert!(schemas.contains("orders-value") && !schemas.contains("salaries-value"), "{schemas}");
+    let subject = console.get_as(ben, "/schema?subject=salaries-value").await.body;
     assert!(subject.contains("User:ben is denied"), "{subject}");
 }
 
