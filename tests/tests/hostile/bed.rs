@@ -142,8 +142,11 @@ impl Bed {
         self.cluster.node(1).terminate(PATIENCE).await.unwrap();
         self.cluster.node(1).restart().unwrap();
         self.cluster.wait_ready().await.unwrap();
-        self.cluster.admin().wait_for_leaders("t").await.unwrap();
-        self.cluster.admin().wait_for_leaders("good").await.unwrap();
+        // Metadata names a leader a moment before it leads, and only this client tries again.
+        let queries =
+            ["t-0", "good-0"].map(|name| (TopicPartition::parse_dir_name(name).unwrap(), OffsetSpec::Latest));
+        let ends = self.cluster.client().offsets(&queries, Isolation::ReadUncommitted).await;
+        assert!(ends.values().all(Result::is_ok), "{ends:?}");
         self.good = Client::connect(&self.cluster).await;
         self.assert_serves("a restart").await;
         self.memory_before = memory(&mut self.cluster);
