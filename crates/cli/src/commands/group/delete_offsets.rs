@@ -16,7 +16,7 @@ pub struct DeleteOffsetsArgs {
     /// Id of the group.
     #[arg(value_name = "GROUP")]
     group: String,
-    /// A topic that the group no longer subscribes to, or some of its partitions as TOPIC:0,1. May be repeated. A share
+    /// A topic outside the subscription of the group, or some of its partitions as TOPIC:0,1. May be repeated. A share
     /// group must have no members, and loses its state for whole topics.
     #[arg(long = "topic", value_name = "TOPIC", required = true)]
     topics: Vec<TopicSelection>,
