@@ -32,8 +32,8 @@ pub use metrics::{CoordinatorCounts, CoordinatorMetrics};
 pub use partitioning::partition_for_key;
 pub use runtime::{CoordinatorConfig, CoordinatorRuntime, PendingReply, RequestGuard, TransactionEnd};
 pub use share::leader::{
-    FetchLimits, FetchedPartition, FetchedRecords, PendingAcknowledgement, ShareError, ShareFetch,
-    ShareMember, ShareMetrics, ShareOverview, SharePartitionView, SharePartitions, ShareStore,
+    FetchLimits, FetchedBatches, FetchedPartition, FetchedRecords, PendingAcknowledgement, ShareError,
+    ShareFetch, ShareMember, ShareMetrics, ShareOverview, SharePartitionView, SharePartitions, ShareStore,
     TopicIdPartition,
 };
 pub use share::{

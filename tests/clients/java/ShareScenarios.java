@@ -103,6 +103,7 @@ public final class ShareScenarios {
                 case "transactions" -> transactions();
                 case "delay" -> delay();
                 case "postponed" -> postponed();
+                case "scattered" -> scattered();
                 case "latest" -> latest();
                 case "deleted" -> deleted();
                 case "forbidden" -> forbidden();
@@ -313,6 +314,28 @@ public final class ShareScenarios {
             check(true, System.currentTimeMillis() >= produced + 3_000);
         }
         awaitNoLag();
+    }
+
+    /** Most records of each batch wait, so the broker sends trimmed batches. */
+    private void scattered() throws Exception {
+        create(1, Map.of("klamm.share.delivery.delay.max.ms", "3600000"));
+        byte[] later = Long.toString(System.currentTimeMillis() + 3_600_000).getBytes();
+        try (var batching = producer(Map.of("linger.ms", "60000"))) {
+            for (int number = 0; number < 30; number++) {
+                var record = new ProducerRecord<String, String>(name, "job");
+                if (number % 7 != 3) {
+                    record.headers().add("klamm-deliver-at", later);
+                }
+                batching.send(record);
+                if (number % 10 == 9) {
+                    batching.flush();
+                }
+            }
+        }
+        try (var consumer = consumer()) {
+            check(List.of("10#1", "17#1", "24#1", "3#1"), process(consumer, 4, record -> ACCEPT));
+        }
+        until(() -> lag() == 26);
     }
 
     /** A group that has acknowledged nothing gets what was written while it had no member. Kafka skips these records. */

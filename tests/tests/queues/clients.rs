@@ -51,6 +51,7 @@ async fn run_scenarios(cluster: &Cluster, client: Option<Client>) {
         Box::pin(crash(queue("crash"))),
         Box::pin(poison(queue("poison"))),
         Box::pin(crowd(queue("crowd"))),
+        Box::pin(scattered(queue("scattered"))),
     );
 }
 
@@ -164,6 +165,34 @@ async fn crowd(queue: Queue<'_>) {
     queue.until_finished(&[]).await;
 }
 
+/// Most records of each batch wait, so the broker sends trimmed batches.
+async fn scattered(queue: Queue<'_>) {
+    queue.create(1, &[("klamm.share.delivery.delay.max.ms", "3600000")]).await;
+    let is_due = |value: &i32| value % 7 == 3;
+    let later = (wall() + 3_600_000).to_string();
+    for first in [0, 20, 40] {
+        let records = (first..first + 20).map(|value| {
+            let mut record = job(value);
+            record.headers.push(("klamm-deliver-at".into(), (!is_due(&value)).then(|| later.clone().into())));
+            record
+        });
+        queue.send(0, records).await;
+    }
+    let expected: Vec<_> = (0..60).filter(is_due).map(|value| (value, 1)).collect();
+    let mut member = queue.member();
+    let mut seen = Vec::new();
+    while seen.len() < expected.len() {
+        let records = member.next().await;
+        member.confirm(&vec!["accept"; records.len()]).await;
+        seen.extend(records);
+    }
+    assert_eq!(seen, expected, "{}", queue.name);
+}
+
+fn job(value: i32) -> OwnedRecord {
+    OwnedRecord::of_value(Timestamp(wall()), value.to_string().into())
+}
+
 enum Client {
     Librdkafka(PythonEnvironment),
     FranzGo(GoProgram),
@@ -215,11 +244,15 @@ impl Queue<'_> {
     }
 
     async fn produce(&self, partition: i32, values: std::ops::Range<i32>) {
+        self.send(partition, values.map(job)).await;
+    }
+
+    async fn send(&self, partition: i32, records: impl Iterator<Item = OwnedRecord>) {
         let at = TopicPartition::new(TopicName::new(&self.name).unwrap(), PartitionId(partition));
-        let producer = Producer::new(self.cluster.client(), ProducerOptions::default());
+        let options = ProducerOptions { linger: Duration::from_millis(50), ..ProducerOptions::default() };
+        let producer = Producer::new(self.cluster.client(), options);
         let mut deliveries = Vec::new();
-        for value in values {
-            let record = OwnedRecord::of_value(Timestamp(wall()), value.to_string().into());
+        for record in records {
             deliveries.push(producer.send(&at, record).await.unwrap());
         }
         for delivery in deliveries {

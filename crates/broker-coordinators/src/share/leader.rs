@@ -21,6 +21,7 @@ mod served;
 mod settings;
 mod store;
 mod task;
+mod waiting;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -39,7 +40,7 @@ use klamm_types::{PartitionId, TopicId};
 use parking_lot::Mutex;
 
 pub use self::error::ShareError;
-pub use self::fetch::{FetchLimits, FetchedPartition, FetchedRecords, ShareFetch};
+pub use self::fetch::{FetchLimits, FetchedBatches, FetchedPartition, FetchedRecords, ShareFetch};
 pub use self::member::{PendingAcknowledgement, ShareMember};
 pub use self::metrics::{ShareMetrics, ShareOverview, SharePartitionView};
 use self::served::{Lease, ServedPartition};

@@ -82,6 +82,16 @@ pub fn merge(stored: &[StateBatch], written: &[StateBatch], start_offset: Offset
                 *list = &list[1..];
             }
         }
+        // Most stored batches end before the next written one, and are only copied.
+        let untouched_end = lists[1].first().map_or(Offset(i64::MAX), |batch| batch.first);
+        while let [batch, rest @ ..] = lists[0]
+            && next <= batch.first
+            && batch.last < untouched_end
+        {
+            push_joined(&mut merged, *batch);
+            next = batch.last.next();
+            lists[0] = rest;
+        }
         let heads = lists.iter().filter_map(|list| list.first());
         let Some(first) = heads.clone().map(|batch| batch.first.max(next)).min() else { return merged };
         // The piece ends where a batch ends, or before another one begins.
@@ -90,13 +100,17 @@ pub fn merge(stored: &[StateBatch], written: &[StateBatch], start_offset: Offset
         let last = heads.clone().map(border).min().unwrap_or(first);
         let newest = heads.filter(|batch| batch.first <= first).max_by_key(|batch| batch.rank());
         let piece = StateBatch { first, last, ..*newest.expect("a batch has the offset `first`") };
-        match merged.last_mut() {
-            Some(before) if before.last.next() == first && before.rank() == piece.rank() => {
-                before.last = last;
-            }
-            _ => merged.push(piece),
-        }
+        push_joined(&mut merged, piece);
         next = last.next();
+    }
+}
+
+fn push_joined(batches: &mut Vec<StateBatch>, batch: StateBatch) {
+    match batches.last_mut() {
+        Some(before) if before.last.next() == batch.first && before.rank() == batch.rank() => {
+            before.last = batch.last;
+        }
+        _ => batches.push(batch),
     }
 }
 

@@ -24,14 +24,11 @@ impl FilePayloads {
         records
     }
 
-    /// Adds slices, and returns records that consist of all of them, in order.
-    pub(crate) fn add_all(&mut self, slices: Vec<LogSlice>) -> Records {
-        let parts = slices.into_iter().map(|slice| {
-            let external = External { token: self.0.len() as u64, len: slice.len() };
-            self.0.push(slice);
-            Payload::External(external)
-        });
-        Records::Parts(parts.collect())
+    /// Adds a slice, and returns the part of a response's records that refers to it.
+    pub(crate) fn add_part(&mut self, slice: LogSlice) -> Payload {
+        let external = External { token: self.0.len() as u64, len: slice.len() };
+        self.0.push(slice);
+        Payload::External(external)
     }
 
     pub(crate) fn get(&self, token: u64) -> Option<&LogSlice> {

@@ -8,16 +8,19 @@ use klamm_coordinator::share::partition::{AcquireMode, Delays, Fetch, LogBatch, 
 use klamm_log::ReadError;
 use klamm_types::Offset;
 
-use super::batches::{DueTimes, Run};
+use super::batches::{DueTimes, Run, blocking};
 use super::served::{Active, Lease};
-use super::{FetchedRecords, ShareError, ShareMember};
+use super::waiting::{COPIED_BYTES_MAX, Trimmer, is_sparse};
+use super::{FetchedBatches, FetchedRecords, ShareError, ShareMember};
 
 /// A look at the partitions of a fetch stops after it has read this many bytes of their logs.
-const READ_BYTES_MAX: usize = 4 << 20;
+const READ_BYTES_MAX: usize = 16 << 20;
 /// What each read counts in addition, for its system calls.
 const READ_CALL_BYTES: usize = 8 << 10;
 /// A partition with this many bytes satisfies any `MinBytes`.
 const ENOUGH_BYTES: usize = 1 << 20;
+/// With a delay, a pass counts as scattered once it has read at this many separate places.
+const SCATTERED_FROM: usize = 3;
 
 /// What a look at the partitions of a fetch may still take.
 pub(super) struct Room {
@@ -27,11 +30,19 @@ pub(super) struct Room {
     /// The response has no records yet, so it takes a batch of any size.
     is_empty: bool,
     read_bytes: usize,
+    copied_bytes: usize,
 }
 
 impl Room {
     pub(super) fn new(mode: AcquireMode, records: u64, bytes: usize) -> Self {
-        Self { mode, records, bytes, is_empty: true, read_bytes: READ_BYTES_MAX }
+        Self {
+            mode,
+            records,
+            bytes,
+            is_empty: true,
+            read_bytes: READ_BYTES_MAX,
+            copied_bytes: COPIED_BYTES_MAX,
+        }
     }
 
     /// Whether the look has stopped early, so that another one may find more.
@@ -50,8 +61,18 @@ impl Room {
 
 /// What a pass lacks to go on.
 enum Lack {
-    Batches { offset: Offset, bytes_max: usize, isolation: ReadIsolation },
-    DueTimes { run: Arc<Run>, offset: Offset, delays: Delays },
+    /// The batch with `offset` probably begins at `start`.
+    Batches {
+        offset: Offset,
+        start: Offset,
+        bytes_max: usize,
+        isolation: ReadIsolation,
+    },
+    DueTimes {
+        run: Arc<Run>,
+        offset: Offset,
+        delays: Delays,
+    },
 }
 
 enum Supply {
@@ -59,13 +80,22 @@ enum Supply {
     DueTimes(DueTimes),
 }
 
+/// Adjacent batches with acquired records, or a single [sparse](is_sparse) one.
+struct Part {
+    run: Arc<Run>,
+    bytes: Range<usize>,
+    is_sparse: bool,
+}
+
 struct Pass<'a> {
     lease: &'a Lease,
     member: &'a ShareMember,
     room: &'a mut Room,
     fetch: Fetch,
-    /// The batches with acquired records. Adjacent ones are one entry.
-    parts: Vec<(Arc<Run>, Range<usize>)>,
+    parts: Vec<Part>,
+    /// With a delay: how many reads did not continue an earlier one.
+    jumps: usize,
+    has_begun: bool,
     /// The generation of the cache for which the last supply was requested.
     generation: u64,
 }
@@ -79,7 +109,8 @@ pub(super) fn acquire(
     let served = &lease.served;
     served.check_leads()?;
     let fetch = Fetch::new(Arc::clone(&member.id), room.mode, room.records);
-    let mut pass = Pass { lease, member, room, fetch, parts: Vec::new(), generation: 0 };
+    let mut pass =
+        Pass { lease, member, room, fetch, parts: Vec::new(), jumps: 0, has_begun: false, generation: 0 };
     let outcome = pass.run();
     let Pass { fetch, parts, room, .. } = pass;
     // Acquired records must reach their member. The next fetch meets the error again.
@@ -87,10 +118,25 @@ pub(super) fn acquire(
         return outcome.map(|()| None);
     }
     room.records = room.records.saturating_sub(fetch.records());
-    served.replica.count_bytes_out(parts.iter().map(|(_, bytes)| bytes.len()).sum());
+    let batches = batches_of(parts, Trimmer::new(fetch.acquired(), &mut room.copied_bytes));
+    served.replica.count_bytes_out(batches.iter().map(FetchedBatches::size).sum());
     served.service.metrics.count_deliveries(fetch.acquired());
-    let batches = parts.into_iter().filter_map(|(run, bytes)| run.part(bytes));
-    Ok(Some(FetchedRecords { acquired: fetch.acquired().to_vec(), batches: batches.collect() }))
+    Ok(Some(FetchedRecords { acquired: fetch.acquired().to_vec(), batches }))
+}
+
+fn batches_of(parts: Vec<Part>, mut trimmer: Trimmer<'_>) -> Vec<FetchedBatches> {
+    let reads_log = parts.iter().any(|part| part.is_sparse);
+    let collect = || {
+        let mut batches = Vec::new();
+        for part in parts {
+            match part.run.part(part.bytes) {
+                Some(slice) if part.is_sparse => trimmer.add(slice, &mut batches),
+                slice => batches.extend(slice.map(FetchedBatches::Stored)),
+            }
+        }
+        batches
+    };
+    if reads_log { blocking(collect) } else { collect() }
 }
 
 /// The bytes from the first available record to the end of the log, or at least `wanted` if there are many.
@@ -115,27 +161,46 @@ pub(super) fn available_bytes(
 
 impl Pass<'_> {
     fn run(&mut self) -> Result<(), ShareError> {
-        let mut supply = None;
-        while let Some(lack) = self.step(supply.take())? {
-            self.room.count_read(READ_CALL_BYTES);
-            match self.read(lack) {
-                // The log start has just moved, which the next step notices.
-                Err(ReadFailure::Log(ReadError::OutOfRange { .. })) => {}
-                Err(failure) => {
-                    // Another fetch may wait for this one to pass its turn on.
-                    self.lease.served.readiness.turn.notify_one();
-                    return Err(failure.into());
-                }
-                Ok(read) => supply = Some(read),
-            }
+        let mut lack = self.step(None)?;
+        while let Some(next) = lack.take_if(|_| self.jumps < SCATTERED_FROM) {
+            lack = self.read_and_step(next)?;
         }
-        Ok(())
+        if lack.is_none() {
+            return Ok(());
+        }
+        // Otherwise each of many reads would move the other tasks to another thread.
+        blocking(|| {
+            while let Some(next) = lack {
+                lack = self.read_and_step(next)?;
+            }
+            Ok(())
+        })
+    }
+
+    fn read_and_step(&mut self, lack: Lack) -> Result<Option<Lack>, ShareError> {
+        self.room.count_read(READ_CALL_BYTES);
+        match self.read(lack) {
+            // The log start has just moved, which the next step notices.
+            Err(ReadFailure::Log(ReadError::OutOfRange { .. })) => self.step(None),
+            Err(failure) => {
+                // Another fetch may wait for this one to pass its turn on.
+                self.lease.served.readiness.turn.notify_one();
+                Err(failure.into())
+            }
+            Ok(supply) => self.step(Some(supply)),
+        }
     }
 
     fn read(&mut self, lack: Lack) -> Result<Supply, ReadFailure> {
         match lack {
-            Lack::Batches { offset, bytes_max, isolation } => {
-                let run = Run::read(&self.lease.served, offset, bytes_max, isolation)?;
+            Lack::Batches { offset, start, bytes_max, isolation } => {
+                let read = |from| Run::read(&self.lease.served, from, bytes_max, isolation);
+                let run = match read(start) {
+                    Ok(run) if run.offsets.contains(&offset) => run,
+                    // The log has changed since `start` was noted.
+                    _ if start < offset => read(offset)?,
+                    outcome => outcome?,
+                };
                 self.room.count_read(run.size());
                 Ok(Supply::Batches(run))
             }
@@ -161,23 +226,36 @@ impl Pass<'_> {
         }
         self.generation = active.cache.generation;
         active.machine.on_log_start_moved(served.replica.bounds().log_start_offset);
+        let end_offset = served.end_offset(isolation);
+        if !std::mem::replace(&mut self.has_begun, true)
+            && let Some(unvisited) = active.unvisited.take()
+        {
+            active.machine.resume(now, &mut self.fetch, unvisited.start..unvisited.end.min(end_offset));
+        }
         // Checked under the lock, which the end of the session takes to release the member's records.
         let lack = if self.member.is_closed() { None } else { self.acquire_cached(active, now, isolation) };
         let lack = lack.filter(|_| !self.room.has_read_enough());
         // The next fetch is woken only at the end of the pass: it would read the same batches.
         if lack.is_none() {
+            if self.jumps >= SCATTERED_FROM || self.fetch.is_resumed() {
+                active.unvisited = active.machine.unvisited(now, &self.fetch);
+            }
             served.unlock(state, now);
         }
         Ok(lack)
     }
 
     fn acquire_cached(&mut self, active: &mut Active, now: Now, isolation: ReadIsolation) -> Option<Lack> {
-        let Active { machine, cache, .. } = active;
+        let Active { machine, cache, waiting, .. } = active;
+        let has_delay = machine.config().delays.is_any_set();
         let end_offset = self.lease.served.end_offset(isolation);
         loop {
             let offset = machine.next_offset(now, &mut self.fetch, end_offset)?;
             let Some(run) = cache.run_with(offset) else {
-                return Some(Lack::Batches { offset, bytes_max: cache.bytes_to_read(offset), isolation });
+                let read_ahead = cache.read_ahead_bytes(offset);
+                self.jumps += usize::from(has_delay && read_ahead.is_none());
+                let start = waiting.batch_start(offset);
+                return Some(Lack::Batches { offset, start, bytes_max: read_ahead.unwrap_or(1), isolation });
             };
             let Some(batch) = run.batches_from(offset).first() else {
                 machine.acquire(now, &mut self.fetch, &LogBatch::missing(offset..run.offsets.end));
@@ -203,20 +281,30 @@ impl Pass<'_> {
                 is_deliverable: batch.is_deliverable,
                 due_times,
             };
+            let before = self.fetch.records();
             if machine.acquire(now, &mut self.fetch, &described) {
-                self.add(run, batch.bytes.clone());
+                let is_sparse = has_delay && is_sparse(batch, self.fetch.records() - before);
+                self.add(run, batch.bytes.clone(), is_sparse);
+            }
+            if has_delay {
+                waiting.update(batch, machine.has_pending(batch.first..batch.last.next()));
             }
         }
     }
 
-    fn add(&mut self, run: &Arc<Run>, bytes: Range<usize>) {
+    fn add(&mut self, run: &Arc<Run>, bytes: Range<usize>, is_sparse: bool) {
         self.room.bytes = self.room.bytes.saturating_sub(bytes.len());
         self.room.is_empty = false;
         match self.parts.last_mut() {
-            Some((last, before)) if Arc::ptr_eq(last, run) && before.end == bytes.start => {
-                before.end = bytes.end;
+            Some(last)
+                if !is_sparse
+                    && !last.is_sparse
+                    && Arc::ptr_eq(&last.run, run)
+                    && last.bytes.end == bytes.start =>
+            {
+                last.bytes.end = bytes.end;
             }
-            _ => self.parts.push((Arc::clone(run), bytes)),
+            _ => self.parts.push(Part { run: Arc::clone(run), bytes, is_sparse }),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use klamm_broker::partition::{ReadFailure, ReadFrom, ReadIsolation, ReadRequest};
 use klamm_coordinator::share::partition::{DELIVER_AT_HEADER, Delays};
 use klamm_log::{AbortedTxn, LogSlice, ReadError};
-use klamm_record::{BatchHeader, Batches, RecordBatch};
+use klamm_record::{BatchHeader, Batches, Codec, RecordBatch};
 use klamm_types::{Offset, Timestamp};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
@@ -27,6 +27,8 @@ pub(super) struct Batch {
     pub(super) last: Offset,
     pub(super) max_timestamp: Timestamp,
     pub(super) is_deliverable: bool,
+    /// `None` if it is unknown.
+    pub(super) codec: Option<Codec>,
     /// Its place in the run.
     pub(super) bytes: Range<usize>,
 }
@@ -88,6 +90,7 @@ impl Run {
                 is_deliverable: header.record_count() > 0
                     && !header.attributes().is_control()
                     && !is_aborted(header, &outcome.aborted),
+                codec: header.attributes().compression().ok(),
                 bytes: start..position,
             }
         });
@@ -157,7 +160,7 @@ fn add_due_times(batch: &RecordBatch<'_>, delays: Delays, times: &mut Vec<(Offse
 }
 
 /// Runs `work` without holding up the other tasks of this thread.
-fn blocking<T>(work: impl FnOnce() -> T) -> T {
+pub(super) fn blocking<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
         _ => work(),
@@ -169,10 +172,10 @@ impl BatchCache {
         self.runs.iter().flatten().find(|run| run.offsets.contains(&offset))
     }
 
-    /// How many bytes to read at `offset`.
-    pub(super) fn bytes_to_read(&self, offset: Offset) -> usize {
+    /// How many bytes to read at `offset`, if that continues an earlier read.
+    pub(super) fn read_ahead_bytes(&self, offset: Offset) -> Option<usize> {
         let continued = self.runs.iter().flatten().find(|run| run.offsets.end == offset);
-        continued.map_or(1, |run| (run.bytes_max * 4).clamp(READ_AHEAD_BYTES.start, READ_AHEAD_BYTES.end))
+        continued.map(|run| (run.bytes_max * 4).clamp(READ_AHEAD_BYTES.start, READ_AHEAD_BYTES.end))
     }
 
     pub(super) fn add_run(&mut self, run: Run, now: Timestamp) {

@@ -31,8 +31,26 @@ pub struct FetchLimits {
 pub struct FetchedRecords {
     /// Ascending.
     pub acquired: Vec<AcquiredRange>,
-    /// The whole batches with these records, ascending.
-    pub batches: Vec<LogSlice>,
+    /// The batches with these records, ascending.
+    pub batches: Vec<FetchedBatches>,
+}
+
+/// Consecutive batches of a response.
+#[derive(Debug)]
+pub enum FetchedBatches {
+    /// Whole batches, in their file.
+    Stored(LogSlice),
+    /// Copies that have only the acquired records.
+    Trimmed(Vec<u8>),
+}
+
+impl FetchedBatches {
+    pub(super) fn size(&self) -> usize {
+        match self {
+            Self::Stored(slice) => slice.len(),
+            Self::Trimmed(bytes) => bytes.len(),
+        }
+    }
 }
 
 /// A partition that has records or an error.

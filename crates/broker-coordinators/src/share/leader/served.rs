@@ -1,7 +1,7 @@
 //! One share partition on its leader: the state machine behind a lock, and the requests that wait for it.
 
 use std::collections::VecDeque;
-use std::ops::{Deref, DerefMut};
+use std::ops::{Deref, DerefMut, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -15,6 +15,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::batches::BatchCache;
 use super::settings::GroupSettings;
+use super::waiting::WaitingBatches;
 use super::{PendingAcknowledgement, Service, ShareError};
 
 /// A share partition from the start of its load until it is unloaded. A later load makes a new one.
@@ -51,6 +52,9 @@ pub(super) enum Phase {
 pub(super) struct Active {
     pub(super) machine: SharePartition,
     pub(super) cache: BatchCache,
+    pub(super) waiting: WaitingBatches,
+    /// The offsets with due records that the last pass did not reach. The next pass resumes there.
+    pub(super) unvisited: Option<Range<Offset>>,
     /// The acknowledgements that wait for a write, in the order of the writes.
     pub(super) unconfirmed: VecDeque<(WriteId, oneshot::Sender<Result<(), ShareError>>)>,
     /// Whether the task has a write in flight, after which it takes the next one by itself.
@@ -308,6 +312,8 @@ impl Active {
         Self {
             machine,
             cache: BatchCache::default(),
+            waiting: WaitingBatches::default(),
+            unvisited: None,
             unconfirmed: VecDeque::new(),
             is_writing: false,
             wakeup: Timestamp(i64::MAX),

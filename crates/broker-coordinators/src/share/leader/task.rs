@@ -259,6 +259,7 @@ impl<'a> Task<'a> {
             active.machine.on_log_start_moved(served.replica.bounds().log_start_offset);
             active.machine.on_tick(now);
             active.cache.expire(now.monotonic);
+            active.waiting.remove_below(active.machine.start_offset());
         }
     }
 }

@@ -74,7 +74,8 @@ impl Delays {
             .then(|| wanted.min(timestamp.plus_millis(self.delivery_delay_max_ms)))
     }
 
-    pub(super) fn is_any_set(&self) -> bool {
+    #[must_use]
+    pub fn is_any_set(&self) -> bool {
         self.retry_backoff_ms > 0 || self.delivery_delay_ms > 0 || self.delivery_delay_max_ms > 0
     }
 

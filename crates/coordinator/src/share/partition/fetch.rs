@@ -80,6 +80,8 @@ pub struct Fetch {
     acquired: Vec<AcquiredRange>,
     /// The offsets that the pass can still acquire.
     ahead: Range<Offset>,
+    /// Where a [resumed](SharePartition::resume) pass ends.
+    resumed_end: Option<Offset>,
 }
 
 impl Fetch {
@@ -92,7 +94,13 @@ impl Fetch {
             records: 0,
             acquired: Vec::new(),
             ahead: Offset::ZERO..Offset(i64::MAX),
+            resumed_end: None,
         }
+    }
+
+    #[must_use]
+    pub fn is_resumed(&self) -> bool {
+        self.resumed_end.is_some()
     }
 
     /// How many offsets it has acquired.
@@ -142,8 +150,33 @@ impl SharePartition {
         if fetch.records >= fetch.records_max {
             return None;
         }
-        fetch.ahead.start = self.find_offset(now, fetch.ahead.start..fetch.ahead.end.min(log_end_offset))?;
+        let end = fetch.ahead.end.min(log_end_offset).min(fetch.resumed_end.unwrap_or(log_end_offset));
+        fetch.ahead.start = self.find_offset(now, fetch.ahead.start..end)?;
         Some(fetch.ahead.start)
+    }
+
+    /// The offsets that the ended pass has not reached, if due records are among them. They never include new records,
+    /// so a series of passes that [resume](Self::resume) each other comes to an end.
+    #[must_use]
+    pub fn unvisited(&self, now: Now, fetch: &Fetch) -> Option<Range<Offset>> {
+        let end = fetch.resumed_end.unwrap_or(self.read_end_offset);
+        self.pending.next_due(fetch.ahead.start..end, now.wall).map(|due| due.offsets.start..end)
+    }
+
+    /// Limits a new pass to what an earlier one has left [unvisited](Self::unvisited), unless nothing is due there any more.
+    /// If every pass began at the lowest offset, records that keep becoming due there would hold up the higher ones.
+    pub fn resume(&self, now: Now, fetch: &mut Fetch, unvisited: Range<Offset>) {
+        let offsets = unvisited.start.max(self.log_start_offset)..unvisited.end;
+        if let Some(due) = self.pending.next_due(offsets, now.wall) {
+            fetch.ahead.start = due.offsets.start;
+            fetch.resumed_end = Some(unvisited.end);
+        }
+    }
+
+    /// Whether one of these records waits or is available.
+    #[must_use]
+    pub fn has_pending(&self, offsets: Range<Offset>) -> bool {
+        self.pending.next(offsets).is_some()
     }
 
     fn find_offset(&self, now: Now, offsets: Range<Offset>) -> Option<Offset> {

@@ -8,9 +8,9 @@ use klamm_types::{Offset, Timestamp};
 use crate::share::{DeliveryState, StateBatch, merge};
 
 /// The most batches in a chunk.
-const CHUNK_LEN_MAX: usize = 128;
+const CHUNK_LEN_MAX: usize = 48;
 /// A chunk with fewer batches is joined with the next one.
-const CHUNK_LEN_MIN: usize = 32;
+const CHUNK_LEN_MIN: usize = 12;
 /// From this many batches on, adjacent final ones are joined even if their states or counts differ. Otherwise the state
 /// would grow with every record while a single one waits.
 const JOIN_FINAL_FROM: usize = 1_000;
@@ -48,7 +48,8 @@ impl StoredRanges {
             let (bound, stored) = self.take_chunk(from);
             let (within, after) = rest.split_at(rest.partition_point(|batch| batch.first <= bound));
             rest = after;
-            batches = merge(&merge(&stored, &batches, start_offset), within, start_offset);
+            let stored = if batches.is_empty() { stored } else { merge(&stored, &batches, start_offset) };
+            batches = merge(&stored, within, start_offset);
             if joins_final {
                 batches.dedup_by(join_if_final);
             }

@@ -198,11 +198,68 @@ async fn a_fetch_finds_a_due_record_behind_more_waiting_ones_than_it_reads_at_on
     let queue = Queue::new().await;
     queue.set("klamm.share.delivery.delay.ms", "600000").await;
     let value = "x".repeat(500_000);
-    for _ in 0..12 {
+    for _ in 0..36 {
         queue.append(0, batch(&[&value])).await;
     }
     queue.append(0, stamped(wall().plus_millis(-600_000), &["old"])).await;
-    assert_eq!(queue.member(1).take().await, [(12, 12, 1)]);
+    assert_eq!(queue.member(1).take().await, [(36, 36, 1)]);
+}
+
+/// A batch of eight records, of which only those at the places in `due` do not wait for ten minutes.
+fn mostly_waiting(compression: Compression, due: &[usize]) -> Bytes {
+    let later = wall().plus_millis(600_000).0.to_string();
+    let mut builder = BatchBuilder::new(compression);
+    for place in 0..8 {
+        let headers = [(&b"klamm-deliver-at"[..], (!due.contains(&place)).then_some(later.as_bytes()))];
+        builder.append(&NewRecord { headers: &headers, ..NewRecord::new(wall(), None, None) }).unwrap();
+    }
+    builder.build().unwrap().into()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_few_due_records_of_an_uncompressed_batch_come_without_the_others() {
+    let queue = Queue::new().await;
+    queue.set("klamm.share.delivery.delay.max.ms", "3600000").await;
+    let snappy = Compression::new(Codec::Snappy, 0).unwrap();
+    let none = Compression::NONE;
+    for (compression, due) in
+        [(none, &[2, 7][..]), (none, &[0]), (none, &[1, 2, 3]), (snappy, &[4]), (none, &[5])]
+    {
+        queue.append(0, mostly_waiting(compression, due)).await;
+    }
+    let mut member = queue.member(1);
+    let fetched = member.send(fetch()).await;
+    assert_eq!(fetched.acquired(), [(2, 2, 1), (7, 8, 1), (17, 19, 1), (28, 28, 1), (37, 37, 1)]);
+    assert_eq!(fetched.partitions[0].1, [0, 8, 16, 24, 32]);
+    assert_eq!(fetched.copied, [2, 7, 8, 37]);
+
+    // The batch now begins below the log start, and a change of the settings drops what was read.
+    queue.test.partition(0).delete_records(Some(Offset(1)), Duration::from_secs(10)).done().await.unwrap();
+    queue.set("share.record.lock.duration.ms", "20000").await;
+    let fetched = member.send(with_acks(fetch(), &[(2, 2, RELEASE)])).await;
+    assert_eq!((fetched.acquired(), fetched.copied), (vec![(2, 2, 2)], vec![2]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scattered_records_at_low_offsets_do_not_starve_the_higher_ones() {
+    let queue = Queue::new().await;
+    queue.set("klamm.share.delivery.delay.max.ms", "3600000").await;
+    for _ in 0..6 {
+        queue.append(0, mostly_waiting(Compression::NONE, &[1])).await;
+        queue.append(0, mostly_waiting(Compression::NONE, &[])).await;
+    }
+    let release = |offsets: &[i64]| {
+        let ranges: Vec<_> = offsets.iter().map(|&offset| (offset, offset, RELEASE)).collect();
+        with_acks(ShareFetchRequest { max_records: 4, ..fetch() }, &ranges)
+    };
+    let mut member = queue.member(1);
+    queue.set("share.delivery.count.limit", "10").await;
+    assert_eq!(member.send(fetch()).await.copied, [1, 17, 33, 49, 65, 81]);
+    // A change of the settings drops what was read.
+    queue.set("share.record.lock.duration.ms", "20000").await;
+    assert_eq!(member.send(release(&[1, 17, 33, 49, 65, 81])).await.copied, [1, 17, 33, 49]);
+    assert_eq!(member.send(release(&[1, 17, 33, 49])).await.copied, [65, 81]);
+    assert_eq!(member.send(release(&[65, 81])).await.copied, [1, 17, 33, 49]);
 }
 
 #[tokio::test]

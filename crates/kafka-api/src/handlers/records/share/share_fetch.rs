@@ -5,18 +5,20 @@
 //! next request.
 //!
 //! A response has the partitions that its request names, and those of the session that have records or an error. Its
-//! records are not copied: they are slices of the log files.
+//! records are not copied: they are slices of the log files. Only with a delay, the few due records of a batch are.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_broker_coordinators::{FetchLimits, FetchedPartition, ShareFetch, ShareMember, TopicIdPartition};
+use klamm_broker_coordinators::{
+    FetchLimits, FetchedBatches, FetchedPartition, ShareFetch, ShareMember, TopicIdPartition,
+};
 use klamm_coordinator::share::partition::AcquireMode;
 use klamm_protocol::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
 use klamm_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
-use klamm_protocol::{ErrorCode, VersionRange};
+use klamm_protocol::{ErrorCode, Payload, Records, VersionRange};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -259,7 +261,11 @@ impl Responder {
                     });
                     let data = self.result_of(partition);
                     data.acquired_records = acquired.collect();
-                    data.records = files.add_all(records.batches);
+                    let parts = records.batches.into_iter().map(|batches| match batches {
+                        FetchedBatches::Stored(slice) => files.add_part(slice),
+                        FetchedBatches::Trimmed(bytes) => Payload::Bytes(bytes.into()),
+                    });
+                    data.records = Records::Parts(parts.collect());
                 }
                 Err(error) => self.fail(partition, api_error(error)),
             }

@@ -161,6 +161,8 @@ struct Fetched {
     code: ErrorCode,
     lock_timeout_ms: i32,
     partitions: Vec<(PartitionData, Vec<i64>)>,
+    /// The records that are in memory and not in files.
+    copied: Vec<i64>,
 }
 
 impl Member {
@@ -220,6 +222,18 @@ impl Member {
     }
 }
 
+fn record_offsets(batches: &[u8]) -> Vec<i64> {
+    let mut offsets = Vec::new();
+    for batch in Batches::new(batches).map(Result::unwrap) {
+        batch.verify_crc().unwrap();
+        let mut records = batch.records(0).unwrap();
+        while let Some(record) = records.next_record().unwrap() {
+            offsets.push(record.offset.0);
+        }
+    }
+    offsets
+}
+
 impl Fetched {
     fn new(response: Response<klamm_protocol::messages::ShareFetchResponse>) -> Self {
         let (response, files) = match response {
@@ -227,12 +241,13 @@ impl Fetched {
             Response::WithFiles(response, files) => (response, files),
             Response::NotExpected | Response::CloseConnection => panic!("there is a response"),
         };
+        let mut copied = Vec::new();
         let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions).map(|data| {
             let bytes = data.records.parts().iter().flat_map(|part| match part {
                 Payload::External(external) => files.get(external.token).unwrap().to_vec().unwrap(),
                 Payload::Bytes(bytes) => {
-                    assert!(bytes.is_empty(), "records are not copied");
-                    Vec::new()
+                    copied.extend(record_offsets(bytes));
+                    bytes.to_vec()
                 }
             });
             let bytes: Vec<u8> = bytes.collect();
@@ -243,6 +258,7 @@ impl Fetched {
             code: ErrorCode::from_code(response.error_code).unwrap(),
             lock_timeout_ms: response.acquisition_lock_timeout_ms,
             partitions: partitions.collect(),
+            copied,
         }
     }
 
@@ -258,7 +274,9 @@ impl Fetched {
         ranges.map(|range| (range.first_offset, range.last_offset, range.delivery_count)).collect()
     }
 
+    /// The batches of a response that copies no records.
     fn batches(&self) -> Vec<i64> {
+        assert!(self.copied.is_empty(), "{:?}", self.copied);
         self.partitions.iter().flat_map(|(_, offsets)| offsets.clone()).collect()
     }
 
