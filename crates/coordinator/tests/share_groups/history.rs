@@ -39,16 +39,10 @@ pub(crate) struct Records {
     start_offset: Option<i64>,
     /// The highest one that has read the state.
     leader_epoch: Option<LeaderEpoch>,
-    /// The state was deleted, and a late copy of its initialization has created it again. No group uses it, and the
-    /// deletion has ended all promises about its records.
-    is_orphan: bool,
 }
 
 impl Records {
     pub(crate) fn on_delivered(&self, offset: i64, count: i16, wall: i64) {
-        if self.is_orphan {
-            return;
-        }
         let start = self.start_offset.expect("Q-3: a record is delivered before the start offset is stored");
         assert!(offset >= start && !self.stored_done.contains(&offset), "Q-2: {offset} is delivered again");
         assert!(
@@ -60,10 +54,7 @@ impl Records {
 
     /// A member has learned that its accept or reject has succeeded.
     pub(crate) fn on_confirmed(&self, offset: i64) {
-        assert!(
-            self.is_orphan || self.stored_done.contains(&offset),
-            "Q-2: {offset} is confirmed and not stored"
-        );
+        assert!(self.stored_done.contains(&offset), "Q-2: {offset} is confirmed and not stored");
     }
 
     pub(crate) fn on_release_confirmed(&mut self, offset: i64, due: i64) {
@@ -72,10 +63,7 @@ impl Records {
 
     pub(crate) fn on_dead_letter(&mut self, range: &DeadLetterRange) {
         for offset in range.first.0..=range.last.0 {
-            assert!(
-                self.is_orphan || self.stored_archiving.contains(&offset),
-                "Q-9: {offset} has a dead letter too early"
-            );
+            assert!(self.stored_archiving.contains(&offset), "Q-9: {offset} has a dead letter too early");
             self.dead_letters.insert(offset);
         }
     }
@@ -126,6 +114,8 @@ pub(crate) struct History {
     records: BTreeMap<StateId, Records>,
     /// The committed state, and the number of the change that has created it.
     current: Option<(StateId, u64)>,
+    /// The number of the newest change that has deleted the state.
+    deleted_by: u64,
 }
 
 impl History {
@@ -154,18 +144,23 @@ impl History {
             if let Some((_, created_by)) = self.current {
                 assert!(change > created_by, "Q-2: the late {request:?} undoes change {created_by}");
                 network.count("state replaced");
-            } else if let Some(deleted) = id.and_then(|id| self.records.get_mut(&id)) {
-                deleted.is_orphan = true;
-                network.count("orphaned state");
+            } else {
+                assert!(
+                    change >= self.deleted_by,
+                    "Q-7: the late {request:?} undoes change {}",
+                    self.deleted_by
+                );
             }
             self.current = id.map(|id| (id, change));
+        }
+        if let (StateOperation::Delete { .. }, StateSender::Change(change)) =
+            (&request.operation, request.sender)
+        {
+            self.deleted_by = self.deleted_by.max(change);
         }
         let Some(state) = state else { return };
         let has_dead_letter_topic = self.has_dead_letter_topic;
         let records = self.records(state_id(&state));
-        if records.is_orphan {
-            return;
-        }
         match &request.operation {
             StateOperation::Read(epoch) => records.leader_epoch = records.leader_epoch.max(Some(*epoch)),
             StateOperation::Write(write) => {

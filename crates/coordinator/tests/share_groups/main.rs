@@ -67,8 +67,8 @@ fn a_share_group_keeps_its_invariants_with_many_seeds() {
 }
 
 #[test]
-fn a_late_initialization_after_a_deletion_harms_no_later_group() {
-    assert!(run(166..167, None).contains_key("orphaned state"));
+fn a_late_initialization_after_a_deletion_is_refused() {
+    assert!(run(166..167, None).contains_key("initialization after deletion"));
 }
 
 #[test]

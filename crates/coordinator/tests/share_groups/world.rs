@@ -9,7 +9,7 @@ use klamm_coordinator::group::{
     ShareRequest, ShareResponse,
 };
 use klamm_coordinator::share::partition::{Delays, PartitionConfig};
-use klamm_coordinator::share::state::{ShareShard, StateConfig};
+use klamm_coordinator::share::state::{ShareShard, StateConfig, StateOperation};
 use klamm_types::{Offset, PartitionId};
 
 use crate::changes::Change;
@@ -24,6 +24,8 @@ const STEP_MS: i64 = 10;
 const FAULTS_MS: i64 = 20_000;
 const SESSION_TIMEOUT_MS: i32 = 1200;
 const SNAPSHOT_INTERVAL_MS: i64 = 1500;
+/// How long the share coordinator remembers a deletion.
+const DELETION_MARK_MS: i64 = 300_000;
 
 /// A bug in the simulated service, which shows that the checks find it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -118,6 +120,8 @@ impl World {
             world.groups.request(&mut world.env.network, None, GroupRequest::DeleteGroup(GROUP.into()));
             (0..PARTITIONS).all(|partition| world.states.committed.state(&key(partition)).is_none())
         });
+        self.env.network.time += DELETION_MARK_MS;
+        self.run_until("Q-7: a deleted group leaves records", |world| world.states.log_len() == 0);
         self.env.network.events
     }
 
@@ -268,6 +272,13 @@ impl World {
         let Environment { network, history, log, .. } = &mut self.env;
         if request.partition == 0 && result.is_ok() {
             history.on_committed(network, &request, &self.states.committed, log);
+        }
+        let is_initialization = matches!(request.operation, StateOperation::Initialize { .. });
+        if is_initialization
+            && result.is_err()
+            && self.states.committed.state(&key(request.partition)).is_none()
+        {
+            network.count("initialization after deletion");
         }
         network.send(Message::StateResponse(request, result));
         true

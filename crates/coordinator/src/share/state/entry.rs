@@ -9,6 +9,10 @@ use crate::share::{ShareState, StateBatch, StateSummary};
 /// The most batches in a record of a snapshot, which then has at most 128 kB.
 const SNAPSHOT_RECORD_BATCHES_MAX: usize = 4_000;
 
+/// The state epoch of a *deletion mark*: an empty snapshot that replaces a deleted state, with the time at which the group
+/// began the deletion as `initialized_at`. It fences late initializations, which a tombstone cannot, as it has no value.
+pub(super) const DELETED_EPOCH: i32 = -1;
+
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     /// That of the newest snapshot, which may be partial.
@@ -54,6 +58,10 @@ impl Entry {
                 Some(entry)
             }
         }
+    }
+
+    pub(super) fn is_deletion_mark(&self) -> bool {
+        self.header.state_epoch == DELETED_EPOCH
     }
 
     fn merge(&mut self, progress: Progress, batches: &[StateBatch]) {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use klamm_metadata::PersistentMap;
 use klamm_types::{LeaderEpoch, Offset, ProducerId, Timestamp};
 
-use super::entry::Entry;
+use super::entry::{DELETED_EPOCH, Entry};
 use super::record::{self, Progress, SnapshotHeader, StateRecord, StateValue};
 use crate::share::{ShareKey, ShareState, StateBatch, StateError, StateSummary, StateWrite, merge};
 use crate::{Context, Effects, MalformedRecord, RecordPosition, RequestId, Shard, TopicChanges};
@@ -36,7 +36,7 @@ impl Default for StateConfig {
 /// An operation on the state of a share partition. Each can be repeated.
 ///
 /// `issued_at` is the wall time at which the group began the change; Kafka's requests have none. It fences an operation
-/// that arrives after a later initialization. State epochs cannot: they begin again when a group is deleted.
+/// that arrives after a later change. State epochs cannot: they begin again when a group is deleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StateOperation {
     /// Creates the state, or resets it if the epoch is higher or the change is a later one. Otherwise nothing changes.
@@ -94,12 +94,16 @@ impl ShareShard {
     /// The state of a share partition, without fencing any leader.
     #[must_use]
     pub fn state(&self, key: &ShareKey) -> Option<ShareState> {
-        self.entries.get(key).map(Entry::state)
+        self.live_entry(key).map(Entry::state)
     }
 
     #[must_use]
     pub fn summary(&self, key: &ShareKey) -> Option<StateSummary> {
-        self.entries.get(key).map(Entry::summary)
+        self.live_entry(key).map(Entry::summary)
+    }
+
+    fn live_entry(&self, key: &ShareKey) -> Option<&Entry> {
+        self.entries.get(key).filter(|entry| !entry.is_deletion_mark())
     }
 
     fn execute(
@@ -115,11 +119,10 @@ impl ShareShard {
         let returns_state = matches!(operation, StateOperation::Read(_));
         let value = match operation {
             StateOperation::Summarize => return Ok(StateOutcome::Summary(self.summary(key))),
-            // A change that does both deletes first.
-            StateOperation::Delete { issued_at } if self.lateness_ms(key, issued_at).is_some() => {
-                return Err(StateError::FencedStateEpoch);
+            StateOperation::Delete { issued_at: None } => StateValue::Tombstone,
+            StateOperation::Delete { issued_at: Some(issued_at) } => {
+                self.delete(context.wall, key, issued_at)?
             }
-            StateOperation::Delete { .. } => StateValue::Tombstone,
             _ if !exists(context, key) => return Err(StateError::UnknownPartition),
             StateOperation::Initialize { state_epoch, start_offset, issued_at } => {
                 self.initialize(context.wall, key, state_epoch, start_offset, issued_at)?
@@ -133,10 +136,25 @@ impl ShareShard {
         Ok(state.map_or(StateOutcome::Done, StateOutcome::State))
     }
 
-    /// How long before the change that has initialized the state an operation was issued. `None` if it was issued later.
+    /// How long before the change that has initialized or deleted the state an operation was issued. `None` if it was issued later.
     fn lateness_ms(&self, key: &ShareKey, issued_at: Option<Timestamp>) -> Option<i64> {
         let lateness_ms = self.entries.get(key)?.header.initialized_at.millis_since(issued_at?);
         (0..=LATENESS_MAX_MS).contains(&lateness_ms).then_some(lateness_ms)
+    }
+
+    fn delete(
+        &self,
+        wall: Timestamp,
+        key: &ShareKey,
+        issued_at: Timestamp,
+    ) -> Result<StateValue, StateError> {
+        let is_late = self.lateness_ms(key, Some(issued_at)).is_some();
+        match self.entries.get(key).filter(|_| is_late) {
+            Some(mark) if mark.is_deletion_mark() => Ok(mark.update(mark.progress, Vec::new())),
+            // This includes the deletion's own change: one that also initializes deletes first.
+            Some(_) => Err(StateError::FencedStateEpoch),
+            None => Ok(self.empty_snapshot(wall, key, DELETED_EPOCH, None, issued_at)),
+        }
     }
 
     fn initialize(
@@ -152,24 +170,34 @@ impl ShareShard {
         }
         let lateness_ms = self.lateness_ms(key, issued_at);
         let may_be_repeated = issued_at.is_none() || lateness_ms == Some(0);
-        let snapshot_epoch = match self.entries.get(key) {
+        match self.entries.get(key) {
             Some(entry) if entry.header.state_epoch > state_epoch || lateness_ms > Some(0) => {
-                return Err(StateError::FencedStateEpoch);
+                Err(StateError::FencedStateEpoch)
             }
             Some(entry) if entry.header.state_epoch == state_epoch && may_be_repeated => {
-                return Ok(entry.update(entry.progress, Vec::new()));
+                Ok(entry.update(entry.progress, Vec::new()))
             }
-            Some(entry) => entry.header.snapshot_epoch.wrapping_add(1),
-            None => 0,
-        };
+            _ => Ok(self.empty_snapshot(wall, key, state_epoch, start_offset, issued_at.unwrap_or(wall))),
+        }
+    }
+
+    fn empty_snapshot(
+        &self,
+        wall: Timestamp,
+        key: &ShareKey,
+        state_epoch: i32,
+        start_offset: Option<Offset>,
+        initialized_at: Timestamp,
+    ) -> StateValue {
+        let snapshot_epoch =
+            self.entries.get(key).map_or(0, |entry| entry.header.snapshot_epoch.wrapping_add(1));
         let complete_count = if start_offset.is_some() { 0 } else { -1 };
-        let initialized_at = issued_at.unwrap_or(wall);
-        Ok(StateValue::Snapshot {
+        StateValue::Snapshot {
             header: SnapshotHeader { snapshot_epoch, state_epoch, initialized_at, written_at: wall },
             progress: Progress { leader_epoch: LeaderEpoch(0), start_offset, complete_count },
             batches: Vec::new(),
             is_partial: false,
-        })
+        }
     }
 
     fn read(&self, key: &ShareKey, leader_epoch: LeaderEpoch) -> Result<StateValue, StateError> {
@@ -196,7 +224,7 @@ impl ShareShard {
     }
 
     fn entry_for_leader(&self, key: &ShareKey, leader_epoch: LeaderEpoch) -> Result<&Entry, StateError> {
-        let entry = self.entries.get(key).ok_or(StateError::NotInitialized)?;
+        let entry = self.live_entry(key).ok_or(StateError::NotInitialized)?;
         if leader_epoch < entry.progress.leader_epoch {
             return Err(StateError::FencedLeaderEpoch);
         }
@@ -226,10 +254,10 @@ impl ShareShard {
     fn delete_where(
         &mut self,
         context: &Context,
-        is_gone: impl Fn(&ShareKey) -> bool,
+        is_gone: impl Fn(&ShareKey, &Entry) -> bool,
         effects: &mut StateEffects,
     ) {
-        for key in self.entries.clone().keys().filter(|key| is_gone(key)) {
+        for (key, _) in self.entries.clone().iter().filter(|(key, entry)| is_gone(key, entry)) {
             self.append(context, key, StateValue::Tombstone, effects);
         }
     }
@@ -254,6 +282,12 @@ impl ShareShard {
 
 fn exists(context: &Context, key: &ShareKey) -> bool {
     context.image.topics.topic(key.topic_id).is_some_and(|topic| topic.partition(key.partition).is_some())
+}
+
+/// Whether `entry` is a deletion mark whose time to fence has passed, or was set by a wrong clock.
+fn is_expired_mark(wall: Timestamp, entry: &Entry) -> bool {
+    entry.is_deletion_mark()
+        && wall.millis_since(entry.header.initialized_at).saturating_abs() > LATENESS_MAX_MS
 }
 
 impl Shard for ShareShard {
@@ -285,7 +319,8 @@ impl Shard for ShareShard {
         self.next_maintenance = Some(context.now.plus_millis(self.config.snapshot_interval_ms));
         // Topics that were deleted while the shard had no leader. This does not run on loading, when the metadata may be
         // older than that of the previous leader.
-        self.delete_where(context, |key| !exists(context, key), effects);
+        self.delete_where(context, |key, _| !exists(context, key), effects);
+        self.delete_where(context, |_, entry| is_expired_mark(context.wall, entry), effects);
         self.renew_snapshots(context, effects);
     }
 
@@ -295,7 +330,7 @@ impl Shard for ShareShard {
 
     fn on_topics_changed(&mut self, context: &Context, changes: &TopicChanges, effects: &mut StateEffects) {
         for (_, topic_id) in &changes.deleted {
-            self.delete_where(context, |key| key.topic_id == *topic_id, effects);
+            self.delete_where(context, |key, _| key.topic_id == *topic_id, effects);
         }
     }
 

@@ -212,6 +212,45 @@ fn an_operation_of_an_earlier_change_is_fenced_unless_a_clock_was_wrong() {
 }
 
 #[test]
+fn a_deletion_fences_earlier_initializations_for_five_minutes_and_then_leaves_nothing() {
+    let mut test = TestShard::new();
+    let delete = |time| StateOperation::Delete { issued_at: Some(Timestamp(time)) };
+    let create = |time| StateOperation::Initialize {
+        state_epoch: 1,
+        start_offset: None,
+        issued_at: Some(Timestamp(time)),
+    };
+    // Partition 1 has no state, because its initialization is late.
+    for partition in [0, 1] {
+        for time in [20, 20, 5] {
+            test.execute(partition, delete(time)).unwrap();
+        }
+    }
+    test.pass_interval();
+    test.shard = test.replayed(test.shard.prunable_to(), test.log.len());
+    test.step(|shard, context, effects| shard.on_loaded(context, effects));
+    for partition in [0, 1] {
+        assert_eq!(test.execute(partition, create(10)), Err(StateError::FencedStateEpoch));
+        assert_eq!(
+            test.execute(partition, StateOperation::Read(LeaderEpoch(0))),
+            Err(StateError::NotInitialized)
+        );
+        assert_eq!(test.shard.summary(&key(partition)), None);
+    }
+    test.execute(0, create(20)).unwrap();
+    assert_eq!(test.summary().state_epoch, 1);
+    test.execute(0, delete(30)).unwrap();
+
+    test.now = Timestamp(300_000);
+    test.pass_interval();
+    assert_eq!(test.shard.prunable_to(), Offset(test.log.len().try_into().unwrap()));
+    assert!(
+        test.log.iter().rev().take(2).all(|(_, value)| value.is_none()),
+        "both keys end with a tombstone"
+    );
+}
+
+#[test]
 fn a_leader_of_a_deleted_group_cannot_write_to_its_successor() {
     let mut test = TestShard::new();
     let late = StateWrite { initialized_at: Some(test.now), ..write(10, 0, &[]) };
