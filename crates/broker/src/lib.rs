@@ -42,4 +42,4 @@ pub use replication::service::{HostedPartitions, ReplicaService};
 pub use storage::cleaner::{CleanerConfig, CleanerGauges, LogCleaner};
 pub use storage::disks::Disk;
 pub use storage::log_dirs::{LogDirStatus, LogDirs, RecoveryVerdict};
-pub use storage::moves::{DirMoves, FutureReplica, MoveRefused};
+pub use storage::moves::{DirMoves, FutureReplica, MoveGauges, MoveRefused};

@@ -41,6 +41,8 @@ counters! {
     repair_bytes_in,
     /// Bytes that the scrub has read.
     scrubbed_bytes,
+    /// Moves between log directories that an error has ended.
+    failed_dir_moves,
     /// Problems that an operator must look at. Each is logged.
     alarms,
 }

@@ -43,6 +43,15 @@ pub struct FutureReplica {
     pub offset_lag: u64,
 }
 
+/// The moves of a broker at one moment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MoveGauges {
+    /// Includes those that wait for their turn.
+    pub moves: usize,
+    /// The bytes of segments that the copies lack.
+    pub remaining_bytes: u64,
+}
+
 /// The moves of a broker.
 #[derive(Debug, Default)]
 pub struct DirMoves {
@@ -155,6 +164,7 @@ impl DirMoves {
             Ok(begun) => *files = Some(begun),
             Err(error) => {
                 tracing::error!(partition = %name, %to, %error, "cannot move the replica");
+                manager.metrics().failed_dir_moves.add(1);
                 self.end(manager, &added, &mut files);
                 return Err(MoveRefused::Storage);
             }
@@ -209,6 +219,17 @@ impl DirMoves {
                 offset_lag: progress.end_offset.distance_to(log.log_end_offset()),
             }
         })
+    }
+
+    /// Does not wait for a disk.
+    #[must_use]
+    pub fn gauges(manager: &ReplicaManager) -> MoveGauges {
+        let moves: Vec<_> = manager.moves.moves.lock().values().cloned().collect();
+        let remaining_bytes = moves.iter().map(|moving| {
+            let copied_bytes = moving.progress.lock().size_bytes;
+            moving.partition.log().size_bytes().saturating_sub(copied_bytes)
+        });
+        MoveGauges { moves: moves.len(), remaining_bytes: remaining_bytes.sum() }
     }
 
     fn prefer(&self, name: &TopicPartition, dir: &Path) {

@@ -235,6 +235,7 @@ impl Collector for NodeCollector {
             of_followers(&broker, &mut samples)?;
             host::write_disks(&broker, &mut samples)?;
             host::write_demotions(&broker, &mut samples)?;
+            host::write_moves(&broker, &mut samples)?;
             host::write_flushes(&broker, &mut samples)?;
             partitions::write_partitions(&broker, &mut samples)?;
             groups::write_groups(&coordinators.groups, &mut samples)?;

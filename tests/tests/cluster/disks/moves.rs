@@ -4,12 +4,13 @@ use std::fs;
 use std::time::Duration;
 
 use klamm_client::{Admin, LogDirReplica, NewTopic, ProducerOptions};
-use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::workload::{Writers, verify};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 use serde_json::Value;
 
 use super::directories::{ends_of, until_written};
+use crate::admin::lag::metric;
 use crate::admin::verbs::Verbs;
 use crate::{SECOND, broker, three};
 
@@ -55,6 +56,50 @@ async fn until_only_in(cluster: &Cluster, wanted: &str) {
 async fn move_to(cluster: &Cluster, name: &str, more: &str) -> Vec<Value> {
     let line = format!("partition move-dir alone-0 shared-0 --broker 1 --to {name}{more}");
     Verbs::at(cluster, 1).rows(&line).await
+}
+
+/// Waits until node 1 reports these numbers of moves, remaining bytes and failures.
+async fn until_metrics(cluster: &Cluster, expected: [u64; 3]) {
+    wait_for("the metrics of moves", 60 * SECOND, async || {
+        let mut found = Vec::new();
+        for name in ["log_dir_moves", "log_dir_moves_remaining_bytes", "failed_log_dir_moves_total"] {
+            found.push(metric(&cluster.admin_endpoint(1), &format!("klamm_broker_{name}")).await?);
+        }
+        // Under the lowest limit, a byte is copied each second.
+        let is_expected = found[0] == expected[0] && found[2] == expected[2];
+        let has_bytes = (expected[1].saturating_sub(100)..=expected[1]).contains(&found[1]);
+        if is_expected && has_bytes { Ok(()) } else { Err(format!("{found:?}")) }
+    })
+    .await
+    .unwrap();
+}
+
+#[tokio::test]
+async fn metrics_show_moves_and_their_failures() {
+    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }.with("log.dirs", "data,disk");
+    let cluster = Cluster::start(&spec).await.unwrap();
+    let verbs = Verbs::at(&cluster, 1);
+    verbs.rows("topic create alone -p 1 -r 1").await;
+    let partitions = [TopicPartition::new(TopicName::new("alone").unwrap(), PartitionId(0))];
+    let client = cluster.client();
+    let writers = Writers::start(&client, &ProducerOptions::default(), &partitions, Duration::from_millis(2));
+    until_written(&client, &partitions, 100).await;
+    writers.stop().await;
+    let home = cluster.home(1);
+    let (source, target) =
+        if home.join("data/alone-0").is_dir() { ("data", "disk") } else { ("disk", "data") };
+    let size = verbs.rows("partition dirs --broker 1").await[0]["bytes"].as_u64().unwrap();
+    assert!(size > 1000, "{size}");
+    let admin = cluster.admin();
+
+    verbs.rows(&format!("config set broker/1 {RATE}=1")).await;
+    for (dir, expected) in [(target, [1, size, 0]), (source, [0, 0, 0]), (target, [1, size, 0])] {
+        LogDirReplica::move_all(&admin, broker(1), &partitions, dir).await.unwrap();
+        until_metrics(&cluster, expected).await;
+    }
+    fs::rename(home.join(target), home.join("unplugged")).unwrap();
+    verbs.rows(&format!("config set broker/1 {RATE}=100000000")).await;
+    until_metrics(&cluster, [0, 0, 1]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -118,6 +118,7 @@ fn step(manager: &ReplicaManager, moving: &Arc<Move>, bytes_max: u64) -> (u64, N
         Some(Err(error)) => {
             let dir = moving.partition.log().log_dir().path().display();
             tracing::error!(%partition, %to, %error, replica_in = %dir, "the move of a replica has failed");
+            manager.metrics().failed_dir_moves.add(1);
         }
     }
     manager.moves.end(manager, moving, &mut locked);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use klamm_broker::{Broker, Disk};
+use klamm_broker::{Broker, DirMoves, Disk};
 use prometheus_client::encoding::EncodeMetric as _;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
@@ -92,6 +92,17 @@ pub(super) fn write_disks(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt
         }
     }
     Ok(())
+}
+
+pub(super) fn write_moves(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
+    let gauges = DirMoves::gauges(broker.replicas());
+    let help = "Replicas that move between log directories, or wait for their turn";
+    samples.gauge("broker_log_dir_moves", help, as_gauge(gauges.moves))?;
+    let help = "Bytes that moves between log directories have yet to copy";
+    let remaining_bytes = i64::try_from(gauges.remaining_bytes).unwrap_or(i64::MAX);
+    samples.gauge("broker_log_dir_moves_remaining_bytes", help, remaining_bytes)?;
+    let help = "Moves between log directories that an error has ended; the log names them";
+    samples.counter("broker_failed_log_dir_moves", help, broker.replicas().metrics().failed_dir_moves.get())
 }
 
 /// Which disks are hung or demoted.
