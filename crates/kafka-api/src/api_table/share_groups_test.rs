@@ -120,3 +120,19 @@ async fn a_share_group_does_not_disclose_its_topics() {
         }
     }
 }
+
+#[tokio::test]
+async fn records_in_flight_are_counted_only_for_users_who_may_describe_the_cluster() {
+    let request = |_| DescribeConfigsRequest {
+        resources: vec![describe_configs_request::DescribeConfigsResource {
+            resource_type: crate::handlers::configs::share_records::RESOURCE_TYPE,
+            resource_name: "1".to_owned(),
+            configuration_keys: Some(vec!["g".to_owned()]),
+        }],
+        ..Default::default()
+    };
+    allowing(&[Operation::All], &[Operation::All]).await.refuses(CLUSTER, request).await;
+    let on_cluster = |operation| [allowed(ResourceType::Cluster, "kafka-cluster", operation)];
+    guarded(&on_cluster(Operation::DescribeConfigs)).await.refuses(CLUSTER, request).await;
+    guarded(&on_cluster(Operation::Describe)).await.refuses(0, request).await;
+}

@@ -67,13 +67,26 @@ struct PartitionRow<'a> {
 
 /// A member, in JSON.
 #[derive(Serialize)]
-struct MemberRow<'a> {
+pub(super) struct MemberRow<'a> {
     group: &'a str,
-    member: &'a str,
-    instance: Option<&'a str>,
-    client_id: &'a str,
-    host: &'a str,
+    pub(super) member: &'a str,
+    pub(super) instance: Option<&'a str>,
+    pub(super) client_id: &'a str,
+    pub(super) host: &'a str,
     partitions: Vec<String>,
+}
+
+impl<'a> MemberRow<'a> {
+    pub(super) fn new(group: &'a GroupDescription, member: &'a GroupMember) -> Self {
+        Self {
+            group: &group.group,
+            member: &member.member,
+            instance: member.instance.as_deref(),
+            client_id: &member.client_id,
+            host: &member.host,
+            partitions: member.partitions.iter().map(ToString::to_string).collect(),
+        }
+    }
 }
 
 pub(super) async fn run(args: &DescribeArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
@@ -192,14 +205,7 @@ fn row<'a>(
 }
 
 fn print_members(group: &GroupDescription, format: Format, stdout: &mut impl Write) -> Result<(), Failure> {
-    let rows = group.members.iter().map(|member| MemberRow {
-        group: &group.group,
-        member: &member.member,
-        instance: member.instance.as_deref(),
-        client_id: &member.client_id,
-        host: &member.host,
-        partitions: member.partitions.iter().map(ToString::to_string).collect(),
-    });
+    let rows = group.members.iter().map(|member| MemberRow::new(group, member));
     if format == Format::Json {
         for row in rows {
             json::line(stdout, &row)?;

@@ -5,18 +5,15 @@ use std::io::{self, Write};
 use klamm_client::GroupDescription;
 use serde::Serialize;
 
+use super::describe::MemberRow;
 use crate::output::columns::{Columns, ids, or_hyphen, printable};
 use crate::output::{Format, json};
 
 /// A member, in JSON.
 #[derive(Serialize)]
-struct MemberRow<'a> {
-    group: &'a str,
-    member: &'a str,
-    instance: Option<&'a str>,
-    client_id: &'a str,
-    host: &'a str,
-    partitions: Vec<String>,
+struct StreamsMemberRow<'a> {
+    #[serde(flatten)]
+    member: MemberRow<'a>,
     process: &'a str,
     active_tasks: &'a [String],
     standby_tasks: &'a [String],
@@ -30,13 +27,8 @@ pub(super) fn print_members(
 ) -> io::Result<()> {
     let mut rows = group.members.iter().filter_map(|member| {
         let streams = member.streams.as_ref()?;
-        Some(MemberRow {
-            group: &group.group,
-            member: &member.member,
-            instance: member.instance.as_deref(),
-            client_id: &member.client_id,
-            host: &member.host,
-            partitions: member.partitions.iter().map(ToString::to_string).collect(),
+        Some(StreamsMemberRow {
+            member: MemberRow::new(group, member),
             process: &streams.process,
             active_tasks: &streams.active_tasks,
             standby_tasks: &streams.standby_tasks,
@@ -51,11 +43,11 @@ pub(super) fn print_members(
     let mut columns = Columns::new(titles).only_if(has_warmups, &["WARM-UP"]);
     for row in rows {
         let cells = [
-            row.member,
-            &or_hyphen(row.instance),
+            row.member.member,
+            &or_hyphen(row.member.instance),
             row.process,
-            row.client_id,
-            row.host,
+            row.member.client_id,
+            row.member.host,
             &ids(row.active_tasks),
             &ids(row.standby_tasks),
             &ids(row.warmup_tasks),
