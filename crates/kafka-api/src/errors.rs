@@ -7,6 +7,10 @@ use klamm_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, FrameError, He
 use crate::login::handshake::HandshakeError;
 use crate::server::config::ConfigError;
 
+/// Kafka's text of `UNKNOWN_TOPIC_OR_PARTITION`, for responses whose message its tools for share groups and Streams
+/// groups print.
+pub(crate) const UNKNOWN_TOPIC_MESSAGE: &str = "This server does not host this topic-partition.";
+
 /// An invalid or unsupported request. It closes the connection, since the client would not understand any response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {

@@ -181,9 +181,13 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         steps: "features",
-        kafka: &["Feature: eligible.leader.replicas.version *", "Feature: kraft.version *"],
-        klamm: &[],
-        why: "features that are not supported are not listed; eligible leader replicas are always on, and the quorum of controllers is not Kafka's",
+        kafka: &[
+            "Feature: kraft.version SupportedMinVersion: 0 SupportedMaxVersion: 1 FinalizedVersionLevel: 0 *",
+        ],
+        klamm: &[
+            "Feature: kraft.version SupportedMinVersion: 0 SupportedMaxVersion: 1 FinalizedVersionLevel: 1 *",
+        ],
+        why: "voters can always be changed; the recorded Kafka has a static quorum, and shows 1 with a dynamic one",
     },
     Difference {
         steps: "features",
@@ -196,24 +200,6 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         kafka: &["workers jobs 0 0 0", "workers jobs 0 0 0 0"],
         klamm: &["workers jobs 0 6 0", "workers jobs 0 0 6 0"],
         why: "the start offset is current; Kafka stores the one from before the last acknowledgement",
-    },
-    Difference {
-        steps: "share-delete-offsets-unknown-topic share-active-delete-offsets",
-        kafka: &[
-            "nowhere Error: This server does not host this topic-partition.",
-            "*Error: The group is not empty.",
-        ],
-        klamm: &[
-            "nowhere Error: this broker does not host the topic or partition",
-            "*Error: the group is not empty",
-        ],
-        why: WORDS,
-    },
-    Difference {
-        steps: "empty-delete",
-        kafka: &["*UnknownTopicOrPartitionException: This server does not host this topic-partition."],
-        klamm: &["*UnknownTopicOrPartitionException: the topic does not exist"],
-        why: WORDS,
     },
     Difference {
         steps: "elect-unknown",

@@ -60,10 +60,13 @@ impl Normal {
     }
 }
 
-/// Kafka returns groups and members in the order of its hash tables. A list of bare names has no header.
+/// Kafka returns groups and members in the order of its hash tables, which depends on their history. Rows of offsets
+/// keep their order. A list of bare names has no header.
 fn sort_rows(lines: &mut [String]) {
     if let Some(header) = lines.iter().position(|line| line.starts_with("GROUP ")) {
-        lines[header + 1..].sort();
+        if !lines[header].contains(" TOPIC PARTITION ") {
+            lines[header + 1..].sort();
+        }
     } else if lines.iter().all(|line| !line.is_empty() && !line.contains(' ')) {
         lines.sort();
     }

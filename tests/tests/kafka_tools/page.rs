@@ -30,7 +30,7 @@ pub(crate) fn with_differences(page: &str) -> String {
 const INTRODUCTION: &str = "
 A test runs Kafka's tools (4.4.0) through the scripts in `tests/tests/kafka_tools`, and compares their output and
 exit codes with a recording against Apache Kafka 4.4.0. These are all differences; the table is generated from `differences.rs` in that folder.
-Ports, ids, times, sizes and speeds are not compared. `*` stands for any text, and `! ` marks a line of standard error.
+Ports, ids, times, sizes, speeds and the order of groups and members are not compared. `*` stands for any text, and `! ` marks a line of standard error.
 
 | step | only against Kafka | only here | why |
 |---|---|---|---|

@@ -1,5 +1,6 @@
 //! `klamm cluster features`, `upgrade` and `unregister`.
 
+use klamm_client::LifecycleAdmin;
 use klamm_protocol::messages::UpdateFeaturesRequest;
 use klamm_protocol::messages::update_features_request::FeatureUpdateKey;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
@@ -40,6 +41,10 @@ async fn a_feature_is_upgraded_only_when_that_is_confirmed() {
     assert_eq!(verbs.rows("cluster upgrade transaction.version=2 --yes").await, change(true));
     assert!(verbs.rows("cluster features").await.contains(&at(2)));
     assert!(verbs.rows("cluster upgrade --yes").await.is_empty());
+
+    // `kafka-features.sh upgrade --release-version` also names the features that are always on.
+    let fixed = [("eligible.leader.replicas.version".to_owned(), 1), ("kraft.version".to_owned(), 1)];
+    LifecycleAdmin::new(cluster.admin()).upgrade_features(&fixed, false).await.unwrap();
 }
 
 #[tokio::test]

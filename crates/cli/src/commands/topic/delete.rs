@@ -71,7 +71,11 @@ pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Ex
             Err(error) if error.code == ErrorCode::UnknownTopicOrPartition && args.if_exists => {
                 say(&format!("{name} does not exist"));
             }
-            Err(error) => {
+            Err(mut error) => {
+                if error.code == ErrorCode::UnknownTopicOrPartition {
+                    // The broker's text is Kafka's, which suggests that another broker has the topic.
+                    error.message = Some("the topic does not exist".to_owned());
+                }
                 exit = exit.max(complain(&Failure::Rejected { subject: format!("topic {name}"), error }));
             }
         }

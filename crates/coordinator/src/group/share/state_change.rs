@@ -212,7 +212,7 @@ impl ShareGroup {
     /// Checks that an administrator may change the state of the group.
     fn check_idle(&self) -> Result<(), ApiError> {
         if !self.is_empty() {
-            return Err(ApiError::from(ErrorCode::NonEmptyGroup));
+            return Err(ApiError::new(ErrorCode::NonEmptyGroup, "The group is not empty."));
         }
         if self.pending.is_some() { Err(busy()) } else { Ok(()) }
     }

@@ -7,6 +7,26 @@ use klamm_metadata::{FeatureRange, shown_level};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::api_versions::{FeatureSource, Features, FinalizedFeature, SupportedFeature};
 
+/// A feature of Kafka that is always at level 1 here. It has no record, and brokers do not register it.
+pub(super) struct FixedFeature {
+    pub(super) name: &'static str,
+    /// Why it cannot be disabled.
+    pub(super) reason: &'static str,
+}
+
+impl FixedFeature {
+    pub(super) const LEVEL: i16 = 1;
+
+    const ALL: [Self; 2] = [
+        Self { name: "eligible.leader.replicas.version", reason: "eligible leader replicas are always on" },
+        Self { name: "kraft.version", reason: "the voters of the metadata quorum can always be changed" },
+    ];
+
+    pub(super) fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|feature| feature.name == name)
+    }
+}
+
 /// Reads the features from the newest metadata image.
 pub(crate) struct ClusterFeatures {
     cluster: Arc<Cluster>,
@@ -20,7 +40,13 @@ impl ClusterFeatures {
             level_max: shown_level(&range.name, range.level_max),
             name: range.name,
         });
-        Self { cluster, supported: supported.collect() }
+        // The range is Kafka's. It also hides them from clients that cannot read a range from 0.
+        let fixed = FixedFeature::ALL.map(|feature| SupportedFeature {
+            name: feature.name.to_owned(),
+            level_min: 0,
+            level_max: FixedFeature::LEVEL,
+        });
+        Self { cluster, supported: supported.chain(fixed).collect() }
     }
 }
 
@@ -30,9 +56,11 @@ impl FeatureSource for ClusterFeatures {
         let finalized = image.features.levels();
         let finalized = finalized
             .map(|(name, level)| FinalizedFeature { name: name.to_owned(), level: shown_level(name, level) });
+        let fixed = FixedFeature::ALL
+            .map(|feature| FinalizedFeature { name: feature.name.to_owned(), level: FixedFeature::LEVEL });
         Features {
             supported: self.supported.clone(),
-            finalized: finalized.collect(),
+            finalized: finalized.chain(fixed).collect(),
             finalized_epoch: image.provenance.last_offset.0,
         }
     }
@@ -56,7 +84,11 @@ mod tests {
         let features = ClusterFeatures::new(test.cluster(), supported_features()).features();
         let metadata = features.supported.iter().find(|feature| feature.name == METADATA_VERSION).unwrap();
         assert_eq!(metadata.level_max, 33, "a new level needs its place among Kafka's names");
-        assert_eq!(features.finalized, [FinalizedFeature { name: METADATA_VERSION.to_owned(), level: 33 }]);
+        let levels: Vec<_> = features.finalized.iter().map(|one| (one.name.as_str(), one.level)).collect();
+        assert_eq!(
+            levels,
+            [(METADATA_VERSION, 33), ("eligible.leader.replicas.version", 1), ("kraft.version", 1)]
+        );
         assert_eq!(features.finalized_epoch, 1);
     }
 }

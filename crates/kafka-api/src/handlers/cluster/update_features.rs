@@ -16,6 +16,7 @@ use klamm_protocol::{ErrorCode, VersionRange};
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::controller_request::{ApiError, code_and_message, item_result, submit};
+use crate::handlers::cluster::features::FixedFeature;
 use crate::handlers::cluster::{Cluster, timeout};
 
 /// First version with a single result for all updates.
@@ -80,7 +81,8 @@ async fn submit_updates(
     version: i16,
     request: UpdateFeaturesRequest,
 ) -> Result<Vec<FeatureOutcome>, ApiError> {
-    let wanted = request.feature_updates.into_iter().map(|wanted| feature_update(version, wanted));
+    let wanted =
+        request.feature_updates.into_iter().filter_map(|wanted| feature_update(version, wanted).transpose());
     let updates: Vec<_> = wanted.collect::<Result<_, _>>()?;
     let change = UpdateFeatures { updates, validate_only: version >= 1 && request.validate_only };
     match submit(cluster, Change::UpdateFeatures(change), timeout(request.timeout_ms)).await? {
@@ -89,7 +91,8 @@ async fn submit_updates(
     }
 }
 
-fn feature_update(version: i16, wanted: FeatureUpdateKey) -> Result<FeatureUpdate, ApiError> {
+/// `None` if the update names a fixed feature with its level. The controller does not know these features.
+fn feature_update(version: i16, wanted: FeatureUpdateKey) -> Result<Option<FeatureUpdate>, ApiError> {
     let name = wanted.feature;
     let invalid = |reason: String| ApiError::new(ErrorCode::InvalidRequest, reason);
     let kind = match (version, wanted.upgrade_type) {
@@ -99,11 +102,17 @@ fn feature_update(version: i16, wanted: FeatureUpdateKey) -> Result<FeatureUpdat
         (_, 3) => Kind::UnsafeDowngrade,
         (_, kind) => return Err(invalid(format!("{name}: there is no upgrade type {kind}"))),
     };
-    let level = meant_level(&name, wanted.max_version_level).ok_or_else(|| {
-        let reason = format!("{name} has no level {} here", wanted.max_version_level);
-        ApiError::new(ErrorCode::InvalidUpdateVersion, reason)
-    })?;
-    Ok(FeatureUpdate { name, level: level.into(), kind: kind.into() })
+    let invalid_level = |reason: String| ApiError::new(ErrorCode::InvalidUpdateVersion, reason);
+    let unknown_level = || invalid_level(format!("{name} has no level {} here", wanted.max_version_level));
+    if let Some(FixedFeature { reason, .. }) = FixedFeature::named(&name) {
+        return match wanted.max_version_level {
+            FixedFeature::LEVEL => Ok(None),
+            0 => Err(invalid_level(format!("{name} cannot be disabled: {reason}"))),
+            _ => Err(unknown_level()),
+        };
+    }
+    let level = meant_level(&name, wanted.max_version_level).ok_or_else(unknown_level)?;
+    Ok(Some(FeatureUpdate { name, level: level.into(), kind: kind.into() }))
 }
 
 #[cfg(test)]
@@ -162,6 +171,25 @@ mod tests {
             (response.error_code, response.results.len()),
             (ErrorCode::InvalidUpdateVersion.code(), 0)
         );
+    }
+
+    #[test]
+    fn a_fixed_feature_accepts_only_its_level_and_does_not_reach_the_controller() {
+        for name in ["eligible.leader.replicas.version", "kraft.version"] {
+            let test = TestCluster::with_brokers(&[(1, false)]);
+            let fixed =
+                |level, kind| FeatureUpdateKey { feature: name.to_owned(), ..wanted(level, kind, false) };
+            for (update, text) in [(fixed(0, 3), "cannot be disabled"), (fixed(2, 1), "has no level 2")] {
+                let response = ask(&test, 2, vec![wanted(1, 1, false), update]);
+                assert_eq!(response.error_code, ErrorCode::InvalidUpdateVersion.code());
+                assert!(response.error_message.unwrap().contains(text));
+            }
+            test.reply(Ok(outcome(ErrorCode::None)));
+            let response = ask(&test, 1, vec![fixed(1, 1), wanted(1, 1, false)]);
+            assert_eq!((response.error_code, response.results.len()), (0, 2));
+            let [Change::UpdateFeatures(change)] = &test.changes()[..] else { panic!("one change") };
+            assert_eq!(change.updates.iter().map(|update| &update.name).collect::<Vec<_>>(), ["f"]);
+        }
     }
 
     #[test]

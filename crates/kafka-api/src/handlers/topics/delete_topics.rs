@@ -16,6 +16,7 @@ use klamm_protocol::{ErrorCode, Uuid, VersionRange};
 
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::errors::UNKNOWN_TOPIC_MESSAGE;
 use crate::handlers::cluster::controller_request::{ApiError, item_result, submit};
 use crate::handlers::cluster::{Cluster, timeout};
 use crate::quotas::admit_mutation;
@@ -131,6 +132,9 @@ async fn submit_topics(
 
 fn result(named: Named, topic: DeletedTopic) -> DeletableTopicResult {
     match item_result(topic.refusal) {
+        Err(ApiError { code: code @ ErrorCode::UnknownTopicOrPartition, .. }) => {
+            error_result(named, ApiError::new(code, UNKNOWN_TOPIC_MESSAGE))
+        }
         Err(rejected) => error_result(named, rejected),
         Ok(()) => DeletableTopicResult {
             name: Some(topic.name),
@@ -185,7 +189,7 @@ mod tests {
             reported(&results),
             [(Some("a"), Uuid([7; 16]), 0), (Some("b"), Uuid::ZERO, unknown.code())]
         );
-        assert_eq!(results[1].error_message.as_deref(), Some(unknown.message()));
+        assert_eq!(results[1].error_message.as_deref(), Some(UNKNOWN_TOPIC_MESSAGE));
         assert_eq!(test.asked.lock()[0].1, Duration::from_millis(500));
         assert_eq!(test.waited.lock().len(), 1);
     }

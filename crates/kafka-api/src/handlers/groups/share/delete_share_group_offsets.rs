@@ -10,6 +10,7 @@ use klamm_types::TopicId;
 use super::{ShareGroups, message, topic};
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::errors::UNKNOWN_TOPIC_MESSAGE;
 
 pub(super) struct DeleteShareGroupOffsetsHandler(pub(super) ShareGroups);
 
@@ -51,16 +52,15 @@ impl Handler for DeleteShareGroupOffsetsHandler {
 
 /// `code` is `None` if the topic does not exist, or if the group has no state for it.
 fn result(topic_name: String, id: Option<TopicId>, code: Option<ErrorCode>) -> Topic {
-    let has_no_state = id.is_some() && code.is_none();
-    let code = code.unwrap_or(ErrorCode::UnknownTopicOrPartition);
+    let error_message = match (id, code) {
+        (None, _) => Some(UNKNOWN_TOPIC_MESSAGE.to_owned()),
+        (Some(_), None) => Some("There is no offset information to delete.".to_owned()),
+        (Some(_), Some(code)) => message(code),
+    };
     Topic {
         topic_name,
         topic_id: id.unwrap_or(TopicId::ZERO).into(),
-        error_code: code.code(),
-        error_message: if has_no_state {
-            Some("There is no offset information to delete.".to_owned())
-        } else {
-            message(code)
-        },
+        error_code: code.unwrap_or(ErrorCode::UnknownTopicOrPartition).code(),
+        error_message,
     }
 }
