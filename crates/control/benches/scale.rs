@@ -56,6 +56,7 @@ fn brokers() -> MetadataImage {
             fenced: false,
             shutting_down: false,
             cordoned: false,
+            heard_in: None,
         };
         delta.replay(&MetadataRecord::BrokerRegistered(registration)).expect("a new broker");
     }

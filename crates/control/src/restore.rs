@@ -136,19 +136,14 @@ impl<'a> RestoreControl<'a> {
         if serving * 2 > brokers {
             return Err(RestoreError::AnotherHistory { serving, brokers });
         }
-        // A broker epoch is the offset of a registration, so this outlasts the broker's process and this controller's.
+        // A broker epoch is the offset of a registration, so both outlast the broker's process and this controller's.
         let diverged_at = self.image.history.diverged_at(&offered.history);
-        // Only the process itself asks for a shutdown, and its registration keeps that.
-        let has_stopped = |broker: BrokerId| {
-            cluster.broker(broker).zip(offered.cluster.broker(broker)).is_some_and(|(ours, theirs)| {
-                ours.epoch == theirs.epoch && ours.shutting_down && !theirs.shutting_down
-            })
-        };
         let has_run = |broker: &BrokerId| {
             let registered = cluster.broker(*broker).zip(diverged_at);
             is_heard(*broker)
-                || has_stopped(*broker)
-                || registered.is_some_and(|(known, diverged_at)| known.epoch.0 > diverged_at.0)
+                || registered.is_some_and(|(known, diverged_at)| {
+                    known.epoch.0 > diverged_at.0 || known.heard_in >= Some(diverged_at)
+                })
         };
         for located in ReplicationControl::new(self.image, config).partitions() {
             let ours = located.registration;

@@ -175,6 +175,7 @@ mod tests {
             fenced,
             shutting_down: false,
             cordoned: false,
+            heard_in: None,
         })
     }
 

@@ -8,7 +8,7 @@ pub(crate) mod history;
 use bytes::Bytes;
 use klamm_pb::metadata::v1 as pb;
 use klamm_types::{
-    BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, ProducerId, QuorumId, TopicId,
+    BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, PartitionId, ProducerId, QuorumId, TopicId,
     TopicName, TopicNameError,
 };
 use prost::Message;
@@ -255,6 +255,7 @@ fn to_broker(registration: &BrokerRegistration) -> pb::BrokerRegistered {
         fenced: registration.fenced,
         shutting_down: registration.shutting_down,
         cordoned: registration.cordoned,
+        heard_in: registration.heard_in.map(|start| start.0),
     }
 }
 
@@ -270,6 +271,7 @@ fn from_broker(message: pb::BrokerRegistered) -> Result<BrokerRegistration, Reco
         fenced: message.fenced,
         shutting_down: message.shutting_down,
         cordoned: message.cordoned,
+        heard_in: message.heard_in.map(Offset),
     })
 }
 

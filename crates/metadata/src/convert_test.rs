@@ -1,4 +1,3 @@
-use klamm_types::Offset;
 use proptest::prelude::*;
 
 use super::*;
@@ -64,6 +63,7 @@ fn broker() -> impl Strategy<Value = BrokerRegistration> {
                 fenced: flags[0],
                 shutting_down: flags[1],
                 cordoned: flags[2],
+                heard_in: flags[0].then_some(Offset(epoch)),
             }
         })
 }
@@ -322,6 +322,7 @@ fn golden_broker() -> BrokerRegistration {
         fenced: true,
         shutting_down: false,
         cordoned: true,
+        heard_in: None,
     }
 }
 

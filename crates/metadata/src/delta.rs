@@ -181,7 +181,7 @@ impl MetadataDelta {
                 self.forget_offline(registration.id);
             }
             MetadataRecord::BrokerChanged(change) => {
-                self.image.cluster.change(change)?;
+                self.image.cluster.change(change, self.image.history.current_start())?;
                 self.brokers.insert(change.broker);
             }
             MetadataRecord::BrokerUnregistered { broker, epoch } => {

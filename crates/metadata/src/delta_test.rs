@@ -26,6 +26,7 @@ fn broker(id: i32, epoch: i64) -> BrokerRegistration {
         fenced: true,
         shutting_down: false,
         cordoned: false,
+        heard_in: None,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use klamm_types::{BrokerEpoch, BrokerId};
+use klamm_types::{BrokerEpoch, BrokerId, Offset};
 
 macro_rules! identity {
     ($(#[$doc:meta])* $name:ident) => {
@@ -106,6 +106,8 @@ pub struct BrokerRegistration {
     pub shutting_down: bool,
     /// No new replica is placed on it (KIP-1066).
     pub cordoned: bool,
+    /// The start of the newest timeline in which this process has caused a change of its registration.
+    pub heard_in: Option<Offset>,
 }
 
 impl BrokerRegistration {

@@ -40,6 +40,7 @@ fn registration(id: BrokerId, epoch: BrokerEpoch) -> BrokerRegistration {
         fenced: true,
         shutting_down: false,
         cordoned: false,
+        heard_in: None,
     }
 }
 

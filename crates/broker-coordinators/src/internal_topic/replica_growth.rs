@@ -162,6 +162,7 @@ mod tests {
             fenced,
             shutting_down: false,
             cordoned: false,
+            heard_in: None,
         })
     }
 

@@ -43,6 +43,7 @@ fn registered(epoch: i64) -> MetadataRecord {
         fenced: false,
         shutting_down: false,
         cordoned: false,
+        heard_in: None,
     })
 }
 

@@ -190,6 +190,7 @@ mod tests {
             fenced: false,
             shutting_down: false,
             cordoned: false,
+            heard_in: None,
         }
     }
 

@@ -381,6 +381,7 @@ pub(crate) fn registration_of(id: i32, epoch: i64) -> MetadataRecord {
         fenced: false,
         shutting_down: false,
         cordoned: false,
+        heard_in: None,
     })
 }
 

@@ -245,6 +245,9 @@ impl<'a> ClusterControl<'a> {
             }
         } else if want_fence {
             self.fence_into(&mut draft, liveness, broker);
+        } else if registration.heard_in != self.image.history.current_start() {
+            // If this controller's disk is an older copy, the log must show which brokers have served it.
+            draft.push(MetadataRecord::BrokerChanged(BrokerChanged::of(registration)));
         }
         let fenced = draft.image().cluster.broker(broker).is_none_or(|broker| broker.fenced);
         let session_timeout_ms = liveness.session_timeout_ms(broker, self.now);
@@ -415,5 +418,6 @@ fn registration(request: &RegisterRequest, epoch: BrokerEpoch) -> BrokerRegistra
         fenced: true,
         shutting_down: false,
         cordoned: request.cordoned,
+        heard_in: None,
     }
 }

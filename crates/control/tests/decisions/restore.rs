@@ -200,17 +200,23 @@ fn a_history_stays_after_its_brokers_and_its_controller_have_restarted() {
 }
 
 #[test]
-fn a_history_stays_after_a_broker_that_was_only_paused_has_stopped_in_order() {
-    let mut cluster = cluster();
-    cluster.topic("other", 1, &[&[1, 2, 3]]);
-    let copy = cluster.image.clone();
-    cluster.fence(3);
-    let lost = restore(&mut cluster, &copy);
-    assert!(!cluster.heartbeat(3).fenced);
-    (1..=2).for_each(|id| cluster.fence(id));
-    cluster.heartbeat_as(3, cluster.epoch(3), false, true).unwrap();
-    take_over(&mut cluster);
-    assert_eq!(offer(&mut cluster, &lost), Err(RestoreError::AnotherLeader { leader: b(3) }));
+fn a_history_stays_after_a_broker_that_was_only_paused_has_ended() {
+    for is_orderly in [true, false] {
+        let mut cluster = cluster();
+        cluster.topic("other", 1, &[&[1, 2, 3]]);
+        let copy = cluster.image.clone();
+        cluster.fence(3);
+        let lost = restore(&mut cluster, &copy);
+        assert!(!cluster.heartbeat(3).fenced);
+        (1..=2).for_each(|id| cluster.fence(id));
+        match is_orderly {
+            true => _ = cluster.heartbeat_as(3, cluster.epoch(3), false, true).unwrap(),
+            false => cluster.fence(3),
+        }
+        take_over(&mut cluster);
+        let refused = Err(RestoreError::AnotherLeader { leader: b(3) });
+        assert_eq!(offer(&mut cluster, &lost), refused, "orderly: {is_orderly}");
+    }
 }
 
 #[test]

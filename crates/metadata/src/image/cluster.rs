@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klamm_types::{BrokerEpoch, BrokerId};
+use klamm_types::{BrokerEpoch, BrokerId, Offset};
 
 use crate::delta::ReplayError;
 use crate::{BrokerChanged, BrokerRegistration, PersistentMap};
@@ -45,13 +45,22 @@ impl ClusterImage {
         Ok(())
     }
 
-    pub(crate) fn change(&mut self, change: &BrokerChanged) -> Result<(), ReplayError> {
+    /// `timeline` is the start of the current one.
+    pub(crate) fn change(
+        &mut self,
+        change: &BrokerChanged,
+        timeline: Option<Offset>,
+    ) -> Result<(), ReplayError> {
         self.check_epoch(change.broker, change.epoch)?;
         if let Some(registration) = self.brokers.get_mut(&change.broker) {
             let registration = Arc::make_mut(registration);
             registration.fenced = change.fenced.unwrap_or(registration.fenced);
             registration.shutting_down = change.shutting_down.unwrap_or(registration.shutting_down);
             registration.cordoned = change.cordoned.unwrap_or(registration.cordoned);
+            // Only fencing happens without a heartbeat.
+            if change.fenced != Some(true) {
+                registration.heard_in = timeline;
+            }
         }
         Ok(())
     }

@@ -69,6 +69,12 @@ impl HistoryImage {
         })
     }
 
+    /// The offset at which the newest timeline began.
+    #[must_use]
+    pub fn current_start(&self) -> Option<Offset> {
+        self.current.and_then(|current| current.started_at.or(current.restored_at))
+    }
+
     /// Whether this history has everything up to `position`. A timeline that is too old to be remembered counts as
     /// included.
     #[must_use]
