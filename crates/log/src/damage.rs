@@ -15,6 +15,7 @@
 mod checked_read;
 mod copy;
 mod examine;
+mod fingerprint;
 mod gaps;
 mod markers;
 mod opening;
@@ -26,6 +27,7 @@ mod transactions;
 
 pub(crate) use checked_read::Checked;
 pub use copy::{RangeRead, RepairSource};
+pub(crate) use fingerprint::{Fingerprint, set_aside_if_foreign};
 pub(crate) use gaps::{GapCheck, GapIndex};
 pub use markers::StableOffsets;
 pub(crate) use opening::{FoundList, restore_first_segment};
@@ -67,6 +69,8 @@ pub(crate) struct Condition {
     txn_digest: Mutex<Option<TxnDigest>>,
     /// `None` if the offset index may lack an entry after a gap.
     pub(crate) gap_index: Mutex<Option<GapIndex>>,
+    /// That of the first batch as it was written; `None` if it is unknown or has none.
+    fingerprint: Mutex<Option<Fingerprint>>,
 }
 
 impl Condition {

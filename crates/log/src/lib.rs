@@ -43,7 +43,9 @@ pub use damage::{
     StableOffsets,
 };
 pub use disk::file_cache::FileCache;
-pub use disk::log_dir::{CLEANED_FILE, FailureListener, LOG_START_FILE, LogDir, RECOVERY_POINT_FILE};
+pub use disk::log_dir::{
+    CLEANED_FILE, FINGERPRINT_FILE, FailureListener, LOG_START_FILE, LogDir, RECOVERY_POINT_FILE,
+};
 pub use disk::names::{FileKind, segment_file_name};
 pub use disk::{checkpoint, fs};
 pub use error::{AppendError, DirOffline, LogError, ProducerError, ReadError, StorageError};

@@ -24,7 +24,7 @@ use klamm_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 use crate::config::LogConfig;
 use crate::damage::segment_list::{SegmentList, StoredList};
-use crate::damage::{FoundList, Freshness, Repairer, restore_first_segment};
+use crate::damage::{FoundList, Freshness, Repairer, restore_first_segment, set_aside_if_foreign};
 use crate::disk::checkpoint::{
     LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, check_partition, expects_segment_list, read_topic_id,
     render_topic_id, write_epochs,
@@ -124,7 +124,7 @@ impl Log {
         let topic_id = identify(&dir, options.topic_id, is_new)?;
         let mut report = RecoveryReport::default();
         let is_list_expected = expects_segment_list(dir.fs(), &dir.file(PARTITION_METADATA_FILE))?;
-        let (listing, list) = list_files(&dir, &options, is_list_expected, &mut report)?;
+        let (listing, list) = list_files(&dir, &options, (topic_id, is_list_expected), &mut report)?;
         let tail = tail::pass(&dir, &options, &listing, &mut report)?;
         let log_start = options.log_start_offset.clamp(tail.segments[0].base_offset(), tail.log_end);
         if log_start < options.log_start_offset {
@@ -210,6 +210,7 @@ fn finish_opening(log: &Log, list: FoundList, replayed_from: Offset, is_new: boo
         FoundList::Lost => Repairer(log).examine_without_list()?,
         FoundList::Absent => {}
     }
+    Repairer(log).learn_fingerprint()?;
     Freshness(log).compare_with_cleaner(listed_end);
     log.note_replay(replayed_from);
     if is_new && log.log_end_offset() > log.log_start_offset() {
@@ -222,10 +223,17 @@ fn finish_opening(log: &Log, list: FoundList, replayed_from: Offset, is_new: boo
 fn list_files(
     dir: &Arc<PartitionDir>,
     options: &OpenOptions,
-    is_list_expected: bool,
+    (topic_id, is_list_expected): (Option<TopicId>, bool),
     report: &mut RecoveryReport,
 ) -> Result<(Listing, FoundList), LogError> {
     let mut listing = names::pass(dir, report)?;
+    let last_flushed =
+        listing.segments.iter().rev().find(|last| last.base_offset < options.flush_point.offset());
+    if let Some(last) = last_flushed
+        && set_aside_if_foreign(dir, &Segment::load(dir, last.base_offset, last.size), topic_id)?
+    {
+        listing = names::pass(dir, report)?;
+    }
     let list = match listing.has_segment_list.then(|| SegmentList::read(dir.fs(), &dir.path())) {
         // It is written again from the files.
         None | Some(Err(LogError::Damaged { .. })) => None,

@@ -1,12 +1,13 @@
 //! Checks the batches of a read before they are served (`reads-are-checked`).
 
 use std::cell::RefCell;
+use std::io;
 use std::ops::Range;
 
 use klamm_record::{BatchError, BatchHeader, HEADER_LEN, RecordBatch};
 use klamm_types::{LeaderEpochCache, Offset};
 
-use crate::disk::fs::read_up_to_at;
+use crate::disk::fs::{LogFile, read_up_to_at};
 use crate::error::{Describe as _, ReadError};
 use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
@@ -15,6 +16,8 @@ use crate::segment::{Segment, is_out_of_reach};
 
 /// A thread keeps no larger buffer between reads.
 const BUFFER_BYTES_MAX: usize = 2 << 20;
+/// Bytes that are read at once, unless a batch is larger. They are still in the processor's cache for the checksum.
+const WINDOW_BYTES: usize = 128 << 10;
 
 thread_local! {
     static BUFFER: RefCell<Vec<u8>> = RefCell::default();
@@ -40,20 +43,18 @@ impl LogReader {
         bound: Offset,
     ) -> Result<Checked, ReadError> {
         let file = segment.open_log()?;
+        segment.check_fingerprint(file.as_ref())?;
         let left = usize::try_from(segment.size().saturating_sub(first.position)).unwrap_or(usize::MAX);
         // With the header after the last batch.
-        let wanted = (len + HEADER_LEN).min(left);
+        let end = first.position + (len + HEADER_LEN).min(left) as u64;
         let mut buffer = BUFFER.take();
-        if buffer.len() < wanted {
-            buffer.resize(wanted, 0);
-        }
-        let read = read_up_to_at(file.as_ref(), &mut buffer[..wanted], first.position);
-        let bytes = &buffer[..read.describe("read", &segment.log().path())?];
+        let mut window =
+            Window { file: file.as_ref(), buffer: &mut buffer, at_hand: 0..0, unread: first.position..end };
         let offsets = first.header.base_offset()..bound;
-        let epochs = self.leader_epochs();
         let damage_starts = self.damage().into_iter().map(|range| range.start);
         let sound_end = damage_starts.filter(|start| *start > offsets.start).min().unwrap_or(bound);
-        let (checked, invalid) = check(bytes, len, offsets, sound_end, &epochs);
+        let result = check(&mut window, len, offsets, sound_end, &self.leader_epochs());
+        let (checked, invalid) = result.describe("read", &segment.log().path())?;
         if buffer.len() <= BUFFER_BYTES_MAX {
             BUFFER.set(buffer);
         }
@@ -96,31 +97,61 @@ impl Segment {
     }
 }
 
-/// Checks the batches in the first `len` of `bytes`. Stops at the known damage from `sound_end` on, and at an invalid
-/// batch, for which it also returns the reason.
+/// Moves over a range of a file.
+struct Window<'a> {
+    file: &'a dyn LogFile,
+    buffer: &'a mut Vec<u8>,
+    /// The part of the buffer that has the next bytes.
+    at_hand: Range<usize>,
+    /// The positions in the file that follow those.
+    unread: Range<u64>,
+}
+
+impl Window<'_> {
+    /// The next bytes: at least `len`, unless the range or the file ends before.
+    fn fill(&mut self, len: usize) -> io::Result<&[u8]> {
+        let kept = self.at_hand.len();
+        if kept < len && !self.unread.is_empty() {
+            let end = len.max(WINDOW_BYTES).min(kept + (self.unread.end - self.unread.start) as usize);
+            if self.buffer.len() < end {
+                self.buffer.resize(end, 0);
+            }
+            self.buffer.copy_within(self.at_hand.clone(), 0);
+            let read = read_up_to_at(self.file, &mut self.buffer[kept..end], self.unread.start)?;
+            self.unread.start += read as u64;
+            self.at_hand = 0..kept + read;
+        }
+        Ok(&self.buffer[self.at_hand.clone()])
+    }
+}
+
+/// Checks the batches in the first `len` bytes of `window`. Stops at the known damage from `sound_end` on, and at an
+/// invalid batch, for which it also returns the reason.
 fn check(
-    bytes: &[u8],
+    window: &mut Window<'_>,
     len: usize,
     offsets: Range<Offset>,
     sound_end: Offset,
     epochs: &LeaderEpochCache,
-) -> (Checked, Option<BatchError>) {
+) -> io::Result<(Checked, Option<BatchError>)> {
     let mut checked = Checked { len: 0, end: offsets.start, is_transactional: false };
     while checked.len < len {
-        let rest = &bytes[checked.len..];
-        match check_batch(rest, len - checked.len, checked.end..offsets.end, epochs) {
+        let room = len - checked.len;
+        let size = BatchHeader::parse(window.fill(HEADER_LEN)?).map_or(0, |header| header.size());
+        match check_batch(window.fill(size.min(room) + HEADER_LEN)?, room, checked.end..offsets.end, epochs) {
             Ok(Some(header)) if header.base_offset() >= sound_end => break,
             Ok(Some(header)) => {
+                window.at_hand.start += header.size();
                 checked.len += header.size();
                 checked.end = header.next_offset();
                 checked.is_transactional |= header.attributes().is_transactional();
             }
             // Readers ignore a last batch that the size limit cuts off.
             Ok(None) => checked.len = len,
-            Err(reason) => return (checked, Some(reason)),
+            Err(reason) => return Ok((checked, Some(reason))),
         }
     }
-    (checked, None)
+    Ok((checked, None))
 }
 
 /// Checks the first batch of `bytes`; `None` if it has more than `room` bytes.

@@ -179,6 +179,10 @@ fn scan(
         walk.findings.needs_rewrite |= !segment.confirm_gap_index()?;
     }
     if let Some(file) = file {
+        if segment.compare_fingerprint(file.as_ref())?.is_some() {
+            walk.is_in_damage = true;
+            return Ok(walk.finish(extent));
+        }
         let mut gaps = GapCheck::new(segment);
         let file = ZerosForErrors(file);
         let fit = Fit { expected: segment.base_offset(), epoch: LeaderEpoch::NONE, end: Some(extent.end) };

@@ -60,6 +60,11 @@ impl Repairer<'_> {
         };
         for listed in list.sealed.iter().filter(|listed| listed.end > self.log_start_offset()) {
             let segment = floor(listed.base_offset);
+            if let Some(first) = list.fingerprints.get(&listed.base_offset)
+                && segment.base_offset() == listed.base_offset
+            {
+                segment.set_fingerprint(Some(*first));
+            }
             if (segment.base_offset(), segment.size()) == (listed.base_offset, listed.size) {
                 segment.set_max_timestamp(listed.max_timestamp);
                 let checksum = list.gaps.get(&listed.base_offset);
@@ -95,6 +100,17 @@ impl Repairer<'_> {
         uninterrupted(self.examine_all_suspects(true))?;
         *self.incomplete_from.lock() = Some(segments[0].base_offset());
         self.complete_producers()
+    }
+
+    /// Reads the fingerprint that the next checkpoint needs, and examines its segment if the list has another one.
+    pub(crate) fn learn_fingerprint(&self) -> Result<(), LogError> {
+        let segments = self.segments();
+        let last = segments.iter().rev().find(|segment| segment.base_offset() < self.recovery_point());
+        let Some(segment) = last.filter(|segment| segment.size() > 0) else { return Ok(()) };
+        match segment.compare_fingerprint(segment.open_log()?.as_ref())? {
+            Some(_) => uninterrupted(self.examine(segment, true, &mut ())),
+            None => Ok(()),
+        }
     }
 
     /// Finds out whether the stored leader epochs are wrong, since the flushed batch at `offset` contradicts them.

@@ -5,6 +5,7 @@
 //!   version 0
 //!   start 0                               the base offset of the first segment
 //!   segment 0 929 1048311 1700000000 928  a flushed, sealed segment: base, end, bytes, largest timestamp, its offset
+//!   first 0 0 1985229328                  the fingerprint of a sealed segment: base, offset, checksum
 //!   gaps 0 2882400001                     a sealed segment with gaps: base, the checksum of its offset index
 //!   aborted 0 2 3735928559                a transaction index: base, number of entries, their checksum
 //!   damaged 100 120                       offsets that await repair
@@ -27,7 +28,7 @@ use std::path::Path;
 
 use klamm_types::{Offset, Timestamp};
 
-use super::{Repairer, TxnDigest};
+use super::{Fingerprint, Repairer, TxnDigest};
 use crate::disk::checkpoint::{PARTITION_METADATA_FILE, render_topic_id};
 use crate::disk::fs::{LogFs, OpenMode, put_file, read_file};
 use crate::error::{Describe as _, LogError, StorageError};
@@ -45,6 +46,7 @@ const FIRST_LINE: &str = "version 0";
 pub(crate) struct SegmentList {
     pub(crate) start: Offset,
     pub(crate) sealed: Vec<SealedSegment>,
+    pub(crate) fingerprints: BTreeMap<Offset, Fingerprint>,
     pub(crate) gaps: BTreeMap<Offset, u32>,
     pub(crate) aborted: Vec<(Offset, TxnDigest)>,
     pub(crate) damage: Vec<DamagedRange>,
@@ -119,6 +121,10 @@ impl SegmentList {
                     size: size.try_into().ok()?,
                     max_timestamp: MaxTimestamp { timestamp: Timestamp(timestamp), offset: Offset(offset) },
                 }),
+                ("first", &[base, offset, crc]) => {
+                    let first = Fingerprint { offset: Offset(offset), crc: crc.try_into().ok()? };
+                    list.fingerprints.insert(Offset(base), first);
+                }
                 ("gaps", &[base, checksum]) => _ = list.gaps.insert(Offset(base), checksum.try_into().ok()?),
                 ("aborted", &[base, count, checksum]) => {
                     let digest =
@@ -144,6 +150,9 @@ impl SegmentList {
         let mut line = |line: std::fmt::Arguments<'_>| writeln!(text, "{line}").expect("a string can grow");
         for SealedSegment { base_offset, end, size, max_timestamp: max } in &self.sealed {
             line(format_args!("segment {base_offset} {end} {size} {} {}", max.timestamp.0, max.offset));
+        }
+        for (base_offset, Fingerprint { offset, crc }) in &self.fingerprints {
+            line(format_args!("first {base_offset} {offset} {crc}"));
         }
         for (base_offset, checksum) in &self.gaps {
             line(format_args!("gaps {base_offset} {checksum}"));
@@ -280,6 +289,7 @@ impl LogFlusher<'_> {
                 size: pair[0].size(),
                 max_timestamp: pair[0].max_timestamp()?,
             });
+            list.fingerprints.extend(pair[0].fingerprint().map(|first| (pair[0].base_offset(), first)));
             list.gaps.extend(pair[0].gap_checksum().map(|checksum| (pair[0].base_offset(), checksum)));
         }
         for segment in segments.iter() {
@@ -304,6 +314,7 @@ mod tests {
                 size: 300,
                 max_timestamp: MaxTimestamp::NONE,
             }],
+            fingerprints: BTreeMap::from([(Offset(5), Fingerprint { offset: Offset(6), crc: u32::MAX })]),
             gaps: BTreeMap::from([(Offset(5), u32::MAX)]),
             aborted: vec![(Offset(5), TxnDigest { count: 2, checksum: u32::MAX })],
             damage: vec![DamagedRange { start: Offset(6), end: Offset(7) }],

@@ -10,7 +10,9 @@ use parking_lot::Mutex;
 
 pub(crate) use self::offsets::OffsetKind;
 use self::offsets::Stored;
-pub use self::offsets::{CLEANED_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+pub use self::offsets::{
+    CLEANED_FILE, FINGERPRINT_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
+};
 use crate::disk::file_cache::FileCache;
 use crate::disk::fs::LogFs;
 use crate::disk::room::Room;
@@ -41,6 +43,7 @@ pub struct LogDir {
     high_watermarks: Mutex<Stored>,
     log_starts: Mutex<Stored>,
     cleaned: Mutex<Stored>,
+    fingerprints: Mutex<Stored>,
     /// Keeps some space free of records, if set.
     room: Option<Room>,
 }
@@ -83,6 +86,7 @@ impl LogDir {
             high_watermarks: Mutex::default(),
             log_starts: Mutex::default(),
             cleaned: Mutex::default(),
+            fingerprints: Mutex::default(),
             room,
         }
     }

@@ -138,6 +138,9 @@ pub enum Problem {
     /// A segment is missing or too short, according to the partition's `segment-list`.
     #[error("offsets {start}..{end} are missing: a segment was lost or shortened")]
     OffsetsLost { start: Offset, end: Offset },
+    /// A segment begins with a sound batch, but not with the one that was written there.
+    #[error("the segment is of another log")]
+    ForeignSegment,
     /// `partition.metadata` says that there is a `segment-list`.
     #[error("segment-list is missing")]
     SegmentListLost,
@@ -296,6 +299,7 @@ impl Problem {
             Self::OffsetGaps { .. } => "offset_gaps",
             Self::SegmentGap { .. } => "segment_gap",
             Self::OffsetsLost { .. } => "offsets_lost",
+            Self::ForeignSegment => "foreign_segment",
             Self::SegmentListLost => "segment_list_lost",
             Self::IndexSize { .. } => "index_size",
             Self::IndexEntryInvalid => "index_entry_invalid",
@@ -338,7 +342,10 @@ impl Problem {
             Self::TornWrite { .. } => {
                 "it lies past the recovery point: recovery cuts the log off here at the next start"
             }
-            Self::NoBatch { .. } | Self::Checksum { .. } | Self::OffsetsLost { .. } => BATCHES_LOST,
+            Self::NoBatch { .. }
+            | Self::Checksum { .. }
+            | Self::OffsetsLost { .. }
+            | Self::ForeignSegment => BATCHES_LOST,
             Self::SegmentListLost => {
                 "other files may be lost with it: the broker reads the whole log at its start"
             }

@@ -13,9 +13,10 @@ use super::log_state::LogState;
 use super::segment_check::{self, SegmentToCheck};
 use super::settled::Settled;
 use super::state::{StateFile, read_state};
+use crate::damage::Fingerprint;
 use crate::damage::segment_list::{SEGMENT_LIST_FILE, SealedSegment, SegmentList};
-use crate::disk::checkpoint::{LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, expects_segment_list};
-use crate::disk::fs::{DirEntry, LogFs};
+use crate::disk::checkpoint::{self, LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, expects_segment_list};
+use crate::disk::fs::{DirEntry, LogFs, OpenMode};
 use crate::disk::names::{FileKind, segment_file_name};
 use crate::error::Describe as _;
 
@@ -32,6 +33,8 @@ pub(super) struct Checkpointed {
     pub(super) recovery_point: Option<Offset>,
     pub(super) high_watermark: Option<Offset>,
     pub(super) log_start_offset: Option<Offset>,
+    /// That of its last segment.
+    pub(super) fingerprint: Option<Offset>,
     /// The directory was closed cleanly.
     pub(super) clean_shutdown: bool,
     /// The directory keeps recovery points: a partition without one has no offset that is known to be durable.
@@ -79,6 +82,9 @@ pub(super) fn check(fs: &dyn LogFs, dir: &Path, checkpointed: &Checkpointed, rep
     let mut reached = Offset::ZERO;
     for segment in &segments {
         expected.check_gap(dir, reached.max(log_start)..segment.base_offset, report);
+        if is_foreign(fs, segment, &expected, checkpointed) {
+            report.error(Place::of(&segment.path), Problem::ForeignSegment);
+        }
         segment_check::check(fs, segment, &mut state, report);
         reached = state.expected;
     }
@@ -126,6 +132,25 @@ impl ExpectedSegments<'_> {
             report.error(Place::of(dir).offset(start), Problem::OffsetsLost { start, end: gap.end });
         }
     }
+}
+
+/// Whether the first batch of `segment` is not the one that the list or the checkpoint names. Other checks report files
+/// that cannot be read.
+fn is_foreign(
+    fs: &dyn LogFs,
+    segment: &SegmentToCheck,
+    expected: &ExpectedSegments<'_>,
+    checkpointed: &Checkpointed,
+) -> bool {
+    let file = fs.open(&segment.path, OpenMode::Read);
+    let found = file.and_then(|file| Fingerprint::read(file.as_ref(), file.len()?, None));
+    let Ok(Some(found)) = found else { return false };
+    if let Some(listed) = expected.list.and_then(|list| list.fingerprints.get(&segment.base_offset)) {
+        return found.contradicts(*listed);
+    }
+    let metadata = segment.path.with_file_name(PARTITION_METADATA_FILE);
+    let topic_id = checkpoint::read_topic_id(fs, &metadata).unwrap_or_default();
+    checkpointed.fingerprint.is_some_and(|known| found.contradicts_packed(known, topic_id))
 }
 
 fn classify(dir: &Path, entries: &[DirEntry], report: &mut VerifyReport) -> Files {

@@ -12,7 +12,7 @@ use super::state::StateFile;
 use crate::damage::SCRUB_POSITION_FILE;
 use crate::disk::checkpoint::{MetaProperties, OffsetCheckpoint};
 use crate::disk::fs::{DirEntry, LogFs};
-use crate::disk::log_dir::{LOG_START_FILE, RECOVERY_POINT_FILE};
+use crate::disk::log_dir::{FINGERPRINT_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::error::Describe as _;
 use crate::manager::HIGH_WATERMARK_FILE;
 
@@ -73,6 +73,7 @@ struct Checkpoints {
     recovery_points: OffsetCheckpoint,
     high_watermarks: OffsetCheckpoint,
     log_starts: OffsetCheckpoint,
+    fingerprints: OffsetCheckpoint,
     clean_shutdown: bool,
     keeps_recovery_points: bool,
 }
@@ -85,8 +86,16 @@ impl Checkpoints {
         let keeps_recovery_points = report.errors == errors && is_kept(fs, dir);
         let high_watermarks = report.offsets(fs, &dir.join(HIGH_WATERMARK_FILE));
         let log_starts = report.offsets(fs, &dir.join(LOG_START_FILE));
+        let fingerprints = report.offsets(fs, &dir.join(FINGERPRINT_FILE));
         let clean_shutdown = report.state(fs, &dir.join(CLEAN_SHUTDOWN_FILE)).is_some();
-        Self { recovery_points, high_watermarks, log_starts, clean_shutdown, keeps_recovery_points }
+        Self {
+            recovery_points,
+            high_watermarks,
+            log_starts,
+            fingerprints,
+            clean_shutdown,
+            keeps_recovery_points,
+        }
     }
 
     fn of(&self, partition: &TopicPartition) -> Checkpointed {
@@ -94,6 +103,7 @@ impl Checkpoints {
             recovery_point: self.recovery_points.0.get(partition).copied(),
             high_watermark: self.high_watermarks.0.get(partition).copied(),
             log_start_offset: self.log_starts.0.get(partition).copied(),
+            fingerprint: self.fingerprints.0.get(partition).copied(),
             clean_shutdown: self.clean_shutdown,
             keeps_recovery_points: self.keeps_recovery_points,
         }
@@ -167,8 +177,8 @@ fn note_directory(path: &Path, name: &str, report: &mut VerifyReport) {
 
 /// A file of the log directory itself. The checkpoints that concern partitions have been read before.
 fn check_file(fs: &dyn LogFs, path: &Path, name: &str, report: &mut VerifyReport) {
-    const READ_BEFORE: [&str; 4] =
-        [RECOVERY_POINT_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, CLEAN_SHUTDOWN_FILE];
+    const READ_BEFORE: [&str; 5] =
+        [FINGERPRINT_FILE, RECOVERY_POINT_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, CLEAN_SHUTDOWN_FILE];
     if READ_BEFORE.contains(&name) || name == LOCK_FILE || name == SCRUB_POSITION_FILE {
         return;
     }

@@ -98,14 +98,15 @@ impl LogManager {
         log.remove_deleted(now).map(|_| ())
     }
 
-    /// Writes the recovery points, high watermarks and log starts of a directory, as far as they have changed.
+    /// Writes the recovery points, high watermarks, log starts and fingerprints of a directory, as far as they have changed.
     pub(super) fn write_checkpoints(&self, managed: &ManagedDir) -> Result<(), LogError> {
         if !managed.points_lost {
             self.write_offsets(managed, OffsetKind::RecoveryPoint, |log| Some(log.recovery_point()))?;
         }
         let past_zero = |offset| Some(offset).filter(|offset| *offset > Offset::ZERO);
         self.write_offsets(managed, OffsetKind::HighWatermark, |log| past_zero(log.high_watermark()))?;
-        self.write_offsets(managed, OffsetKind::LogStart, |log| past_zero(log.log_start_offset()))
+        self.write_offsets(managed, OffsetKind::LogStart, |log| past_zero(log.log_start_offset()))?;
+        self.write_offsets(managed, OffsetKind::Fingerprint, |log| log.durable_fingerprint())
     }
 
     fn write_offsets(

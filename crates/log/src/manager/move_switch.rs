@@ -84,6 +84,7 @@ impl LogManager {
                 OffsetKind::RecoveryPoint => log.recovery_point(),
                 OffsetKind::HighWatermark => log.high_watermark(),
                 OffsetKind::LogStart => log.log_start_offset(),
+                OffsetKind::Fingerprint => log.durable_fingerprint().unwrap_or(Offset::ZERO),
                 OffsetKind::Cleaned => source.dir.offset_in(kind, partition),
             };
             let differs = |stored: Option<Offset>| stored.unwrap_or(Offset::ZERO) != offset;

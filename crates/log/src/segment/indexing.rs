@@ -3,6 +3,7 @@
 use klamm_record::BatchHeader;
 use klamm_types::Offset;
 
+use crate::damage::Fingerprint;
 use crate::error::StorageError;
 use crate::segment::Segment;
 use crate::segment::index::{OffsetEntry, TimeEntry};
@@ -17,6 +18,9 @@ pub(crate) fn index_batch(
     position: u64,
     interval: u64,
 ) -> Result<(), StorageError> {
+    if position == 0 {
+        segment.set_fingerprint(Fingerprint::of(header));
+    }
     let mut result = Ok(());
     let follows_gap = segment.condition.gap_index.lock().as_mut().is_some_and(|index| index.on_batch(header));
     if (follows_gap || active.bytes_since_index_entry > interval)
@@ -47,6 +51,9 @@ pub(crate) fn index_batch(
 
 /// Drops the index entries that point at or past `position`, or to offsets at or past `end`.
 pub(crate) fn truncate_indexes(segment: &Segment, position: u64, end: Offset) -> Result<(), StorageError> {
+    if position == 0 {
+        segment.set_fingerprint(None);
+    }
     let relative_end = end.0.saturating_sub(segment.base_offset().0);
     segment.offsets.truncate_where(|e| {
         u64::from(e.position) < position && i64::from(e.relative_offset) < relative_end

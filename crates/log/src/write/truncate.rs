@@ -173,7 +173,8 @@ impl<'a> LogWriter<'a> {
                 true
             }
             _ => false,
-        })
+        })?;
+        self.drop_truncated_fingerprint()
     }
 
     /// Durably lowers the cleaner's checkpoint to `end`, since records appended after it are dirty.

@@ -29,6 +29,8 @@ pub(super) struct BatchReader<'a> {
     /// The next batch does not start below this offset.
     expected: Offset,
     gaps: GapCheck<'a>,
+    /// The file was compared with the segment's fingerprint.
+    is_identified: bool,
 }
 
 impl<'a> BatchReader<'a> {
@@ -42,7 +44,17 @@ impl<'a> BatchReader<'a> {
         buffer.clear();
         let expected = segment.base_offset();
         let gaps = GapCheck::new(segment);
-        Self { segment, file, position, size: segment.size(), buffer, buffer_start: position, expected, gaps }
+        Self {
+            segment,
+            file,
+            position,
+            size: segment.size(),
+            buffer,
+            buffer_start: position,
+            expected,
+            gaps,
+            is_identified: false,
+        }
     }
 
     /// The next batch, and whether it is the last one of the segment; `None` at the end.
@@ -52,6 +64,9 @@ impl<'a> BatchReader<'a> {
     ) -> Result<Option<(RecordBatch<'_>, bool)>, CleaningError> {
         if self.position >= self.size {
             return Ok(None);
+        }
+        if !std::mem::replace(&mut self.is_identified, true) {
+            self.segment.check_fingerprint(self.file)?;
         }
         let position = self.position;
         self.fill(HEADER_LEN, CHUNK, throttle)?;

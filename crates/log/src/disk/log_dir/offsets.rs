@@ -19,6 +19,9 @@ pub const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
 /// The file with the offsets up to which the partitions of a directory are compacted.
 pub const CLEANED_FILE: &str = "cleaner-offset-checkpoint";
 
+/// The file with the fingerprints of the last segments of a directory's partitions.
+pub const FINGERPRINT_FILE: &str = "segment-fingerprint-checkpoint";
+
 /// The offset checkpoints of a directory, one file each. Each is cached as last read or written. Its lock is held
 /// from determining the new content until that is durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,6 +31,8 @@ pub(crate) enum OffsetKind {
     LogStart,
     /// The end of the compacted part.
     Cleaned,
+    /// No offset, but a number that identifies the last segment.
+    Fingerprint,
 }
 
 /// A checkpoint of the directory, as it was last read or written.
@@ -45,8 +50,8 @@ impl Stored {
 }
 
 impl OffsetKind {
-    pub(crate) const ALL: [Self; 4] =
-        [Self::RecoveryPoint, Self::HighWatermark, Self::LogStart, Self::Cleaned];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::RecoveryPoint, Self::HighWatermark, Self::LogStart, Self::Cleaned, Self::Fingerprint];
 
     pub(crate) fn file(self) -> &'static str {
         match self {
@@ -54,6 +59,7 @@ impl OffsetKind {
             Self::HighWatermark => HIGH_WATERMARK_FILE,
             Self::LogStart => LOG_START_FILE,
             Self::Cleaned => CLEANED_FILE,
+            Self::Fingerprint => FINGERPRINT_FILE,
         }
     }
 }
@@ -253,6 +259,7 @@ impl LogDir {
             OffsetKind::HighWatermark => &self.high_watermarks,
             OffsetKind::LogStart => &self.log_starts,
             OffsetKind::Cleaned => &self.cleaned,
+            OffsetKind::Fingerprint => &self.fingerprints,
         };
         stored.lock()
     }

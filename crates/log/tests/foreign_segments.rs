@@ -1,0 +1,153 @@
+//! Sound segments of another log that were copied over a log's own.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use klamm_log::fs::{CrashPlan, LogFs as _, MemoryFs, read_file, write_file};
+use klamm_log::{
+    AppendOrigin, DamagedRange, FetchIsolation, Log, LogConfig, LogManager, ManagerOptions, RangeRead,
+    RepairSource, Repaired,
+};
+use klamm_record::{BatchBuilder, Compression, NewRecord};
+use klamm_types::{
+    BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName, TopicPartition,
+};
+
+const NOW: Timestamp = Timestamp(1_700_000_000_000);
+/// Segments have four batches.
+const RECORDS: i64 = 10;
+
+fn config() -> Arc<LogConfig> {
+    Arc::new(LogConfig { segment_bytes: 4500, ..LogConfig::default() })
+}
+
+fn open(fs: &MemoryFs) -> LogManager {
+    let options = ManagerOptions::new(vec![PathBuf::from("/data")], BrokerId(1), "cluster");
+    LogManager::open(Arc::new(fs.clone()), options, &|_| config(), NOW).unwrap().0
+}
+
+fn partition(topic: &str) -> TopicPartition {
+    TopicPartition::new(TopicName::new(topic).unwrap(), PartitionId(0))
+}
+
+fn append(log: &Log, value: u8, epoch: i32) {
+    let mut builder = BatchBuilder::new(Compression::NONE);
+    builder.append(&NewRecord::new(NOW, None, Some(&[value; 1000]))).unwrap();
+    log.append_as_leader(&builder.build().unwrap(), LeaderEpoch(epoch), AppendOrigin::Client, NOW).unwrap();
+    log.advance_high_watermark(log.log_end_offset());
+}
+
+/// A stopped node with the topics `ours` and `theirs`, which has more records in this leader epoch.
+fn two_topics(records: i64, their_epoch: i32) -> MemoryFs {
+    let fs = MemoryFs::new();
+    let manager = open(&fs);
+    for (topic, value, count, epoch) in [("ours", 1, records, 0), ("theirs", 2, records + 1, their_epoch)] {
+        let log = manager.create(&partition(topic), TopicId([value; 16]), config(), NOW).unwrap();
+        (0..count).for_each(|_| append(&log, value, epoch));
+    }
+    manager.shut_down(BrokerEpoch(1)).unwrap();
+    fs
+}
+
+fn copy_segment(fs: &MemoryFs, base: i64) {
+    for ending in ["log", "index", "timeindex"] {
+        let path = |topic| PathBuf::from(format!("/data/{topic}-0/{base:020}.{ending}"));
+        if let Ok(bytes) = read_file(fs, &path("theirs"), 1 << 20) {
+            write_file(fs, &path("ours"), &bytes).unwrap();
+        }
+    }
+}
+
+fn ours(manager: &LogManager) -> Arc<Log> {
+    manager.logs().into_iter().find(|log| *log.partition() == partition("ours")).unwrap()
+}
+
+/// The offsets whose reads fail. All others must have our value.
+fn unreadable(log: &Log) -> Vec<i64> {
+    let fails = |offset: &i64| {
+        let Ok(read) = log.read(Offset(*offset), 1, FetchIsolation::LogEnd) else { return true };
+        let bytes = read.slice.unwrap().to_vec().unwrap();
+        assert_eq!(bytes[500], 1, "offset {offset}");
+        false
+    };
+    (0..log.log_end_offset().0).filter(fails).collect()
+}
+
+struct Peer(Arc<Log>);
+
+impl RepairSource for Peer {
+    fn peers(&self) -> usize {
+        1
+    }
+
+    fn read(&mut self, _peer: usize, offset: Offset) -> RangeRead {
+        self.0.read_range(offset)
+    }
+
+    fn is_in_sync(&self, _peer: usize) -> bool {
+        true
+    }
+
+    fn is_loss_accepted(&self, _range: DamagedRange) -> bool {
+        false
+    }
+}
+
+#[test]
+fn a_segment_of_another_log_is_never_served_and_is_repaired() {
+    let cases = [(RECORDS, 0..4), (RECORDS, 4..8), (RECORDS, 8..10), (2, 0..2)];
+    for (records, offsets) in cases {
+        for (their_epoch, is_running) in [(0, false), (0, true), (3, false)] {
+            let case = format!("{offsets:?}, epoch {their_epoch}, running: {is_running}");
+            let fs = two_topics(records, their_epoch);
+            let running = is_running.then(|| open(&fs));
+            copy_segment(&fs, offsets.start);
+            if !is_running {
+                let report = klamm_log::inspect::verify(&fs, Path::new("/data")).unwrap();
+                assert!(format!("{report:?}").contains("ForeignSegment"), "{case}: {report:?}");
+            }
+            let manager = running.unwrap_or_else(|| open(&fs));
+            assert_eq!(unreadable(&ours(&manager)), offsets.clone().collect::<Vec<_>>(), "{case}");
+            ours(&manager).examine_suspects().unwrap();
+            manager.shut_down(BrokerEpoch(2)).unwrap();
+
+            let manager = open(&fs);
+            let log = ours(&manager);
+            let range = DamagedRange { start: Offset(offsets.start), end: Offset(offsets.end) };
+            assert_eq!((log.damage(), log.log_end_offset()), (vec![range], Offset(records)), "{case}");
+            let peer = open(&two_topics(records, their_epoch));
+            log.repair(&mut Peer(ours(&peer)), &mut Repaired::default(), NOW).unwrap();
+            drop(log);
+            manager.shut_down(BrokerEpoch(3)).unwrap();
+            assert_eq!(unreadable(&ours(&open(&fs))), [0; 0], "{case}");
+        }
+    }
+}
+
+#[test]
+fn a_last_segment_of_another_log_is_kept_under_another_name() {
+    let fs = two_topics(RECORDS, 0);
+    copy_segment(&fs, 8);
+    open(&fs);
+    assert!(fs.stat(Path::new("/data/ours-0/00000000000000000008.log.foreign")).unwrap().is_some());
+}
+
+#[test]
+fn a_segment_that_is_truncated_and_written_again_stays_the_logs_own_after_a_crash() {
+    for end in [0, 4, 8] {
+        let fs = two_topics(RECORDS, 0);
+        let manager = open(&fs);
+        let log = ours(&manager);
+        log.truncate_to(Offset(end), NOW).unwrap();
+        append(&log, 3, 1);
+        // The recovery point is stored, but not the fingerprints.
+        let point = log.checkpoint().unwrap();
+        log.log_dir().store_recovery_points([(partition("ours"), Some(point))]).unwrap();
+        let restarted = open(&fs.crash_point().power_cut(&CrashPlan::everything_pending()));
+        let log = ours(&restarted);
+        assert_eq!((log.damage(), log.log_end_offset()), (vec![], Offset(end + 1)));
+        log.read(Offset(end), 1, FetchIsolation::LogEnd).unwrap();
+    }
+}
