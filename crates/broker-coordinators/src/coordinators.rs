@@ -57,6 +57,8 @@ impl Coordinators {
         let store = Arc::new((share_state.clone(), dead_letters.clone()));
         let share_partitions = SharePartitions::new(Arc::clone(&replicas), store, started_with, clock);
         broker.add_publisher(share_partitions.clone());
+        let reminding = crate::share::keep_reminding(share_coordinator.clone(), share_partitions.clone());
+        broker.spawn("the reminders of dead letters", reminding);
 
         let clients = crate::groups::GroupClients {
             controller: controller.clone(),
@@ -87,7 +89,11 @@ impl Coordinators {
             self.transactions.coordinator.clone(),
             self.share_coordinator.clone(),
         );
-        let shares = ShareService::server(self.share_coordinator.clone(), self.dead_letters.clone());
+        let shares = ShareService::server(
+            self.share_coordinator.clone(),
+            self.share_partitions.clone(),
+            self.dead_letters.clone(),
+        );
         routes.add_service(transactions).add_service(finding).add_service(shares)
     }
 

@@ -11,6 +11,7 @@ use crate::{BrokerLayers, DynamicValues, Resolved, Setting, Source, Table, Value
 
 /// The kinds of groups with sessions, as the names of their settings begin.
 const KINDS: [&str; 3] = ["consumer", "share", "streams"];
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 /// The smallest and the greatest value of a group's setting, where brokers set one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -102,6 +103,11 @@ pub fn check_group_settings(
             Value::List(items) if has_duplicates(&items) => {
                 return reject("a list without duplicates".to_owned());
             }
+            _ if name == DEAD_LETTER_TOPIC && text.trim().starts_with("__") => {
+                return reject(
+                    "a name that does not begin with __, as those of internal topics do".to_owned(),
+                );
+            }
             _ => {}
         }
     }
@@ -187,6 +193,8 @@ mod tests {
         assert_eq!(check("streams.initial.rebalance.delay.ms", "100000000"), Ok(()));
         assert!(check("streams.rack.aware.assignment.tags", "a,b").is_ok());
         assert!(check("streams.rack.aware.assignment.tags", "a,a").is_err());
+        assert!(check(DEAD_LETTER_TOPIC, "__consumer_offsets").is_err());
+        assert_eq!(check(DEAD_LETTER_TOPIC, "without-the-prefix"), Ok(()));
         assert_eq!(check("share.auto.offset.reset", "by_duration:PT1H"), Ok(()));
     }
 

@@ -381,7 +381,11 @@ fn many_deletions_write_the_checkpoints_once_at_most() {
     assert_eq!(replaced() - before, 50, "the renamed directories");
     let before = replaced();
     (0..50).for_each(|number| _ = create(&manager, number));
-    assert_eq!(replaced() - before, 2, "the recovery points and the fingerprints, each of which forgets all at once");
+    assert_eq!(
+        replaced() - before,
+        2,
+        "the recovery points and the fingerprints, each of which forgets all at once"
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Dead letters on one node: their contents, their size, and what happens while they cannot be written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use klamm_client::{
 };
 use klamm_protocol::ErrorCode;
 use klamm_tests::cluster::{Cluster, wait_for};
-use klamm_types::{BrokerId, PartitionId, Timestamp, TopicName, TopicPartition};
+use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
 
 use crate::session::{Member, Place, Verdict};
 use crate::{PATIENCE, nodes};
@@ -93,8 +93,8 @@ pub(crate) fn wall() -> i64 {
 }
 
 /// A node whose topic has records with these values.
-async fn start(values: &[Bytes]) -> Cluster {
-    let cluster = Cluster::start(&nodes(1)).await.unwrap();
+async fn start(node_count: u16, values: &[Bytes]) -> Cluster {
+    let cluster = Cluster::start(&nodes(node_count)).await.unwrap();
     create_topic(&cluster.admin(), TOPIC, 1, &[]).await;
     let producer = Producer::new(cluster.client(), ProducerOptions::default());
     for value in values {
@@ -152,11 +152,14 @@ async fn until_letters(cluster: &Cluster, topic: &str, count: usize) -> Vec<Lett
     letters.await.unwrap()
 }
 
-/// Waits until the message of the alarm contains `text`; for `None`, until there is no alarm.
+/// Waits until the message of the leader's alarm contains `text`; for `None`, until there is no alarm.
 async fn until_alarm(cluster: &Cluster, text: Option<&str>) {
     let admin = cluster.admin();
     let reached = wait_for("the state of the alarm", PATIENCE, async || {
-        let alarms = BrokerAlarm::of_brokers(&admin, &[BrokerId(1)]).await.remove(0).1.unwrap();
+        let topic = admin.wait_for_leaders(TOPIC).await.map_err(|error| error.to_string())?;
+        let leader = topic.partitions[0].leader.ok_or("no leader")?;
+        let alarms = BrokerAlarm::of_brokers(&admin, &[leader]).await.remove(0).1;
+        let alarms = alarms.map_err(|error| error.to_string())?;
         match (alarms.iter().find(|alarm| alarm.code == "dead-letters-failing"), text) {
             (None, None) => Ok(()),
             (Some(alarm), Some(text)) if alarm.message.contains(text) => Ok(()),
@@ -169,7 +172,7 @@ async fn until_alarm(cluster: &Cluster, text: Option<&str>) {
 #[tokio::test]
 async fn letters_fit_their_topic_and_lose_only_a_copy_that_is_too_large() {
     let values = [600, 600, 5_000, 600, 10].map(|len| Bytes::from(vec![b'x'; len]));
-    let cluster = start(&values).await;
+    let cluster = start(1, &values).await;
     create_topic(
         &cluster.admin(),
         "dlq.small",
@@ -205,7 +208,7 @@ async fn letters_fit_their_topic_and_lose_only_a_copy_that_is_too_large() {
 
 #[tokio::test]
 async fn a_letter_that_cannot_be_written_raises_an_alarm_and_waits() {
-    let cluster = start(&[Bytes::from_static(b"job")]).await;
+    let cluster = start(1, &[Bytes::from_static(b"job")]).await;
     reject(&cluster, "g", "letters", true, 1).await;
     until_alarm(&cluster, Some("does not begin with \"dlq.\"")).await;
     set(&cluster, ConfigResource::Group("g".to_owned()), &[("errors.deadletterqueue.topic.name", "dlq.g")])
@@ -217,5 +220,28 @@ async fn a_letter_that_cannot_be_written_raises_an_alarm_and_waits() {
 
     set(&cluster, ConfigResource::Topic("dlq.g".to_owned()), &[(ACCEPTS_LETTERS, "true")]).await;
     assert_eq!(until_letters(&cluster, "dlq.g", 1).await[0].value.as_deref(), Some(&b"job"[..]));
+    until_alarm(&cluster, None).await;
+}
+
+/// Of three groups, at least one has its state on another broker than the partition's leader.
+#[tokio::test]
+async fn groups_without_members_get_their_letters_and_their_alarm_after_a_restart() {
+    let mut cluster = start(3, &[Bytes::from_static(b"job")]).await;
+    for group in ["a", "b", "c"] {
+        reject(&cluster, group, "dlq.late", true, 1).await;
+    }
+    for node in 1..=3 {
+        cluster.node(node).kill().unwrap();
+    }
+    for node in 1..=3 {
+        cluster.node(node).restart().unwrap();
+    }
+    cluster.wait_ready().await.unwrap();
+    until_alarm(&cluster, Some("create it with errors.deadletterqueue.group.enable=true (2 more")).await;
+
+    create_topic(&cluster.admin(), "dlq.late", 1, &[(ACCEPTS_LETTERS, "true")]).await;
+    let letters = until_letters(&cluster, "dlq.late", 3).await;
+    let groups: BTreeSet<_> = letters.iter().map(|letter| letter.group.as_str()).collect();
+    assert_eq!(groups, ["a", "b", "c"].into());
     until_alarm(&cluster, None).await;
 }

@@ -13,6 +13,8 @@ use klamm_rpc::{Deadline, LinkPeer, RpcError, TrafficClass};
 use klamm_types::BrokerId;
 use tonic::{Request, Response, Status};
 
+use super::leader::SharePartitions;
+use super::reminders::on_reminders;
 use super::state::convert;
 use super::{DeadLetters, ShareCoordinator};
 
@@ -61,16 +63,22 @@ async fn send(
     Box::pin(deadline.run(client.call(deadline.request(request)))).await
 }
 
-/// The service through which other brokers reach the share coordinator and the dead-letter partitions of this one.
+/// The service through which other brokers reach the share coordinator, the share partitions and the dead-letter partitions of this one.
 #[derive(Clone, Debug)]
 pub(crate) struct ShareService {
     coordinator: ShareCoordinator,
+    partitions: SharePartitions,
     dead_letters: DeadLetters,
 }
 
 impl ShareService {
-    pub(crate) fn server(coordinator: ShareCoordinator, dead_letters: DeadLetters) -> SharesServer<Self> {
-        SharesServer::new(Self { coordinator, dead_letters }).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    pub(crate) fn server(
+        coordinator: ShareCoordinator,
+        partitions: SharePartitions,
+        dead_letters: DeadLetters,
+    ) -> SharesServer<Self> {
+        SharesServer::new(Self { coordinator, partitions, dead_letters })
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     async fn execute(&self, message: pb::StateOperation) -> pb::StateResult {
@@ -106,6 +114,7 @@ impl Shares for ShareService {
             Call::DeadLetters(letters) => {
                 response.dead_letter_failure = self.dead_letters.append_here(letters).await.err();
             }
+            Call::Reminders(reminders) => on_reminders(&self.partitions, reminders),
         }
         Ok(Response::new(response))
     }

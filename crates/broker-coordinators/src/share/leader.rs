@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Requests run the state machine inline, under the lock of their share partition. No caller holds that lock while it
-//! reads the disk or waits for the share coordinator. A share partition is loaded by its first fetch. It is unloaded when
+//! reads the disk or waits for the share coordinator. A share partition is loaded by its first fetch, or by a reminder of its dead letters. It is unloaded when
 //! this broker loses the leadership, when its state is reset, or when its last member has gone and everything is written.
 //!
 //! Locks are taken in this order: a member's partitions, the service's partitions, the state of one partition.
@@ -107,6 +107,12 @@ impl SharePartitions {
         ShareMember::new(Arc::clone(&self.0), group, member)
     }
 
+    /// Loads a share partition that this broker leads, so that it writes its dead letters although no member fetches.
+    pub(crate) fn resume(&self, key: ShareKey) {
+        // The coordinator reminds the right broker again.
+        let _ = self.0.load(key, |_| ());
+    }
+
     #[must_use]
     pub fn metrics(&self) -> &ShareMetrics {
         &self.0.metrics
@@ -177,6 +183,15 @@ impl Service {
 
     /// Keeps a share partition loaded for one more member, and begins to load it if necessary.
     fn lease(self: &Arc<Self>, key: ShareKey) -> Result<Lease, ShareError> {
+        self.load(key, ServedPartition::add_member)
+    }
+
+    /// Begins to load a share partition if necessary. It cannot be unloaded while `with` runs.
+    fn load<T>(
+        self: &Arc<Self>,
+        key: ShareKey,
+        with: impl FnOnce(&Arc<ServedPartition>) -> T,
+    ) -> Result<T, ShareError> {
         let replica = self.replicas.partition(key.topic_id, key.partition)?;
         let role = replica.role();
         role.check(None, ReadFrom::Leader)?;
@@ -185,17 +200,17 @@ impl Service {
             return Err(ShareError::NotLeader);
         }
         if let Some(served) = all.get(&key) {
-            return Ok(served.add_member());
+            return Ok(with(served));
         }
         // Under the lock, so that `on_image` finds every share partition that has older settings.
         let settings = self.settings_of(&key.group);
         let served =
             ServedPartition::new(Arc::clone(self), key.clone(), replica, role.leader_epoch, settings);
-        let lease = served.add_member();
+        let result = with(&served);
         all.insert(key, Arc::clone(&served));
         drop(all);
         task::spawn(served);
-        Ok(lease)
+        Ok(result)
     }
 
     /// The share partition, or why a member can hold none of its records.

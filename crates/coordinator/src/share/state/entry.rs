@@ -64,6 +64,10 @@ impl Entry {
         self.header.state_epoch == DELETED_EPOCH
     }
 
+    pub(super) fn awaits_dead_letters(&self) -> bool {
+        self.ranges.has_archiving()
+    }
+
     fn merge(&mut self, progress: Progress, batches: &[StateBatch]) {
         self.progress = self.progress.merged(progress);
         self.ranges.merge(batches, self.progress.start_offset.unwrap_or(Offset::ZERO));

@@ -21,11 +21,17 @@ pub(super) struct StoredRanges {
     /// The key of a chunk is at or above its last offset, and below the first offset of the next chunk.
     chunks: PersistentMap<Offset, Arc<[u8]>>,
     len: usize,
+    /// How many of the batches wait for their dead letters.
+    archiving: usize,
 }
 
 impl StoredRanges {
     pub(super) fn len(&self) -> usize {
         self.len
+    }
+
+    pub(super) fn has_archiving(&self) -> bool {
+        self.archiving > 0
     }
 
     pub(super) fn to_vec(&self) -> Vec<StateBatch> {
@@ -70,12 +76,14 @@ impl StoredRanges {
         let Some((bound, batches)) = found else { return (NO_BOUND, Vec::new()) };
         self.chunks.remove(&bound);
         self.len -= batches.len();
+        self.archiving -= count_archiving(&batches);
         (bound, batches)
     }
 
     fn put_chunks(&mut self, batches: &[StateBatch], bound: Offset) {
         let Some(last) = batches.last() else { return };
         self.len += batches.len();
+        self.archiving += count_archiving(batches);
         let count = batches.len().div_ceil(CHUNK_LEN_MAX);
         for chunk in batches.chunks(batches.len().div_ceil(count)) {
             let own_last = chunk[chunk.len() - 1].last;
@@ -83,6 +91,10 @@ impl StoredRanges {
             self.chunks.insert(key, pack_batches(chunk).into());
         }
     }
+}
+
+fn count_archiving(batches: &[StateBatch]) -> usize {
+    batches.iter().filter(|batch| batch.state == DeliveryState::Archiving).count()
 }
 
 /// Extends `before` over `batch` if both are final and adjacent.

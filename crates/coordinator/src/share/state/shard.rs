@@ -74,6 +74,8 @@ type StateEffects = Effects<StateRecord, Result<StateOutcome, StateError>>;
 pub struct ShareShard {
     config: StateConfig,
     entries: PersistentMap<ShareKey, Entry>,
+    /// The entries with records that wait for their dead letters.
+    archiving: PersistentMap<ShareKey, ()>,
     /// The offset after the last record that was replayed.
     end_offset: Offset,
     next_maintenance: Option<Timestamp>,
@@ -82,7 +84,13 @@ pub struct ShareShard {
 impl ShareShard {
     #[must_use]
     pub fn new(config: StateConfig) -> Self {
-        Self { config, entries: PersistentMap::new(), end_offset: Offset::ZERO, next_maintenance: None }
+        Self {
+            config,
+            entries: PersistentMap::new(),
+            archiving: PersistentMap::new(),
+            end_offset: Offset::ZERO,
+            next_maintenance: None,
+        }
     }
 
     /// The offset before which the log is not needed to rebuild this state.
@@ -100,6 +108,11 @@ impl ShareShard {
     #[must_use]
     pub fn summary(&self, key: &ShareKey) -> Option<StateSummary> {
         self.live_entry(key).map(Entry::summary)
+    }
+
+    /// The share partitions with records that are given up, and whose dead letters are not known to be written.
+    pub fn awaiting_dead_letters(&self) -> impl Iterator<Item = &ShareKey> {
+        self.archiving.keys()
     }
 
     fn live_entry(&self, key: &ShareKey) -> Option<&Entry> {
@@ -328,6 +341,10 @@ impl Shard for ShareShard {
         self.next_maintenance
     }
 
+    fn has_pending_work(&self) -> bool {
+        !self.archiving.is_empty()
+    }
+
     fn on_topics_changed(&mut self, context: &Context, changes: &TopicChanges, effects: &mut StateEffects) {
         for (_, topic_id) in &changes.deleted {
             self.delete_where(context, |key, _| key.topic_id == *topic_id, effects);
@@ -340,7 +357,13 @@ impl Shard for ShareShard {
 
     fn replay(&mut self, position: RecordPosition, record: &StateRecord) {
         self.end_offset = position.offset.next();
-        match Entry::replay(self.entries.get(&record.key).cloned(), position.offset, &record.value) {
+        let entry = Entry::replay(self.entries.get(&record.key).cloned(), position.offset, &record.value);
+        if entry.as_ref().is_some_and(Entry::awaits_dead_letters) {
+            self.archiving.insert(record.key.clone(), ());
+        } else {
+            self.archiving.remove(&record.key);
+        }
+        match entry {
             Some(entry) => self.entries.insert(record.key.clone(), entry),
             None => self.entries.remove(&record.key),
         };
