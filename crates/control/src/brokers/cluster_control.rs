@@ -400,8 +400,8 @@ fn verdict(previous: &BrokerRegistration, request: &RegisterRequest) -> Recovery
 /// clean-shutdown marker.
 fn is_same(previous: &BrokerRegistration, request: &RegisterRequest) -> bool {
     let again = registration(request, previous.epoch);
-    let BrokerRegistration { fenced, shutting_down, .. } = *previous;
-    BrokerRegistration { fenced, shutting_down, ..again } == *previous
+    let BrokerRegistration { fenced, shutting_down, heard_in, .. } = *previous;
+    BrokerRegistration { fenced, shutting_down, heard_in, ..again } == *previous
 }
 
 fn registration(request: &RegisterRequest, epoch: BrokerEpoch) -> BrokerRegistration {

@@ -263,3 +263,12 @@ fn after_a_recovery_from_a_copy_one_old_replica_never_leads_alone() {
     assert_eq!(offer(&mut cluster, &lost), Ok(Adoption::Adopted { leaderless: 1 }));
     assert_eq!(leader(&mut cluster, &[(1, 0, 20), (2, 0, 20), (3, 0, 10)], true), Some(1));
 }
+
+#[test]
+fn a_delayed_registration_of_a_broker_that_was_heard_keeps_its_epoch() {
+    let mut cluster = cluster();
+    let request = cluster.register_request(4, RecoveryVerdict::Clean);
+    let epoch = cluster.register(&request);
+    assert!(!cluster.heartbeat(4).fenced);
+    assert_eq!(cluster.register(&request), epoch);
+}
