@@ -24,13 +24,13 @@ use klamm_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 use crate::config::LogConfig;
 use crate::damage::segment_list::{SegmentList, StoredList};
-use crate::damage::{FoundList, Freshness, Repairer, restore_first_segment, set_aside_if_foreign};
+use crate::damage::{FoundList, Freshness, Repairer, SegmentFiles, restore_first_segment, set_aside};
 use crate::disk::checkpoint::{
     LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, check_partition, expects_segment_list, read_topic_id,
     render_topic_id, write_epochs,
 };
 use crate::disk::fs::write_file;
-use crate::disk::log_dir::LogDir;
+use crate::disk::log_dir::{LogDir, OffsetKind};
 use crate::disk::names::{FileKind, segment_file_name};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
@@ -227,18 +227,26 @@ fn list_files(
     report: &mut RecoveryReport,
 ) -> Result<(Listing, FoundList), LogError> {
     let mut listing = names::pass(dir, report)?;
-    let last_flushed =
-        listing.segments.iter().rev().find(|last| last.base_offset < options.flush_point.offset());
-    if let Some(last) = last_flushed
-        && set_aside_if_foreign(dir, &Segment::load(dir, last.base_offset, last.size), topic_id)?
-    {
-        listing = names::pass(dir, report)?;
-    }
-    let list = match listing.has_segment_list.then(|| SegmentList::read(dir.fs(), &dir.path())) {
+    let mut list = match listing.has_segment_list.then(|| SegmentList::read(dir.fs(), &dir.path())) {
         // It is written again from the files.
         None | Some(Err(LogError::Damaged { .. })) => None,
         Some(read) => read?,
     };
+    let checkpoint = dir.log_dir().offset_in(OffsetKind::Fingerprint, &dir.partition);
+    let files = SegmentFiles {
+        fs: dir.fs(),
+        dir: &dir.path(),
+        topic_id,
+        partition: Some(dir.partition.partition),
+        lengths: &listing.segments.iter().map(|listed| (listed.base_offset, listed.size)).collect(),
+        recovery_point: options.flush_point.offset(),
+        checkpoint: Some(checkpoint).filter(|packed| *packed != Offset::ZERO),
+    };
+    let foreign = files.find_foreign(&mut list)?;
+    if !foreign.is_empty() {
+        set_aside(dir, &foreign)?;
+        listing = names::pass(dir, report)?;
+    }
     listing.flushed_end =
         list.as_ref().map_or(Offset::ZERO, SegmentList::flushed_end).max(options.flush_point.offset());
     listing.sparse_end = list.as_ref().map_or(Offset::ZERO, |list| list.sparse_end);

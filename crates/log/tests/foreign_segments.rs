@@ -41,10 +41,17 @@ fn append(log: &Log, value: u8, epoch: i32) {
 
 /// A stopped node with the topics `ours` and `theirs`, which has more records in this leader epoch.
 fn two_topics(records: i64, their_epoch: i32) -> MemoryFs {
+    with_their_segments_of(4, records, their_epoch)
+}
+
+fn with_their_segments_of(batches: u32, records: i64, their_epoch: i32) -> MemoryFs {
     let fs = MemoryFs::new();
     let manager = open(&fs);
-    for (topic, value, count, epoch) in [("ours", 1, records, 0), ("theirs", 2, records + 1, their_epoch)] {
-        let log = manager.create(&partition(topic), TopicId([value; 16]), config(), NOW).unwrap();
+    let theirs = Arc::new(LogConfig { segment_bytes: 1125 * batches, ..LogConfig::default() });
+    for (topic, value, count, epoch, config) in
+        [("ours", 1, records, 0, config()), ("theirs", 2, records + 1, their_epoch, theirs)]
+    {
+        let log = manager.create(&partition(topic), TopicId([value; 16]), config, NOW).unwrap();
         (0..count).for_each(|_| append(&log, value, epoch));
     }
     manager.shut_down(BrokerEpoch(1)).unwrap();
@@ -58,6 +65,11 @@ fn copy_segment(fs: &MemoryFs, base: i64) {
             write_file(fs, &path("ours"), &bytes).unwrap();
         }
     }
+}
+
+fn copy_file(fs: &MemoryFs, theirs: &str, ours: &str) {
+    let bytes = read_file(fs, &Path::new("/data/theirs-0").join(theirs), 1 << 20).unwrap();
+    write_file(fs, &Path::new("/data/ours-0").join(ours), &bytes).unwrap();
 }
 
 fn ours(manager: &LogManager) -> Arc<Log> {
@@ -123,6 +135,46 @@ fn a_segment_of_another_log_is_never_served_and_is_repaired() {
             manager.shut_down(BrokerEpoch(3)).unwrap();
             assert_eq!(unreadable(&ours(&open(&fs))), [0; 0], "{case}");
         }
+    }
+}
+
+/// Starts the node, and checks that all records can be read after a repair, and none of the other log before it.
+fn assert_repaired(fs: &MemoryFs, case: &str) {
+    let manager = open(fs);
+    let log = ours(&manager);
+    unreadable(&log);
+    log.examine_suspects().unwrap();
+    let peer = open(&two_topics(RECORDS, 0));
+    log.repair(&mut Peer(ours(&peer)), &mut Repaired::default(), NOW).unwrap();
+    assert_eq!((unreadable(&log), log.log_end_offset()), (vec![], Offset(RECORDS)), "{case}");
+}
+
+#[test]
+fn all_files_of_another_log_are_never_served() {
+    for batches in [2, 3, 4, 5, 9] {
+        for endings in
+            [&["log"][..], &["log", "index", "snapshot"], &["log", "index", "snapshot", "list", "checkpoint"]]
+        {
+            let case = format!("segments of {batches} batches, {endings:?}");
+            let fs = with_their_segments_of(batches, RECORDS, 0);
+            for entry in fs.list(Path::new("/data/theirs-0")).unwrap() {
+                if endings.iter().any(|ending| entry.name.ends_with(ending)) {
+                    copy_file(&fs, &entry.name, &entry.name);
+                }
+            }
+            let report = klamm_log::inspect::verify(&fs, Path::new("/data")).unwrap();
+            assert!(format!("{report:?}").contains("ForeignSegment"), "{case}: {report:?}");
+            assert_repaired(&fs, &case);
+        }
+    }
+}
+
+#[test]
+fn a_renamed_segment_of_another_log_is_never_served() {
+    for (theirs, ours) in [(3, 4), (6, 4), (6, 8)] {
+        let fs = with_their_segments_of(3, RECORDS, 0);
+        copy_file(&fs, &format!("{theirs:020}.log"), &format!("{ours:020}.log"));
+        assert_repaired(&fs, &format!("{theirs} as {ours}"));
     }
 }
 

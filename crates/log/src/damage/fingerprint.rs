@@ -7,23 +7,21 @@
 //! Only compaction changes a batch that stays at its offset, and it may have done so since the fingerprint was stored.
 //! So a batch that compaction may have changed neither has a fingerprint nor contradicts one.
 
+mod foreign_files;
+
 use std::io;
-use std::sync::Arc;
 
 use klamm_record::{BatchError, BatchHeader, HEADER_LEN, RecordBatch};
 use klamm_types::{Offset, TopicId};
 
 use crate::disk::fs::LogFile;
 use crate::disk::log_dir::OffsetKind;
-use crate::disk::names::{FileKind, segment_file_name};
-use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError, ReadError, StorageError};
 use crate::read::reader::LogReader;
 use crate::segment::Segment;
 use crate::segment::scan::{BatchScanner, ScanError, read_batch};
 
-/// Ends the name of a segment of another log that recovery has put out of the way.
-const FOREIGN_SUFFIX: &str = ".foreign";
+pub(crate) use foreign_files::{SegmentFiles, set_aside};
 
 /// Identifies the first batch of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,9 +57,9 @@ impl Fingerprint {
         Ok(found.filter(|_| RecordBatch::parse(&bytes).is_ok_and(|batch| batch.verify_crc().is_ok())))
     }
 
-    /// Whether this is another batch in the place of `known`.
+    /// Whether this is another batch in the place of `known`, or before it. A later one may be what compaction has left.
     pub(crate) fn contradicts(self, known: Self) -> bool {
-        self.offset == known.offset && self.crc != known.crc
+        self.offset <= known.offset && self.crc != known.crc
     }
 
     /// As one number, for a checkpoint: a hash of the topic and the offset, and below it the checksum.
@@ -71,10 +69,9 @@ impl Fingerprint {
         Offset((i64::from(place) << 32) | i64::from(self.crc))
     }
 
-    /// Like [`contradicts`](Self::contradicts), for an entry of the checkpoint.
-    pub(crate) fn contradicts_packed(self, known: Offset, topic_id: Option<TopicId>) -> bool {
-        let packed = self.pack(topic_id);
-        packed.0 >> 32 == known.0 >> 32 && packed != known
+    /// `None` unless this entry of the checkpoint is about the batch at `offset`.
+    fn unpack(packed: Offset, offset: Offset, topic_id: Option<TopicId>) -> Option<Self> {
+        Some(Self { offset, crc: packed.0 as u32 }).filter(|first| first.pack(topic_id) == packed)
     }
 }
 
@@ -102,10 +99,26 @@ impl Segment {
         file: &dyn LogFile,
     ) -> Result<Option<(Fingerprint, Fingerprint)>, StorageError> {
         // Locked during the read, or a truncation and an append in between would look like another file.
-        let mut known = self.condition.fingerprint.lock();
-        let found = Fingerprint::read(file, self.size(), *known).describe("read", &self.log().path())?;
-        *known = known.or(found);
-        Ok(known.zip(found).filter(|(known, found)| found.contradicts(*known)))
+        let mut stored = self.condition.fingerprint.lock();
+        let found = Fingerprint::read(file, self.size(), *stored).describe("read", &self.log().path())?;
+        let Some(found) = found else { return Ok(None) };
+        let known = *stored.get_or_insert(found);
+        if found.crc == known.crc {
+            return Ok(None);
+        }
+        if !found.contradicts(known) && self.may_have_lost_first_batch()? {
+            *stored = Some(found);
+            return Ok(None);
+        }
+        Ok(Some((known, found)))
+    }
+
+    /// Whether compaction or an accepted loss may have rewritten the segment since the list was stored. A rewrite indexes
+    /// the batch after a gap. That of an older version does not, but leaves its mark in the cleaner's checkpoint.
+    fn may_have_lost_first_batch(&self) -> Result<bool, StorageError> {
+        let dir = self.log().dir();
+        Ok(dir.log_dir().offset_in(OffsetKind::Cleaned, &dir.partition) > self.base_offset()
+            || self.offsets.floor(|entry| entry.position == 0)?.is_some())
     }
 
     /// Fails if `file` is of another log.
@@ -137,30 +150,4 @@ impl LogReader {
             Some(next)
         })
     }
-}
-
-/// Renames the log file of `segment` if it contradicts the checkpoint, and returns whether it did. Recovery then finds
-/// the segment lost, and takes neither the log end nor producers from another log.
-pub(crate) fn set_aside_if_foreign(
-    dir: &Arc<PartitionDir>,
-    segment: &Segment,
-    topic_id: Option<TopicId>,
-) -> Result<bool, LogError> {
-    let known = dir.log_dir().offset_in(OffsetKind::Fingerprint, &dir.partition);
-    if known == Offset::ZERO || segment.size() == 0 {
-        return Ok(false);
-    }
-    let path = segment.log().path();
-    // The checksum is in the lower half.
-    let expected = Fingerprint { offset: segment.base_offset(), crc: known.0 as u32 };
-    let found = Fingerprint::read(segment.open_log()?.as_ref(), segment.size(), Some(expected));
-    let found = found.describe("read", &path)?;
-    segment.close_files();
-    if !found.is_some_and(|found| found.contradicts_packed(known, topic_id)) {
-        return Ok(false);
-    }
-    let name = segment_file_name(segment.base_offset(), FileKind::Log) + FOREIGN_SUFFIX;
-    dir.fs().rename(&path, &dir.file(&name)).describe("rename", &path)?;
-    dir.sync()?;
-    Ok(true)
 }

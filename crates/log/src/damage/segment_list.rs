@@ -3,6 +3,7 @@
 //!
 //! ```text
 //!   version 0
+//!   owner 2596069104                      a checksum of the topic's id and the partition's index
 //!   start 0                               the base offset of the first segment
 //!   segment 0 929 1048311 1700000000 928  a flushed, sealed segment: base, end, bytes, largest timestamp, its offset
 //!   first 0 0 1985229328                  the fingerprint of a sealed segment: base, offset, checksum
@@ -26,7 +27,7 @@ use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
 
-use klamm_types::{Offset, Timestamp};
+use klamm_types::{Offset, PartitionId, Timestamp, TopicId};
 
 use super::{Fingerprint, Repairer, TxnDigest};
 use crate::disk::checkpoint::{PARTITION_METADATA_FILE, render_topic_id};
@@ -44,6 +45,7 @@ const FIRST_LINE: &str = "version 0";
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SegmentList {
+    pub(crate) owner: Option<u32>,
     pub(crate) start: Offset,
     pub(crate) sealed: Vec<SealedSegment>,
     pub(crate) fingerprints: BTreeMap<Offset, Fingerprint>,
@@ -70,7 +72,7 @@ impl StoredList {
         match &self.content {
             Some(content) => content == list,
             // Most logs of a large node have one segment and need no file.
-            None => !self.is_expected && *list == SegmentList::default(),
+            None => !self.is_expected && *list == SegmentList { owner: list.owner, ..SegmentList::default() },
         }
     }
 }
@@ -98,6 +100,10 @@ impl SegmentList {
         }
     }
 
+    pub(crate) fn owner_of(topic_id: Option<TopicId>, partition: PartitionId) -> Option<u32> {
+        topic_id.map(|id| crc32c::crc32c_append(crc32c::crc32c(&id.0), &partition.0.to_be_bytes()))
+    }
+
     /// Everything below this offset was flushed.
     pub(crate) fn flushed_end(&self) -> Offset {
         self.sealed.last().map_or(Offset::ZERO, |last| last.end)
@@ -114,6 +120,7 @@ impl SegmentList {
             let (kind, fields) = line.split_once(' ')?;
             let fields: Vec<i64> = fields.split(' ').map(str::parse).collect::<Result<_, _>>().ok()?;
             match (kind, &fields[..]) {
+                ("owner", &[owner]) => list.owner = Some(owner.try_into().ok()?),
                 ("start", &[start]) => list.start = Offset(start),
                 ("segment", &[base, end, size, timestamp, offset]) => list.sealed.push(SealedSegment {
                     base_offset: Offset(base),
@@ -146,7 +153,8 @@ impl SegmentList {
     }
 
     fn render(&self) -> String {
-        let mut text = format!("{FIRST_LINE}\nstart {}\n", self.start);
+        let owner = self.owner.map(|owner| format!("owner {owner}\n")).unwrap_or_default();
+        let mut text = format!("{FIRST_LINE}\n{owner}start {}\n", self.start);
         let mut line = |line: std::fmt::Arguments<'_>| writeln!(text, "{line}").expect("a string can grow");
         for SealedSegment { base_offset, end, size, max_timestamp: max } in &self.sealed {
             line(format_args!("segment {base_offset} {end} {size} {} {}", max.timestamp.0, max.offset));
@@ -274,6 +282,7 @@ impl LogFlusher<'_> {
         let unsynced = self.flush.lock().sealed.first().map(|sealed| sealed.base_offset());
         let durable_end = unsynced.map_or(flushed_end, |base| base.min(flushed_end));
         let mut list = SegmentList {
+            owner: SegmentList::owner_of(self.topic_id, self.dir.partition.partition),
             start: segments[0].base_offset(),
             damage: self.damage(),
             incomplete_from: *self.incomplete_from.lock(),
@@ -307,6 +316,7 @@ mod tests {
     #[test]
     fn a_list_is_read_as_written_or_not_at_all() {
         let list = SegmentList {
+            owner: Some(u32::MAX),
             start: Offset(5),
             sealed: vec![SealedSegment {
                 base_offset: Offset(5),

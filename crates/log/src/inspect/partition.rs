@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 
-use klamm_types::{LeaderEpochCache, Offset};
+use klamm_types::{LeaderEpochCache, Offset, PartitionId};
 
 use super::InspectError;
 use super::finding::{Place, Problem, VerifyReport};
@@ -13,8 +13,8 @@ use super::log_state::LogState;
 use super::segment_check::{self, SegmentToCheck};
 use super::settled::Settled;
 use super::state::{StateFile, read_state};
-use crate::damage::Fingerprint;
 use crate::damage::segment_list::{SEGMENT_LIST_FILE, SealedSegment, SegmentList};
+use crate::damage::{Fingerprint, SegmentFiles};
 use crate::disk::checkpoint::{self, LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, expects_segment_list};
 use crate::disk::fs::{DirEntry, LogFs, OpenMode};
 use crate::disk::names::{FileKind, segment_file_name};
@@ -76,13 +76,14 @@ pub(super) fn check(fs: &dyn LogFs, dir: &Path, checkpointed: &Checkpointed, rep
     if checkpointed.clean_shutdown {
         state.epochs_from = checkpointed.log_start_offset.unwrap_or(Offset::ZERO);
     }
-    let list = report.segment_list(fs, dir);
+    let mut list = report.segment_list(fs, dir);
+    let foreign = foreign_segments(fs, dir, &files, checkpointed, &mut list);
     let expected = ExpectedSegments { list: list.as_ref(), lengths: &files.lengths };
     let log_start = checkpointed.log_start_offset.unwrap_or(Offset::ZERO);
     let mut reached = Offset::ZERO;
     for segment in &segments {
         expected.check_gap(dir, reached.max(log_start)..segment.base_offset, report);
-        if is_foreign(fs, segment, &expected, checkpointed) {
+        if foreign.contains(&segment.base_offset) {
             report.error(Place::of(&segment.path), Problem::ForeignSegment);
         }
         segment_check::check(fs, segment, &mut state, report);
@@ -134,23 +135,33 @@ impl ExpectedSegments<'_> {
     }
 }
 
-/// Whether the first batch of `segment` is not the one that the list or the checkpoint names. Other checks report files
-/// that cannot be read.
-fn is_foreign(
+/// The segments of other logs. Removes `list` if it is of another log too. Other checks report files that cannot be read.
+fn foreign_segments(
     fs: &dyn LogFs,
-    segment: &SegmentToCheck,
-    expected: &ExpectedSegments<'_>,
+    dir: &Path,
+    files: &Files,
     checkpointed: &Checkpointed,
-) -> bool {
-    let file = fs.open(&segment.path, OpenMode::Read);
-    let found = file.and_then(|file| Fingerprint::read(file.as_ref(), file.len()?, None));
-    let Ok(Some(found)) = found else { return false };
-    if let Some(listed) = expected.list.and_then(|list| list.fingerprints.get(&segment.base_offset)) {
-        return found.contradicts(*listed);
+    list: &mut Option<SegmentList>,
+) -> BTreeSet<Offset> {
+    let index = dir.file_name().and_then(|name| name.to_str()?.rsplit_once('-')?.1.parse().ok());
+    let segments = SegmentFiles {
+        fs,
+        dir,
+        topic_id: checkpoint::read_topic_id(fs, &dir.join(PARTITION_METADATA_FILE)).unwrap_or_default(),
+        partition: index.map(PartitionId),
+        lengths: &files.lengths,
+        recovery_point: checkpointed.recovery_point.unwrap_or(Offset::ZERO),
+        checkpoint: checkpointed.fingerprint,
+    };
+    let mut foreign = segments.find_foreign(list).unwrap_or_default();
+    for (base, listed) in list.iter().flat_map(|list| &list.fingerprints) {
+        let file = fs.open(&dir.join(segment_file_name(*base, FileKind::Log)), OpenMode::Read);
+        let found = file.and_then(|file| Fingerprint::read(file.as_ref(), file.len()?, None));
+        if found.is_ok_and(|found| found.is_some_and(|found| found.contradicts(*listed))) {
+            foreign.insert(*base);
+        }
     }
-    let metadata = segment.path.with_file_name(PARTITION_METADATA_FILE);
-    let topic_id = checkpoint::read_topic_id(fs, &metadata).unwrap_or_default();
-    checkpointed.fingerprint.is_some_and(|known| found.contradicts_packed(known, topic_id))
+    foreign
 }
 
 fn classify(dir: &Path, entries: &[DirEntry], report: &mut VerifyReport) -> Files {
