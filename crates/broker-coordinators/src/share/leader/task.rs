@@ -15,8 +15,8 @@ use super::served::{Active, Phase, ServedPartition, State};
 
 /// The longest time between two ticks, in milliseconds. A tick notices a moved log start and a jump of the wall clock.
 const TICK_MS: i64 = 1_000;
-/// How often a share partition that waits for dead letters checks that its group still exists, in milliseconds.
-const RECHECK_MS: i64 = 30_000;
+/// How often a share partition that waits for dead letters checks that it was not reset or deleted, in milliseconds.
+const RECHECK_MS: i64 = 2_000;
 
 pub(super) fn spawn(served: Arc<ServedPartition>) {
     let guard = UnloadAtEnd(served);
