@@ -26,7 +26,8 @@ pub(crate) async fn keep_reminding(coordinator: ShareCoordinator, here: SharePar
     loop {
         let shards = coordinator.runtime().shards_with_pending_work().await;
         if shards.is_empty() {
-            coordinator.runtime().work_committed().await;
+            // A loaded shard is missing here while its broker may not lead yet, and that ends without a commit.
+            let _ = tokio::time::timeout(INTERVAL, coordinator.runtime().work_committed()).await;
             continue;
         }
         let image = peers.metadata.image();
