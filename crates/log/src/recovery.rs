@@ -31,7 +31,6 @@ use crate::disk::checkpoint::{
 };
 use crate::disk::fs::write_file;
 use crate::disk::log_dir::{LogDir, OffsetKind};
-use crate::disk::names::{FileKind, segment_file_name};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
 use crate::log::{Log, ProducerLimits, RecoveredState};
@@ -303,8 +302,7 @@ fn usable_snapshots(
 ) -> Result<Vec<Offset>, LogError> {
     let usable = snapshots.partition_point(|offset| *offset <= end);
     for offset in snapshots.drain(usable..) {
-        let path = dir.file(&segment_file_name(offset, FileKind::Snapshot));
-        dir.fs().remove_file(&path).describe("remove", &path)?;
+        dir.remove_snapshot(offset)?;
     }
     Ok(snapshots)
 }
@@ -348,10 +346,31 @@ impl LogReader {
     pub(crate) fn remove_snapshots(&self, unwanted: impl Fn(Offset) -> bool) -> Result<bool, LogError> {
         let mut removed = false;
         for offset in names::snapshots(&self.dir)?.into_iter().filter(|offset| unwanted(*offset)) {
-            let path = self.dir.file(&segment_file_name(offset, FileKind::Snapshot));
-            self.dir.log_dir().fail_on_error(self.dir.fs().remove_file(&path).describe("remove", &path))?;
+            self.dir.log_dir().fail_on_error(self.dir.remove_snapshot(offset))?;
             removed = true;
         }
         Ok(removed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_types::{BrokerId, PartitionId, TopicName};
+
+    use super::*;
+    use crate::fs::MemoryFs;
+    use crate::{LogManager, ManagerOptions};
+
+    #[test]
+    fn a_snapshot_that_two_tasks_remove_does_not_fail_the_directory() {
+        let (fs, config) = (MemoryFs::new(), Arc::new(LogConfig::default()));
+        let options = ManagerOptions::new(vec!["/data".into()], BrokerId(1), "cluster");
+        let opened = LogManager::open(Arc::new(fs.clone()), options, &|_| Arc::clone(&config), Timestamp(0));
+        let manager = opened.unwrap().0;
+        let partition = TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(0));
+        let log = manager.create(&partition, TopicId([1; 16]), config, Timestamp(0)).unwrap();
+        write_file(&fs, &log.dir.file("00000000000000000007.snapshot"), b"").unwrap();
+        assert!(log.remove_snapshots(|_| log.remove_snapshots(|_| true).unwrap()).unwrap());
+        log.log_dir().check().unwrap();
     }
 }

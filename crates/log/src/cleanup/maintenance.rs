@@ -5,8 +5,7 @@ use std::sync::atomic::Ordering;
 
 use klamm_types::{Offset, Timestamp};
 
-use crate::disk::names::{FileKind, segment_file_name};
-use crate::error::{Describe as _, LogError, StorageError};
+use crate::error::{LogError, StorageError};
 use crate::log::Log;
 use crate::producers::snapshot;
 use crate::read::offsets::Offsets;
@@ -90,11 +89,7 @@ impl Log {
         if self.segments().iter().any(|segment| segment.base_offset() == offset) {
             return Ok(());
         }
-        let path = self.dir.file(&segment_file_name(offset, FileKind::Snapshot));
-        match self.dir.fs().remove_file(&path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            removed => Ok(self.dir.log_dir().fail_on_error(removed.describe("remove", &path))?),
-        }
+        Ok(self.dir.log_dir().fail_on_error(self.dir.remove_snapshot(offset))?)
     }
 
     /// Whether nothing was appended for `idle_after_ms`, and the log has files or buffers to release.

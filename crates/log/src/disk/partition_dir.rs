@@ -11,7 +11,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::disk::fs::LogFs;
 use crate::disk::log_dir::LogDir;
-use crate::disk::names::FileKind;
+use crate::disk::names::{FileKind, segment_file_name};
 use crate::error::{Describe as _, StorageError};
 
 /// The files that have changed in another way than by an append to a segment.
@@ -56,6 +56,15 @@ impl PartitionDir {
 
     pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.path().join(name)
+    }
+
+    /// Removes a producer snapshot. Checkpoints, retention and compaction do so side by side, so it may be gone already.
+    pub(crate) fn remove_snapshot(&self, offset: Offset) -> Result<(), StorageError> {
+        let path = self.file(&segment_file_name(offset, FileKind::Snapshot));
+        match self.fs().remove_file(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.describe("remove", &path),
+        }
     }
 
     pub(crate) fn fs(&self) -> &dyn LogFs {

@@ -8,7 +8,7 @@ use super::{Producers, snapshot};
 use crate::disk::fs::LogFile;
 use crate::disk::names::{FileKind, segment_file_name};
 use crate::disk::partition_dir::PartitionDir;
-use crate::error::{Describe as _, LogError};
+use crate::error::LogError;
 use crate::segment::index::{AbortedTxn, IndexEntry as _};
 use crate::segment::scan::{Scanned, read_batch};
 use crate::segment::{Segment, floor_segment};
@@ -60,8 +60,10 @@ pub(crate) fn replay_producers(
             }
             Err(LogError::Damaged { .. }) => {
                 producers.clear();
-                dir.fs().remove_file(&path).describe("remove", &path)?;
+                dir.remove_snapshot(offset)?;
             }
+            // Removed since it was listed.
+            Err(LogError::Storage(error)) if error.source.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
     }
