@@ -38,7 +38,8 @@ pub enum Adoption {
 pub enum RestoreError {
     /// Adopting it could truncate everything that the cluster has acknowledged since the restore.
     #[error(
-        "{serving} of {brokers} brokers already serve another history of the metadata; stop them and try again"
+        "{serving} of {brokers} brokers already serve another history of the metadata; stop them and try again, \
+         or run `klamm quorum recover` if they are also most of the voters"
     )]
     AnotherHistory { serving: usize, brokers: usize },
     /// Adopting it could truncate what this leader has acknowledged since the restore, even if it has ended.
