@@ -27,7 +27,7 @@ mod transactions;
 
 pub(crate) use checked_read::Checked;
 pub use copy::{RangeRead, RepairSource};
-pub(crate) use fingerprint::{Fingerprint, SegmentFiles, set_aside};
+pub(crate) use fingerprint::{Fingerprint, FirstBatch, SegmentFiles, set_aside};
 pub(crate) use gaps::{GapCheck, GapIndex};
 pub use markers::StableOffsets;
 pub(crate) use opening::{FoundList, restore_first_segment};

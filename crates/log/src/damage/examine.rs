@@ -10,7 +10,7 @@ use klamm_record::{BatchError, BatchHeader};
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset};
 
 use super::checked_read::has_epoch_of;
-use super::{GapCheck, Repairer};
+use super::{FirstBatch, GapCheck, Repairer};
 use crate::cleanup::compaction::{CleaningError, Throttle};
 use crate::disk::fs::LogFile;
 use crate::error::{Describe as _, LogError, StorageError};
@@ -179,7 +179,7 @@ fn scan(
         walk.findings.needs_rewrite |= !segment.confirm_gap_index()?;
     }
     if let Some(file) = file {
-        if segment.compare_fingerprint(file.as_ref())?.is_some() {
+        if FirstBatch(segment).compare(file.as_ref())?.is_some() {
             walk.is_in_damage = true;
             return Ok(walk.finish(extent));
         }

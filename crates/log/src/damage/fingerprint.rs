@@ -83,30 +83,34 @@ fn none_if_unreadable(error: io::Error) -> io::Result<Option<Fingerprint>> {
     }
 }
 
-impl Segment {
-    pub(crate) fn fingerprint(&self) -> Option<Fingerprint> {
-        *self.condition.fingerprint.lock()
+/// The fingerprint of one segment.
+#[derive(Clone, Copy)]
+pub(crate) struct FirstBatch<'a>(pub(crate) &'a Segment);
+
+impl FirstBatch<'_> {
+    pub(crate) fn known(self) -> Option<Fingerprint> {
+        *self.0.condition.fingerprint.lock()
     }
 
-    pub(crate) fn set_fingerprint(&self, fingerprint: Option<Fingerprint>) {
-        *self.condition.fingerprint.lock() = fingerprint;
+    pub(crate) fn set(self, fingerprint: Option<Fingerprint>) {
+        *self.0.condition.fingerprint.lock() = fingerprint;
     }
 
     /// The known fingerprint and the one in `file`, if the file is of another log. A segment that Kafka or an older
     /// version wrote gets its fingerprint here.
-    pub(super) fn compare_fingerprint(
-        &self,
+    pub(super) fn compare(
+        self,
         file: &dyn LogFile,
     ) -> Result<Option<(Fingerprint, Fingerprint)>, StorageError> {
         // Locked during the read, or a truncation and an append in between would look like another file.
-        let mut stored = self.condition.fingerprint.lock();
-        let found = Fingerprint::read(file, self.size(), *stored).describe("read", &self.log().path())?;
+        let mut stored = self.0.condition.fingerprint.lock();
+        let found = Fingerprint::read(file, self.0.size(), *stored).describe("read", &self.0.log().path())?;
         let Some(found) = found else { return Ok(None) };
         let known = *stored.get_or_insert(found);
         if found.crc == known.crc {
             return Ok(None);
         }
-        if !found.contradicts(known) && self.may_have_lost_first_batch()? {
+        if !found.contradicts(known) && self.may_be_gone()? {
             *stored = Some(found);
             return Ok(None);
         }
@@ -115,38 +119,38 @@ impl Segment {
 
     /// Whether compaction or an accepted loss may have rewritten the segment since the list was stored. A rewrite indexes
     /// the batch after a gap. That of an older version does not, but leaves its mark in the cleaner's checkpoint.
-    fn may_have_lost_first_batch(&self) -> Result<bool, StorageError> {
-        let dir = self.log().dir();
-        Ok(dir.log_dir().offset_in(OffsetKind::Cleaned, &dir.partition) > self.base_offset()
-            || self.offsets.floor(|entry| entry.position == 0)?.is_some())
+    fn may_be_gone(self) -> Result<bool, StorageError> {
+        let dir = self.0.log().dir();
+        Ok(dir.log_dir().offset_in(OffsetKind::Cleaned, &dir.partition) > self.0.base_offset()
+            || self.0.offsets.floor(|entry| entry.position == 0)?.is_some())
     }
 
     /// Fails if `file` is of another log.
-    pub(crate) fn check_fingerprint(&self, file: &dyn LogFile) -> Result<(), ReadError> {
-        let Some((known, found)) = self.compare_fingerprint(file)? else { return Ok(()) };
-        self.condition.suspect();
+    pub(crate) fn check(self, file: &dyn LogFile) -> Result<(), ReadError> {
+        let Some((known, found)) = self.compare(file)? else { return Ok(()) };
+        self.0.condition.suspect();
         let reason = BatchError::Crc { stored: known.crc, computed: found.crc };
-        Err(ReadError::Corrupt { path: self.log().path(), position: 0, reason })
+        Err(ReadError::Corrupt { path: self.0.log().path(), position: 0, reason })
     }
 }
 
-impl LogReader {
+impl Fingerprint {
     /// The log's entry in the checkpoint of fingerprints: the newest one below the recovery point.
-    pub(crate) fn durable_fingerprint(&self) -> Option<Offset> {
-        let segments = self.segments();
-        let recovery_point = self.recovery_point();
+    pub(crate) fn checkpoint_entry(log: &LogReader) -> Option<Offset> {
+        let segments = log.segments();
+        let recovery_point = log.recovery_point();
         let segment = segments.iter().rev().find(|segment| segment.base_offset() < recovery_point)?;
-        let fingerprint = segment.fingerprint().filter(|first| first.offset < recovery_point)?;
-        Some(fingerprint.pack(self.topic_id))
+        let fingerprint = FirstBatch(segment).known().filter(|first| first.offset < recovery_point)?;
+        Some(fingerprint.pack(log.topic_id))
     }
 
     /// Durably removes that entry if a truncation is about to remove its batch. The recovery point must be lowered.
-    pub(crate) fn drop_truncated_fingerprint(&self) -> Result<(), LogError> {
-        self.dir.log_dir().update_offsets(OffsetKind::Fingerprint, |stored| {
-            let entry = stored.0.get(self.partition()).copied();
-            entry.filter(|_| entry != self.durable_fingerprint())?;
+    pub(crate) fn drop_truncated_entry(log: &LogReader) -> Result<(), LogError> {
+        log.dir.log_dir().update_offsets(OffsetKind::Fingerprint, |stored| {
+            let entry = stored.0.get(log.partition()).copied();
+            entry.filter(|_| entry != Self::checkpoint_entry(log))?;
             let mut next = stored.clone();
-            next.0.remove(self.partition());
+            next.0.remove(log.partition());
             Some(next)
         })
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use klamm_types::Offset;
 
 use super::segment_list::SegmentList;
-use super::{GapIndex, Repairer, TxnDigest};
+use super::{FirstBatch, GapIndex, Repairer, TxnDigest};
 use crate::cleanup::compaction::CleaningError;
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::LogError;
@@ -63,7 +63,7 @@ impl Repairer<'_> {
             if let Some(first) = list.fingerprints.get(&listed.base_offset)
                 && segment.base_offset() == listed.base_offset
             {
-                segment.set_fingerprint(Some(*first));
+                FirstBatch(segment).set(Some(*first));
             }
             if (segment.base_offset(), segment.size()) == (listed.base_offset, listed.size) {
                 segment.set_max_timestamp(listed.max_timestamp);
@@ -107,7 +107,7 @@ impl Repairer<'_> {
         let segments = self.segments();
         let last = segments.iter().rev().find(|segment| segment.base_offset() < self.recovery_point());
         let Some(segment) = last.filter(|segment| segment.size() > 0) else { return Ok(()) };
-        match segment.compare_fingerprint(segment.open_log()?.as_ref())? {
+        match FirstBatch(segment).compare(segment.open_log()?.as_ref())? {
             Some(_) => uninterrupted(self.examine(segment, true, &mut ())),
             None => Ok(()),
         }

@@ -29,7 +29,7 @@ use std::path::Path;
 
 use klamm_types::{Offset, PartitionId, Timestamp, TopicId};
 
-use super::{Fingerprint, Repairer, TxnDigest};
+use super::{Fingerprint, FirstBatch, Repairer, TxnDigest};
 use crate::disk::checkpoint::{PARTITION_METADATA_FILE, render_topic_id};
 use crate::disk::fs::{LogFs, OpenMode, put_file, read_file};
 use crate::error::{Describe as _, LogError, StorageError};
@@ -298,7 +298,8 @@ impl LogFlusher<'_> {
                 size: pair[0].size(),
                 max_timestamp: pair[0].max_timestamp()?,
             });
-            list.fingerprints.extend(pair[0].fingerprint().map(|first| (pair[0].base_offset(), first)));
+            list.fingerprints
+                .extend(FirstBatch(&pair[0]).known().map(|first| (pair[0].base_offset(), first)));
             list.gaps.extend(pair[0].gap_checksum().map(|checksum| (pair[0].base_offset(), checksum)));
         }
         for segment in segments.iter() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use klamm_types::{Offset, Timestamp};
 
 use super::{LogManager, ManagedDir};
+use crate::damage::Fingerprint;
 use crate::disk::checkpoint::OffsetCheckpoint;
 use crate::disk::log_dir::{LogDir, OffsetKind};
 use crate::error::LogError;
@@ -106,7 +107,7 @@ impl LogManager {
         let past_zero = |offset| Some(offset).filter(|offset| *offset > Offset::ZERO);
         self.write_offsets(managed, OffsetKind::HighWatermark, |log| past_zero(log.high_watermark()))?;
         self.write_offsets(managed, OffsetKind::LogStart, |log| past_zero(log.log_start_offset()))?;
-        self.write_offsets(managed, OffsetKind::Fingerprint, |log| log.durable_fingerprint())
+        self.write_offsets(managed, OffsetKind::Fingerprint, |log| Fingerprint::checkpoint_entry(log))
     }
 
     fn write_offsets(

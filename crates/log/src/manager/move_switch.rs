@@ -21,6 +21,7 @@ use super::deletion::name_out_of_the_way;
 use super::log_move::LogMove;
 use super::move_recovery::MOVED;
 use super::{LogManager, ManagedDir};
+use crate::damage::Fingerprint;
 use crate::disk::log_dir::OffsetKind;
 use crate::error::{Describe as _, LogError};
 use crate::log::Log;
@@ -84,7 +85,7 @@ impl LogManager {
                 OffsetKind::RecoveryPoint => log.recovery_point(),
                 OffsetKind::HighWatermark => log.high_watermark(),
                 OffsetKind::LogStart => log.log_start_offset(),
-                OffsetKind::Fingerprint => log.durable_fingerprint().unwrap_or(Offset::ZERO),
+                OffsetKind::Fingerprint => Fingerprint::checkpoint_entry(log).unwrap_or(Offset::ZERO),
                 OffsetKind::Cleaned => source.dir.offset_in(kind, partition),
             };
             let differs = |stored: Option<Offset>| stored.unwrap_or(Offset::ZERO) != offset;

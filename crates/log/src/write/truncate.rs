@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 use parking_lot::MutexGuard;
 
+use crate::damage::Fingerprint;
 use crate::disk::checkpoint::{LEADER_EPOCH_FILE, write_epochs};
 use crate::disk::log_dir::OffsetKind;
 use crate::error::{Describe as _, LogError, ReadError, StorageError};
@@ -174,7 +175,7 @@ impl<'a> LogWriter<'a> {
             }
             _ => false,
         })?;
-        self.drop_truncated_fingerprint()
+        Fingerprint::drop_truncated_entry(self)
     }
 
     /// Durably lowers the cleaner's checkpoint to `end`, since records appended after it are dirty.
