@@ -105,24 +105,8 @@ impl FirstBatch<'_> {
         // Locked during the read, or a truncation and an append in between would look like another file.
         let mut stored = self.0.condition.fingerprint.lock();
         let found = Fingerprint::read(file, self.0.size(), *stored).describe("read", &self.0.log().path())?;
-        let Some(found) = found else { return Ok(None) };
-        let known = *stored.get_or_insert(found);
-        if found.crc == known.crc {
-            return Ok(None);
-        }
-        if !found.contradicts(known) && self.may_be_gone()? {
-            *stored = Some(found);
-            return Ok(None);
-        }
-        Ok(Some((known, found)))
-    }
-
-    /// Whether compaction or an accepted loss may have rewritten the segment since the list was stored. A rewrite indexes
-    /// the batch after a gap. That of an older version does not, but leaves its mark in the cleaner's checkpoint.
-    fn may_be_gone(self) -> Result<bool, StorageError> {
-        let dir = self.0.log().dir();
-        Ok(dir.log_dir().offset_in(OffsetKind::Cleaned, &dir.partition) > self.0.base_offset()
-            || self.0.offsets.floor(|entry| entry.position == 0)?.is_some())
+        *stored = stored.or(found);
+        Ok(stored.zip(found).filter(|(known, found)| found.contradicts(*known)))
     }
 
     /// Fails if `file` is of another log.

@@ -42,10 +42,6 @@ impl CachedFile {
         Arc::new(Self { dir, base_offset, kind, state: Mutex::default(), syncing: Mutex::default() })
     }
 
-    pub(crate) fn dir(&self) -> &PartitionDir {
-        &self.dir
-    }
-
     pub(crate) fn path(&self) -> PathBuf {
         self.path_in(&self.lock())
     }

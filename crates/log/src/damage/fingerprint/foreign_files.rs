@@ -107,7 +107,12 @@ impl SegmentFiles<'_> {
         let found = self.fingerprint(base, None)?;
         let is_overwritten = found.zip(list.fingerprints.get(&base)).is_some_and(|(a, b)| a.contradicts(*b));
         // Another size alone may be the work of an older version, which does not update the list.
-        Ok(if is_overwritten || self.lengths.get(&base) == Some(&sealed.size) { sealed.end } else { base })
+        if !is_overwritten && self.lengths.get(&base) != Some(&sealed.size) {
+            return Ok(base);
+        }
+        // The offsets of a lost segment count as those of the one before it, until an operator puts it back.
+        let lost = list.damage.iter().filter(|range| range.end > base).map(|range| range.start);
+        Ok(lost.fold(sealed.end, Offset::min))
     }
 
     /// `None` if the checkpoint is about another segment, or the first batch allows no conclusion.
