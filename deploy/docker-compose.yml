@@ -7,6 +7,7 @@
 # The schema registry: schema.registry.url=http://127.0.0.1:8081,http://127.0.0.1:8082,http://127.0.0.1:8083
 # From other containers: http://klamm-1:8081,http://klamm-2:8082,http://klamm-3:8083
 # The console in a browser: http://127.0.0.1:8080
+# With `--profile five`, the brokers 4 and 5 run too, at the ports 9095 and 9096.
 # `down` keeps the data, `down --volumes` removes it.
 #
 # Variables: KLAMM_IMAGE, KLAMM_MEMORY and KLAMM_CPUS of each node, and KLAMM_METRICS=0.0.0.0, which lets others read the
@@ -82,6 +83,32 @@ services:
       KAFKA_ADVERTISED_LISTENERS: INTERNAL://klamm-3:19092,HOST://127.0.0.1:9094
       KAFKA_KLAMM_REGISTRY_LISTENER: 0.0.0.0:8083
 
+  klamm-4:
+    <<: *node
+    profiles: [five]
+    hostname: klamm-4
+    ports: ["127.0.0.1:9095:9092", "127.0.0.1::9190"]
+    volumes: ["data-4:/var/lib/klamm", "secret:/run/klamm:ro"]
+    environment:
+      <<: *settings
+      KAFKA_NODE_ID: 4
+      KAFKA_PROCESS_ROLES: broker
+      KAFKA_LISTENERS: INTERNAL://:19092,HOST://:9092
+      KAFKA_ADVERTISED_LISTENERS: INTERNAL://klamm-4:19092,HOST://127.0.0.1:9095
+
+  klamm-5:
+    <<: *node
+    profiles: [five]
+    hostname: klamm-5
+    ports: ["127.0.0.1:9096:9092", "127.0.0.1::9190"]
+    volumes: ["data-5:/var/lib/klamm", "secret:/run/klamm:ro"]
+    environment:
+      <<: *settings
+      KAFKA_NODE_ID: 5
+      KAFKA_PROCESS_ROLES: broker
+      KAFKA_LISTENERS: INTERNAL://:19092,HOST://:9092
+      KAFKA_ADVERTISED_LISTENERS: INTERNAL://klamm-5:19092,HOST://127.0.0.1:9096
+
   # Creates the cluster secret at the first start. With it, the nodes authenticate and encrypt their links.
   secret:
     <<: *node
@@ -125,4 +152,6 @@ volumes:
   data-1:
   data-2:
   data-3:
+  data-4:
+  data-5:
   secret:

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::path::Path;
 
 /// Every file, so that a new one is a deliberate line here.
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     "metadata/v1/records.proto",
     "metadata/v1/snapshot.proto",
     "metadata/v1/feed.proto",
@@ -15,6 +15,7 @@ const FILES: [&str; 12] = [
     "controller/v1/admin.proto",
     "replication/v1/replication.proto",
     "controller/v1/quorum.proto",
+    "controller/v1/planning.proto",
     "transaction/v1/transaction.proto",
     "share/v1/share.proto",
 ];

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::path::Path;
 
 /// The files that define services, so that a new one is a deliberate line here.
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "metadata/v1/feed.proto",
     "raft/v1/raft.proto",
     "controller/v1/lifecycle.proto",
@@ -12,6 +12,7 @@ const FILES: [&str; 9] = [
     "controller/v1/admin.proto",
     "replication/v1/replication.proto",
     "controller/v1/quorum.proto",
+    "controller/v1/planning.proto",
     "transaction/v1/transaction.proto",
     "share/v1/share.proto",
 ];

@@ -1,4 +1,4 @@
-# Three nodes, each broker and controller.
+# Three nodes, each broker and controller. Further replicas are only brokers.
 #
 #   openssl rand -base64 32 | kubectl create secret generic klamm-nodes --from-file=secret=/dev/stdin
 #   kubectl apply -f deploy/kubernetes/klamm.yaml
@@ -85,8 +85,14 @@ spec:
       containers:
         - name: klamm
           image: klamm
-          # The id of a node is the number in its pod's name.
-          command: [sh, -c, 'KAFKA_NODE_ID="${POD_NAME##*-}" exec klamm server']
+          # The id of a node is the number in its pod's name. Those from 3 on are no controllers.
+          command:
+            - sh
+            - -c
+            - |
+              export KAFKA_NODE_ID="${POD_NAME##*-}"
+              if [ "$KAFKA_NODE_ID" -ge 3 ]; then export KAFKA_PROCESS_ROLES=broker KAFKA_LISTENERS=PLAINTEXT://:9092; fi
+              exec klamm server
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

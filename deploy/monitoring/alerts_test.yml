@@ -13,7 +13,7 @@ tests:
         alertname: KlammNodeDown
         exp_alerts:
           - exp_labels: {severity: warning, job: klamm, instance: one}
-            exp_annotations: {summary: "one does not answer"}
+            exp_annotations: {runbook: "docs/operate/findings.md#broker-down", summary: "one does not answer"}
   - name: a quorum that is lost
     interval: 15s
     input_series:
@@ -25,7 +25,7 @@ tests:
         alertname: KlammNoActiveController
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: "No controller is active: topics, leaders and settings cannot change"}
+            exp_annotations: {runbook: "docs/operate/findings.md#no-quorum", summary: "No controller is active: topics, leaders and settings cannot change"}
   - name: a disk that will be full in half a day, and one that is only half empty
     interval: 5m
     input_series:
@@ -38,7 +38,7 @@ tests:
         alertname: KlammDiskFillsUp
         exp_alerts:
           - exp_labels: {severity: warning, instance: one, directory: /data}
-            exp_annotations: {summary: "/data of one is almost full, or will be within a day"}
+            exp_annotations: {runbook: "docs/operate/monitoring.md#klammdiskfillsup", summary: "/data of one is almost full, or will be within a day"}
   - name: a group that is slower than its producers, and one that catches up
     interval: 1m
     input_series:
@@ -49,7 +49,7 @@ tests:
         alertname: KlammGroupFallsBehind
         exp_alerts:
           - exp_labels: {severity: warning, group: slow}
-            exp_annotations: {summary: "Group slow reads more slowly than others write, and is 2500 records behind"}
+            exp_annotations: {runbook: "docs/operate/findings.md#group-behind", summary: "Group slow reads more slowly than others write, and is 2500 records behind"}
   - name: a transaction that does not end, and one that ends late
     interval: 1m
     input_series:
@@ -60,7 +60,7 @@ tests:
         alertname: KlammTransactionsOverdue
         exp_alerts:
           - exp_labels: {severity: warning, instance: one}
-            exp_annotations: {summary: "1 transactions of one do not end, and consumers of committed records wait"}
+            exp_annotations: {runbook: "docs/operate/findings.md#transaction-open", summary: "1 transactions of one do not end, and consumers of committed records wait"}
   - name: an alarm that lasts, and one that ends within a minute
     interval: 15s
     input_series:
@@ -72,7 +72,7 @@ tests:
         alertname: KlammAlarmActive
         exp_alerts:
           - exp_labels: {severity: critical, instance: one, code: no-sound-copy}
-            exp_annotations: {summary: "one has 2 alarms of the kind no-sound-copy"}
+            exp_annotations: {runbook: "docs/operate/findings.md#no-sound-copy", summary: "one has 2 alarms of the kind no-sound-copy"}
   - name: a disk that is demoted and returns
     interval: 1m
     input_series:
@@ -83,7 +83,7 @@ tests:
         alertname: KlammDiskDemoted
         exp_alerts:
           - exp_labels: {severity: warning, instance: one, directory: /data}
-            exp_annotations: {summary: "/data of one was hung or slow, and its replicas are out of sync"}
+            exp_annotations: {runbook: "docs/operate/findings.md#disk-demoted", summary: "/data of one was hung or slow, and its replicas are out of sync"}
       - {eval_time: 3m, alertname: KlammDiskDemoted}
   - name: damage that is found at the start, later, or never
     interval: 1m
@@ -96,12 +96,12 @@ tests:
         alertname: KlammLogDamageFound
         exp_alerts:
           - exp_labels: {severity: warning, instance: one}
-            exp_annotations: {summary: "one has found damage in its logs"}
+            exp_annotations: {runbook: "docs/operate/findings.md#log-damaged", summary: "one has found damage in its logs"}
       - eval_time: 90m
         alertname: KlammLogDamageFound
         exp_alerts:
           - exp_labels: {severity: warning, instance: two}
-            exp_annotations: {summary: "two has found damage in its logs"}
+            exp_annotations: {runbook: "docs/operate/findings.md#log-damaged", summary: "two has found damage in its logs"}
       - {eval_time: 150m, alertname: KlammLogDamageFound}
   - name: queues with a single fault, and with lasting ones
     interval: 1m
@@ -116,18 +116,18 @@ tests:
         alertname: KlammQueueGivesUpRecords
         exp_alerts:
           - exp_labels: {severity: warning, instance: one}
-            exp_annotations: {summary: "Share groups on one have given up records that were rejected or delivered too often"}
+            exp_annotations: {runbook: "docs/operate/monitoring.md#klammqueuegivesuprecords", summary: "Share groups on one have given up records that were rejected or delivered too often"}
       - {eval_time: 15m, alertname: KlammQueueGivesUpRecords}
       - eval_time: 18m
         alertname: KlammQueueLocksExpire
         exp_alerts:
           - exp_labels: {severity: warning, instance: two}
-            exp_annotations: {summary: "Members of share groups on two keep records for longer than their locks last"}
+            exp_annotations: {runbook: "docs/operate/monitoring.md#klammqueuelocksexpire", summary: "Members of share groups on two keep records for longer than their locks last"}
       - eval_time: 5m
         alertname: KlammQueueStateUnavailable
         exp_alerts:
           - exp_labels: {severity: critical, instance: two}
-            exp_annotations: {summary: "two cannot load or store the state of share groups, so their members wait"}
+            exp_annotations: {runbook: "docs/operate/monitoring.md#klammqueuestateunavailable", summary: "two cannot load or store the state of share groups, so their members wait"}
   - name: a Streams group that waits for its topics
     interval: 1m
     input_series:
@@ -139,4 +139,4 @@ tests:
         alertname: KlammStreamsGroupNotReady
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: "1 Streams groups have no tasks: topics are missing or have the wrong number of partitions"}
+            exp_annotations: {runbook: "docs/operate/findings.md#group-not-ready", summary: "1 Streams groups have no tasks: topics are missing or have the wrong number of partitions"}

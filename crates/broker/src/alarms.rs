@@ -3,11 +3,13 @@
 //! Alarms are derived from the state of the broker's parts on each request, so an alarm ends when its cause does.
 //! `klamm cluster health` lists them, and the metric `klamm_broker_active_alarms` counts them by code.
 
+use klamm_types::Timestamp;
+
 use crate::broker::Broker;
 use crate::partition::PartitionHandle;
 use crate::replica_manager::ReplicaManager;
 
-/// The kind of an alarm. Its name is stable, and has a row in `docs/operate/monitoring.md`.
+/// The kind of an alarm. Its name is stable, and has a section in `docs/operate/findings.md`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum AlarmCode {
     /// A listener has never loaded the keys of its OAuth issuer.
@@ -101,7 +103,15 @@ impl Broker {
         alarms.extend(self.repairs.alarms());
         alarms.extend(self.replicas().log_cleaner().alarms());
         alarms.extend(self.link_alarms());
+        let (mut starts, now) = (self.alarm_starts.lock(), self.clock().wall());
+        starts.retain(|code, _| alarms.iter().any(|alarm| alarm.code == *code));
+        alarms.iter().for_each(|alarm| _ = starts.entry(alarm.code).or_insert(now));
         alarms
+    }
+
+    /// The first of the calls of [`alarms`](Self::alarms) since which all had this code.
+    pub fn alarm_since(&self, code: AlarmCode) -> Option<Timestamp> {
+        self.alarm_starts.lock().get(&code).copied()
     }
 }
 

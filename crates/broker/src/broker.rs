@@ -11,18 +11,20 @@
 
 mod start;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use klamm_log::{LogError, ManagerError};
 use klamm_metadata::{Endpoint, FeatureRange, IncarnationId};
 use klamm_rpc::{ChannelPool, Deadline, KnownQuorum, NodeAddress};
+use klamm_types::Timestamp;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::alarms::Alarm;
+use crate::alarms::{Alarm, AlarmCode};
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::controller::client::{ControllerClient, ControllerError};
@@ -33,7 +35,7 @@ use crate::partition::SessionLease;
 use crate::peers::links::PeerLinks;
 use crate::peers::silence::Isolation;
 use crate::replica_manager::ReplicaManager;
-use crate::replication::fetcher::{FetcherConfig, ReplicaFetchers};
+use crate::replication::fetcher::{FetcherConfig, MoveThrottle, ReplicaFetchers};
 use crate::replication::service::ReplicaService;
 use crate::storage::repair::Repairs;
 
@@ -54,8 +56,6 @@ pub struct BrokerOptions {
     pub rack: Option<String>,
     /// The features that its binary supports, ordered by name.
     pub features: Vec<FeatureRange>,
-    /// Whether the broker is cordoned: it gets no new replicas (KIP-1066).
-    pub cordoned: bool,
     /// Random, and new with every start of the process.
     pub incarnation: IncarnationId,
     /// `klamm.broker.silence.timeout.ms`; `None` if brokers are not to be reported as unresponsive.
@@ -134,6 +134,7 @@ pub struct Broker {
     loader: tokio::sync::Mutex<Option<oneshot::Receiver<LoaderFault>>>,
     tasks: parking_lot::Mutex<JoinSet<()>>,
     pub(crate) alarm_sources: parking_lot::Mutex<Vec<crate::alarms::AlarmSource>>,
+    pub(crate) alarm_starts: parking_lot::Mutex<BTreeMap<AlarmCode, Timestamp>>,
 }
 
 impl fmt::Debug for Broker {
@@ -176,6 +177,16 @@ impl Broker {
     #[must_use]
     pub fn isolation(&self) -> watch::Receiver<Isolation> {
         self.isolation.clone()
+    }
+
+    pub(crate) fn move_throttle(&self) -> &MoveThrottle {
+        self.fetchers.move_throttle()
+    }
+
+    /// How many bytes of old records this broker has fetched for replicas that moves add.
+    #[must_use]
+    pub fn move_copied_bytes(&self) -> u64 {
+        self.move_throttle().copied_bytes()
     }
 
     /// The alarms about links to other brokers.

@@ -29,7 +29,7 @@ use crate::storage::repair::RequestedScrubs;
 
 pub(crate) use apply::delete_removed_log;
 pub(crate) use demotion::{is_applying, leave_in_sync_sets};
-pub use lags::{LaggingReplica, ReplicaLags};
+pub use lags::{LaggingReplica, ReplicaLags, catching_up};
 pub(crate) use offline::UnreportedReplica;
 use removed::RemovedLogs;
 
@@ -184,9 +184,9 @@ impl ReplicaManager {
     /// Counts the replicas by state.
     #[must_use]
     pub fn gauges(&self) -> PartitionGauges {
-        let hosted = self.hosted.read();
+        let (hosted, image) = (self.hosted.read(), self.image());
         let mut gauges = PartitionGauges::default();
-        for replica in hosted.values() {
+        for (&(topic, partition), replica) in hosted.iter() {
             gauges.partitions += 1;
             gauges.offline += usize::from(replica.is_offline());
             let Hosted::Online(handle) = replica else { continue };
@@ -194,7 +194,11 @@ impl ReplicaManager {
             if role.is_leader {
                 let (in_sync, minimum) = (role.in_sync_replicas.len(), role.min_in_sync_replicas);
                 gauges.leaders += 1;
-                gauges.under_replicated += usize::from(in_sync < role.replicas);
+                // As in Kafka, a replica that a move adds is not missing.
+                let adding =
+                    || image.topics.partition(topic, partition).map_or(0, |known| known.adding.len());
+                gauges.under_replicated +=
+                    usize::from(in_sync < role.replicas && in_sync + adding() < role.replicas);
                 gauges.under_min_isr += usize::from(in_sync < minimum);
                 gauges.at_min_isr += usize::from(in_sync == minimum);
             }

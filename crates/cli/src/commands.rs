@@ -12,6 +12,7 @@ pub(crate) mod config;
 mod context;
 pub(crate) mod group;
 mod log;
+mod node;
 mod offset;
 mod partition;
 mod perf;
@@ -20,6 +21,7 @@ mod schema;
 pub(crate) mod topic;
 mod txn;
 mod user;
+mod why;
 
 /// The commands for administration.
 #[derive(Debug, Subcommand)]
@@ -54,9 +56,14 @@ pub enum AdminCommand {
     /// List and change the quotas of users, client ids and addresses.
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
-    /// Show the cluster's health, brokers and metadata quorum; remove a broker; upgrade features.
+    /// Show the cluster's health, brokers and metadata quorum; balance it; upgrade features.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
+    /// Add, drain, remove and replace nodes; check whether one can stop.
+    #[command(subcommand)]
+    Node(node::NodeCommand),
+    /// Find out what is wrong with the cluster, a partition, a group or a node, and what helps.
+    Why(why::WhyArgs),
     /// Save clusters under names, so that commands do not need --bootstrap-server.
     #[command(subcommand)]
     Context(context::ContextCommand),
@@ -84,6 +91,8 @@ pub fn run(command: AdminCommand) -> Exit {
         AdminCommand::Acl(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Quota(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Cluster(command) => conclude(command.run(&mut stdout)),
+        AdminCommand::Node(command) => conclude(command.run(&mut stdout)),
+        AdminCommand::Why(args) => conclude(crate::session::block_on(why::run(&args, &mut stdout))),
         AdminCommand::Context(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Perf(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Log(command) => command.run(&mut stdout),

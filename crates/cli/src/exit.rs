@@ -109,6 +109,9 @@ pub(crate) enum Failure {
         /// What to do instead.
         hint: &'static str,
     },
+    /// The cluster cannot do what was asked.
+    #[error("{message}")]
+    Impossible { message: String, hint: &'static str },
     /// The system has no threads or no event queue for the runtime.
     #[error("cannot start: {0}")]
     Runtime(#[source] io::Error),
@@ -161,6 +164,7 @@ impl Failure {
             | Self::Rejected { .. }
             | Self::Partition { .. }
             | Self::NoPlace { .. }
+            | Self::Impossible { .. }
             | Self::Line { .. }
             | Self::Produce { .. }
             | Self::Encode { .. }
@@ -208,6 +212,7 @@ impl Failure {
             Self::Client(error) => hints::for_client(error),
             Self::Rejected { subject, error } => hints::for_error_code(subject, error.code),
             Self::Partition { error, .. } => hints::for_client(error),
+            Self::Impossible { hint, .. } => hint,
             Self::NoPlace { .. } => "add a broker, or keep fewer replicas (`klamm partition move`)",
             Self::Line { .. } => "--format, --fields and --separator say what a line is",
             Self::Produce { error, .. } => hints::for_produce(error),

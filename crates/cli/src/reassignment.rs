@@ -2,3 +2,4 @@
 
 pub(crate) mod moves;
 pub(crate) mod placement;
+pub(crate) mod wishes;

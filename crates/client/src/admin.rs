@@ -20,6 +20,7 @@ mod groups;
 mod lifecycle;
 mod log_dirs;
 mod partitions;
+mod planner;
 mod quorum;
 mod quotas;
 mod replicas;
@@ -37,6 +38,7 @@ pub use groups::{
 pub use lifecycle::{FeatureDescription, LifecycleAdmin};
 pub use log_dirs::{LogDirDescription, LogDirReplica, LogDirs};
 pub use partitions::Reassignment;
+pub use planner::{PlannerAdmin, WishChange};
 pub use quorum::{QuorumDescription, QuorumNode, QuorumReplica};
 pub use replicas::{FollowerLag, FollowerLags};
 pub use security::{SecurityAdmin, UserDescription};

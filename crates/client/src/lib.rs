@@ -10,6 +10,7 @@
 //! - [`Cluster`]: the known brokers and partition leaders, and one connection to each broker in use.
 //! - [`Admin`], [`Producer`], [`Consumer`], [`GroupConsumer`], [`ShareConsumer`]: the operations on a cluster.
 //! - [`status`]: the state of partitions and disks, the lag of a commit, and the offsets of a reset.
+//! - [`why`]: what is wrong with a cluster, by its causes.
 //!
 //! Every queue is bounded. [`ClientError::is_retryable`] returns whether a retry makes sense. If the connection was
 //! closed before the response arrived, the request may or may not have been carried out.
@@ -27,6 +28,7 @@ mod producer;
 mod retries;
 pub mod status;
 mod view;
+pub mod why;
 
 pub use admin::{
     Admin, BrokerAlarm, BrokerAlarms, BrokerDescription, ClusterDescription, CommittedOffset, ConfigEntry,
@@ -37,12 +39,13 @@ pub use admin::{
     UserDescription,
 };
 pub use admin::{DeadLetterTopic, ShareGroup, ShareRecords, StreamsMember, StreamsStatus};
-pub use admin::{FeatureDescription, LifecycleAdmin};
+pub use admin::{FeatureDescription, LifecycleAdmin, PlannerAdmin, WishChange};
 pub use cluster::Cluster;
 pub use connection::{Connection, PendingResponse};
 pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, Position, Reset, ShareConsumer, Stall};
 pub use error::{ApiError, ClientError};
 pub use group_consumer::{GroupConsumer, MemberOptions, Subscription};
+pub use klamm_pb::controller::v1::{BlockedPartition, NodePlan, Plan, PlannedMove};
 pub use klamm_security::audit;
 pub use klamm_security::quota::{EntityType, QuotaEntity, QuotaWindow, TokenBucket};
 pub use klamm_security::sasl::SaslMechanism;

@@ -2,6 +2,7 @@
 
 pub(crate) mod bounds;
 pub(crate) mod cached;
+pub(crate) mod diagnosis;
 pub(crate) mod disks;
 pub(crate) mod health;
 pub(crate) mod lag;

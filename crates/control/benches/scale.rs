@@ -3,15 +3,17 @@
 use std::sync::OnceLock;
 
 use divan::Bencher;
+use klamm_control::planner::{Latencies, LoadReport, Planner};
 use klamm_control::{
-    ClusterControl, ConfigSchema, ConfigValueError, ControlConfig, ControlResult, Liveness, NewTopic,
-    ReplicationControl,
+    ClusterControl, ConfigSchema, ConfigValueError, ControlConfig, ControlResult, FeatureControl, Liveness,
+    NewTopic, ReplicationControl, Voters,
 };
 use klamm_metadata::{
     BrokerChanged, BrokerRegistration, ConfigResource, DirectoryId, IncarnationId, MetadataDelta,
-    MetadataImage, MetadataProvenance, MetadataRecord, SnapshotReader, SnapshotWriter, encode_batch,
+    MetadataImage, MetadataProvenance, MetadataRecord, NodeWish, SnapshotReader, SnapshotWriter, Wish,
+    encode_batch,
 };
-use klamm_types::{BrokerEpoch, BrokerId, Offset, SplitMix64, Timestamp};
+use klamm_types::{BrokerEpoch, BrokerId, Offset, QuorumId, SplitMix64, Timestamp};
 
 const BROKERS: i32 = 6;
 const TOPICS: i32 = 1_000;
@@ -131,6 +133,47 @@ fn replay_the_fence(bencher: Bencher<'_, '_>) {
 fn look_for_the_silent() -> usize {
     let config = ControlConfig::default();
     Liveness::take_over(image(), &config, Timestamp(0)).expired_sessions(image(), Timestamp(100)).len()
+}
+
+/// One step of the planner, which knows all sizes: with nothing to do, with a new broker, and with one to drain.
+#[divan::bench(sample_count = 20, args = ["at rest", "filling", "draining"])]
+fn plan_one_step(bencher: Bencher<'_, '_>, case: &str) {
+    let config = ControlConfig { planner_settle_ms: 0, ..ControlConfig::default() };
+    let mut image = commit(image(), &FeatureControl::new(image(), &config).bootstrap(QuorumId([1; 16])));
+    let first = image.cluster.broker(BrokerId(1)).expect("registered").as_ref().clone();
+    let wish = Wish::Node(first.id, NodeWish::Drain);
+    let change = match case {
+        "filling" => Some(MetadataRecord::BrokerRegistered(BrokerRegistration {
+            id: BrokerId(BROKERS + 1),
+            epoch: BrokerEpoch(5_000),
+            ..first
+        })),
+        "draining" => Some(MetadataRecord::ConfigChanged {
+            resource: ConfigResource::Planner,
+            key: wish.key(),
+            value: Some(wish.value()),
+        }),
+        _ => None,
+    };
+    image = commit(&image, &ControlResult::atomic(Vec::from_iter(change), ()));
+    let (control, mut planner) = (ReplicationControl::new(&image, &config), Planner::default());
+    for broker in image.cluster.brokers().map(|broker| broker.id) {
+        let led = image.topics.partitions().filter(|(_, _, known)| known.leader == Some(broker));
+        let sizes = led.map(|(topic, partition, _)| (topic.id, partition, 1 << 20)).collect();
+        let latencies = Latencies::default();
+        let report = LoadReport {
+            broker,
+            capacity_bytes: 1 << 40,
+            free_bytes: 1 << 39,
+            is_complete: true,
+            sizes,
+            window_ms: 1,
+            copied_bytes: 0,
+            latencies,
+        };
+        planner.on_load(control, &report, Timestamp(0));
+    }
+    bencher.bench_local(|| planner.step(control, &Voters::default(), Timestamp(0)).records.len());
 }
 
 #[divan::bench(sample_count = 10)]

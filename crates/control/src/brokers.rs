@@ -2,3 +2,4 @@
 
 pub(crate) mod cluster_control;
 pub(crate) mod liveness;
+pub(crate) mod stopping;

@@ -34,6 +34,12 @@ pub struct ControlConfig {
     pub rebalance_settle_ms: u32,
     /// The most leaderships that the balancer moves in a second. Default 500, from 1.
     pub rebalance_moves_per_second: u32,
+    /// `klamm.planner.enable` where the cluster has no value. `None` leaves it to the age of the cluster.
+    pub planner_enable: Option<bool>,
+    /// `klamm.planner.settle.ms` where the cluster has no value. Default 60,000.
+    pub planner_settle_ms: i64,
+    /// `klamm.planner.rebuild.after.ms` where the cluster has no value. Default 900,000.
+    pub planner_rebuild_after_ms: i64,
     /// The features that this binary supports, ordered by name.
     pub features: Vec<FeatureRange>,
 }
@@ -54,6 +60,9 @@ impl Default for ControlConfig {
             tick_gap_max_ms: 200,
             rebalance_settle_ms: 30_000,
             rebalance_moves_per_second: 500,
+            planner_enable: None,
+            planner_settle_ms: 60_000,
+            planner_rebuild_after_ms: 900_000,
             features: klamm_metadata::supported_features(),
         }
     }

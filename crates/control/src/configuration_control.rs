@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_metadata::{ConfigResource, METADATA_VERSION, MetadataRecord, SECURITY_LEVEL};
+use klamm_metadata::{ConfigResource, METADATA_VERSION, MetadataRecord, PLANNER_LEVEL, SECURITY_LEVEL, Wish};
 use klamm_types::{ErrorCode, mutant};
 
 use crate::decision::draft::Draft;
@@ -87,6 +87,12 @@ pub enum ConfigError {
         klamm_metadata::shown_level(METADATA_VERSION, SECURITY_LEVEL)
     )]
     MetadataVersion,
+    /// `UNSUPPORTED_VERSION`, for the same reason.
+    #[error(
+        "the planner needs metadata.version {}; raise it with `klamm cluster upgrade`",
+        klamm_metadata::shown_level(METADATA_VERSION, PLANNER_LEVEL)
+    )]
+    NoPlanner,
     /// `INVALID_CONFIG`.
     #[error("invalid setting")]
     Rejected(#[source] ConfigValueError),
@@ -98,7 +104,7 @@ impl HasErrorCode for ConfigError {
             Self::UnknownTopic => ErrorCode::UnknownTopicOrPartition,
             Self::UnknownBroker => ErrorCode::BrokerIdNotRegistered,
             Self::NamedTwice | Self::NoName => ErrorCode::InvalidRequest,
-            Self::MetadataVersion => ErrorCode::UnsupportedVersion,
+            Self::MetadataVersion | Self::NoPlanner => ErrorCode::UnsupportedVersion,
             Self::Rejected(_) => ErrorCode::InvalidConfig,
         }
     }
@@ -205,6 +211,9 @@ impl<'a> ConfigurationControl<'a> {
             }
             ConfigResource::Broker(id) => (image.cluster.broker(*id).is_some(), ConfigError::UnknownBroker),
             ConfigResource::BrokerDefault => (true, ConfigError::UnknownBroker),
+            ConfigResource::Planner => {
+                (crate::planner::is_available(self.control.image), ConfigError::NoPlanner)
+            }
             _ if resource.is_about_security() && image.features.level(METADATA_VERSION) < SECURITY_LEVEL => {
                 (false, ConfigError::MetadataVersion)
             }
@@ -226,6 +235,15 @@ impl<'a> ConfigurationControl<'a> {
         // With a minimum per broker, the effective value would depend on which broker leads.
         if matches!(resource, ConfigResource::Broker(_)) && key() == MIN_INSYNC_REPLICAS {
             return Err(ConfigValueError::NotDynamic { key: key() });
+        }
+        if *resource == ConfigResource::Planner {
+            let allowed = "that is no wish for the planner".to_owned();
+            let wish = Wish::parse(&key(), value).map(drop);
+            return wish.ok_or_else(|| ConfigValueError::BadValue {
+                key: key(),
+                value: value.to_owned(),
+                allowed,
+            });
         }
         self.schema.validate(resource, &key(), value)
     }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use klamm_metadata::{METADATA_VERSION, MetadataImage, MetadataRecord, QUORUM_ID_LEVEL, shown_level};
+use klamm_metadata::{
+    METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL, QUORUM_ID_LEVEL, Wish, shown_level,
+};
 use klamm_types::{BrokerId, ErrorCode, QuorumId};
 
 use crate::{ControlConfig, ControlResult, HasErrorCode};
@@ -97,7 +99,7 @@ impl<'a> FeatureControl<'a> {
         Self { image, config }
     }
 
-    /// The first records of a new cluster: all features at the highest level of this binary, and `drawn` as the
+    /// The first records of a new cluster: all features at the highest level of this binary, the planner's default, and `drawn` as the
     /// quorum id, which must never have been used. If a quorum without an id has reached level 3 of
     /// `metadata.version`, it gets one. Otherwise there are no records.
     pub fn bootstrap(&self, drawn: QuorumId) -> ControlResult<()> {
@@ -112,6 +114,9 @@ impl<'a> FeatureControl<'a> {
                     name: range.name.clone(),
                     level: range.level_max,
                 });
+            }
+            if level >= PLANNER_LEVEL {
+                records.push(crate::planner::store(Wish::AutomaticByDefault));
             }
         }
         if self.image.quorum_id.is_none() && level >= QUORUM_ID_LEVEL {

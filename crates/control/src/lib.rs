@@ -25,6 +25,7 @@ mod configuration_control;
 mod decision;
 mod feature_control;
 mod partitions;
+pub mod planner;
 mod producer_id_control;
 mod restore;
 mod topics;
@@ -34,6 +35,7 @@ pub use brokers::cluster_control::{
     Registered,
 };
 pub use brokers::liveness::{Evidence, Liveness, Suspicion};
+pub use brokers::stopping::{StopCheck, StopRequests, Voters};
 pub use config::{ControlConfig, ControlConfigError};
 pub use configuration_control::{
     AlterResource, ConfigError, ConfigOperation, ConfigSchema, ConfigValueError, ConfigurationControl,

@@ -300,17 +300,18 @@ impl ReplicationControl<'_> {
             if isr.is_empty() {
                 return Err(TopicError::NoActiveReplica { partition });
             }
-            partitions.push(PartitionRegistration::new(replicas, isr));
+            partitions.push(PartitionRegistration {
+                marks: crate::planner::pinned(self.image),
+                ..PartitionRegistration::new(replicas, isr)
+            });
         }
         Ok(partitions)
     }
 
-    /// A broker that is listed twice, not registered, or cordoned.
+    /// A broker that is listed twice, or takes no replicas.
     pub(crate) fn first_bad_replica(&self, replicas: &[BrokerId]) -> Option<BrokerId> {
         let mut seen = BTreeSet::new();
-        let open =
-            |broker: &BrokerId| self.image.cluster.broker(*broker).is_some_and(|known| !known.cordoned);
-        replicas.iter().copied().find(|broker| !open(broker) || !seen.insert(*broker))
+        replicas.iter().copied().find(|broker| !self.image.takes_replicas(*broker) || !seen.insert(*broker))
     }
 
     fn active(&self, replicas: &[BrokerId]) -> Vec<BrokerId> {

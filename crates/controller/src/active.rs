@@ -29,6 +29,6 @@ mod settings;
 
 pub(crate) use controller::{ActiveController, leader_location};
 pub(crate) use handle::{ControllerHandle, DecisionContext};
-pub(crate) use quorum::{QuorumView, ReplicaView, VoterChange};
+pub(crate) use quorum::{LAG_MAX, QuorumView, ReplicaView, VoterChange};
 pub(crate) use sessions::SessionEvent;
 pub(crate) use settings::ActiveSettings;

@@ -11,6 +11,7 @@ mod feature_support;
 mod feed;
 mod lifecycle;
 mod partition;
+mod planning;
 mod quorum;
 mod raft;
 mod request_error;
@@ -24,6 +25,7 @@ use klamm_metadata::MetadataImage;
 use klamm_rpc::stubs::controller::v1::admin_server::AdminServer;
 use klamm_rpc::stubs::controller::v1::broker_lifecycle_server::BrokerLifecycleServer;
 use klamm_rpc::stubs::controller::v1::partition_control_server::PartitionControlServer;
+use klamm_rpc::stubs::controller::v1::planning_server::PlanningServer;
 use klamm_rpc::stubs::controller::v1::quorum_server::QuorumServer;
 use klamm_rpc::stubs::metadata::v1::metadata_feed_server::MetadataFeedServer;
 use klamm_rpc::stubs::raft::v1::discovery_server::DiscoveryServer;
@@ -102,6 +104,10 @@ pub(crate) fn routes(dependencies: ServiceDependencies) -> Routes {
         )
         .add_service(
             QuorumServer::new(quorum::QuorumService::new(Arc::clone(&dependencies)))
+                .max_decoding_message_size(control),
+        )
+        .add_service(
+            PlanningServer::new(planning::PlanningService::new(Arc::clone(&dependencies)))
                 .max_decoding_message_size(control),
         )
         .add_service(

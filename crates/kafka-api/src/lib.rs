@@ -61,6 +61,7 @@ pub use handlers::delegation_tokens::token_issuer;
 pub use handlers::records::DataDependencies;
 pub use handlers::records::data_plane::{DataConfig, DataPlane};
 pub use handlers::transactions::requests::ProducerIdSource;
+pub use klamm_protocol::ApiKey;
 pub use login::handshake::HandshakeError;
 pub use login::session::{ListenerSasl, ListenerSecurity, ListenerTls};
 pub use quotas::ThrottleTime;

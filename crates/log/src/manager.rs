@@ -289,7 +289,8 @@ impl LogManager {
         let mut in_service = self.dirs.iter().filter(|managed| managed.dir.check().is_ok());
         let managed = match self.dirs.len() {
             1 => in_service.next(),
-            _ => in_service.min_by_key(|managed| (managed.dir.is_avoided(), used(managed))),
+            _ => in_service
+                .min_by_key(|managed| (managed.dir.is_avoided(), managed.dir.is_cordoned(), used(managed))),
         };
         managed.ok_or(ManagerError::NoDirectory)
     }

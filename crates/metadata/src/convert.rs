@@ -4,6 +4,7 @@
 //! different images on two nodes at the same offset.
 
 pub(crate) mod history;
+mod marks;
 
 use bytes::Bytes;
 use klamm_pb::metadata::v1 as pb;
@@ -15,8 +16,8 @@ use prost::Message;
 
 use crate::{
     BrokerChanged, BrokerRegistration, ConfigResource, DirectoryId, Endpoint, FeatureRange, IncarnationId,
-    LeaderRecovery, MetadataRecord, PartitionChanged, PartitionError, PartitionRegistration, ReplicasOffline,
-    SecurityProtocol,
+    LeaderRecovery, MetadataRecord, PartitionChanged, PartitionError, PartitionRegistration, PlannerMarks,
+    ReplicasOffline, SecurityProtocol,
 };
 
 /// The most bytes that one encoded batch may have, 16 MiB: some 100,000 changes of partitions.
@@ -29,7 +30,7 @@ const VERSION_1: u32 = 1;
 /// `metadata.version` 2 on.
 const VERSION_2: u32 = 2;
 
-/// For partitions with an unverified ELR, or a change of it. `control` allows that from `metadata.version` 8 on.
+/// For partitions with an unverified ELR or the planner's marks, or a change of them. `control` allows that from `metadata.version` 8 on.
 const VERSION_3: u32 = 3;
 
 /// Why bytes cannot be decoded as metadata records.
@@ -155,17 +156,18 @@ fn to_envelope(record: &MetadataRecord) -> pb::RecordEnvelope {
 
 /// The lowest version that can represent `record`.
 fn version_of(record: &MetadataRecord) -> u32 {
-    let (last_unclean_epoch, has_unverified) = match record {
-        MetadataRecord::PartitionCreated { registration, .. } => {
-            (registration.last_unclean_epoch, !registration.unverified_elr.is_empty())
-        }
+    let (last_unclean_epoch, has_newest_field) = match record {
+        MetadataRecord::PartitionCreated { registration, .. } => (
+            registration.last_unclean_epoch,
+            !registration.unverified_elr.is_empty() || registration.marks != PlannerMarks::default(),
+        ),
         MetadataRecord::PartitionChanged(change) => {
-            (change.last_unclean_epoch, change.unverified_elr.is_some())
+            (change.last_unclean_epoch, change.unverified_elr.is_some() || change.marks.is_some())
         }
         _ => (None, false),
     };
     match last_unclean_epoch {
-        _ if has_unverified => VERSION_3,
+        _ if has_newest_field => VERSION_3,
         Some(_) => VERSION_2,
         None => VERSION_1,
     }
@@ -364,6 +366,7 @@ fn to_partition(topic: TopicId, partition: PartitionId, r: &PartitionRegistratio
         partition_epoch: r.partition_epoch.0,
         recovery: recovery_to_pb(r.recovery).into(),
         last_unclean_epoch: r.last_unclean_epoch.map(|epoch| epoch.0),
+        marks: (r.marks != PlannerMarks::default()).then(|| marks::to_pb(r.marks)),
     }
 }
 
@@ -381,6 +384,7 @@ fn from_partition(message: pb::PartitionCreated) -> Result<MetadataRecord, Recor
         partition_epoch: PartitionEpoch(message.partition_epoch),
         recovery: recovery_from_pb(message.recovery)?,
         last_unclean_epoch: message.last_unclean_epoch.map(LeaderEpoch),
+        marks: message.marks.map(marks::from_pb).transpose()?.unwrap_or_default(),
     };
     registration.check().map_err(RecordError::BadPartition)?;
     Ok(MetadataRecord::PartitionCreated {
@@ -407,6 +411,7 @@ fn to_partition_changed(change: &PartitionChanged) -> pb::PartitionChanged {
         partition_epoch: change.partition_epoch.0,
         recovery: change.recovery.map(|recovery| recovery_to_pb(recovery).into()),
         last_unclean_epoch: change.last_unclean_epoch.map(|epoch| epoch.0),
+        marks: change.marks.map(marks::to_pb),
     }
 }
 
@@ -427,6 +432,7 @@ fn from_partition_changed(message: pb::PartitionChanged) -> Result<PartitionChan
         partition_epoch: PartitionEpoch(message.partition_epoch),
         recovery: message.recovery.map(recovery_from_pb).transpose()?,
         last_unclean_epoch: message.last_unclean_epoch.map(LeaderEpoch),
+        marks: message.marks.map(marks::from_pb).transpose()?,
     })
 }
 
@@ -468,6 +474,7 @@ fn to_config_changed(resource: &ConfigResource, key: &str, value: Option<&str>) 
         ConfigResource::Acls(name) => (pb::ResourceType::Acls, name.clone()),
         ConfigResource::Quota(name) => (pb::ResourceType::Quota, name.clone()),
         ConfigResource::DelegationToken(name) => (pb::ResourceType::DelegationToken, name.clone()),
+        ConfigResource::Planner => (pb::ResourceType::Planner, String::new()),
     };
     pb::ConfigChanged {
         resource_type: resource_type.into(),
@@ -497,6 +504,7 @@ fn from_config_changed(message: pb::ConfigChanged) -> Result<MetadataRecord, Rec
         Ok(pb::ResourceType::Acls) => ConfigResource::Acls(name),
         Ok(pb::ResourceType::Quota) => ConfigResource::Quota(name),
         Ok(pb::ResourceType::DelegationToken) => ConfigResource::DelegationToken(name),
+        Ok(pb::ResourceType::Planner) => ConfigResource::Planner,
     };
     Ok(MetadataRecord::ConfigChanged { resource, key: message.key, value: message.value })
 }

@@ -8,14 +8,16 @@ mod history;
 mod offline;
 mod producer_ids;
 mod topics;
+mod wishes;
 
 pub use acl_index::{AclIndex, IndexedPattern};
 pub use cluster::ClusterImage;
 pub use configs::ConfigurationsImage;
 pub use features::{
     DEAD_LETTERS_LEVEL, FeaturesImage, GROUP_VERSION, HISTORY_LEVEL, METADATA_VERSION,
-    METADATA_VERSION_LEVELS, OFFLINE_REPLICAS_LEVEL, QUORUM_ID_LEVEL, SECURITY_LEVEL, SHARE_VERSION,
-    STREAMS_VERSION, TRANSACTION_VERSION, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, supported_features,
+    METADATA_VERSION_LEVELS, OFFLINE_REPLICAS_LEVEL, PLANNER_LEVEL, QUORUM_ID_LEVEL, SECURITY_LEVEL,
+    SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL,
+    supported_features,
 };
 pub use history::{HistoryImage, HistoryPosition, Timeline};
 use klamm_types::{Offset, QuorumId};
@@ -23,6 +25,7 @@ pub use offline::OfflineReplicasImage;
 pub use producer_ids::ProducerIdsImage;
 pub(crate) use topics::EpochPair;
 pub use topics::{BrokerLoad, TopicImage, TopicsImage};
+pub use wishes::{NodeWish, Wish};
 
 /// The last entry of the metadata log that an image includes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -39,8 +39,9 @@ pub use image::{
     UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, supported_features,
 };
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
+pub use image::{NodeWish, PLANNER_LEVEL, Wish};
 pub use local_changes::{DeletedReplica, LocalReplicaChanges, ReplicaChange};
-pub use partition::{LeaderRecovery, PartitionError, PartitionRegistration};
+pub use partition::{LeaderRecovery, MoveReason, PartitionError, PartitionRegistration, PlannerMarks};
 pub use persistent_map::PersistentMap;
 pub use record::{BrokerChanged, ConfigResource, MetadataRecord, PartitionChanged, ReplicasOffline};
 pub use registration::{

@@ -11,6 +11,32 @@ pub enum LeaderRecovery {
     Recovering,
 }
 
+/// Why the planner moves a partition, the most urgent first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum MoveReason {
+    /// A broker is to have no replicas.
+    Drain,
+    /// A broker has been down for too long.
+    Rebuild,
+    /// The topic is to have another replication factor.
+    Factor,
+    /// Replicas share a rack needlessly.
+    Rack,
+    /// A disk is too full.
+    Disk,
+    /// Brokers have unequal shares.
+    Balance,
+}
+
+/// What the planner remembers about a partition. The default while `metadata.version` is below 8.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct PlannerMarks {
+    /// An operator has chosen its replicas, which stay unless their broker leaves.
+    pub is_pinned: bool,
+    /// Set while a reassignment is under way that the planner has begun.
+    pub planned_move: Option<MoveReason>,
+}
+
 /// The state of one partition: its replicas, its leader, and the replicas that may become leader.
 ///
 /// Invariants (`docs/internals/invariants.md`), checked by [`check`](Self::check):
@@ -51,6 +77,7 @@ pub struct PartitionRegistration {
     /// and a replica that was down must learn that, so this outlives `recovery`. `None` if there was none, or if
     /// `metadata.version` was below 2 then.
     pub last_unclean_epoch: Option<LeaderEpoch>,
+    pub marks: PlannerMarks,
 }
 
 /// Why a registration is invalid.
@@ -114,6 +141,7 @@ impl PartitionRegistration {
             partition_epoch: PartitionEpoch(0),
             recovery: LeaderRecovery::Recovered,
             last_unclean_epoch: None,
+            marks: PlannerMarks::default(),
         }
     }
 

@@ -4,7 +4,9 @@ use klamm_types::{
     BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, ProducerId, QuorumId, TopicId, TopicName,
 };
 
-use crate::{BrokerRegistration, LeaderRecovery, MetadataImage, PartitionRegistration, Timeline};
+use crate::{
+    BrokerRegistration, LeaderRecovery, MetadataImage, PartitionRegistration, PlannerMarks, Timeline,
+};
 
 /// A record of the metadata log. An image changes only by replaying records in the order of the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -143,6 +145,8 @@ pub struct PartitionChanged {
     pub recovery: Option<LeaderRecovery>,
     /// See [`PartitionRegistration::last_unclean_epoch`]; it is never unset.
     pub last_unclean_epoch: Option<LeaderEpoch>,
+    /// See [`PartitionRegistration::marks`].
+    pub marks: Option<PlannerMarks>,
 }
 
 impl PartitionChanged {
@@ -172,6 +176,7 @@ impl PartitionChanged {
             last_unclean_epoch: new
                 .last_unclean_epoch
                 .filter(|_| old.last_unclean_epoch != new.last_unclean_epoch),
+            marks: (old.marks != new.marks).then_some(new.marks),
         }
     }
 
@@ -192,6 +197,7 @@ impl PartitionChanged {
             partition_epoch: self.partition_epoch,
             recovery: self.recovery.unwrap_or(old.recovery),
             last_unclean_epoch: self.last_unclean_epoch.or(old.last_unclean_epoch),
+            marks: self.marks.unwrap_or(old.marks),
         }
     }
 }
@@ -216,6 +222,8 @@ pub enum ConfigResource {
     Quota(String),
     /// The delegation token with this id.
     DelegationToken(String),
+    /// The [wishes](crate::Wish) for the planner; from `metadata.version` 8 on.
+    Planner,
 }
 
 impl ConfigResource {

@@ -5,3 +5,4 @@ pub(crate) mod client_listeners;
 pub(crate) mod controller;
 pub(crate) mod handlers;
 pub(crate) mod sockets;
+pub(crate) mod stop_gate;

@@ -28,6 +28,7 @@ use crate::registry::RunningRegistry;
 use crate::roles::broker::{BrokerRole, BrokerStart, Runtimes};
 use crate::roles::controller::{ControllerRole, ControllerStart};
 use crate::roles::sockets::{BACKLOG, ListenAt, is_missing};
+use crate::roles::stop_gate;
 use crate::security::node_links::NodeLinks;
 use crate::security::{audit, open_listeners};
 use crate::settings::checked::CheckedSettings;
@@ -36,6 +37,8 @@ use crate::settings::node_config::{AdminAddress, NodeConfig};
 use crate::settings::sources::{LoadedSettings, Sources};
 use crate::signals::stop_reason;
 use crate::storage::{StoredIdentity, format_directories, keep_quorum, keep_to_owner, take_back};
+use klamm_broker::controller::client::{ControllerClient, ControllerClientConfig};
+use klamm_rpc::NodeIdentity;
 
 /// Threads for the quorum, the broker's session and the admin listener. They have little to do, and must never wait
 /// for those that serve clients.
@@ -329,6 +332,7 @@ impl Node {
                     Ok(running) => {
                         *registry = running;
                         self.report_ready(&broker.addresses());
+                        broker.report_loads(&self.fs).await;
                         std::future::pending().await
                     }
                     Err(error) => error,
@@ -475,12 +479,53 @@ impl Node {
         tracing::info!(%node_id, cluster_id, "ready");
     }
 
+    /// A node that does not serve has nothing to wait for.
+    async fn wait_until_may_stop(
+        &self,
+        broker: Option<&BrokerRole>,
+        controller: Option<&ControllerRole>,
+        deadline: Deadline,
+    ) {
+        match broker.map(BrokerRole::broker) {
+            Some(broker) if broker.is_in_session() => {
+                stop_gate::until_allowed(broker.controller(), broker.lifecycle().state().epoch, deadline)
+                    .await;
+            }
+            Some(_) => {}
+            None => {
+                let Some(leader) =
+                    controller.and_then(|controller| controller.status().borrow().leader.clone())
+                else {
+                    return;
+                };
+                let identity = NodeIdentity::new(&self.identity.cluster_id, self.config.node_id)
+                    .of_quorum(self.quorum.clone());
+                let addresses = [leader.address]
+                    .into_iter()
+                    .chain(self.config.quorum.addresses.iter().cloned())
+                    .collect();
+                let channels = self.links.channels(&self.config.listeners.to_controllers);
+                let client =
+                    ControllerClient::new(ControllerClientConfig::new(identity, addresses), channels);
+                stop_gate::until_allowed(&client, BrokerEpoch::NONE, deadline).await;
+            }
+        }
+    }
+
     /// Stop the broker first: its controlled shutdown may need this node's controller.
     async fn stop(&self, started: Started, in_order: bool, deadline: Deadline) {
         let Started { controller, broker, registry } = started;
+        let controlled = in_order && self.config.settings.get(keys::CONTROLLED_SHUTDOWN_ENABLE);
+        if controlled {
+            self.wait_until_may_stop(
+                broker.as_ref(),
+                controller.as_ref(),
+                Deadline::after(deadline.remaining() / 2),
+            )
+            .await;
+        }
         drop(registry);
         if let Some(broker) = broker {
-            let controlled = in_order && self.config.settings.get(keys::CONTROLLED_SHUTDOWN_ENABLE);
             let time =
                 if controlled { deadline.remaining().saturating_sub(AFTER_HANDOVER) } else { Duration::ZERO };
             let handover = Deadline::after(time);

@@ -139,6 +139,14 @@ impl ClusterSpec {
     }
 }
 
+/// The roles of a node that [joins a cluster](Cluster::add_node).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NodeRoles {
+    Broker,
+    /// Its controller has no vote until it is given one.
+    Combined,
+}
+
 /// The ports of one node.
 #[derive(Clone, Copy, Default, Debug)]
 struct Ports {
@@ -273,6 +281,26 @@ impl Cluster {
         }
         cluster.wait_ready().await?;
         Ok(cluster)
+    }
+
+    /// Starts a further node of a cluster without a network, and does not wait for it. It knows the controllers of `spec`.
+    pub fn add_node(&mut self, spec: &ClusterSpec, id: u16, roles: NodeRoles) -> Result<(), HarnessError> {
+        let ports = Ports::free(false)?;
+        self.ports.insert(id, ports);
+        let founders: Vec<_> = (1..=spec.nodes).map(|id| self.controller_endpoint(id).to_string()).collect();
+        let is_kept = |line: &&str| !line.starts_with("controller.quorum.voters=");
+        let mut text = self.properties(spec, id).lines().filter(is_kept).collect::<Vec<_>>().join("\n");
+        if roles == NodeRoles::Broker {
+            text = text
+                .replace("broker,controller", "broker")
+                .replace(&format!(",CONTROLLER://127.0.0.1:{}", ports.controller), "");
+        }
+        let (home, text) =
+            (self.home(id), format!("{text}\ncontroller.quorum.bootstrap.servers={}\n", founders.join(",")));
+        fs::create_dir_all(&home).map_err(HarnessError::io("make a node's directory"))?;
+        fs::write(home.join("server.properties"), text).map_err(HarnessError::io("write properties"))?;
+        self.nodes.insert(id, NodeProcess::start(binary()?, id, &home, spec.mutant)?);
+        Ok(())
     }
 
     /// The directory of the cluster with those of its nodes. It is kept if a test fails.

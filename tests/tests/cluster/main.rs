@@ -13,6 +13,7 @@ mod failover;
 mod first_start;
 mod ipv6;
 mod networks;
+mod planner;
 mod replication;
 mod secured;
 mod views;

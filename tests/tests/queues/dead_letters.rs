@@ -237,7 +237,7 @@ async fn groups_without_members_get_their_letters_and_their_alarm_after_a_restar
         cluster.node(node).restart().unwrap();
     }
     cluster.wait_ready().await.unwrap();
-    until_alarm(&cluster, Some("create it with errors.deadletterqueue.group.enable=true (2 more")).await;
+    until_alarm(&cluster, Some("creates it (2 more")).await;
 
     create_topic(&cluster.admin(), "dlq.late", 1, &[(ACCEPTS_LETTERS, "true")]).await;
     let letters = until_letters(&cluster, "dlq.late", 3).await;

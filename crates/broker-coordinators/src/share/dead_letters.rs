@@ -56,11 +56,15 @@ enum DeadLetterError {
         "the name of the topic {topic} does not begin with {prefix:?} (errors.deadletterqueue.topic.name.prefix)"
     )]
     WrongPrefix { topic: TopicName, prefix: String },
-    #[error("the topic {topic} does not exist; create it with {TOPIC_ENABLE}=true")]
+    #[error(
+        "the topic {topic} does not exist; `klamm topic create {topic} --config {TOPIC_ENABLE}=true` creates it"
+    )]
     Missing { topic: TopicName },
     #[error("the topic {topic} cannot be created: {error}")]
     NotCreated { topic: TopicName, error: ControllerError },
-    #[error("the topic {topic} does not accept dead letters; set {TOPIC_ENABLE}=true on it")]
+    #[error(
+        "the topic {topic} does not accept dead letters; `klamm topic alter {topic} --config {TOPIC_ENABLE}=true` allows them"
+    )]
     NotEnabled { topic: TopicName },
     #[error("{topic}-{partition} has no leader")]
     NoLeader { topic: TopicName, partition: PartitionId },

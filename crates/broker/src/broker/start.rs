@@ -171,6 +171,7 @@ impl StartingBroker {
             loader: tokio::sync::Mutex::new(Some(loader)),
             tasks: parking_lot::Mutex::new(tasks),
             alarm_sources: parking_lot::Mutex::default(),
+            alarm_starts: parking_lot::Mutex::default(),
         }
     }
 }
@@ -297,7 +298,7 @@ fn facts(options: &BrokerOptions, directory: DirectoryId, dirs: &LogDirs) -> Reg
         endpoints: options.endpoints.clone(),
         rack: options.rack.clone(),
         features: options.features.clone(),
-        cordoned: options.cordoned,
+        cordoned: dirs.is_cordoned(),
         marker_epoch: dirs.previous_broker_epoch(),
         verdict: dirs.recovery_verdict(),
     }

@@ -228,6 +228,12 @@ impl ControllerClient {
         }
     }
 
+    /// Adds the addresses of voters to those that are asked.
+    pub(crate) fn learn_voters(&self, voters: &[NodeAddress]) {
+        let mut quorum = self.lock();
+        voters.iter().for_each(|address| quorum.learn(address));
+    }
+
     /// The addresses of all known controllers.
     pub(crate) fn controllers(&self) -> Vec<NodeAddress> {
         self.lock().nodes().to_vec()

@@ -74,7 +74,6 @@ pub(crate) async fn start(controller: &FakeController, disk: &MemoryFs) -> Broke
         endpoints: vec![endpoint()],
         rack: None,
         features: Vec::new(),
-        cordoned: false,
         incarnation: IncarnationId([1; 16]),
         silence_timeout_ms: None,
         fetchers: FetcherConfig::default(),

@@ -15,6 +15,7 @@ use klamm_types::{BrokerEpoch, BrokerId, TopicPartition};
 use super::removed::RemovedLog;
 use super::{Hosted, Key, ReplicaManager};
 use crate::partition::{PartitionHandle, Setup};
+use crate::storage::log_dirs::CORDONED_LOG_DIRS;
 use crate::storage::moves::DirMoves;
 
 impl ReplicaManager {
@@ -288,8 +289,12 @@ impl ReplicaManager {
                 | ConfigResource::User(_)
                 | ConfigResource::Acls(_)
                 | ConfigResource::Quota(_)
-                | ConfigResource::DelegationToken(_) => {}
+                | ConfigResource::DelegationToken(_)
+                | ConfigResource::Planner => {}
             }
+        }
+        if all {
+            self.dirs.cordon(self.properties(image).get(CORDONED_LOG_DIRS).map_or("", String::as_str));
         }
         let mut touched = BTreeSet::new();
         if !all && names.is_empty() {

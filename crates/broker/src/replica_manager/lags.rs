@@ -62,3 +62,21 @@ impl ReplicaManager {
         lags
     }
 }
+
+/// How many replicas of a broker have yet to catch up with their leader. Those that cannot, because of their disk, and those
+/// that a move adds do not count.
+#[must_use]
+pub fn catching_up(manager: &ReplicaManager) -> usize {
+    let (image, node, full) = (manager.image(), manager.node_id(), manager.dirs.full());
+    let can_follow = |replica: PartitionHandle| {
+        let dir = replica.log().log_dir();
+        !replica.role().is_failed && !dir.is_avoided() && !full.contains_key(dir.path())
+    };
+    let behind = image.topics.partitions().filter(|(_, _, known)| {
+        known.leader.is_some()
+            && known.replicas.contains(&node)
+            && !known.isr.contains(&node)
+            && !known.adding.contains(&node)
+    });
+    behind.filter(|(topic, id, _)| manager.partition(topic.id, *id).is_ok_and(can_follow)).count()
+}

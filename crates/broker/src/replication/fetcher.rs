@@ -15,6 +15,7 @@
 //! flight: a session reads its next message after the partitions have processed the last one.
 
 mod in_flight;
+mod move_throttle;
 mod peers;
 mod session;
 pub(crate) mod throttle;
@@ -38,6 +39,7 @@ use crate::alarms::{Alarm, AlarmCode};
 use crate::partition::{FollowerFetches, PartitionHandle};
 use crate::supervision::essential;
 
+pub(crate) use move_throttle::MoveThrottle;
 pub use peers::MetadataPeers;
 use session::{Session, SessionTask};
 use throttle::Throttle;
@@ -56,6 +58,11 @@ pub trait Peers: Send + Sync + fmt::Debug {
     /// `follower.replication.throttled.replicas` name; `None` for any number.
     fn follower_rate(&self) -> Option<u64> {
         None
+    }
+
+    /// Whether a move adds this broker's replica of `partition`.
+    fn is_added_here(&self, _partition: &PartitionHandle) -> bool {
+        false
     }
 }
 
@@ -83,6 +90,7 @@ pub(crate) struct Context {
     pub(crate) channels: ChannelPool,
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) throttle: Throttle,
+    pub(crate) move_throttle: MoveThrottle,
 }
 
 impl Context {
@@ -95,9 +103,24 @@ impl Context {
             && !partition.role().in_sync_replicas.contains(&me)
     }
 
-    /// Whether nothing may be fetched that counts.
-    pub(crate) fn is_exhausted(&self) -> bool {
-        self.peers.follower_rate().is_some_and(|rate| self.throttle.is_exhausted(rate, Instant::now()))
+    /// Whether fetches of the partition copy it for a move.
+    pub(crate) fn is_copied(&self, partition: &PartitionHandle) -> bool {
+        !partition.role().in_sync_replicas.contains(&self.identity.node_id())
+            && self.peers.is_added_here(partition)
+    }
+
+    /// Whether a fetch of the partition must wait. An operator's throttle replaces the one that moves have by
+    /// themselves, and that one never delays a partition whose producers wait for the replica.
+    pub(crate) fn must_hold(&self, partition: &PartitionHandle) -> bool {
+        if self.is_throttled(partition)
+            && let Some(rate) = self.peers.follower_rate()
+        {
+            return self.throttle.is_exhausted(rate, Instant::now());
+        }
+        let role = partition.role();
+        self.is_copied(partition)
+            && role.in_sync_replicas.len() >= role.min_in_sync_replicas
+            && self.move_throttle.is_exhausted()
     }
 }
 
@@ -132,7 +155,14 @@ impl ReplicaFetchers {
         channels: ChannelPool,
         peers: Arc<dyn Peers>,
     ) -> Self {
-        let context = Arc::new(Context { identity, config, channels, peers, throttle: Throttle::new() });
+        let context = Arc::new(Context {
+            identity,
+            config,
+            channels,
+            peers,
+            throttle: Throttle::new(),
+            move_throttle: MoveThrottle::new(),
+        });
         let sessions = Sessions { by_stream: HashMap::new(), tasks: Some(JoinSet::new()) };
         let shared = Shared {
             context,
@@ -167,6 +197,10 @@ impl ReplicaFetchers {
         failures.collect::<BTreeMap<_, _>>().into_iter().map(alarm).collect()
     }
 
+    pub(crate) fn move_throttle(&self) -> &MoveThrottle {
+        &self.shared.context.move_throttle
+    }
+
     /// The number of pending fetches.
     #[must_use]
     pub fn in_flight(&self) -> usize {
@@ -198,8 +232,7 @@ impl FollowerFetches for ReplicaFetchers {
     fn send(&self, partition: &PartitionHandle, id: FetchId, leader: BrokerId, fetch: FollowerFetch) {
         let key = PartitionKey::of(partition);
         if let Some(session) = self.shared.session(leader, key) {
-            let context = &self.shared.context;
-            let hold = context.is_throttled(partition) && context.is_exhausted();
+            let hold = self.shared.context.must_hold(partition);
             session.send(key, partition.clone(), id, fetch, hold);
         }
     }

@@ -87,6 +87,10 @@ impl Disk {
         monitor.map(|monitor| monitor.lock().health()).unwrap_or_default()
     }
 
+    pub(crate) fn space(&self) -> Option<klamm_log::fs::Space> {
+        self.fs.space(&self.path).ok().flatten()
+    }
+
     /// How often the disk was demoted since the start.
     #[must_use]
     pub fn demotions(&self) -> u64 {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klamm_log::fs::LogFs;
+use klamm_log::fs::{LogFs, Space};
 use klamm_log::{
     DirContent, FailureListener, Log, LogConfig, LogError, LogManager, ManagerError, ManagerOptions,
     ProducerLimits, StartReport, StorageError,
@@ -17,6 +17,8 @@ use tokio::sync::watch;
 use crate::alarms::{Alarm, AlarmCode};
 use crate::config::BrokerConfig;
 use crate::storage::disks::{self, Disk};
+
+pub(crate) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogDirStatus {
@@ -91,6 +93,7 @@ impl LogDirs {
                 .collect(),
         };
         dirs.listen();
+        dirs.cordon(config.properties.get(CORDONED_LOG_DIRS).map_or("", String::as_str));
         Ok(dirs)
     }
 
@@ -140,6 +143,42 @@ impl LogDirs {
         for (dir, _) in self.manager.directories().into_iter().filter(|(dir, _)| dir.path() == path) {
             dir.set_avoided(health.is_hung() || health.is_demoted());
         }
+    }
+
+    /// Applies the value of `cordoned.log.dirs`. Relative paths count from the working directory, as in `log.dirs`.
+    pub(crate) fn cordon(&self, list: &str) {
+        let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        let names = |dir: &Path| {
+            list.split(',')
+                .map(str::trim)
+                .any(|item| item == "*" || (!item.is_empty() && absolute(Path::new(item)) == absolute(dir)))
+        };
+        self.manager.directories().iter().for_each(|(dir, _)| dir.set_cordoned(names(dir.path())));
+    }
+
+    #[must_use]
+    pub fn is_dir_cordoned(&self, path: &Path) -> bool {
+        self.manager.directories().iter().any(|(dir, _)| dir.path() == path && dir.is_cordoned())
+    }
+
+    /// Whether every directory in service is cordoned.
+    pub(crate) fn is_cordoned(&self) -> bool {
+        let dirs = self.manager.directories();
+        let mut in_service = dirs.iter().filter(|(_, state)| state.is_ok()).peekable();
+        in_service.peek().is_some() && in_service.all(|(dir, _)| dir.is_cordoned())
+    }
+
+    /// The sum over the disks of the directories in service. Waits for them.
+    pub(crate) fn space(&self) -> Space {
+        let statuses = self.statuses();
+        let in_service = self
+            .disks
+            .iter()
+            .filter(|disk| statuses.iter().any(|dir| dir.path == disk.path() && dir.failure.is_none()));
+        in_service.filter_map(|disk| disk.space()).fold(Space { available: 0, total: 0 }, |sum, one| Space {
+            available: sum.available.saturating_add(one.available),
+            total: sum.total.saturating_add(one.total),
+        })
     }
 
     pub(crate) fn disk_alarms(&self) -> impl Iterator<Item = Alarm> {

@@ -29,6 +29,8 @@ pub enum MoveRefused {
     UnknownDirectory,
     #[error("a log directory is offline, hung or full")]
     Storage,
+    #[error("the log directory is cordoned")]
+    Cordoned,
     /// If the replica is created later, it gets the directory.
     #[error(transparent)]
     Unavailable(#[from] PartitionUnavailable),
@@ -95,6 +97,14 @@ impl DirMoves {
         let has_failed = dirs.statuses().iter().any(|dir| dir.path == target.path() && dir.failure.is_some());
         if has_failed || target.health().is_hung() {
             return Err(MoveRefused::Storage);
+        }
+        let is_there = || {
+            manager
+                .partition_by_name(&name.topic, name.partition)
+                .is_ok_and(|replica| replica.log().log_dir().path() == target.path())
+        };
+        if dirs.is_dir_cordoned(target.path()) && !is_there() {
+            return Err(MoveRefused::Cordoned);
         }
         let this = &manager.moves;
         // Before the lookup, since the replica may be created right after it.

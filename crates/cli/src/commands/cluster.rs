@@ -8,6 +8,7 @@ use super::{complain, say};
 use crate::exit::{Exit, Failure};
 use crate::session::block_on;
 
+pub(super) mod balance;
 mod brokers;
 mod drain;
 mod features;
@@ -25,7 +26,9 @@ pub enum ClusterCommand {
     Quorum(quorum::QuorumArgs),
     /// Show the brokers: where they listen, and whether they are fenced.
     Brokers(brokers::BrokersArgs),
-    /// Move all partitions off a broker, so that it can be removed.
+    /// Even out the replicas, racks, disks and leaders of the brokers now.
+    Balance(balance::BalanceArgs),
+    /// Like `klamm node drain`, and also for a cluster without a planner.
     Drain(drain::DrainArgs),
     /// Remove the registration of a broker that is drained and stopped.
     Unregister(unregister::UnregisterArgs),
@@ -41,6 +44,7 @@ impl ClusterCommand {
             Self::Health(args) => block_on(health::run(&args, stdout)),
             Self::Quorum(args) => block_on(quorum::run(&args, stdout)),
             Self::Brokers(args) => block_on(brokers::run(&args, stdout)),
+            Self::Balance(args) => block_on(balance::run(&args, stdout)),
             Self::Drain(args) => drain::run(&args, stdout),
             Self::Unregister(args) => block_on(unregister::run(&args, stdout)),
             Self::Features(args) => block_on(features::run(&args, stdout)),

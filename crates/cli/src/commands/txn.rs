@@ -11,7 +11,7 @@ use crate::session::block_on;
 mod abort;
 mod describe;
 mod list;
-mod why;
+pub(super) mod why;
 
 /// What can be done with transactions.
 #[derive(Debug, Subcommand)]

@@ -53,6 +53,15 @@ pub(crate) fn ids<T: ToString>(ids: &[T]) -> String {
     ids.iter().map(T::to_string).collect::<Vec<_>>().join(",")
 }
 
+/// A number of bytes for people, such as `1.5 GiB`.
+pub(crate) fn size(bytes: u64) -> String {
+    let Some(power) = (1..=4).rev().find(|power| bytes >> (10 * power) > 0) else {
+        return format!("{bytes} B");
+    };
+    let tenths = (u128::from(bytes) * 10) >> (10 * power);
+    format!("{}.{} {}", tenths / 10, tenths % 10, ["KiB", "MiB", "GiB", "TiB"][power - 1])
+}
+
 /// The value's text; a hyphen for none.
 pub(crate) fn or_hyphen<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())

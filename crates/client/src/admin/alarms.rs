@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use klamm_types::BrokerId;
+use klamm_types::{BrokerId, Timestamp};
 
 use super::Admin;
 use crate::error::{ApiError, ClientError};
@@ -18,6 +18,8 @@ pub struct BrokerAlarm {
     /// The stable name of its kind, such as `replica-offline`.
     pub code: String,
     pub message: String,
+    /// Since when the broker has had alarms of this kind, at least.
+    pub since: Option<Timestamp>,
 }
 
 /// The result for each broker.
@@ -49,9 +51,11 @@ fn alarms(response: DescribeConfigsResponse) -> Result<Vec<BrokerAlarm>, ApiErro
         }
         ApiError::check(result.error_code, result.error_message.as_deref())?;
         let entries = result.configs.into_iter();
-        alarms.extend(
-            entries.map(|entry| BrokerAlarm { code: entry.name, message: entry.value.unwrap_or_default() }),
-        );
+        alarms.extend(entries.map(|entry| BrokerAlarm {
+            code: entry.name,
+            message: entry.value.unwrap_or_default(),
+            since: entry.documentation.and_then(|text| text.parse().ok()).map(Timestamp),
+        }));
     }
     Ok(alarms)
 }

@@ -1,9 +1,10 @@
 //! What is wrong with a partition.
 
 use std::cmp::Ordering;
+use std::collections::HashMap;
 
-use crate::admin::ConfigEntry;
-use crate::view::PartitionView;
+use crate::admin::{ConfigEntry, Reassignment};
+use crate::view::{PartitionView, TopicView};
 
 /// The topic setting that [`min_isr`] reads.
 pub const MIN_ISR_SETTING: &str = "min.insync.replicas";
@@ -81,12 +82,26 @@ pub struct PartitionCounts {
 }
 
 impl PartitionCounts {
-    pub fn new<'a>(partitions: impl IntoIterator<Item = &'a PartitionView>) -> Self {
+    /// A replica that one of `reassignments` adds is not missing.
+    pub fn new<'a>(topics: impl IntoIterator<Item = &'a TopicView>, reassignments: &[Reassignment]) -> Self {
+        let adding: HashMap<_, _> = reassignments
+            .iter()
+            .map(|one| ((one.partition.topic.as_str(), one.partition.partition), &one.adding))
+            .collect();
         let mut counts = Self::default();
-        for partition in partitions {
+        for (topic, partition) in
+            topics.into_iter().flat_map(|topic| topic.partitions.iter().map(move |view| (topic, view)))
+        {
+            let adding = adding.get(&(topic.name.as_str(), partition.partition));
+            let behind = adding
+                .iter()
+                .copied()
+                .copied()
+                .flatten()
+                .filter(|broker| !partition.in_sync_replicas.contains(broker));
             counts.total += 1;
             counts.offline += usize::from(partition.is_offline());
-            counts.under_replicated += usize::from(partition.is_under_replicated());
+            counts.under_replicated += usize::from(partition.is_under_replicated_except(behind.count()));
         }
         counts
     }
@@ -142,7 +157,16 @@ mod tests {
 
     #[test]
     fn a_partition_is_counted_for_each_of_its_problems() {
-        let all = [partition(Some(1), &[1, 2, 3]), partition(Some(1), &[1]), partition(None, &[])];
-        assert_eq!(PartitionCounts::new(&all), PartitionCounts { total: 3, offline: 1, under_replicated: 2 });
+        let partitions = vec![partition(Some(1), &[1, 2, 3]), partition(Some(1), &[1]), partition(None, &[])];
+        let topic = TopicView {
+            name: "t".to_owned(),
+            topic_id: klamm_protocol::Uuid::ZERO,
+            is_internal: false,
+            partitions,
+        };
+        assert_eq!(
+            PartitionCounts::new([&topic], &[]),
+            PartitionCounts { total: 3, offline: 1, under_replicated: 2 }
+        );
     }
 }

@@ -2,5 +2,6 @@
 
 pub(crate) mod access;
 pub(crate) mod broker;
+mod moves;
 pub(crate) mod overview;
 pub(crate) mod partitions;

@@ -9,6 +9,7 @@ use crate::failure::Failure;
 use crate::schemas::Schemas;
 use crate::state::bounds::{Bounds, RecordCount, partitions_of};
 use crate::state::cached::{Aged, Cached, CachedByName, Lookup};
+use crate::state::diagnosis::Diagnosis;
 use crate::state::disks::Disks;
 use crate::state::health::{ReplicaLags, load_replica_lags};
 use crate::state::lag::GroupLag;
@@ -26,6 +27,7 @@ pub(crate) struct Snapshot {
     replica_admin: Admin,
     topics: Cached<Topics>,
     disks: Cached<Disks>,
+    diagnosis: Cached<Diagnosis>,
     replica_lags: Cached<ReplicaLags>,
     record_counts: CachedByName<RecordCount>,
     group_list: Cached<Vec<GroupSummary>>,
@@ -42,6 +44,7 @@ impl Snapshot {
             replica_admin: Admin::new(cluster.apart()),
             topics: Cached::new(loader),
             disks: Cached::new(loader),
+            diagnosis: Cached::new(loader),
             replica_lags: Cached::new(loader),
             record_counts: CachedByName::new(loader),
             group_list: Cached::new(loader),
@@ -79,6 +82,15 @@ impl Snapshot {
         }
         let (admin, topics) = (self.replica_admin.clone(), Arc::clone(&topics.value));
         self.replica_lags.get(|load| load_replica_lags(admin, topics, load.pace)).await
+    }
+
+    /// The load starts when the list of topics is complete.
+    pub(crate) async fn diagnosis(&self, topics: &Aged<Topics>) -> Lookup<Diagnosis> {
+        if !topics.is_complete {
+            return Ok(None);
+        }
+        let (admin, topics) = (self.replica_admin.clone(), Arc::clone(&topics.value));
+        self.diagnosis.get(|load| Diagnosis::load(admin, topics, load.pace)).await
     }
 
     pub(crate) async fn record_count(&self, topic: &TopicView) -> Lookup<RecordCount> {

@@ -100,6 +100,7 @@ impl PartitionChangeBuilder<'_> {
         target.replicas = replicas;
         target.adding.clear();
         target.removing.clear();
+        target.marks.planned_move = None;
         if target.leader.is_some_and(|leader| !target.isr.contains(&leader)) {
             target.leader = None;
         }

@@ -63,10 +63,11 @@ impl ReplicaPlacer {
         Self { brokers }
     }
 
-    /// A placer for the brokers of `image` that are neither cordoned nor shutting down.
+    /// A placer for the brokers of `image` that take replicas and are not shutting down.
     #[must_use]
     pub fn of_image(image: &MetadataImage, randomness: &mut dyn Randomness) -> Self {
-        let usable = image.cluster.brokers().filter(|broker| !broker.cordoned && !broker.shutting_down);
+        let usable =
+            image.cluster.brokers().filter(|broker| image.takes_replicas(broker.id) && !broker.shutting_down);
         let usable = usable.map(|broker| UsableBroker {
             id: broker.id,
             rack: broker.rack.clone(),

@@ -10,12 +10,12 @@
 
 use std::collections::BTreeSet;
 
-use klamm_metadata::PartitionRegistration;
+use klamm_metadata::{MetadataRecord, NodeWish, PartitionRegistration, PlannerMarks, Wish};
 use klamm_types::{BrokerId, ErrorCode, TopicPartition};
 
 use crate::decision::draft::Draft;
 use crate::partitions::partition_change::Election;
-use crate::partitions::replication_control::{LeaderEligibility, is_unfenced};
+use crate::partitions::replication_control::{LeaderEligibility, Located, is_unfenced};
 use crate::{ControlResult, HasErrorCode, ReplicationControl};
 
 /// The reassignment of one partition.
@@ -68,7 +68,7 @@ impl HasErrorCode for ReassignmentError {
 }
 
 impl ReplicationControl<'_> {
-    /// Starts, changes or cancels reassignments. Each partition succeeds or fails independently.
+    /// Starts, changes or cancels reassignments. Each partition succeeds or fails independently, and is pinned then.
     pub fn alter_reassignments(
         &self,
         wanted: &[Reassignment],
@@ -88,26 +88,42 @@ impl ReplicationControl<'_> {
         wanted: &Reassignment,
         allow_change: bool,
     ) -> Result<(), ReassignmentError> {
-        let image = draft.image().clone();
+        let mut trial = Draft::new(draft.image());
+        end_drains(&mut trial, wanted.replicas.as_deref().unwrap_or_default());
+        let image = trial.image().clone();
         let control = ReplicationControl::new(&image, self.config);
         let located = control.locate(&wanted.partition.topic, wanted.partition.partition);
         let located = located.map_err(|_| ReassignmentError::UnknownPartition)?;
-        let old = located.registration;
         let target = match &wanted.replicas {
-            None => cancelled(old)?,
-            Some(replicas) => control.redirected(old, replicas, allow_change)?,
+            None => cancelled(located.registration)?,
+            Some(replicas) => control.redirected(located.registration, replicas, allow_change)?,
         };
-        let may_lead = |broker| image.cluster.is_active(broker);
-        let may_stay = |broker| is_unfenced(&image, broker);
-        let mut builder =
-            control.builder(located, &LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay });
-        builder.election = Election::Clean;
-        builder.target = target;
-        builder.build().into_iter().for_each(|record| draft.push(record));
+        trial
+            .records
+            .into_iter()
+            .chain(control.change_to(located, target, crate::planner::pinned(&image)))
+            .for_each(|record| draft.push(record));
         Ok(())
     }
 
-    fn redirected(
+    /// The record that gives a partition the replicas of `target`, and `marks`.
+    pub(crate) fn change_to(
+        self,
+        located: Located<'_>,
+        target: PartitionRegistration,
+        marks: PlannerMarks,
+    ) -> Option<MetadataRecord> {
+        let may_lead = |broker| self.image.cluster.is_active(broker);
+        let may_stay = |broker| is_unfenced(self.image, broker);
+        let mut builder =
+            self.builder(located, &LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay });
+        builder.election = Election::Clean;
+        let planned_move = marks.planned_move.filter(|_| target.is_reassigning());
+        builder.target = PartitionRegistration { marks: PlannerMarks { planned_move, ..marks }, ..target };
+        builder.build()
+    }
+
+    pub(crate) fn redirected(
         &self,
         old: &PartitionRegistration,
         wanted: &[BrokerId],
@@ -131,8 +147,20 @@ impl ReplicationControl<'_> {
     }
 }
 
+/// An operator who moves a replica to a broker whose drain is complete wants to use that broker again.
+fn end_drains(draft: &mut Draft, brokers: &[BrokerId]) {
+    for &broker in brokers {
+        let wish = Wish::Node(broker, NodeWish::Drain);
+        if draft.image().topics.load(broker).replicas == 0
+            && draft.image().wishes().any(|known| known == wish)
+        {
+            draft.push(crate::planner::withdraw(wish));
+        }
+    }
+}
+
 /// Restores the replicas that the partition had before the reassignment.
-fn cancelled(old: &PartitionRegistration) -> Result<PartitionRegistration, ReassignmentError> {
+pub(crate) fn cancelled(old: &PartitionRegistration) -> Result<PartitionRegistration, ReassignmentError> {
     if !old.is_reassigning() {
         return Err(ReassignmentError::NotInProgress);
     }
@@ -159,7 +187,7 @@ fn narrowed(
     Ok(target)
 }
 
-fn without(brokers: &[BrokerId], others: &[BrokerId]) -> Vec<BrokerId> {
+pub(crate) fn without(brokers: &[BrokerId], others: &[BrokerId]) -> Vec<BrokerId> {
     brokers.iter().copied().filter(|broker| !others.contains(broker)).collect()
 }
 

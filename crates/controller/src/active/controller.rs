@@ -157,6 +157,19 @@ impl ActiveController {
         leading.caught_up.observe(&self.raft.metrics().borrow_watched(), wall_clock());
         let outcome = leading.tick(&self.settings, now).await;
         self.keep_step(outcome);
+        self.plan().await;
+    }
+
+    async fn plan(&mut self) {
+        let now = self.now();
+        let Some(leading) = self.leading.as_mut().filter(|leading| leading.is_plan_due(now)) else { return };
+        let voters =
+            view(&self.raft.metrics().borrow_watched(), &leading.caught_up, wall_clock()).voters_now();
+        let outcome = leading.plan(&self.settings.control, &voters, now).await;
+        if let Some(Some(voter)) = self.keep_step(outcome) {
+            // A failure is logged, and the next step asks again.
+            let _ = self.change_voters(VoterChange::RemoveVoter(voter.0.unsigned_abs().into())).await;
+        }
     }
 
     async fn on_command(&mut self, command: Command) {

@@ -1,6 +1,9 @@
 //! The handle for sending requests to the active controller.
 
-use klamm_control::{ConfigSchema, ControlConfig, ControlResult, Evidence, Liveness, LogReports, Randomness};
+use klamm_control::planner::Planner;
+use klamm_control::{
+    ConfigSchema, ControlConfig, ControlResult, Evidence, Liveness, LogReports, Randomness, StopRequests,
+};
 use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp};
 use tokio::sync::{mpsc, oneshot};
@@ -28,6 +31,8 @@ pub(crate) struct DecisionContext<'a> {
     pub(crate) heard: &'a mut LastHeard,
     /// Brokers' reports about the logs of partitions without a possible leader.
     pub(crate) log_reports: &'a mut LogReports,
+    pub(crate) planner: &'a mut Planner,
+    pub(crate) stops: &'a mut StopRequests,
     pub(crate) randomness: &'a mut dyn Randomness,
     /// The offset of the next entry.
     pub(crate) next_offset: Offset,

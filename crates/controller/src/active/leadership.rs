@@ -2,13 +2,14 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use klamm_control::planner::{Planner, Step, reason_name};
 use klamm_control::{
     ClusterControl, ControlConfig, ControlResult, Evidence, FeatureControl, LeaderBalancer, Liveness,
-    LogReports, Randomness as _, ReplicationControl, RestoreControl, Suspicion,
+    LogReports, Randomness as _, ReplicationControl, RestoreControl, StopRequests, Suspicion, Voters,
 };
 use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_rpc::NodeAddress;
-use klamm_types::{BrokerEpoch, BrokerId, QuorumId, Timestamp};
+use klamm_types::{BrokerEpoch, BrokerId, Offset, QuorumId, Timestamp};
 
 use super::appender::{Appender, NotAppended};
 use super::deferred_responses::DeferredResponses;
@@ -30,6 +31,10 @@ pub(crate) struct Leadership {
     log_reports: LogReports,
     pub(crate) caught_up: CaughtUp,
     balancer: LeaderBalancer,
+    planner: Planner,
+    stops: StopRequests,
+    /// When the planner last ran, on which image, and whether it had work.
+    last_planned: (Timestamp, Offset, bool),
     last_balanced: Timestamp,
     last_elected: Timestamp,
     randomness: SystemRandomness,
@@ -43,6 +48,10 @@ pub(crate) struct StaleImage;
 /// Pause before a broker is checked again that was not fenced because too many appeared dead: each second, a minority
 /// may be fenced.
 const BRAKED_MS: i64 = 1_000;
+
+/// The time between two steps of the planner: while it has work or the metadata changes, and otherwise.
+const PLAN_BUSY_MS: i64 = 500;
+const PLAN_IDLE_MS: i64 = 2_000;
 
 /// A broker to probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -66,6 +75,9 @@ impl Leadership {
             log_reports: LogReports::default(),
             caught_up: CaughtUp::default(),
             balancer: LeaderBalancer::new(),
+            planner: Planner::default(),
+            stops: StopRequests::default(),
+            last_planned: (now, Offset(-1), false),
             last_balanced: now,
             last_elected: now,
             randomness: SystemRandomness,
@@ -142,6 +154,8 @@ impl Leadership {
             liveness: &mut self.liveness,
             heard: &mut self.heard,
             log_reports: &mut self.log_reports,
+            planner: &mut self.planner,
+            stops: &mut self.stops,
             randomness: &mut self.randomness,
             next_offset: self.appender.next_offset(),
             now,
@@ -211,6 +225,32 @@ impl Leadership {
         Ok(())
     }
 
+    pub(crate) fn is_plan_due(&self, now: Timestamp) -> bool {
+        let (at, offset, was_busy) = self.last_planned;
+        let is_busy = was_busy || offset != self.appender.last_offset();
+        now.millis_since(at) >= if is_busy { PLAN_BUSY_MS } else { PLAN_IDLE_MS }
+    }
+
+    /// Runs one step of the planner. Returns the voter that is to be removed.
+    pub(crate) async fn plan(
+        &mut self,
+        control: &ControlConfig,
+        voters: &Voters,
+        now: Timestamp,
+    ) -> Result<Option<BrokerId>, StaleImage> {
+        self.last_planned = (now, self.appender.last_offset(), false);
+        let replication = ReplicationControl::new(self.appender.latest(), control);
+        let Ok(planned) = catch_unwind(AssertUnwindSafe(|| self.planner.step(replication, voters, now)))
+        else {
+            tracing::error!("the planner panicked; no metadata was changed");
+            return Ok(None);
+        };
+        let Some(step) = self.carry_out(planned).await? else { return Ok(None) };
+        self.last_planned.2 = step.is_busy;
+        log_step(self.appender.latest(), &step);
+        Ok(step.vote_to_remove)
+    }
+
     /// Handles a piece of evidence: fences a dead broker, or returns a probe order.
     pub(crate) async fn evidence(
         &mut self,
@@ -268,6 +308,23 @@ impl Leadership {
     pub(crate) fn unfenced(&self) -> Vec<(BrokerId, BrokerEpoch)> {
         let brokers = self.appender.latest().cluster.brokers().filter(|broker| !broker.fenced);
         brokers.map(|broker| (broker.id, broker.epoch)).collect()
+    }
+}
+
+fn log_step(image: &MetadataImage, step: &Step) {
+    for one in &step.started {
+        let Some(topic) = image.topics.topic(one.topic) else { continue };
+        let (partition, reason) = (format!("{}-{}", topic.name, one.partition), reason_name(one));
+        tracing::info!(partition, from = ?one.from, to = ?one.to, reason, "the planner moves a partition");
+    }
+    if step.cancelled > 0 {
+        tracing::info!(
+            count = step.cancelled,
+            "the planner cancelled moves that are not wanted any more, or whose target is down"
+        );
+    }
+    for wish in &step.fulfilled {
+        tracing::info!(wish = format!("{}={}", wish.key(), wish.value()), "the planner has fulfilled a wish");
     }
 }
 

@@ -2,10 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_control::Voters;
 use klamm_types::{BrokerId, Offset, Timestamp};
 use openraft::Instant as _;
 
 use crate::raft::{ControllerNode, Metrics};
+
+/// A voter is up to date if it has responded within this many milliseconds, and lacks at most this many entries.
+const SILENCE_MAX_MS: i64 = 2_000;
+pub(crate) const LAG_MAX: i64 = 100;
 
 /// A change of the voters.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -53,6 +58,18 @@ pub(crate) struct QuorumView {
 }
 
 impl QuorumView {
+    pub(crate) fn voters_now(&self) -> Voters {
+        let now = crate::clock::wall_clock();
+        let id = |voter: &ReplicaView| i32::try_from(voter.node_id).ok().map(BrokerId);
+        let is_up_to_date = |voter: &&ReplicaView| {
+            let has_log =
+                voter.log_end_offset.0 > 0 && self.high_watermark.0 - voter.log_end_offset.0 <= LAG_MAX;
+            has_log && now.millis_since(voter.last_fetch) <= SILENCE_MAX_MS
+        };
+        let up_to_date = self.voters.iter().filter(is_up_to_date).filter_map(id).collect();
+        Voters { all: self.voters.iter().filter_map(id).collect(), up_to_date }
+    }
+
     /// The voters as any controller knows them, with the progress of its own log alone. `leader` is that controller.
     pub(crate) fn of_this_node(metrics: &Metrics) -> Self {
         let mut view = view(metrics, &CaughtUp::default(), crate::clock::wall_clock());

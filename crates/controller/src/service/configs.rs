@@ -60,11 +60,14 @@ fn resource(message: &pb::AlterResource) -> Result<ConfigResource, pb::RequestEr
         ResourceType::Acls => Ok(ConfigResource::Acls(name.to_owned())),
         ResourceType::Quota => Ok(ConfigResource::Quota(name.to_owned())),
         ResourceType::DelegationToken => Ok(ConfigResource::DelegationToken(name.to_owned())),
+        ResourceType::Planner => Ok(ConfigResource::Planner),
         ResourceType::Unspecified => Err(malformed(&"a resource without a type")),
     }
 }
 
-fn operation(message: &pb::ConfigOperation) -> Result<(String, ConfigOperation), pb::RequestError> {
+pub(super) fn operation(
+    message: &pb::ConfigOperation,
+) -> Result<(String, ConfigOperation), pb::RequestError> {
     use pb::config_operation::Kind;
     let value = || {
         let missing = || malformed(&format!("the operation on {} has no value", message.key));

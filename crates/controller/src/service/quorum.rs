@@ -14,13 +14,11 @@ use super::ServiceDependencies;
 use super::admin::timeout_of;
 use super::lifecycle::identity;
 use super::request_error::request_error;
-use crate::active::{QuorumView, ReplicaView, VoterChange};
+use crate::active::{LAG_MAX, QuorumView, ReplicaView, VoterChange};
 use crate::raft::{ControllerNode, WatchReceiver as _};
 
 /// How often the progress of a new node is checked.
 const CATCH_UP_POLL: Duration = Duration::from_millis(20);
-/// With at most this many missing entries a node counts as caught up. The rest arrives while it becomes a voter.
-const CATCH_UP_LAG_MAX: i64 = 100;
 
 pub(super) struct QuorumService {
     dependencies: Arc<ServiceDependencies>,
@@ -102,7 +100,7 @@ fn has_caught_up(view: &QuorumView, id: u64) -> bool {
     let learner = view.observers.iter().find(|observer| observer.node_id == id && observer.node.is_some());
     learner.is_some_and(|learner| {
         // A learner without the first entry has never responded.
-        learner.log_end_offset.0 > 0 && view.high_watermark.0 - learner.log_end_offset.0 <= CATCH_UP_LAG_MAX
+        learner.log_end_offset.0 > 0 && view.high_watermark.0 - learner.log_end_offset.0 <= LAG_MAX
     })
 }
 

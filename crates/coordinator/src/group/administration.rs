@@ -151,6 +151,7 @@ impl ClassicGroup {
             client_host: member.client_host.to_string(),
             member_metadata: member.subscription(protocol),
             member_assignment: if is_stable { member.assignment.clone() } else { Default::default() },
+            is_awaited: member.is_awaited(self.state()),
         });
         DescribedGroup {
             group_id,

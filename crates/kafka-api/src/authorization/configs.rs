@@ -14,7 +14,7 @@ use klamm_security::Operation;
 use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, message, remove_denied,
 };
-use crate::handlers::configs::{alarms, share_records};
+use crate::handlers::configs::{alarms, plan, share_records};
 
 /// Kafka's numbers of resource types in these requests.
 const TOPIC: i8 = 2;
@@ -33,9 +33,13 @@ fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) 
         TOPIC => access.topic(operation, name),
         GROUP => access.group(operation, name),
         // The same permission as for the other requests of `klamm cluster health`.
-        alarms::RESOURCE_TYPE | share_records::RESOURCE_TYPE if operation == Operation::DescribeConfigs => {
+        alarms::RESOURCE_TYPE | share_records::RESOURCE_TYPE | plan::RESOURCE_TYPE
+            if operation == Operation::DescribeConfigs =>
+        {
             access.cluster(Operation::Describe)
         }
+        // The same permission as for reassignments and for changes of the voters.
+        plan::RESOURCE_TYPE => access.cluster(Operation::Alter),
         _ => access.cluster(operation),
     }
 }

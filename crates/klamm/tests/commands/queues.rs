@@ -98,7 +98,11 @@ async fn records_in_flight_and_dead_letters_are_shown() {
     wait_for("the alarm", || problems().contains("[dead-letters-failing]"));
     cluster.rejected(&words("cluster health"), 1);
 
-    cluster.done(&words("topic create dlq.jobs --config errors.deadletterqueue.group.enable=true"));
+    let why = cluster.with_input(&words("why group/workers --json"), "").stdout;
+    let finding: serde_json::Value =
+        serde_json::from_slice(why.split(|byte| *byte == b'\n').next().unwrap()).unwrap();
+    assert_eq!(finding["code"], "dead-letters-failing");
+    cluster.done(&words(finding["command"].as_str().unwrap())[1..]);
     cluster.done(&words("cluster health --wait 60"));
     let letters =
         cluster.fields("group describe workers --state", "dead_letter_topic dead_letter_topic_records");

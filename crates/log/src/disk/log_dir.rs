@@ -39,6 +39,7 @@ pub struct LogDir {
     failure: OnceLock<String>,
     listener: OnceLock<FailureListener>,
     is_avoided: AtomicBool,
+    is_cordoned: AtomicBool,
     recovery_points: Mutex<Stored>,
     high_watermarks: Mutex<Stored>,
     log_starts: Mutex<Stored>,
@@ -82,6 +83,7 @@ impl LogDir {
             failure: OnceLock::new(),
             listener: OnceLock::new(),
             is_avoided: AtomicBool::new(false),
+            is_cordoned: AtomicBool::new(false),
             recovery_points: Mutex::default(),
             high_watermarks: Mutex::default(),
             log_starts: Mutex::default(),
@@ -145,6 +147,16 @@ impl LogDir {
     #[must_use]
     pub fn is_avoided(&self) -> bool {
         self.is_avoided.load(Ordering::Relaxed)
+    }
+
+    /// Sets whether new logs go to other directories, if there are any (`cordoned.log.dirs`).
+    pub fn set_cordoned(&self, is_cordoned: bool) {
+        self.is_cordoned.store(is_cordoned, Ordering::Relaxed);
+    }
+
+    #[must_use]
+    pub fn is_cordoned(&self) -> bool {
+        self.is_cordoned.load(Ordering::Relaxed)
     }
 
     /// Sets the listener for the directory's failure. Only the first one is used.

@@ -117,6 +117,11 @@ impl TopicsImage {
         self.loads.get(&broker).copied().unwrap_or_default()
     }
 
+    /// The brokers that have replicas, whether they are registered or not.
+    pub fn loaded_brokers(&self) -> impl Iterator<Item = BrokerId> {
+        self.loads.keys().copied()
+    }
+
     pub(crate) fn create_topic(&mut self, id: TopicId, name: &TopicName) -> Result<(), ReplayError> {
         if self.by_id.contains_key(&id) || id == TopicId::ZERO {
             return Err(ReplayError::TopicIdTaken { topic: id });

@@ -16,7 +16,7 @@ use klamm_broker::alarms::AlarmCode;
 use klamm_broker::broker::Broker;
 use klamm_broker::controller::lifecycle::BrokerPhase;
 use klamm_broker::partition::ReplicaLag;
-use klamm_broker::replica_manager::{LaggingReplica, ReplicaLags};
+use klamm_broker::replica_manager::{LaggingReplica, ReplicaLags, catching_up};
 use klamm_broker_coordinators::Coordinators;
 use klamm_controller::{ControllerMetrics, ControllerStatus, QuorumRole};
 use klamm_kafka_api::{ClientMetrics, SocketServer};
@@ -62,6 +62,8 @@ struct NodeState {
     schema_registry: Option<Monitor>,
     is_serving: bool,
     is_stopping: bool,
+    /// The replicas of its broker have been in sync since the start.
+    has_caught_up: bool,
 }
 
 /// A node as its admin listener shows it. Clones show the same node.
@@ -145,9 +147,15 @@ impl NodeView for Observed {
     }
 
     fn readiness(&self) -> (bool, String) {
-        let parts = self.parts.lock();
-        let mut is_ready = parts.is_serving && !parts.is_stopping;
+        let mut parts = self.parts.lock();
         let mut lines = Vec::new();
+        // Only once: a node that falls behind later still serves its clients.
+        if parts.is_serving && !parts.has_caught_up {
+            let behind = parts.broker.as_ref().map_or(0, |view| catching_up(view.broker.replicas()));
+            lines.extend((behind > 0).then(|| format!("broker: {behind} replicas are not in sync yet")));
+            parts.has_caught_up = behind == 0;
+        }
+        let mut is_ready = parts.has_caught_up && !parts.is_stopping;
         if let Some(view) = &parts.controller {
             let status = view.status.borrow();
             is_ready &= status.is_ready;

@@ -9,11 +9,12 @@ use std::time::Duration;
 use klamm_broker::Isolation;
 use klamm_broker::broker::{Broker, BrokerOptions, StartingBroker};
 use klamm_broker::controller::lifecycle::BrokerPhase;
+use klamm_broker::controller::load_reporter::report_loads;
 use klamm_broker_coordinators::Coordinators;
-use klamm_kafka_api::{ClientMetrics, ListenerSecurity, SocketServer};
+use klamm_kafka_api::{ApiKey, ClientMetrics, ListenerSecurity, SocketServer};
 use klamm_log::fs::LogFs;
 use klamm_metadata::{Endpoint, IncarnationId, SecurityProtocol};
-use klamm_rpc::{Deadline, KnownQuorum};
+use klamm_rpc::{Deadline, KnownQuorum, NodeAddress};
 use klamm_security::audit::AuditLog;
 use klamm_security::sasl::SaslMechanism;
 use tokio::runtime::Handle;
@@ -32,6 +33,7 @@ use crate::settings::derived;
 use crate::settings::derived::DerivedSettings;
 use crate::settings::listener_settings::ListenerSettings;
 use crate::settings::node_config::NodeConfig;
+use crate::storage::known_controllers::KnownControllers;
 
 /// How often a broker that is still fenced logs this.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -72,6 +74,7 @@ pub(crate) struct BrokerRole {
     renewal: Arc<Renewal>,
     first_user: Option<FirstUser>,
     registration_timeout: Option<Duration>,
+    known_controllers: KnownControllers,
 }
 
 impl fmt::Debug for BrokerRole {
@@ -97,15 +100,15 @@ impl BrokerRole {
             open_files_max,
         } = start;
         let bound = BoundSockets::bind(config, derived.socket_server.listen_backlog, links.clone()).await?;
+        let known_controllers = KnownControllers::new(&config.log_dirs[0], config.quorum.addresses.clone());
         let options = BrokerOptions {
             config: derived::broker(config, cluster_id, open_files_max),
-            quorum: config.quorum.addresses.clone(),
+            quorum: tokio::task::block_in_place(|| known_controllers.addresses()),
             known_quorum: known_quorum.clone(),
             inter_broker_listener: config.listeners.inter_broker.clone(),
             endpoints: endpoints(config, &bound),
             rack: config.rack.clone(),
             features: derived.control.features.clone(),
-            cordoned: false,
             incarnation: IncarnationId(*uuid::Uuid::new_v4().as_bytes()),
             silence_timeout_ms: derived.control.silence_timeout_ms,
             fetchers: derived.fetcher.clone(),
@@ -117,13 +120,10 @@ impl BrokerRole {
         let coordinators =
             Coordinators::start(&mut starting, derived.coordinators.clone(), config.settings.clone());
         let broker = Arc::new(starting.start());
-        let dead_letters = coordinators.dead_letters.clone();
-        broker.add_alarm_source(move || dead_letters.alarm());
         let security =
             tokio::task::block_in_place(|| security(config, &broker, &known_quorum, audit.as_ref()))?;
         let renewal = Arc::new(Renewal::new(config, broker.metadata().clone(), &security, links));
-        let watched = renewal.clone();
-        broker.add_alarm_source(move || watched.expiry_alarm());
+        add_alarm_sources(&broker, &coordinators, renewal.clone());
         let client_metrics = ClientMetrics::new(&config.settings);
         let socket_server = socket_server(HandlerDependencies {
             config,
@@ -151,6 +151,7 @@ impl BrokerRole {
             renewal,
             first_user,
             registration_timeout,
+            known_controllers,
         })
     }
 
@@ -211,6 +212,30 @@ impl BrokerRole {
         Ok(())
     }
 
+    /// Reports the broker's load to the controller, and stores the voters that it learns of. Never completes.
+    pub(crate) async fn report_loads(&self, fs: &Arc<dyn LogFs>) {
+        let produce_durations = || {
+            self.socket_server
+                .request_durations()
+                .find(|(api, _)| *api == ApiKey::Produce)
+                .map(|(_, counts)| counts)
+        };
+        let mut last = Vec::new();
+        let on_voters = |voters: Vec<NodeAddress>| {
+            if std::mem::replace(&mut last, voters.clone()) == voters {
+                return;
+            }
+            let (known, fs) = (self.known_controllers.clone(), Arc::clone(fs));
+            tokio::task::spawn_blocking(move || {
+                if let Err(error) = known.keep(&*fs, &voters) {
+                    tracing::warn!(%error, "cannot store the addresses of the voters");
+                }
+            });
+        };
+        report_loads(&self.broker, produce_durations, on_voters).await;
+        std::future::pending::<()>().await;
+    }
+
     /// The bound client listeners; empty before [`Self::serve`] has returned.
     pub(crate) fn addresses(&self) -> Vec<(String, SocketAddr)> {
         self.served.as_ref().map(ServedListeners::addresses).unwrap_or_default()
@@ -261,6 +286,12 @@ async fn disconnect_when_blocked(mut is_blocked: watch::Receiver<bool>, socket_s
             socket_server.abort_connections();
         }
     }
+}
+
+fn add_alarm_sources(broker: &Broker, coordinators: &Coordinators, renewal: Arc<Renewal>) {
+    let dead_letters = coordinators.dead_letters.clone();
+    broker.add_alarm_source(move || dead_letters.alarm());
+    broker.add_alarm_source(move || renewal.expiry_alarm());
 }
 
 fn endpoints(config: &NodeConfig, bound: &BoundSockets) -> Vec<Endpoint> {

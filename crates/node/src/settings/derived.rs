@@ -148,6 +148,10 @@ impl Bounded for i32 {
     const MOST: Self = Self::MAX;
 }
 
+impl Bounded for i64 {
+    const MOST: Self = Self::MAX;
+}
+
 impl Bounded for u32 {
     const MOST: Self = Self::MAX;
 }
@@ -355,6 +359,11 @@ fn control(settings: &ServerSettings) -> ControlConfig {
         silence_timeout_ms: silence_timeout_ms(settings),
         rebalance_settle_ms: number(settings, keys::KLAMM_LEADER_REBALANCE_SETTLE_MS),
         rebalance_moves_per_second: number(settings, keys::KLAMM_LEADER_REBALANCE_MOVES_PER_SECOND),
+        planner_enable: settings
+            .given(keys::KLAMM_PLANNER_ENABLE)
+            .map(|_| settings.get(keys::KLAMM_PLANNER_ENABLE)),
+        planner_settle_ms: number(settings, keys::KLAMM_PLANNER_SETTLE_MS),
+        planner_rebuild_after_ms: number(settings, keys::KLAMM_PLANNER_REBUILD_AFTER_MS),
         ..ControlConfig::default()
     }
 }

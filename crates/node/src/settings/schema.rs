@@ -30,11 +30,12 @@ fn table_of(resource: &ConfigResource) -> Table {
         ConfigResource::Broker(_) | ConfigResource::BrokerDefault => Table::Server,
         ConfigResource::Group(_) => Table::Group,
         ConfigResource::ClientMetrics(_) => Table::ClientMetrics,
-        // Not settings of the table; the brokers check them.
+        // Not settings of the table; brokers and the controller check them.
         ConfigResource::User(_)
         | ConfigResource::Acls(_)
         | ConfigResource::Quota(_)
-        | ConfigResource::DelegationToken(_) => Table::ClientMetrics,
+        | ConfigResource::DelegationToken(_)
+        | ConfigResource::Planner => Table::ClientMetrics,
     }
 }
 

@@ -169,21 +169,32 @@ pub struct DescribedGroupMember {
     pub member_metadata: Bytes,
     /// Bytes.
     pub member_assignment: Bytes,
+    /// Flag; versions 5 to 6 (dropped in others); tag 10000.
+    pub is_awaited: bool,
 }
 
 impl DescribedGroupMember {
     fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let flexible = version >= 5;
-        let value = Self {
+        let mut value = Self {
             member_id: reader.string(flexible)?,
             group_instance_id: if version >= 4 { reader.optional_string(flexible)? } else { None },
             client_id: reader.string(flexible)?,
             client_host: reader.string(flexible)?,
             member_metadata: reader.bytes(flexible)?,
             member_assignment: reader.bytes(flexible)?,
+            is_awaited: false,
         };
         if flexible {
-            reader.skip_tagged_fields()?;
+            reader.tagged_fields(|tag, reader| {
+                match tag {
+                    10000 => {
+                        value.is_awaited = reader.bool()?;
+                    }
+                    _ => return Ok(false),
+                }
+                Ok(true)
+            })?;
         }
         Ok(value)
     }
@@ -207,7 +218,13 @@ impl DescribedGroupMember {
         writer.bytes(flexible, &self.member_metadata)?;
         writer.bytes(flexible, &self.member_assignment)?;
         if flexible {
-            writer.no_tags();
+            let tags = writer.begin_tags();
+            if self.is_awaited {
+                writer.tag(tags, 10000, |writer| {
+                    writer.bool(self.is_awaited);
+                    Ok(())
+                })?;
+            }
         }
         Ok(())
     }

@@ -170,6 +170,8 @@ async fn a_loss_without_a_sound_copy_is_reported_until_it_is_accepted() {
     let accept = documented("klamm partition accept-loss");
     let suggested = format!("`klamm {}`", accept[..accept.len() - 1].join(" "));
     assert!(!health_with(&cluster, &suggested).await);
+    let finding = crate::planner::why::expect(&Verbs::at(&cluster, 1), "", "no-sound-copy").await;
+    assert!(finding["command"].as_str().unwrap().starts_with("klamm partition accept-loss"), "{finding}");
     let alarms =
         metric(&cluster.admin_endpoint(1), "klamm_broker_active_alarms{code=\"no-sound-copy\"}").await;
     assert_eq!(alarms, Ok(1));

@@ -16,6 +16,8 @@ use klamm_tests::workload::{Writers, verify};
 use klamm_types::{BrokerId, PartitionId, TopicName, TopicPartition};
 
 use crate::admin::lag::metric;
+use crate::admin::verbs::Verbs;
+use crate::planner::why;
 use crate::{SECOND, broker, follower, three};
 
 const PARTITIONS: i32 = 12;
@@ -138,6 +140,8 @@ async fn a_directory_that_goes_away_takes_its_replicas_along_and_no_others() {
         assert_eq!(stays, !may_move, "{before:?} {after:?}");
     }
     assert_metrics(&cluster, hurt, &lost).await;
+    let verbs = Verbs::at(&cluster, hurt);
+    why::obey(&verbs, &why::expect(&verbs, "", "disk-failed").await).await;
     let (_, written) = ends_of(&client, &partitions).await.unwrap();
     until_written(&client, &partitions, written + 100).await;
     let ledger = writers.stop().await;

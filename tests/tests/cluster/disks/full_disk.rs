@@ -19,6 +19,7 @@ use klamm_types::Offset;
 
 use crate::admin::lag::metric;
 use crate::admin::verbs::Verbs;
+use crate::planner::why;
 use crate::{SECOND, broker, create, create_with, follower, three};
 
 /// How much room records leave on a disk of the harness: a twentieth of a gigabyte.
@@ -132,6 +133,8 @@ async fn is_reported(cluster: &mut Cluster, id: u16) {
         Err(format!("warning: {has_warned}, metric: {full_dirs}, health: {health}"))
     });
     reported.await.unwrap();
+    let verbs = Verbs::at(cluster, id);
+    why::obey(&verbs, &why::expect(&verbs, "", "disk-full").await).await;
 }
 
 /// New groups are refused with an error that clients retry. What was acknowledged stays, and the rest follows once there is

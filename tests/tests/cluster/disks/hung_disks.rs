@@ -194,6 +194,9 @@ async fn is_reported(cluster: &mut Cluster, disks: &Disks, id: u16, may_be_fence
         Err(format!("warning: {has_warned}, metric: {demoted}, health: {text}"))
     });
     reported.await.unwrap();
+    if !may_be_fenced {
+        crate::planner::why::expect(&Verbs::at(cluster, id % 3 + 1), "", "disk-demoted").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use klamm_pb::controller::v1::{
-    AddVoterRequest, DescribeQuorumRequest, DescribeQuorumResponse, QuorumReplica as PbReplica,
-    RemoveVoterRequest, SubmitRequest, submit_request,
+    AddVoterRequest, DescribePlanRequest, DescribeQuorumRequest, DescribeQuorumResponse, Plan,
+    QuorumReplica as PbReplica, RemoveVoterRequest, SubmitRequest, submit_request,
 };
 use klamm_types::{BrokerId, Offset};
 
@@ -40,6 +40,13 @@ pub trait ControllerApi: Send + Sync + 'static {
         &self,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<QuorumDescription, ControllerError>>;
+
+    /// What the planner does and will do.
+    fn describe_plan(
+        &self,
+        request: DescribePlanRequest,
+        timeout: Duration,
+    ) -> BoxFuture<'static, Result<Plan, ControllerError>>;
 
     /// The voters as the controllers themselves report them, for a quorum without a leader.
     fn survey_quorum(&self) -> BoxFuture<'static, QuorumDescription>;
@@ -82,6 +89,15 @@ impl ControllerApi for ControllerClient {
         Box::pin(async move {
             client.call(DescribeQuorumRequest::default(), timeout).await.map(QuorumDescription::from)
         })
+    }
+
+    fn describe_plan(
+        &self,
+        request: DescribePlanRequest,
+        timeout: Duration,
+    ) -> BoxFuture<'static, Result<Plan, ControllerError>> {
+        let client = self.clone();
+        Box::pin(async move { client.call(request, timeout).await })
     }
 
     fn survey_quorum(&self) -> BoxFuture<'static, QuorumDescription> {

@@ -63,6 +63,12 @@ impl Quorum {
         }
     }
 
+    pub(super) fn learn(&mut self, address: &NodeAddress) {
+        if self.nodes.len() < NODES_MAX {
+            self.index_of(address);
+        }
+    }
+
     fn index_of(&mut self, address: &NodeAddress) -> usize {
         if let Some(index) = self.nodes.iter().position(|node| node == address) {
             return index;

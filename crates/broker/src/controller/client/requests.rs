@@ -6,6 +6,7 @@ use klamm_rpc::TrafficClass;
 use klamm_rpc::stubs::controller::v1::admin_client::AdminClient;
 use klamm_rpc::stubs::controller::v1::broker_lifecycle_client::BrokerLifecycleClient;
 use klamm_rpc::stubs::controller::v1::partition_control_client::PartitionControlClient;
+use klamm_rpc::stubs::controller::v1::planning_client::PlanningClient;
 use klamm_rpc::stubs::controller::v1::quorum_client::QuorumClient;
 use klamm_types::{ErrorCode, Offset};
 use tonic::transport::Channel;
@@ -90,6 +91,45 @@ impl ControllerRequest for pb::SubmitRequest {
         }
         let applied = response.applied.ok_or(ControllerError::MissingField("offset"))?;
         Ok(Submitted { applied: Offset(applied.offset), outcome })
+    }
+}
+
+impl ControllerRequest for pb::ReportLoadRequest {
+    type Output = pb::ReportLoadResponse;
+
+    method!(PlanningClient::report_load -> pb::ReportLoadResponse, Always);
+    caller!();
+
+    fn output(response: pb::ReportLoadResponse) -> Result<pb::ReportLoadResponse, ControllerError> {
+        Ok(response)
+    }
+}
+
+/// Changes nothing, but the forecast for a large cluster may take longer than one attempt of those that are repeated.
+impl ControllerRequest for pb::DescribePlanRequest {
+    type Output = pb::Plan;
+
+    method!(PlanningClient::describe -> pb::DescribePlanResponse, IfWithoutEffect);
+    caller!();
+
+    fn output(response: pb::DescribePlanResponse) -> Result<pb::Plan, ControllerError> {
+        use pb::describe_plan_response::Result as Outcome;
+        match response.result.ok_or(ControllerError::MissingField("result"))? {
+            Outcome::Plan(plan) => Ok(plan),
+            Outcome::Refusal(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Returns why the node should not stop yet.
+impl ControllerRequest for pb::StopRequest {
+    type Output = Vec<String>;
+
+    method!(PlanningClient::request_stop -> pb::StopResponse, Always);
+    caller!();
+
+    fn output(response: pb::StopResponse) -> Result<Vec<String>, ControllerError> {
+        Ok(response.obstacles)
     }
 }
 

@@ -123,9 +123,14 @@ impl<P> InFlightFetches<P> {
         !self.held.is_empty()
     }
 
-    /// Lets what was held be sent.
-    pub(crate) fn release_held(&mut self) {
-        self.unsent.extend(self.held.drain(..));
+    /// Lets the held fetches of the partitions be sent that `may_go`. Returns whether there were any.
+    pub(crate) fn release_held(&mut self, may_go: impl Fn(&P) -> bool) -> bool {
+        let count = self.held.len();
+        let released = self
+            .held
+            .extract_if(.., |id| self.by_wire_id.get(id).is_none_or(|fetch| may_go(&fetch.partition)));
+        self.unsent.extend(released);
+        self.held.len() < count
     }
 
     /// Cancels the fetch of a partition, if it is this one. Returns whether the leader must be informed.
@@ -395,7 +400,7 @@ mod tests {
         fetches.add(key(1), (), FetchId(1), fetch(20), true);
         assert!(fetches.take_request().is_none() && fetches.has_held());
         assert!(!fetches.cancel(key(1), FetchId(1)));
-        fetches.release_held();
+        assert!(!fetches.release_held(|_| false) && fetches.release_held(|_| true));
         assert_eq!(sent(&mut fetches), [(1, 10)]);
         assert!(!fetches.has_held());
     }

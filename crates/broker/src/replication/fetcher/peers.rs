@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use super::{Peers, throttle};
 use crate::controller::client::ControllerClient;
 use crate::metadata::MetadataCache;
+use crate::partition::PartitionHandle;
 
 /// How long to try to report a dead broker. After that, its session with the controller has expired anyway.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -56,6 +57,12 @@ impl Peers for MetadataPeers {
                 tracing::debug!(%broker, %error, "cannot report the lost broker to the controller");
             }
         });
+    }
+
+    fn is_added_here(&self, partition: &PartitionHandle) -> bool {
+        let image = self.metadata.image();
+        let known = image.topics.partition(partition.topic_id(), partition.partition().partition);
+        known.is_some_and(|known| known.adding.contains(&self.controller.identity().node_id()))
     }
 
     fn follower_rate(&self) -> Option<u64> {

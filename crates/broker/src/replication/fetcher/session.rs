@@ -102,10 +102,11 @@ impl Session {
         self.state().fetches.has_held()
     }
 
-    fn release_held(&self) {
+    fn release_held(&self, context: &Context) {
         let mut state = self.state();
-        state.fetches.release_held();
-        wake(state);
+        if state.fetches.release_held(|partition| !context.must_hold(partition)) {
+            wake(state);
+        }
     }
 
     pub(crate) fn in_flight(&self) -> usize {
@@ -311,11 +312,7 @@ impl SessionTask {
         loop {
             tokio::select! {
                 biased;
-                _ = hold_check.tick(), if self.session.has_held() => {
-                    if !self.context.is_exhausted() {
-                        self.session.release_held();
-                    }
-                }
+                _ = hold_check.tick(), if self.session.has_held() => self.session.release_held(&self.context),
                 message = stream.message() => match self.on_message(message) {
                     Ok(()) => {}
                     Err(error) => return StreamEnd::Error(error),
@@ -411,6 +408,9 @@ impl SessionTask {
         if let Received::Whole(fetch, batches) = received {
             if self.context.is_throttled(&fetch.partition) {
                 self.context.throttle.take(batches.len());
+            }
+            if self.context.is_copied(&fetch.partition) {
+                self.context.move_throttle.take(&fetch.partition, batches.len(), log_end_offset.map(Offset));
             }
             let outcome = FetchOutcome::Records {
                 records: batches,

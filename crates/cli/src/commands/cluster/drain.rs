@@ -1,60 +1,56 @@
-//! `klamm cluster drain`.
+//! `klamm cluster drain`. Without a planner, as in Apache Kafka or before an upgrade is complete, it plans by itself.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
-use klamm_client::Admin;
+use klamm_client::{Admin, PlannerAdmin};
 use klamm_types::{BrokerId, PartitionId, TopicName, TopicPartition};
 
 use super::{complain, say};
+use crate::commands::node::leave::{Leave, LeaveOptions, carry_out};
 use crate::exit::{Exit, Failure};
-use crate::input::ask::ConfirmArgs;
 use crate::reassignment::moves::{Move, MoveRow, run_moves};
 use crate::reassignment::placement::{Candidate, Placement};
-use crate::session::{ConnectArgs, FormatArgs, block_on};
+use crate::session::block_on;
 
 /// The broker to drain.
-///
-/// Each of its replicas moves to the broker with the fewest replicas, if possible on a rack without another replica.
-/// Records are copied first, and the old replica is removed when the new one is in sync. New topics may still be
-/// placed on the broker until it is stopped.
 #[derive(Debug, clap::Args)]
 pub struct DrainArgs {
     /// The broker id.
     #[arg(value_name = "BROKER", value_parser = clap::value_parser!(i32).range(0..))]
     broker: i32,
-    /// Only show which replicas would move, and where to.
-    #[arg(long)]
-    dry_run: bool,
-    /// Start the moves and do not wait; `klamm partition progress` shows their progress.
-    #[arg(long)]
-    no_wait: bool,
     #[command(flatten)]
-    confirm: ConfirmArgs,
-    #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    format: FormatArgs,
+    options: LeaveOptions,
 }
 
 pub(super) fn run(args: &DrainArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let (moves, stuck) = block_on(async { plan(&args.connect.admin().await?, BrokerId(args.broker)).await })?;
+    let (broker, args) = (BrokerId(args.broker), &args.options);
+    // Only a planner that can store wishes accepts the assumption.
+    let assumed = [("balance".to_owned(), None)];
+    let has_planner = async {
+        Ok::<_, Failure>(PlannerAdmin::new(args.connect.admin().await?).plan(&assumed, 0).await?.is_some())
+    };
+    if block_on(has_planner)? {
+        return carry_out(args, &[broker], Leave::Drain, None, stdout);
+    }
+    let (moves, stuck) = block_on(async { plan(&args.connect.admin().await?, broker).await })?;
     let mut exit = Exit::Done;
     for at in &stuck {
         exit = complain(&Failure::NoPlace { partition: at.clone() });
     }
     if moves.is_empty() {
-        say(&format!("broker {} keeps nothing that can be moved", args.broker));
+        say(&format!("broker {broker} keeps nothing that can be moved"));
         return Ok(exit);
     }
-    if args.dry_run {
+    if args.wish.dry_run {
         MoveRow::print_all(stdout, args.format.format(), &moves, false)?;
         return Ok(exit);
     }
-    let question = format!("move {} partitions off broker {}?", moves.len(), args.broker);
+    let question = format!("move {} partitions off broker {broker}?", moves.len());
     args.confirm.confirm(&question, "--dry-run shows the moves; --yes starts them")?;
     block_on(async {
         let admin = args.connect.admin().await?;
-        run_moves(&admin, &moves, !args.no_wait).await
+        run_moves(&admin, &moves, !args.wish.no_wait).await
     })?;
     MoveRow::print_all(stdout, args.format.format(), &moves, true)?;
     Ok(exit)
@@ -71,7 +67,19 @@ async fn plan(admin: &Admin, drained: BrokerId) -> Result<(Vec<Move>, Vec<TopicP
     }
     let others = cluster.brokers.into_iter().filter(|broker| broker.id != drained && !broker.is_fenced);
     let candidates = others.map(|broker| Candidate { id: broker.id, rack: broker.rack });
-    let topics = admin.list_topics().await?;
+    let mut topics = admin.list_topics().await?;
+    // A move under way counts as ended. Otherwise its old and its new replicas would all be kept.
+    let under_way = admin.list_reassignments().await?;
+    let removing: BTreeMap<_, _> = under_way
+        .iter()
+        .map(|one| ((one.partition.topic.as_str(), one.partition.partition), &one.removing))
+        .collect();
+    for topic in &mut topics {
+        for view in &mut topic.view.partitions {
+            let removing = removing.get(&(topic.view.name.as_str(), view.partition));
+            view.replicas.retain(|broker| removing.is_none_or(|removing| !removing.contains(broker)));
+        }
+    }
     let partitions =
         || topics.iter().flat_map(|topic| topic.view.partitions.iter().map(move |p| (&topic.view.name, p)));
     let mut placement =

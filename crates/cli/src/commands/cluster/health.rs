@@ -6,7 +6,7 @@ use std::time::Duration;
 use klamm_client::status::{DiskSpace, PartitionCounts};
 use klamm_client::{
     Admin, BrokerAlarm, BrokerAlarms, ClusterDescription, LogDirDescription, LogDirs, QuorumDescription,
-    TopicSummary,
+    Reassignment, TopicSummary,
 };
 use klamm_types::BrokerId;
 use serde::Serialize;
@@ -63,6 +63,7 @@ struct Seen {
     topics: Vec<TopicSummary>,
     log_dirs: LogDirs,
     alarms: BrokerAlarms,
+    reassignments: Vec<Reassignment>,
 }
 
 impl Seen {
@@ -74,14 +75,23 @@ impl Seen {
         let topics = admin.list_topics().await?;
         let (log_dirs, alarms) =
             tokio::join!(admin.describe_log_dirs(&active, None), BrokerAlarm::of_brokers(admin, &active));
-        Ok(Self { cluster, quorum, topics, log_dirs, alarms })
+        // Without them, replicas that are being added count as missing.
+        let is_lacking =
+            topics.iter().flat_map(|topic| &topic.view.partitions).any(|view| view.is_under_replicated());
+        let reassignments = if is_lacking && quorum.leader.is_some() {
+            admin.list_reassignments().await.unwrap_or_default()
+        } else {
+            Vec::new()
+        };
+        Ok(Self { cluster, quorum, topics, log_dirs, alarms, reassignments })
     }
 
     fn classify(&self, brokers_min: Option<usize>) -> HealthRow {
         let fenced: Vec<i32> =
             self.cluster.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| broker.id.0).collect();
         let brokers = self.cluster.brokers.len() - fenced.len();
-        let partitions = PartitionCounts::new(self.topics.iter().flat_map(|topic| &topic.view.partitions));
+        let partitions =
+            PartitionCounts::new(self.topics.iter().map(|topic| &topic.view), &self.reassignments);
         let mut problems = Vec::new();
         if self.quorum.leader.is_none() {
             problems.push("no controller is active; `klamm cluster quorum` shows the voters".to_owned());
@@ -240,6 +250,7 @@ mod tests {
             topics: Vec::new(),
             log_dirs,
             alarms: Vec::new(),
+            reassignments: Vec::new(),
         }
     }
 
@@ -256,7 +267,11 @@ mod tests {
 
     #[test]
     fn an_alarm_of_a_broker_is_a_problem() {
-        let alarm = BrokerAlarm { code: "replica-offline".to_owned(), message: "t-0 is offline".to_owned() };
+        let alarm = BrokerAlarm {
+            code: "replica-offline".to_owned(),
+            message: "t-0 is offline".to_owned(),
+            since: None,
+        };
         let seen = Seen { alarms: vec![(BrokerId(2), Ok(vec![alarm]))], ..seen(false, Vec::new()) };
         assert_eq!(seen.classify(None).problems, ["broker 2: t-0 is offline [replica-offline]"]);
     }

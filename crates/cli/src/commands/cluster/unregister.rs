@@ -54,7 +54,7 @@ pub(super) async fn run(args: &UnregisterArgs, stdout: &mut impl Write) -> Resul
     let partitions = topics.iter().flat_map(|topic| &topic.view.partitions);
     let replicas = partitions.filter(|partition| partition.replicas.contains(&id)).count();
     if replicas > 0 && !args.force {
-        let hint = "`klamm cluster drain` moves them to other brokers; --force leaves them offline";
+        let hint = "`klamm node drain` moves them to other brokers; --force leaves them offline";
         return refuse(format!("broker {id} still has {replicas} replicas"), hint);
     }
     if !args.dry_run {

@@ -171,6 +171,7 @@ mod tests {
         let alarms =
             ["t-1 --offsets 3..6", "t-1 --offsets 3..6", "t-11 --offsets 0..1"].map(|args| BrokerAlarm {
                 code: "no-sound-copy".to_owned(),
+                since: None,
                 message: format!("restore the segment, or run `klamm partition accept-loss {args}`"),
             });
         let lost = |partition: &str, offsets: &str| {

@@ -2,11 +2,14 @@
 
 use std::io::Write;
 
-use klamm_client::{ConfigOperation, ConfigResource};
+use klamm_client::{Admin, ConfigOperation, ConfigResource, PlannerAdmin};
+use klamm_types::TopicId;
 
 use super::complain;
 use crate::commands::config::change::{ChangeRow, Operation, apply, operation};
+use crate::commands::config::resource::rejected;
 use crate::exit::{Exit, Failure};
+use crate::reassignment::wishes::{check_possible, follow, preview, print_moves, until_fulfilled};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// The topics and settings to change.
@@ -19,11 +22,17 @@ pub struct AlterArgs {
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = operation)]
     config: Vec<Operation>,
     /// A setting to reset to its default; may be repeated.
-    #[arg(long, value_name = "NAME", required_unless_present = "config")]
+    #[arg(long, value_name = "NAME", required_unless_present_any = ["config", "replication_factor"])]
     unset: Vec<String>,
-    /// Only validate the request; change nothing.
+    /// The new number of replicas of each partition; the planner adds or removes them.
+    #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    replication_factor: Option<u16>,
+    /// Only validate the request, and show which replicas would move; change nothing.
     #[arg(long)]
     dry_run: bool,
+    /// Do not wait until the replicas are added; `klamm node status` shows their progress.
+    #[arg(long, requires = "replication_factor")]
+    no_wait: bool,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -35,7 +44,7 @@ pub(super) async fn run(args: &AlterArgs, stdout: &mut impl Write) -> Result<Exi
     let unset = args.unset.iter().map(|name| (name.clone(), ConfigOperation::Delete));
     let changes: Vec<Operation> = args.config.iter().cloned().chain(unset).collect();
     let mut exit = Exit::Done;
-    for name in &args.names {
+    for name in args.names.iter().filter(|_| !changes.is_empty()) {
         let resource = ConfigResource::Topic(name.clone());
         match apply(&admin, &resource, &changes, args.dry_run).await {
             Ok(()) => ChangeRow::print(
@@ -48,5 +57,37 @@ pub(super) async fn run(args: &AlterArgs, stdout: &mut impl Write) -> Result<Exi
             Err(failure) => exit = exit.max(complain(&failure)),
         }
     }
-    Ok(exit)
+    match args.replication_factor {
+        Some(factor) if exit == Exit::Done => set_factor(args, admin, factor, stdout).await,
+        _ => Ok(exit),
+    }
+}
+
+async fn set_factor(
+    args: &AlterArgs,
+    admin: Admin,
+    factor: u16,
+    stdout: &mut impl Write,
+) -> Result<Exit, Failure> {
+    let mut wishes = Vec::new();
+    for name in &args.names {
+        let topic =
+            admin.cluster().topic(name).await.map_err(|error| rejected(&format!("topic {name}"), error))?;
+        wishes.push((format!("replicas/{}", TopicId(topic.topic_id.0)), Some(factor.to_string())));
+    }
+    wishes.sort_unstable();
+    wishes.dedup();
+    let planner = PlannerAdmin::new(admin);
+    let plan = preview(&planner, &wishes).await?;
+    check_possible(&plan, |blocked| args.names.contains(&blocked.topic))?;
+    if !args.dry_run {
+        planner.wish(&wishes).await?;
+    }
+    for (key, _) in wishes.iter().filter(|_| !args.dry_run && !args.no_wait) {
+        follow(&planner, until_fulfilled(key)).await?;
+    }
+    let moves =
+        plan.moves.iter().filter(|one| one.from.len() != one.to.len() && args.names.contains(&one.topic));
+    print_moves(stdout, args.format.format(), moves, !args.dry_run)?;
+    Ok(Exit::Done)
 }

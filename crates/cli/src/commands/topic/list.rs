@@ -38,7 +38,7 @@ pub(super) async fn run(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit
     let topics = args.connect.admin().await?.list_topics().await?;
     let views = topics.iter().map(|topic| &topic.view);
     let rows = views.filter(|view| !(args.exclude_internal && view.is_internal)).map(|view| {
-        let counts = PartitionCounts::new(&view.partitions);
+        let counts = PartitionCounts::new([view], &[]);
         TopicRow {
             topic: &view.name,
             topic_id: view.topic_id.to_string(),

@@ -5,6 +5,7 @@
 
 use std::io::{self, Write};
 
+use klamm_client::why::Finding;
 use klamm_client::{Admin, ClientError, Isolation, OffsetSpec, PartitionProducer, TransactionDescription};
 use klamm_types::{Offset, Timestamp, TopicPartition};
 use serde::Serialize;
@@ -19,6 +20,9 @@ use crate::session::{ConnectArgs, FormatArgs};
 
 /// If this many transactions in a row end during their lookup, none holds the partition back.
 const ATTEMPTS: usize = 5;
+
+/// A transaction holds readers back once it has been open for this long, in milliseconds.
+const HOLDING_MS: i64 = 10_000;
 
 /// Which partition to look at.
 #[derive(Debug, clap::Args)]
@@ -162,6 +166,35 @@ pub(super) async fn hanging_producer(
 ) -> Result<Option<PartitionProducer>, ClientError> {
     let oldest = oldest_transaction(admin, at).await?;
     Ok(oldest.filter(|open| open.status == Status::Hanging).map(|open| open.producer))
+}
+
+/// The partition's oldest open transaction as a finding of `klamm why`, if it hangs or has been open for long.
+pub(in crate::commands) async fn holding_transaction(
+    admin: &Admin,
+    at: &TopicPartition,
+) -> Result<Option<Finding>, ClientError> {
+    let Some(open) = oldest_transaction(admin, at).await? else { return Ok(None) };
+    let since = Timestamp(open.start_timestamp_ms.unwrap_or(open.last_timestamp_ms));
+    let (code, command) = match (open.status, &open.transactional_id) {
+        (Status::Hanging, _) => ("transaction-hanging", format!("klamm txn abort --hanging {at}")),
+        _ if now().millis_since(since) < HOLDING_MS => return Ok(None),
+        (Status::Ongoing, Some(id)) => {
+            ("transaction-open", format!("klamm txn abort {}", crate::commands::why::quoted(id)))
+        }
+        _ => ("transaction-open", format!("klamm txn why {at}")),
+    };
+    let what = format!(
+        "an open transaction keeps readers of committed records in {at} at offset {}",
+        open.first_offset
+    );
+    let evidence = [format!("its producer is {}, epoch {}", open.producer_id, open.producer_epoch)]
+        .into_iter()
+        .chain(open.client());
+    Ok(Some(Finding {
+        since: Some(since),
+        evidence: evidence.collect(),
+        ..Finding::new(code, what, command)
+    }))
 }
 
 async fn oldest_transaction(admin: &Admin, at: &TopicPartition) -> Result<Option<OpenRow>, ClientError> {

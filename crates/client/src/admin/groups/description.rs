@@ -45,6 +45,8 @@ pub struct GroupMember {
     /// The partitions that the member owns after the rebalance; only in consumer groups.
     pub target_partitions: Option<BTreeSet<TopicPartition>>,
     pub uses_classic_protocol: bool,
+    /// Whether the rebalance of a classic group waits for it. Apache Kafka does not report this.
+    pub is_awaited: bool,
     /// Only in Streams groups.
     pub streams: Option<StreamsMember>,
 }
@@ -153,6 +155,7 @@ fn consumer(group: consumer_group_describe_response::DescribedGroup) -> GroupDes
         epoch: Some(member.member_epoch),
         target_partitions: Some(partitions(&member.target_assignment)),
         uses_classic_protocol: member.member_type == 0,
+        is_awaited: false,
         streams: None,
     });
     GroupDescription {
@@ -179,6 +182,7 @@ fn classic(group: describe_groups_response::DescribedGroup) -> GroupDescription 
         epoch: None,
         target_partitions: None,
         uses_classic_protocol: true,
+        is_awaited: member.is_awaited,
         streams: None,
     });
     GroupDescription {

@@ -237,6 +237,7 @@ fn member(member: Member) -> GroupMember {
         epoch: Some(member.member_epoch),
         target_partitions: None,
         uses_classic_protocol: false,
+        is_awaited: false,
         client_id: member.client_id,
         host: member.client_host,
         streams: None,

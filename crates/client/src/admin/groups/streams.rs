@@ -49,6 +49,7 @@ fn description(group: DescribedGroup) -> GroupDescription {
         epoch: Some(member.member_epoch),
         target_partitions: None,
         uses_classic_protocol: false,
+        is_awaited: false,
         client_id: member.client_id,
         host: member.client_host,
         streams: Some(StreamsMember {

@@ -7,15 +7,17 @@ use std::time::Duration;
 use askama::Template;
 use axum::response::Response;
 use klamm_client::status::{DiskSpace, PartitionState};
-use klamm_client::{Admin, BrokerDescription, ClientError, TopicView};
+use klamm_client::why::{self, Finding};
+use klamm_client::{Admin, BrokerDescription, ClientError, Reassignment, TopicView};
 use klamm_types::BrokerId;
 use tokio::time::timeout;
 
+use super::moves::{Moves, Spread};
 use crate::app::App;
 use crate::failure::{Failure, is_forbidden};
 use crate::html::page::{self, Frame, Section};
 use crate::html::picture::Picture;
-use crate::html::text::{bytes, count};
+use crate::html::text::{bytes, count, time};
 use crate::state::cached::Freshness;
 use crate::state::disks::Disk;
 use crate::state::health::{self, StateText as _};
@@ -42,12 +44,12 @@ struct Problem {
     what: String,
     /// The page with the details.
     link: String,
-    /// The first of the affected partitions.
+    /// The code of a finding, or the first of the affected partitions.
     examples: String,
     /// Its cause, or what it means.
     why: String,
     /// The command that shows or fixes the problem.
-    command: &'static str,
+    command: String,
 }
 
 impl Problem {
@@ -83,7 +85,7 @@ struct BrokerRow {
     counts: ReplicaCounts,
     /// The largest lag of its replicas in records, if their leaders report it.
     lag: Option<String>,
-    used: String,
+    log_bytes: Option<u64>,
     /// The usage of its fullest disk, in percent.
     full: Option<u64>,
 }
@@ -98,10 +100,20 @@ struct ClusterPage {
     partitions: String,
     problems: Vec<Problem>,
     rows: Vec<BrokerRow>,
+    spread: Vec<Spread>,
+    moves: Option<Moves>,
     rate: Option<Picture>,
+    /// Whether the findings are known.
+    is_diagnosed: bool,
     /// Whether all topics are loaded.
     is_complete: bool,
     freshness: Freshness,
+}
+
+impl BrokerRow {
+    fn used(&self) -> String {
+        self.log_bytes.map(bytes).unwrap_or_default()
+    }
 }
 
 impl ClusterPage {
@@ -143,18 +155,19 @@ pub(crate) async fn show(app: App) -> Result<Response, Failure> {
     let counts = replica_counts(topics);
     let is_lagging = counts.values().any(|counts| counts.out_of_sync > 0);
     let lags = async { if is_lagging { Some(app.snapshot().replica_lags(&snapshot).await) } else { None } };
-    let (disks, lags) = tokio::join!(app.snapshot().disks(&snapshot), lags);
+    let (disks, lags, diagnosis) =
+        tokio::join!(app.snapshot().disks(&snapshot), lags, app.snapshot().diagnosis(&snapshot));
+    let diagnosis = freshness.note("the findings", diagnosis).map(|found| found.value);
     let disks = freshness.note("disks", disks);
     let lags = lags.and_then(|lags| freshness.note("the lag of replicas", lags));
     let has_sizes = disks.as_ref().is_some_and(|disks| disks.is_complete);
     // Apache Kafka before 4.0 does not list fenced brokers, but their replicas name them.
     let mut brokers: BTreeMap<_, Option<&BrokerDescription>> = counts.keys().map(|id| (*id, None)).collect();
     brokers.extend(cluster.brokers.iter().map(|broker| (broker.id, Some(broker))));
-    let mut problems = Vec::from_iter((controller == Controller::Missing).then(of_missing_controller));
+    let mut problems = Vec::new();
     let rows = brokers.into_iter().map(|(id, broker)| {
         let is_up = broker.is_some_and(|broker| !broker.is_fenced);
         let disks = disks.as_ref().and_then(|disks| disks.value.by_broker.get(&id)).filter(|_| is_up);
-        problems.extend((!is_up).then(|| of_offline_broker(id)));
         problems.extend(disks.into_iter().flatten().filter_map(|disk| of_disk(id, disk)));
         BrokerRow {
             id: id.0,
@@ -163,17 +176,18 @@ pub(crate) async fn show(app: App) -> Result<Response, Failure> {
             rack: broker.and_then(|broker| broker.rack.clone()).unwrap_or_default(),
             counts: counts.get(&id).copied().unwrap_or_default(),
             lag: lags.as_ref().and_then(|lags| lags.value.get(&id)).copied().map(count),
-            used: disks
-                .filter(|_| has_sizes)
-                .map(|disks| bytes(disks.iter().map(|disk| disk.log_bytes).sum()))
-                .unwrap_or_default(),
+            log_bytes: disks.filter(|_| has_sizes).map(|disks| disks.iter().map(|disk| disk.log_bytes).sum()),
             full: disks.and_then(|disks| disks.iter().filter_map(Disk::used_part).max()),
         }
     });
     let rows: Vec<_> = rows.collect();
-    // Of problems that are equally bad, the causes come before their effects.
-    problems.extend(of_partitions(&snapshot.value));
+    problems
+        .extend(of_partitions(&snapshot.value, diagnosis.as_ref().map_or(&[], |found| &found.reassignments)));
     problems.sort_by_key(|problem| problem.severity);
+    // The causes come before their effects.
+    problems.splice(..0, diagnosis.iter().flat_map(|found| &found.findings).map(of_finding));
+    let loads: Vec<_> =
+        rows.iter().filter_map(|row| Some((row.id, row.log_bytes?, row.counts.leads))).collect();
     Ok(page::show(&ClusterPage {
         frame: app.frame(Section::Cluster),
         id: cluster.cluster_id.clone(),
@@ -182,6 +196,9 @@ pub(crate) async fn show(app: App) -> Result<Response, Failure> {
         partitions: count(topics.iter().map(|topic| topic.partitions.len() as u64).sum::<u64>()),
         problems,
         rows,
+        spread: Spread::of_all(&loads),
+        moves: diagnosis.as_ref().and_then(|found| Moves::new(found.plan.as_ref()?)),
+        is_diagnosed: diagnosis.is_some(),
         rate: snapshot.is_complete.then(|| app.sampler().cluster_rate(topics)).flatten(),
         is_complete: snapshot.is_complete,
         freshness,
@@ -197,28 +214,25 @@ async fn controller(admin: &Admin) -> Controller {
     }
 }
 
-fn of_missing_controller() -> Problem {
+fn of_finding(finding: &Finding) -> Problem {
+    let since = finding.since.map(|since| format!("since {}", time(since)));
+    let advice = Some(finding.advice.clone()).filter(|advice| !advice.is_empty());
     Problem {
-        severity: Severity::Failing,
-        what: "no active controller answers".to_owned(),
-        link: String::new(),
-        examples: String::new(),
-        why: "A majority of the controllers must run. Until then no leader is elected and no topic is created, and this \
-              page shows the last known state."
-            .to_owned(),
-        command: "klamm cluster quorum",
-    }
-}
-
-fn of_offline_broker(id: BrokerId) -> Problem {
-    Problem {
-        severity: Severity::Endangered,
-        what: format!("broker {id} is offline"),
-        link: format!("/partitions?broker={id}"),
-        examples: String::new(),
-        why: "It is down, cut off, or was just started. Other in-sync replicas lead its partitions."
-            .to_owned(),
-        command: "klamm cluster brokers",
+        severity: if finding.severity == why::Severity::Failing {
+            Severity::Failing
+        } else {
+            Severity::Endangered
+        },
+        what: finding.what.clone(),
+        link: finding.nodes.first().map(|id| format!("/partitions?broker={id}")).unwrap_or_default(),
+        examples: finding.code.clone(),
+        why: since
+            .into_iter()
+            .chain(finding.evidence.iter().cloned())
+            .chain(advice)
+            .collect::<Vec<_>>()
+            .join(" · "),
+        command: finding.command.clone(),
     }
 }
 
@@ -235,9 +249,21 @@ fn replica_counts(topics: &[Arc<TopicView>]) -> BTreeMap<BrokerId, ReplicaCounts
     all
 }
 
-fn of_partitions(topics: &Topics) -> Vec<Problem> {
+/// A partition that only lacks the replicas that one of `reassignments` adds is no problem.
+fn of_partitions(topics: &Topics, reassignments: &[Reassignment]) -> Vec<Problem> {
+    let adding: BTreeMap<_, _> = reassignments
+        .iter()
+        .map(|one| ((one.partition.topic.as_str(), one.partition.partition), one.adding.len()))
+        .collect();
+    let is_only_moving = |one: &health::Partition<'_>| {
+        let adding = adding.get(&(one.topic.name.as_str(), one.view.partition));
+        one.state == PartitionState::UnderReplicated
+            && adding.is_some_and(|count| !one.view.is_under_replicated_except(*count))
+    };
     let mut found: BTreeMap<PartitionState, (u64, Vec<String>)> = BTreeMap::new();
-    for one in health::partitions(topics).filter(|one| one.state != PartitionState::InSync) {
+    for one in
+        health::partitions(topics).filter(|one| one.state != PartitionState::InSync && !is_only_moving(one))
+    {
         let (total, examples) = found.entry(one.state).or_default();
         *total += 1;
         if examples.len() < NAMED_MAX {
@@ -254,7 +280,7 @@ fn of_partitions(topics: &Topics) -> Vec<Problem> {
             link: format!("/partitions?state={}", state.key()),
             examples: format!("{}{more}", examples.join(", ")),
             why: why.to_owned(),
-            command,
+            command: command.to_owned(),
         })
     };
     found.into_iter().filter_map(problem).collect()
@@ -289,24 +315,14 @@ fn explanation(state: PartitionState) -> Option<(Severity, &'static str, &'stati
 
 fn of_disk(broker: BrokerId, dir: &Disk) -> Option<Problem> {
     let path = &dir.path;
-    if let Some(error) = &dir.error {
-        return Some(Problem {
-            severity: Severity::Failing,
-            what: format!("directory {path} of broker {broker} is out of service"),
-            link: format!("/broker?id={broker}"),
-            examples: String::new(),
-            why: error.text().to_owned(),
-            command: "klamm cluster health",
-        });
-    }
     let (total, free) = (dir.total_bytes?, dir.usable_bytes?);
-    (DiskSpace::new(total, free) >= DiskSpace::NearlyFull).then(|| Problem {
+    (DiskSpace::new(total, free) == DiskSpace::NearlyFull).then(|| Problem {
         severity: Severity::Endangered,
         what: format!("the disk of {path} of broker {broker} is nearly full"),
         link: format!("/broker?id={broker}"),
         examples: String::new(),
         why: format!("{} of {} are free. A full disk takes no records.", bytes(free), bytes(total)),
-        command: "klamm topic alter TOPIC --config retention.ms=...",
+        command: "klamm topic alter TOPIC --config retention.ms=...".to_owned(),
     })
 }
 
@@ -343,8 +359,10 @@ mod tests {
             is_internal: false,
             partitions,
         };
-        let found =
-            of_partitions(&Topics { all: vec![Arc::new(topic)], minimums: [("t".to_owned(), 2)].into() });
+        let found = of_partitions(
+            &Topics { all: vec![Arc::new(topic)], minimums: [("t".to_owned(), 2)].into() },
+            &[],
+        );
         let texts: Vec<_> =
             found.iter().map(|problem| format!("{}: {}", problem.what, problem.examples)).collect();
         assert_eq!(

@@ -44,6 +44,12 @@ impl Member {
         found.map(|(_, subscription)| subscription.clone()).unwrap_or_default()
     }
 
+    /// Whether a group in `state` waits for this member to join again, or to sync.
+    pub(in crate::group) fn is_awaited(&self, state: super::State) -> bool {
+        matches!(state, super::State::PreparingRebalance { .. } | super::State::CompletingRebalance)
+            && !self.has_deferred_request()
+    }
+
     /// Whether a request of this member is deferred. Meanwhile the client cannot send heartbeats.
     pub(super) fn has_deferred_request(&self) -> bool {
         self.join.is_some() || self.sync.is_some()

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_broker::Deadline;
 use klamm_broker::controller::client::{ControllerError, Submitted};
+use klamm_broker::{Deadline, RpcError};
 use klamm_pb::controller::v1::submit_response::Outcome;
 use klamm_pb::controller::v1::{RequestError, submit_request};
 use klamm_protocol::ErrorCode;
@@ -62,6 +62,9 @@ impl From<ControllerError> for ApiError {
                 ErrorCode::RequestTimedOut,
                 "the active controller did not respond in time; the change may have been made".to_owned(),
             ),
+            ControllerError::Impossible(RpcError::Unsupported { .. }) => {
+                (ErrorCode::UnsupportedVersion, "the active controller runs an earlier release".to_owned())
+            }
             ControllerError::Impossible(error) => {
                 (ErrorCode::UnknownServerError, format!("the request cannot be passed on: {error}"))
             }

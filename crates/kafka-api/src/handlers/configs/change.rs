@@ -10,12 +10,14 @@ use klamm_pb::controller::v1::config_operation::Kind;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::submit_response::Outcome;
 use klamm_pb::controller::v1::{AlterConfigs, AlterResource, AlteredResource, ConfigOperation};
+use klamm_pb::metadata::v1::ResourceType;
 use klamm_protocol::ErrorCode;
 
 use crate::client_metrics::subscriptions;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::{ApiError, item_result, submit};
 use crate::handlers::configs::log_levels::LogLevels;
+use crate::handlers::configs::plan;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
 
 pub use key_stores::KeyStores;
@@ -121,6 +123,11 @@ impl ConfigChanges {
             return invalid("Each resource must appear at most once.".to_owned());
         }
         check_keys(&change.operations)?;
+        if change.kind == plan::RESOURCE_TYPE && !change.replace_all {
+            let operations = change.operations.into_iter().map(operation).collect::<Result<_, _>>()?;
+            let resource_type = ResourceType::Planner.into();
+            return Ok(Some(AlterResource { resource_type, operations, ..AlterResource::default() }));
+        }
         let Some(kind) = ResourceKind::from_code(change.kind) else {
             return invalid(format!("Unknown resource type {}.", change.kind));
         };

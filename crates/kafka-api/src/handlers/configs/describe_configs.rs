@@ -23,6 +23,7 @@ use crate::handlers::cluster::controller_request::ApiError;
 use crate::handlers::configs::alarms;
 use crate::handlers::configs::alarms::Alarms;
 use crate::handlers::configs::log_levels::LogLevels;
+use crate::handlers::configs::plan;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
 use crate::handlers::configs::share_records;
 use crate::handlers::configs::view::{ConfigView, Detail, log_level};
@@ -82,7 +83,7 @@ impl DescribeConfigsHandler {
             }
             Some(ResourceKind::Group) => Ok(view.group(name, detail)),
             None if kind == alarms::RESOURCE_TYPE && name == self.cluster.broker.to_string() => {
-                Ok(alarms::entries(self.alarms.active()))
+                Ok(alarms::entries(&*self.alarms))
             }
             None => invalid(format!("Unsupported resource type: {kind}")),
         }
@@ -170,7 +171,19 @@ impl Handler for DescribeConfigsHandler {
             synonyms: request.include_synonyms,
             documentation: request.include_documentation && context.version >= 3,
         };
-        let results = self.results(&view, request.resources, detail);
+        let mut resources = request.resources;
+        // A plan takes long to make, so it must be requested alone.
+        let is_alone = resources.len() == 1;
+        if let Some(resource) =
+            resources.pop_if(|resource| is_alone && resource.resource_type == plan::RESOURCE_TYPE)
+        {
+            let cluster = Arc::clone(&self.cluster);
+            return PendingResponse::later(async move {
+                let results = vec![plan::describe(&cluster, resource).await];
+                Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results })
+            });
+        }
+        let results = self.results(&view, resources, detail);
         PendingResponse::ready(Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results }))
     }
 }

@@ -76,6 +76,7 @@ fn alter(replicas: &ReplicaManager, topic: &str, index: i32, dir: &str) -> Error
     match DirMoves::request(replicas, &partition, dir) {
         Ok(()) => ErrorCode::None,
         Err(MoveRefused::NameTooLong) => ErrorCode::InvalidTopicException,
+        Err(MoveRefused::Cordoned) => ErrorCode::InvalidReplicaAssignment,
         Err(MoveRefused::UnknownDirectory) => ErrorCode::LogDirNotFound,
         Err(MoveRefused::Storage | MoveRefused::Unavailable(PartitionUnavailable::Offline)) => {
             ErrorCode::KafkaStorageError

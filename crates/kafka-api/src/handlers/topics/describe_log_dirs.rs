@@ -92,11 +92,9 @@ fn describe(plane: &DataPlane, request: DescribeLogDirsRequest) -> DescribeLogDi
         let topics = contents.entry(described.log_dir).or_default();
         topics.entry(topic.to_owned()).or_default().insert(partition, entry);
     }
-    let is_cordoned =
-        plane.image().cluster.broker(plane.cluster.broker).is_some_and(|broker| broker.cordoned);
     let results = plane.replicas.log_dirs().statuses().into_iter().map(|dir| {
         let contents = contents.remove(&dir.path).unwrap_or_default();
-        result_of(&dir, contents, is_cordoned)
+        result_of(&dir, contents, plane.replicas.log_dirs().is_dir_cordoned(&dir.path))
     });
     DescribeLogDirsResponse {
         throttle_time_ms: 0,

@@ -101,6 +101,8 @@ pub(super) fn write_moves(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt
     let help = "Bytes that moves between log directories have yet to copy";
     let remaining_bytes = i64::try_from(gauges.remaining_bytes).unwrap_or(i64::MAX);
     samples.gauge("broker_log_dir_moves_remaining_bytes", help, remaining_bytes)?;
+    let help = "Bytes of old records that were fetched for replicas that move to this broker";
+    samples.counter("broker_move_copied_bytes", help, broker.move_copied_bytes())?;
     let help = "Moves between log directories that an error has ended; the log names them";
     samples.counter("broker_failed_log_dir_moves", help, broker.replicas().metrics().failed_dir_moves.get())
 }

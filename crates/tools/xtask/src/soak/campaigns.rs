@@ -218,6 +218,24 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["queues"], &["three_hundred_faults"]),
     },
     Campaign {
+        name: "plans",
+        what: "10,000 random clusters under the planner; one with 300,000 replicas loses a rack",
+        minutes: 3,
+        work: tests("klamm-control", &["planner"], &[]),
+    },
+    Campaign {
+        name: "scaling",
+        what: "from three nodes to five and back among kills; 100 rolling restarts",
+        minutes: 15,
+        work: with_nodes(&["cluster"], &["grows_and_shrinks", "a_hundred_rolling_restarts"]),
+    },
+    Campaign {
+        name: "no-findings",
+        what: "`klamm why` finds nothing in an hour of healthy load",
+        minutes: 61,
+        work: with_nodes(&["cluster"], &["an_hour_of_healthy_load"]),
+    },
+    Campaign {
         name: "mutants",
         what: "every known bug is caught",
         minutes: 10,

@@ -68,7 +68,7 @@ const TABLE: [Row; 30] = [
     // A tool that drives the layers below it; nothing but tests may use it.
     row(SIM, 4, &[TYPES, RECORD, PB, METADATA, PROTOCOL, REPLICA, CONTROL, COORDINATOR, LOG]),
     row(RPC, 4, &[OS, TYPES, PB]),
-    row(CLIENT, 4, &[SECURITY, TYPES, RECORD, PROTOCOL]),
+    row(CLIENT, 4, &[SECURITY, TYPES, RECORD, PB, PROTOCOL]),
     row(CONTROLLER, 5, &[TYPES, RECORD, METADATA, CONTROL, LOG, RPC, PB]),
     row(BROKER, 5, &[OS, TYPES, RECORD, CONFIG, METADATA, REPLICA, LOG, SECURITY, RPC, PB]),
     row(REGISTRY, 5, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT]),

@@ -1,0 +1,170 @@
+//! `klamm why`.
+
+mod group;
+mod partition;
+
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use klamm_client::why::{Facts, Finding, MANUAL_PAGE, Severity};
+use klamm_client::{Admin, TopicView};
+use klamm_types::{BrokerId, TopicPartition};
+use serde::Serialize;
+
+use crate::clock::{now, shown};
+use crate::commands::group::duration;
+use crate::exit::{Exit, Failure};
+use crate::input::places::PartitionArg;
+use crate::output::columns::printable;
+use crate::output::{Format, json};
+use crate::session::{ConnectArgs, FormatArgs};
+
+/// What to explain.
+///
+/// It only reads, and needs no quorum. Exit codes: 0 nothing is wrong; 1 there are findings; 3 no broker responds.
+#[derive(Debug, clap::Args)]
+pub struct WhyArgs {
+    /// TOPIC-N, group/NAME or node/ID; without it, the whole cluster.
+    #[arg(value_name = "SUBJECT", value_parser = subject)]
+    subject: Option<Subject>,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    format: FormatArgs,
+}
+
+#[derive(Clone, Debug)]
+enum Subject {
+    Partition(TopicPartition),
+    Group(String),
+    Node(BrokerId),
+}
+
+fn subject(text: &str) -> Result<Subject, String> {
+    match text.split_once('/') {
+        Some(("group", name)) if !name.is_empty() => Ok(Subject::Group(name.to_owned())),
+        Some(("node", id)) => {
+            id.parse().map(|id| Subject::Node(BrokerId(id))).map_err(|_| "a node's id is a number".to_owned())
+        }
+        _ => text
+            .parse()
+            .map(|PartitionArg(at)| Subject::Partition(at))
+            .map_err(|_| "write TOPIC-N, group/NAME or node/ID".to_owned()),
+    }
+}
+
+/// A finding, in JSON.
+#[derive(Serialize)]
+struct FindingRow<'a> {
+    code: &'a str,
+    is_failing: bool,
+    what: &'a str,
+    since_timestamp_ms: Option<i64>,
+    evidence: &'a [String],
+    advice: &'a str,
+    command: &'a str,
+    nodes: Vec<i32>,
+}
+
+pub(super) async fn run(args: &WhyArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
+    let admin = args.connect.admin().await?;
+    let topics: Vec<_> = admin.list_topics().await?.into_iter().map(|topic| Arc::new(topic.view)).collect();
+    let (name, findings) = match &args.subject {
+        None => ("the cluster".to_owned(), Facts::collect(&admin, topics, 0, now()).await?.findings()),
+        Some(Subject::Node(id)) => (format!("node {id}"), of_node(&admin, topics, *id).await?),
+        Some(Subject::Partition(at)) => {
+            (at.to_string(), Box::pin(partition::findings(&admin, &topics, at)).await?)
+        }
+        Some(Subject::Group(name)) => {
+            (format!("group {}", printable(name)), Box::pin(group::findings(&admin, &topics, name)).await?)
+        }
+    };
+    match args.format.format() {
+        Format::Json => findings.iter().try_for_each(|finding| json::line(stdout, &row(finding)))?,
+        Format::Table if findings.is_empty() => writeln!(stdout, "nothing is wrong with {name}")?,
+        Format::Table => findings.iter().try_for_each(|finding| print(finding, stdout))?,
+    }
+    Ok(if findings.is_empty() { Exit::Done } else { Exit::Failed })
+}
+
+async fn of_node(admin: &Admin, topics: Vec<Arc<TopicView>>, id: BrokerId) -> Result<Vec<Finding>, Failure> {
+    let facts = Facts::collect(admin, topics, 0, now()).await?;
+    let mut findings = facts.findings();
+    findings.retain(|finding| finding.nodes.is_empty() || finding.nodes.contains(&id));
+    let is_voter = facts.quorum.iter().flat_map(|quorum| &quorum.voters).any(|voter| voter.id == id);
+    if findings.is_empty() && !is_voter && facts.cluster.brokers.iter().all(|broker| broker.id != id) {
+        return Err(super::node::unknown(id));
+    }
+    Ok(findings)
+}
+
+/// The findings that concern the partitions that are `wanted`: those about their brokers, and those about the whole cluster.
+async fn concerning(
+    admin: &Admin,
+    topics: &[Arc<TopicView>],
+    wanted: impl Fn(&str, i32) -> bool,
+) -> Result<Vec<Finding>, Failure> {
+    let narrow = |topic: &Arc<TopicView>| {
+        let partitions =
+            topic.partitions.iter().filter(|view| wanted(&topic.name, view.partition.0)).cloned().collect();
+        Arc::new(TopicView { name: topic.name.clone(), partitions, ..**topic })
+    };
+    let topics = topics.iter().map(narrow).filter(|topic| !topic.partitions.is_empty()).collect();
+    let facts = Facts::collect(admin, topics, 0, now()).await?;
+    let replicas = || facts.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|view| &view.replicas);
+    let mut findings = facts.findings();
+    findings.retain(|finding| {
+        finding.nodes.is_empty() || replicas().any(|broker| finding.nodes.contains(broker))
+    });
+    Ok(findings)
+}
+
+fn row(finding: &Finding) -> FindingRow<'_> {
+    FindingRow {
+        code: &finding.code,
+        is_failing: finding.severity == Severity::Failing,
+        what: &finding.what,
+        since_timestamp_ms: finding.since.map(|since| since.0),
+        evidence: &finding.evidence,
+        advice: &finding.advice,
+        command: &finding.command,
+        nodes: finding.nodes.iter().map(|node| node.0).collect(),
+    }
+}
+
+/// Findings quote what clients and operators have chosen, which must not control the terminal.
+fn print(finding: &Finding, out: &mut impl Write) -> io::Result<()> {
+    writeln!(out, "{}: {}", printable(&finding.code), printable(&finding.what))?;
+    if let Some(since) = finding.since {
+        let ago = u64::try_from(now().millis_since(since)).unwrap_or(0);
+        writeln!(out, "  since     {} ({} ago)", shown(Some(since)), duration(ago))?;
+    }
+    finding.evidence.iter().try_for_each(|line| writeln!(out, "  evidence  {}", printable(line)))?;
+    if !finding.advice.is_empty() {
+        writeln!(out, "  advice    {}", printable(&finding.advice))?;
+    }
+    writeln!(out, "  command   {}", printable(&finding.command))?;
+    writeln!(out, "  manual    {MANUAL_PAGE}#{}", printable(&finding.code))
+}
+
+/// `text` as one word of a shell command, and not an option.
+pub(super) fn quoted(text: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-:/@".contains(c);
+    let word = if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    };
+    if text.starts_with('-') { format!("-- {word}") } else { word }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_stays_one_word_in_a_command() {
+        let quoted = ["billing-1", "a b", "it's; $(x)", "--all"].map(quoted);
+        assert_eq!(quoted, ["billing-1", "'a b'", r"'it'\''s; $(x)'", "-- --all"]);
+    }
+}

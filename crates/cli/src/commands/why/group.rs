@@ -1,0 +1,162 @@
+//! `klamm why group/NAME`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use klamm_client::why::{Finding, Severity};
+use klamm_client::{Admin, ClientError, GroupDescription, GroupMember, PartitionLag, TopicView};
+use klamm_protocol::ErrorCode;
+use klamm_types::Timestamp;
+use tokio::time::{sleep, timeout};
+
+use super::{concerning, partition, quoted};
+use crate::clock::now;
+use crate::commands::config::resource::rejected;
+use crate::commands::group::duration;
+use crate::exit::Failure;
+
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// How long the coordinator and the leaders may take.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// A rebalance that ends within this time is no finding.
+const REBALANCE_PATIENCE: Duration = Duration::from_secs(1);
+/// A group is behind if it has not read a record of this age, in milliseconds.
+const BEHIND_MS: u64 = 60_000;
+/// How many partitions are searched for a transaction, and how many members or partitions are named.
+const LOOKED_AT_MAX: usize = 5;
+
+pub(super) async fn findings(
+    admin: &Admin,
+    topics: &[Arc<TopicView>],
+    name: &str,
+) -> Result<Vec<Finding>, Failure> {
+    let apart = Admin::new(admin.cluster().apart());
+    let (group, lags) = match timeout(PATIENCE, look(&apart, name)).await {
+        Ok(Ok(seen)) => seen,
+        Ok(Err(ClientError::Api(error))) if error.code == ErrorCode::GroupIdNotFound => {
+            return Err(rejected(&format!("group {name}"), error.into()));
+        }
+        failed => {
+            let reason = failed
+                .ok()
+                .and_then(Result::err)
+                .map_or_else(|| format!("no response within {PATIENCE:?}"), |error| error.to_string());
+            let mut findings = concerning(admin, topics, |_, _| true).await?;
+            findings.push(Finding::unseen("the group", reason));
+            return Ok(findings);
+        }
+    };
+    let read: BTreeSet<_> =
+        lags.iter().map(|lag| (lag.partition.topic.as_str(), lag.partition.partition.0)).collect();
+    let is_used = |topic: &str, partition| topic == OFFSETS_TOPIC || read.contains(&(topic, partition));
+    let mut unread: Vec<_> =
+        lags.iter().filter(|lag| lag.records().is_some_and(|records| records > 0)).collect();
+    unread.sort_by_key(|lag| (lag.next_unread.is_none(), lag.next_unread));
+    let transactions =
+        join_all(unread.iter().take(LOOKED_AT_MAX).map(|lag| partition::transaction(admin, &lag.partition)));
+    let (findings, transactions, rebalance) =
+        tokio::join!(concerning(admin, topics, is_used), transactions, lasting_rebalance(&apart, &group));
+    let mut findings = findings?;
+    findings.extend(rebalance.or_else(|| not_ready(&group)));
+    findings.extend(transactions.into_iter().flatten().next());
+    if findings.is_empty() {
+        findings.extend(behind(&group, &unread, now()));
+    }
+    Ok(findings)
+}
+
+async fn look(admin: &Admin, name: &str) -> Result<(GroupDescription, Vec<PartitionLag>), ClientError> {
+    let group = GroupDescription::of_any_kind(admin, name).await?;
+    let lags = admin.group_lag(&group).await?;
+    Ok((group, lags))
+}
+
+fn about(group: &GroupDescription, code: &str, what: String) -> Finding {
+    Finding::new(code, what, format!("klamm group describe {}", quoted(&group.group)))
+}
+
+fn is_rebalancing(group: &GroupDescription) -> bool {
+    ["PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"].contains(&group.state.as_str())
+}
+
+async fn lasting_rebalance(admin: &Admin, first: &GroupDescription) -> Option<Finding> {
+    if !is_rebalancing(first) {
+        return None;
+    }
+    sleep(REBALANCE_PATIENCE).await;
+    let second = timeout(REBALANCE_PATIENCE, GroupDescription::of_any_kind(admin, &first.group))
+        .await
+        .ok()
+        .and_then(Result::ok);
+    let group = second.as_ref().unwrap_or(first);
+    is_rebalancing(group).then(|| rebalance(group))
+}
+
+fn rebalance(group: &GroupDescription) -> Finding {
+    let owes = |member: &GroupMember| {
+        let kept = member
+            .target_partitions
+            .as_ref()
+            .map_or(0, |target| member.partitions.difference(target).count());
+        match kept {
+            0 if member.epoch.zip(group.target_epoch).is_some_and(|(own, target)| own < target) => {
+                Some("has not taken its new assignment".to_owned())
+            }
+            0 => member.is_awaited.then(|| "has not joined again or synced".to_owned()),
+            _ => Some(format!("has not given up {kept} partitions")),
+        }
+    };
+    let awaited =
+        group.members.iter().filter_map(|member| Some(format!("{} {}", member_text(member), owes(member)?)));
+    Finding {
+        severity: Severity::Failing,
+        evidence: awaited.take(LOOKED_AT_MAX).collect(),
+        advice: "a member that does not poll is removed after its max.poll.interval.ms; restart it to go on sooner".to_owned(),
+        ..about(group, "group-rebalancing", format!("the group is in a rebalance that has not ended ({})", group.state))
+    }
+}
+
+fn member_text(member: &GroupMember) -> String {
+    format!(
+        "member {} (client.id={}, from {})",
+        member.member,
+        member.client_id,
+        member.host.trim_start_matches('/')
+    )
+}
+
+fn not_ready(group: &GroupDescription) -> Option<Finding> {
+    let finding = about(group, "group-not-ready", "the Streams group cannot run its tasks".to_owned());
+    let evidence = group.statuses.iter().map(|status| status.detail.clone()).collect();
+    (!group.statuses.is_empty()).then_some(Finding { severity: Severity::Failing, evidence, ..finding })
+}
+
+/// `unread` has the partitions with a lag, the oldest record first.
+fn behind(group: &GroupDescription, unread: &[&PartitionLag], now: Timestamp) -> Option<Finding> {
+    let is_late = |lag: &&&PartitionLag| {
+        group.members.is_empty() || lag.millis(now).is_some_and(|age| age >= BEHIND_MS)
+    };
+    let line = |lag: &&PartitionLag| {
+        let owner = group.members.iter().find(|member| member.partitions.contains(&lag.partition));
+        let age =
+            lag.millis(now).map(|age| format!(", the oldest from {} ago", duration(age))).unwrap_or_default();
+        let owner = owner.map_or_else(
+            || "no member has it".to_owned(),
+            |member| format!("{} has it", member_text(member)),
+        );
+        format!("{} has {} unread records{age}; {owner}", lag.partition, lag.records().unwrap_or(0))
+    };
+    let since = unread.iter().find(is_late)?.next_unread;
+    let (code, what, advice) = match group.members.is_empty() {
+        true => ("group-empty", "the group has unread records and no members", "start its consumers"),
+        false => (
+            "group-behind",
+            "the group has not read records that are more than a minute old",
+            "if it is one member, see what that waits for; if it is all, add members",
+        ),
+    };
+    let evidence = unread.iter().filter(is_late).take(LOOKED_AT_MAX).map(line).collect();
+    Some(Finding { since, evidence, advice: advice.to_owned(), ..about(group, code, what.to_owned()) })
+}

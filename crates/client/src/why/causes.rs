@@ -1,0 +1,220 @@
+//! The faults of nodes, disks, links and the quorum.
+
+use std::collections::BTreeMap;
+
+use klamm_types::{BrokerId, Timestamp};
+
+use super::facts::{BrokerFacts, Missing};
+use super::{Facts, Finding, Severity};
+use crate::status::DiskSpace;
+use crate::{BrokerAlarm, BrokerDescription, LogDirDescription};
+
+pub(super) const NO_QUORUM: &str = "no-quorum";
+/// Alarms that both ends of a link raise, so that they are one finding for all brokers. The first explains the second.
+const LINK_ALARMS: [&str; 2] = ["peer-unreachable", "fetch-failing"];
+const AWAIT_HEALTH: &str = "klamm cluster health --wait 600";
+
+pub(super) fn find(facts: &Facts) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(no_quorum(facts));
+    let absent = facts.cluster.brokers.iter().filter_map(|broker| absent_broker(facts, broker));
+    findings.extend(absent.chain(unregistered(facts)));
+    let voters = absent_voters(facts, &findings);
+    let is_all_there = findings.is_empty();
+    for (id, broker) in facts.brokers.iter().filter_map(|(id, seen)| Some((*id, seen.as_ref().ok()?))) {
+        findings.extend(of_broker(id, broker));
+    }
+    // Links to a broker that is gone fail too, until it is fenced.
+    findings
+        .extend(broken_links(facts).filter(|_| is_all_there || !facts.brokers.values().any(Result::is_err)));
+    findings.extend(voters);
+    findings
+}
+
+fn no_quorum(facts: &Facts) -> Option<Finding> {
+    let evidence = match &facts.quorum {
+        Ok(quorum) if quorum.leader.is_none() => {
+            let down = quorum.voters.iter().filter(|voter| quorum.is_down(voter));
+            down.map(|voter| format!("voter {} does not respond", voter.id)).collect()
+        }
+        Err(Missing::Silent(reason)) => vec![format!("the request for the quorum has failed: {reason}")],
+        Ok(_) | Err(Missing::Refused(_)) => return None,
+    };
+    let what = "no controller is active, so no leader is elected and nothing can be changed".to_owned();
+    let finding = Finding::new(NO_QUORUM, what, "klamm cluster quorum");
+    let advice = "start a majority of the controllers; if their disks are lost, see `klamm quorum recover`";
+    Some(Finding { severity: Severity::Failing, evidence, ..finding.advising(advice) })
+}
+
+/// When the active controller last heard of a node.
+fn last_heard(facts: &Facts, id: BrokerId) -> Option<Timestamp> {
+    let quorum = facts.quorum.as_ref().ok()?;
+    quorum.voters.iter().chain(&quorum.observers).find(|replica| replica.id == id)?.last_fetch
+}
+
+fn absent_broker(facts: &Facts, broker: &BrokerDescription) -> Option<Finding> {
+    let (id, address) = (broker.id, broker.address());
+    match facts.brokers.get(&id) {
+        None => {
+            // Its controller, or its heartbeats, may still respond.
+            let heard = last_heard(facts, id);
+            let is_running = heard.is_some_and(|at| facts.now.millis_since(at) < 600);
+            let finding = if is_running {
+                let what = format!("broker {id} at {address} runs, but is fenced and serves no clients");
+                let advice = "it is starting or stopping, other brokers do not reach it, or its disk hangs; `klamm health` on its machine says which";
+                Finding::new("broker-fenced", what, AWAIT_HEALTH).advising(advice)
+            } else {
+                let advice = format!("start it again; if it will not return, `klamm node remove {id}`");
+                Finding {
+                    since: heard,
+                    ..Finding::new(
+                        "broker-down",
+                        format!("broker {id} at {address} is down or cut off"),
+                        AWAIT_HEALTH,
+                    )
+                    .advising(advice)
+                }
+            };
+            Some(finding.on(id))
+        }
+        Some(Err(Missing::Silent(reason))) => {
+            let finding = Finding::new(
+                "broker-unreachable",
+                format!("broker {id} at {address} does not respond"),
+                "klamm cluster brokers",
+            );
+            let advice = "see whether it runs, and whether its advertised address can be reached from here";
+            Some(Finding {
+                severity: Severity::Failing,
+                evidence: vec![reason.clone()],
+                ..finding.advising(advice).on(id)
+            })
+        }
+        Some(_) => None,
+    }
+}
+
+/// Brokers that have replicas but no registration. Apache Kafka before 4.0 does not list fenced ones either.
+fn unregistered(facts: &Facts) -> impl Iterator<Item = Finding> {
+    let replicas =
+        facts.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.replicas);
+    let unknown =
+        replicas.filter(|id| facts.cluster.brokers.binary_search_by_key(*id, |broker| broker.id).is_err());
+    unknown.copied().collect::<std::collections::BTreeSet<_>>().into_iter().map(|id| {
+        let what = format!("broker {id} has replicas, but is not in the cluster");
+        Finding::new("broker-down", what, format!("klamm node drain {id} --yes")).on(id)
+    })
+}
+
+fn absent_voters(facts: &Facts, known: &[Finding]) -> Vec<Finding> {
+    let Some(quorum) = facts.quorum.as_ref().ok().filter(|quorum| quorum.leader.is_some()) else {
+        return Vec::new();
+    };
+    let is_new = |id: BrokerId| !known.iter().any(|finding| finding.nodes.contains(&id));
+    let down = quorum.voters.iter().filter(|voter| quorum.is_down(voter) && is_new(voter.id));
+    down.map(|voter| {
+        let id = voter.id;
+        let finding = Finding::new(
+            "voter-down",
+            format!("voter {id} of the metadata quorum does not respond"),
+            AWAIT_HEALTH,
+        );
+        let advice = format!(
+            "start it, or let the other controllers reach it; if it will not return, `klamm node remove {id}`"
+        );
+        Finding { since: voter.last_fetch, ..finding.advising(advice).on(id) }
+    })
+    .collect()
+}
+
+fn of_broker(id: BrokerId, broker: &BrokerFacts) -> Vec<Finding> {
+    let mut findings: Vec<_> = broker.dirs.iter().filter_map(|dir| of_dir(id, dir)).collect();
+    let has_failed_dir = broker.dirs.iter().any(|dir| dir.error.is_some());
+    let mut by_code: BTreeMap<&str, Vec<&BrokerAlarm>> = BTreeMap::new();
+    for alarm in broker.alarms.iter().filter(|alarm| !LINK_ALARMS.contains(&alarm.code.as_str())) {
+        if !(has_failed_dir && alarm.code == "replica-offline") {
+            by_code.entry(&alarm.code).or_default().push(alarm);
+        }
+    }
+    // Damage without a sound copy is also damage.
+    if by_code.contains_key("no-sound-copy") {
+        by_code.remove("log-damaged");
+    }
+    findings.extend(
+        by_code
+            .into_values()
+            .filter_map(|alarms| of_alarms(&alarms.into_iter().map(|alarm| (id, alarm)).collect::<Vec<_>>())),
+    );
+    findings
+}
+
+fn of_dir(id: BrokerId, dir: &LogDirDescription) -> Option<Finding> {
+    let path = &dir.path;
+    if let Some(error) = &dir.error {
+        let finding = Finding::new(
+            "disk-failed",
+            format!("directory {path} of broker {id} is out of service"),
+            format!("klamm partition dirs --broker {id}"),
+        );
+        let advice = "replace the disk and restart the node, which fills it again";
+        return Some(Finding { evidence: vec![error.to_string()], ..finding.advising(advice).on(id) });
+    }
+    let (total, free) = (dir.total_bytes?, dir.usable_bytes?);
+    (DiskSpace::new(total, free) == DiskSpace::Full).then(|| {
+        let finding = Finding::new(
+            "disk-full",
+            format!("the disk of {path} of broker {id} is full"),
+            format!("klamm partition dirs --broker {id}"),
+        );
+        let evidence = vec![format!("{} of {} MiB are free", free >> 20, total >> 20)];
+        Finding {
+            evidence,
+            ..finding.advising("shorten the retention of its largest topics, or add a broker").on(id)
+        }
+    })
+}
+
+fn broken_links(facts: &Facts) -> Option<Finding> {
+    let brokers = || facts.brokers.iter().filter_map(|(id, seen)| Some((*id, seen.as_ref().ok()?)));
+    let alarms = || brokers().flat_map(|(id, broker)| broker.alarms.iter().map(move |alarm| (id, alarm)));
+    LINK_ALARMS
+        .into_iter()
+        .find_map(|code| of_alarms(&alarms().filter(|(_, alarm)| alarm.code == code).collect::<Vec<_>>()))
+}
+
+/// One finding for alarms with the same code. Its command is the one that the first of them names, if any.
+fn of_alarms(alarms: &[(BrokerId, &BrokerAlarm)]) -> Option<Finding> {
+    let line = |(id, alarm): &(BrokerId, &BrokerAlarm)| format!("broker {id}: {}", alarm.message);
+    let (first, others) = alarms.split_first()?;
+    let named = first.1.message.rsplit('`').skip(1).step_by(2).find(|quoted| quoted.starts_with("klamm "));
+    // That one gives up records which another replica may still have.
+    let named = named.filter(|_| first.1.code != "log-damaged");
+    let finding = Finding::new(&first.1.code, line(first), named.unwrap_or(AWAIT_HEALTH));
+    Some(Finding {
+        severity: if first.1.code == "no-sound-copy" { Severity::Failing } else { Severity::AtRisk },
+        since: alarms.iter().filter_map(|(_, alarm)| alarm.since).min(),
+        evidence: others.iter().map(line).collect(),
+        nodes: alarms.iter().map(|(id, _)| *id).collect(),
+        ..finding
+    })
+}
+
+/// What is unknown although no other finding says so.
+pub(super) fn unseen(facts: &Facts, lacks_quorum: bool) -> Vec<Finding> {
+    let refused = facts.brokers.iter().find_map(|(id, seen)| match seen {
+        Err(Missing::Refused(reason)) => {
+            Some(Finding::unseen(&format!("the state of broker {id}"), reason.clone()))
+        }
+        _ => None,
+    });
+    let quorum = match &facts.quorum {
+        Err(Missing::Refused(reason)) => Some(Finding::unseen("the metadata quorum", reason.clone())),
+        _ => None,
+    };
+    let plan = match &facts.plan {
+        Err(Missing::Silent(reason) | Missing::Refused(reason)) if !lacks_quorum => {
+            Some(Finding::unseen("the planner", reason.clone()))
+        }
+        _ => None,
+    };
+    Vec::from_iter(refused.or(quorum).or(plan))
+}

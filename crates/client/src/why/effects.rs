@@ -1,0 +1,176 @@
+//! What the faults do to partitions and moves. An effect without a known cause is a finding of its own.
+
+use std::collections::{BTreeMap, HashMap};
+
+use klamm_types::{BrokerId, PartitionId};
+
+use super::{Facts, Finding, Severity};
+use crate::status::PartitionState;
+use crate::{BlockedPartition, PartitionView};
+
+/// How many partitions one line names.
+const NAMED_MAX: usize = 3;
+/// The codes of faults that keep replicas out of sync.
+const REPLICA_FAULTS: [&str; 12] = [
+    "broker-down",
+    "broker-fenced",
+    "broker-unreachable",
+    "disk-failed",
+    "disk-full",
+    "disk-hung",
+    "disk-demoted",
+    "replica-offline",
+    "leader-lacks-records",
+    "log-damaged",
+    "peer-unreachable",
+    "fetch-failing",
+];
+
+/// The partitions in one state, of which the first are named.
+#[derive(Default)]
+struct Affected {
+    count: usize,
+    named: Vec<String>,
+}
+
+/// What is wrong with the partitions that lack one broker.
+#[derive(Default)]
+struct Lacking {
+    by_state: BTreeMap<PartitionState, Affected>,
+    records_max: Option<u64>,
+    millis_max: Option<u64>,
+}
+
+impl Lacking {
+    fn add(&mut self, facts: &Facts, topic: &str, view: &PartitionView, broker: BrokerId) {
+        let affected =
+            self.by_state.entry(PartitionState::new(view, facts.minimums.get(topic).copied())).or_default();
+        affected.count += 1;
+        if affected.named.len() < NAMED_MAX {
+            affected.named.push(format!("{topic}-{}", view.partition));
+        }
+        let lags = facts.lags.get(&(topic.to_owned(), view.partition));
+        if let Some(lag) = lags.into_iter().flatten().find(|lag| lag.replica == broker) {
+            (self.records_max, self.millis_max) =
+                (self.records_max.max(lag.records), self.millis_max.max(lag.millis));
+        }
+    }
+
+    fn add_to(self, finding: &mut Finding) {
+        for (state, Affected { count, named }) in self.by_state {
+            let (effect, severity) = match state {
+                PartitionState::Offline => ("without a leader", Severity::Failing),
+                PartitionState::UnderMinIsr => {
+                    ("below min.insync.replicas, so acks=all fails", Severity::Failing)
+                }
+                _ => ("with a replica out of sync", Severity::AtRisk),
+            };
+            let (noun, more) = (
+                if count == 1 { "partition" } else { "partitions" },
+                if count > named.len() { ", ..." } else { "" },
+            );
+            finding.evidence.push(format!("{count} {noun} {effect}: {}{more}", named.join(", ")));
+            finding.severity = finding.severity.min(severity);
+        }
+    }
+}
+
+pub(super) fn attach(facts: &Facts, findings: &mut Vec<Finding>) {
+    for (broker, lacking) in lacking_by_broker(facts) {
+        let explains = |finding: &Finding| {
+            finding.nodes.contains(&broker) && REPLICA_FAULTS.contains(&finding.code.as_str())
+        };
+        let cause = findings.iter().position(explains);
+        // Without a leader or a controller no replica can rejoin, so those that run are not to blame.
+        let cannot_rejoin = lacking.by_state.keys().all(|state| *state == PartitionState::Offline);
+        match cause {
+            Some(position) => lacking.add_to(&mut findings[position]),
+            None if findings.first().is_some_and(|first| first.code == super::causes::NO_QUORUM) => {}
+            None if cannot_rejoin
+                && findings.iter().any(|finding| {
+                    REPLICA_FAULTS.contains(&finding.code.as_str()) || finding.code == "partition-offline"
+                }) => {}
+            None => findings.push(without_cause(facts, broker, lacking, cannot_rejoin)),
+        }
+    }
+    if let Ok(Some(plan)) = &facts.plan {
+        attach_blocked(&plan.blocked, findings);
+    }
+}
+
+/// For each broker, the partitions in which its replica is not in sync. One that a move adds is not missing.
+fn lacking_by_broker(facts: &Facts) -> BTreeMap<BrokerId, Lacking> {
+    let adding: HashMap<(&str, PartitionId), &[BrokerId]> = facts
+        .reassignments
+        .iter()
+        .map(|one| ((one.partition.topic.as_str(), one.partition.partition), &one.adding[..]))
+        .collect();
+    let mut all: BTreeMap<BrokerId, Lacking> = BTreeMap::new();
+    for topic in &facts.topics {
+        for view in topic.partitions.iter().filter(|view| view.is_under_replicated() || view.is_offline()) {
+            let adding = adding.get(&(topic.name.as_str(), view.partition)).copied().unwrap_or_default();
+            let is_needed =
+                facts.minimums.get(&topic.name).is_some_and(|minimum| view.is_under_min_isr(*minimum))
+                    && view.replicas.len() == view.in_sync_replicas.len() + adding.len();
+            let is_missing = |broker: &&BrokerId| {
+                (view.is_offline() || !view.in_sync_replicas.contains(broker))
+                    && (is_needed || !adding.contains(broker))
+            };
+            for broker in view.replicas.iter().filter(is_missing) {
+                all.entry(*broker).or_default().add(facts, &topic.name, view, *broker);
+            }
+        }
+    }
+    all
+}
+
+fn without_cause(facts: &Facts, broker: BrokerId, lacking: Lacking, is_offline: bool) -> Finding {
+    let mut finding = if is_offline {
+        let what = "partitions have no leader, although their brokers run".to_owned();
+        let advice =
+            "no replica is known to be complete; after a restart they compare their logs within seconds";
+        Finding::new("partition-offline", what, "klamm topic describe --unavailable").advising(advice)
+    } else {
+        let what = format!("broker {broker} has replicas that are behind their leaders");
+        let advice = "after a restart it catches up; otherwise look for a replication throttle, or a slow disk or link";
+        Finding::new("replica-behind", what, "klamm topic describe --under-replicated")
+            .advising(advice)
+            .on(broker)
+    };
+    finding.since = lacking
+        .millis_max
+        .and_then(|millis| i64::try_from(millis).ok())
+        .map(|millis| facts.now.plus_millis(-millis));
+    let records = lacking.records_max;
+    lacking.add_to(&mut finding);
+    finding.evidence.extend(records.map(|records| format!("the largest lag is {records} records")));
+    finding
+}
+
+fn attach_blocked(blocked: &[BlockedPartition], findings: &mut Vec<Finding>) {
+    let mut by_cause: BTreeMap<(&str, Option<i32>), Vec<&BlockedPartition>> = BTreeMap::new();
+    blocked.iter().for_each(|one| by_cause.entry((&one.code, one.broker_id)).or_default().push(one));
+    for alike in by_cause.into_values() {
+        let first = alike[0];
+        let others =
+            if alike.len() > 1 { format!(", and {} more like it", alike.len() - 1) } else { String::new() };
+        let line = format!("{}-{} cannot move: {}{others}", first.topic, first.partition_id, first.message);
+        let nodes = || first.broker_id.iter().chain(&first.leaving).copied().map(BrokerId);
+        let explains = |finding: &&mut Finding| {
+            REPLICA_FAULTS.contains(&finding.code.as_str())
+                && nodes().any(|node| finding.nodes.contains(&node))
+        };
+        if let Some(cause) = findings.iter_mut().find(explains) {
+            cause.evidence.push(line);
+            continue;
+        }
+        let finding = match (first.code.as_str(), first.leaving.first()) {
+            ("no-target" | "no-room", Some(node)) => {
+                Finding::new("move-blocked", line, format!("klamm node cancel {node}"))
+                    .advising("add a broker, or keep this one")
+            }
+            _ => Finding::new("move-blocked", line, "klamm node status"),
+        };
+        findings.push(Finding { nodes: nodes().collect(), ..finding });
+    }
+}

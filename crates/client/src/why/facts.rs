@@ -1,0 +1,137 @@
+//! What the nodes of a cluster say about themselves at one moment.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use klamm_types::{BrokerId, Timestamp};
+use tokio::time::{Instant, timeout_at};
+
+use crate::status::{MIN_ISR_SETTING, min_isr};
+use crate::{
+    Admin, BrokerAlarm, ClientError, ClusterDescription, ConfigEntry, FollowerLags, LogDirDescription,
+    PartitionDescription, Plan, PlannerAdmin, QuorumDescription, Reassignment, TopicDescription, TopicView,
+};
+
+/// How long the nodes may take. One that takes longer is a finding.
+const PATIENCE: Duration = Duration::from_millis(1_800);
+/// Of how many topics with missing replicas the settings and the lags are requested.
+const TOPICS_MAX: usize = 200;
+
+/// Why something is unknown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Missing {
+    /// No response came, for this reason.
+    Silent(String),
+    /// The response was this error, such as a missing permission.
+    Refused(String),
+}
+
+pub(super) type Seen<T> = Result<T, Missing>;
+
+/// The response of one broker that is not fenced.
+#[derive(Clone, Debug)]
+pub struct BrokerFacts {
+    pub alarms: Vec<BrokerAlarm>,
+    pub dirs: Vec<LogDirDescription>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Facts {
+    pub now: Timestamp,
+    pub cluster: ClusterDescription,
+    pub topics: Vec<Arc<TopicView>>,
+    pub reassignments: Vec<Reassignment>,
+    pub quorum: Seen<QuorumDescription>,
+    /// `None` if the cluster has no planner.
+    pub plan: Seen<Option<Plan>>,
+    pub brokers: BTreeMap<BrokerId, Seen<BrokerFacts>>,
+    /// `min.insync.replicas` and the lags of followers, for topics that lack replicas.
+    pub minimums: BTreeMap<String, usize>,
+    pub lags: FollowerLags,
+}
+
+impl Facts {
+    /// Asks all nodes about themselves and about `topics`. This needs no quorum. The plan lists up to `moves_max` moves.
+    ///
+    /// # Errors
+    /// If no broker lists the brokers.
+    pub async fn collect(
+        admin: &Admin,
+        topics: Vec<Arc<TopicView>>,
+        moves_max: u32,
+        now: Timestamp,
+    ) -> Result<Self, ClientError> {
+        let cluster = admin.describe_cluster().await?;
+        let deadline = Instant::now() + PATIENCE;
+        // A connection responds in order, and these wait for a controller that may not be there.
+        let apart = || Admin::new(admin.cluster().apart());
+        let (for_quorum, for_plan, for_topics) = (apart(), PlannerAdmin::new(apart()), apart());
+        let unfenced = cluster.brokers.iter().filter(|broker| !broker.is_fenced);
+        let brokers =
+            unfenced.map(async |broker| (broker.id, see(deadline, of_broker(admin, broker.id)).await));
+        let lacking =
+            topics.iter().filter(|topic| topic.partitions.iter().any(|one| one.is_under_replicated()));
+        let lacking: Vec<_> = lacking.take(TOPICS_MAX).map(|topic| lacking_partitions(topic)).collect();
+        let names: Vec<_> = lacking.iter().map(|topic| topic.name.clone()).collect();
+        let of_topics = async {
+            if names.is_empty() {
+                return Ok((Vec::new(), BTreeMap::new()));
+            }
+            let reassignments = for_topics.list_reassignments().await.unwrap_or_default();
+            Ok((
+                reassignments,
+                ConfigEntry::of_topics(&for_topics, &names, &[MIN_ISR_SETTING]).await.unwrap_or_default(),
+            ))
+        };
+        let (quorum, plan, brokers, of_topics, lags) = tokio::join!(
+            see(deadline, QuorumDescription::survey(&for_quorum)),
+            see(deadline, for_plan.plan(&[], moves_max)),
+            join_all(brokers),
+            see(deadline, of_topics),
+            timeout_at(deadline, admin.follower_lags(&lacking)),
+        );
+        // Without these, a replica that moves counts as missing, and a finding has less evidence.
+        let (reassignments, settings) = of_topics.unwrap_or_default();
+        let minimums =
+            settings.into_iter().filter_map(|(topic, entries)| Some((topic, min_isr(&entries)?))).collect();
+        let (brokers, lags) = (brokers.into_iter().collect(), lags.unwrap_or_default());
+        Ok(Self { now, cluster, topics, reassignments, quorum, plan, brokers, minimums, lags })
+    }
+}
+
+async fn see<T>(deadline: Instant, request: impl Future<Output = Result<T, ClientError>>) -> Seen<T> {
+    match timeout_at(deadline, request).await {
+        Ok(Ok(seen)) => Ok(seen),
+        Ok(Err(error)) if error.is_unreachable() || error.is_retryable() => {
+            Err(Missing::Silent(error.to_string()))
+        }
+        Ok(Err(error)) => Err(Missing::Refused(error.to_string())),
+        Err(_) => Err(Missing::Silent(format!("no response within {PATIENCE:?}"))),
+    }
+}
+
+async fn of_broker(admin: &Admin, id: BrokerId) -> Result<BrokerFacts, ClientError> {
+    let alarms = BrokerAlarm::of_brokers(admin, &[id]).await.remove(0).1?;
+    // A hung disk may block this request, and its alarm says more.
+    if alarms.iter().any(|alarm| alarm.code.starts_with("disk-")) {
+        return Ok(BrokerFacts { alarms, dirs: Vec::new() });
+    }
+    Ok(BrokerFacts { alarms, dirs: admin.describe_log_dirs(&[id], Some(&[])).await.remove(0).1? })
+}
+
+fn lacking_partitions(topic: &TopicView) -> TopicDescription {
+    let lacking = topic.partitions.iter().filter(|view| view.is_under_replicated());
+    let describe = |view: &crate::PartitionView| PartitionDescription {
+        view: view.clone(),
+        eligible_leader_replicas: None,
+        last_known_elr: None,
+    };
+    TopicDescription {
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+        is_internal: topic.is_internal,
+        partitions: lacking.map(describe).collect(),
+    }
+}

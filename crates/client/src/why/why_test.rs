@@ -1,0 +1,193 @@
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_protocol::Uuid;
+use klamm_types::{LeaderEpoch, Offset, PartitionId, TopicName, TopicPartition};
+
+use super::facts::{BrokerFacts, Missing};
+use super::*;
+use crate::{
+    BlockedPartition, BrokerAlarm, BrokerDescription, ClusterDescription, FollowerLags, LogDirDescription,
+    PartitionView, Plan, QuorumDescription, QuorumReplica, Reassignment, TopicView,
+};
+
+const NOW: Timestamp = Timestamp(100_000);
+
+fn ids(ids: &[i32]) -> Vec<BrokerId> {
+    ids.iter().copied().map(BrokerId).collect()
+}
+
+/// Three combined nodes that are well, and `t-0` with these replicas in sync.
+fn facts(in_sync: &[i32]) -> Facts {
+    let all = ids(&[1, 2, 3]);
+    let broker = |&id: &BrokerId| BrokerDescription {
+        id,
+        host: "h".to_owned(),
+        port: id.0,
+        rack: None,
+        is_fenced: false,
+    };
+    let voter = |&id: &BrokerId| QuorumReplica {
+        id,
+        directory_id: Uuid::ZERO,
+        log_end_offset: None,
+        last_fetch: Some(NOW),
+        last_caught_up: None,
+    };
+    let partition = PartitionView {
+        partition: PartitionId(0),
+        leader: in_sync.first().copied().map(BrokerId),
+        leader_epoch: LeaderEpoch(0),
+        replicas: all.clone(),
+        in_sync_replicas: ids(in_sync),
+        offline_replicas: Vec::new(),
+    };
+    let topic = TopicView {
+        name: "t".to_owned(),
+        topic_id: Uuid::ZERO,
+        is_internal: false,
+        partitions: vec![partition],
+    };
+    let voters = all.iter().map(voter).collect();
+    Facts {
+        now: NOW,
+        cluster: ClusterDescription {
+            cluster_id: "c".to_owned(),
+            controller: None,
+            brokers: all.iter().map(broker).collect(),
+        },
+        topics: vec![Arc::new(topic)],
+        reassignments: Vec::new(),
+        quorum: Ok(QuorumDescription {
+            leader: Some(BrokerId(1)),
+            leader_epoch: 1,
+            high_watermark: Offset(1),
+            voters,
+            observers: Vec::new(),
+            nodes: Vec::new(),
+        }),
+        plan: Ok(Some(Plan::default())),
+        brokers: all
+            .iter()
+            .map(|id| (*id, Ok(BrokerFacts { alarms: Vec::new(), dirs: Vec::new() })))
+            .collect(),
+        minimums: BTreeMap::from([("t".to_owned(), 2)]),
+        lags: FollowerLags::new(),
+    }
+}
+
+fn kill(facts: &mut Facts, id: usize) {
+    facts.cluster.brokers[id - 1].is_fenced = true;
+    facts.brokers.remove(&facts.cluster.brokers[id - 1].id);
+    facts.quorum.as_mut().unwrap().voters[id - 1].last_fetch = Some(Timestamp(40_000));
+}
+
+fn broker(facts: &mut Facts, id: i32) -> &mut BrokerFacts {
+    facts.brokers.get_mut(&BrokerId(id)).unwrap().as_mut().unwrap()
+}
+
+fn alarm(facts: &mut Facts, id: i32, code: &str, message: &str) {
+    broker(facts, id).alarms.push(BrokerAlarm {
+        code: code.to_owned(),
+        message: message.to_owned(),
+        since: Some(Timestamp(id.into())),
+    });
+}
+
+fn codes(facts: &Facts) -> Vec<String> {
+    facts.findings().into_iter().map(|finding| finding.code).collect()
+}
+
+#[test]
+fn a_dead_node_is_one_finding_with_all_its_effects() {
+    let mut facts = facts(&[1, 2]);
+    kill(&mut facts, 3);
+    let blocked = BlockedPartition {
+        topic: "t".to_owned(),
+        code: "no-target".to_owned(),
+        message: "why".to_owned(),
+        leaving: vec![3],
+        ..Default::default()
+    };
+    facts.plan = Ok(Some(Plan { blocked: vec![blocked], ..Plan::default() }));
+    let [finding] = &facts.findings()[..] else { panic!("{:?}", facts.findings()) };
+    assert_eq!(
+        (finding.code.as_str(), finding.since, finding.severity),
+        ("broker-down", Some(Timestamp(40_000)), Severity::AtRisk)
+    );
+    assert_eq!(finding.evidence, ["1 partition with a replica out of sync: t-0", "t-0 cannot move: why"]);
+}
+
+#[test]
+fn a_replica_is_behind_only_if_nothing_explains_it() {
+    assert_eq!(codes(&facts(&[1, 2, 3])), [""; 0]);
+    let mut lagging = facts(&[1, 2]);
+    assert_eq!(codes(&lagging), ["replica-behind"]);
+    let dir = LogDirDescription {
+        path: "/d".to_owned(),
+        error: None,
+        total_bytes: Some(1 << 40),
+        usable_bytes: Some(1),
+        replicas: Vec::new(),
+    };
+    broker(&mut lagging, 3).dirs.push(dir);
+    assert_eq!(codes(&lagging), ["disk-full"]);
+
+    let mut moving = facts(&[1, 2]);
+    let partition = TopicPartition::new(TopicName::new("t").unwrap(), PartitionId(0));
+    moving.reassignments.push(Reassignment {
+        partition,
+        replicas: ids(&[1, 2, 3]),
+        adding: ids(&[3]),
+        removing: Vec::new(),
+    });
+    assert_eq!(codes(&moving), [""; 0]);
+    moving.minimums.insert("t".to_owned(), 3);
+    assert_eq!(moving.findings()[0].severity, Severity::Failing, "producers wait for the new replica");
+}
+
+#[test]
+fn a_cut_is_one_finding_for_both_ends() {
+    let mut facts = facts(&[1, 2]);
+    alarm(&mut facts, 3, "fetch-failing", "cannot fetch from broker 1");
+    alarm(&mut facts, 3, "peer-unreachable", "cannot reach broker 1");
+    alarm(&mut facts, 1, "peer-unreachable", "cannot reach broker 3");
+    let [finding] = &facts.findings()[..] else { panic!("{:?}", facts.findings()) };
+    assert_eq!(
+        (finding.code.as_str(), finding.since, finding.nodes.len()),
+        ("peer-unreachable", Some(Timestamp(1)), 2)
+    );
+}
+
+#[test]
+fn an_alarm_brings_its_command() {
+    let mut facts = facts(&[1, 2, 3]);
+    alarm(&mut facts, 2, "no-sound-copy", "t-0 is lost; `klamm partition accept-loss t-0` skips it");
+    assert_eq!(facts.findings()[0].command, "klamm partition accept-loss t-0");
+}
+
+#[test]
+fn partitions_without_a_leader_are_blamed_on_the_brokers_that_are_gone() {
+    let mut facts = facts(&[]);
+    assert_eq!(codes(&facts), ["partition-offline"]);
+    kill(&mut facts, 2);
+    assert_eq!(codes(&facts), ["broker-down"]);
+    assert_eq!(facts.findings()[0].severity, Severity::Failing);
+}
+
+#[test]
+fn what_was_not_seen_is_never_healthy() {
+    let (silent, refused) = (Missing::Silent("late".to_owned()), Missing::Refused("denied".to_owned()));
+    let well = || facts(&[1, 2, 3]);
+    assert_eq!(
+        codes(&Facts { quorum: Err(silent.clone()), plan: Err(silent.clone()), ..well() }),
+        ["no-quorum"]
+    );
+    assert_eq!(codes(&Facts { quorum: Err(refused.clone()), ..well() }), ["unseen"]);
+    assert_eq!(codes(&Facts { plan: Err(silent.clone()), ..well() }), ["unseen"]);
+    for (missing, code) in [(silent, "broker-unreachable"), (refused, "unseen")] {
+        let mut facts = well();
+        facts.brokers.insert(BrokerId(2), Err(missing));
+        assert_eq!(codes(&facts), [code]);
+    }
+}

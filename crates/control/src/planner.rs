@@ -1,0 +1,243 @@
+//! Decides which replicas move, and where to (`docs/internals/protocols/planner.md`).
+//!
+//! ```text
+//!   image (replicas, wishes) ─┐
+//!   Loads (sizes, disks) ─────┼─▶ Layout ─▶ required moves ─▶ racks ─▶ disks ─▶ counts ─▶ bytes ─▶ leaders
+//!   Presence (who is down) ───┘                └─▶ step: the moves that may begin now; forecast: all of them
+//! ```
+//!
+//! The metadata stores wishes and the moves under way, never a plan. So a new active controller needs no state of its
+//! predecessor.
+
+mod counts;
+mod disks;
+mod forecast;
+mod layout;
+mod leaders;
+mod loads;
+mod pace;
+mod required;
+mod situation;
+mod under_way;
+
+use std::collections::BTreeMap;
+
+use klamm_metadata::{
+    ConfigResource, METADATA_VERSION, MetadataImage, MetadataRecord, MoveReason, NodeWish, PLANNER_LEVEL,
+    PlannerMarks, Wish,
+};
+use klamm_types::{BrokerId, PartitionId, Timestamp, TopicId};
+
+use self::layout::{Layout, Progress, Slots};
+use self::loads::Loads;
+use self::pace::Pace;
+use self::situation::{Presence, Situation};
+use crate::decision::draft::Draft;
+use crate::partitions::reassignment::cancelled;
+use crate::{ControlResult, ENTRY_RECORDS_MAX, ReplicationControl, Voters};
+
+pub use self::forecast::{Forecast, NodeForecast};
+pub use self::layout::Move;
+pub use self::loads::{Latencies, LoadReport};
+pub use self::situation::Wait;
+pub use self::under_way::{Blocked, Obstacle};
+
+/// How long a partition stays where it is after a move for its size, in milliseconds. Sizes change, so such moves could
+/// otherwise go back and forth.
+const COOL_DOWN_MS: i64 = 3_600_000;
+
+type Key = (TopicId, PartitionId);
+
+/// What the active controller remembers for planning. All of it is in memory only.
+#[derive(Clone, Debug, Default)]
+pub struct Planner {
+    loads: Loads,
+    pace: Pace,
+    presence: Presence,
+    /// When partitions were moved for their size.
+    cooling: BTreeMap<Key, Timestamp>,
+}
+
+/// What one step has decided.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Step {
+    pub started: Vec<Move>,
+    /// The planner's own moves that are no longer wanted, or cannot end.
+    pub cancelled: usize,
+    pub fulfilled: Vec<Wish>,
+    /// The caller removes this voter.
+    pub vote_to_remove: Option<BrokerId>,
+    /// Whether the next step should follow soon.
+    pub is_busy: bool,
+}
+
+impl Planner {
+    /// Takes a broker's report. Returns how many bytes a second the broker may copy for moves.
+    pub fn on_load(&mut self, control: ReplicationControl<'_>, report: &LoadReport, now: Timestamp) -> u64 {
+        self.loads.on_report(control.image, report, now);
+        self.pace.on_report(report, now)
+    }
+
+    /// Whether `broker` has reported the sizes of all its partitions.
+    #[must_use]
+    pub fn knows_load_of(&self, broker: BrokerId) -> bool {
+        self.loads.disk(broker).is_some()
+    }
+
+    /// Cancels moves, or else begins those for which there is room and ends the wishes that are fulfilled. `now` is
+    /// monotonic.
+    pub fn step(
+        &mut self,
+        control: ReplicationControl<'_>,
+        voters: &Voters,
+        now: Timestamp,
+    ) -> ControlResult<Step> {
+        let mut draft = Draft::new(control.image);
+        let mut step = Step::default();
+        if !is_available(control.image) {
+            return ControlResult::stepwise(draft.records, step);
+        }
+        self.presence.observe(control.image, now);
+        self.loads.forget_gone(control.image);
+        self.cooling.retain(|_, at| now.millis_since(*at) < COOL_DOWN_MS);
+        let situation = Situation::new(control, self, now);
+        let mut layout = Layout::new(&situation, Slots::Limited);
+        step.cancelled = cancel_unwanted(&mut draft, &situation, &layout);
+        if situation.unpins {
+            unpin(&mut draft, control);
+        }
+        if draft.records.is_empty() {
+            let progress = layout.improve(situation.may_balance() && situation.wait.is_none());
+            step.started = layout.take_moves();
+            step.started.iter().for_each(|planned| start(&mut draft, control, planned));
+            end_wishes(&mut draft, &mut step, &situation, progress, voters);
+        }
+        step.is_busy = !draft.records.is_empty() || !layout.under_way.is_empty();
+        self.cooling.extend(layout.moved_for_size.into_iter().map(|key| (key, now)));
+        ControlResult::stepwise(draft.records, step)
+    }
+
+    /// Everything that the steps from now on would do, if no load changed.
+    #[must_use]
+    pub fn forecast(&self, control: ReplicationControl<'_>, now: Timestamp) -> Forecast {
+        Forecast::new(&Situation::new(control, self, now))
+    }
+}
+
+/// The record that stores `wish`.
+pub(crate) fn store(wish: Wish) -> MetadataRecord {
+    MetadataRecord::ConfigChanged {
+        resource: ConfigResource::Planner,
+        key: wish.key(),
+        value: Some(wish.value()),
+    }
+}
+
+pub(crate) fn withdraw(wish: Wish) -> MetadataRecord {
+    MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key: wish.key(), value: None }
+}
+
+fn cancel_unwanted(draft: &mut Draft, situation: &Situation<'_>, layout: &Layout) -> usize {
+    let control = situation.control;
+    let unwanted = layout.under_way.iter().filter(|one| one.is_unwanted);
+    for located in unwanted.filter_map(|one| control.locate_id(one.planned.topic, one.planned.partition)) {
+        // If only new replicas are in sync, the move has to go on.
+        let target = cancelled(located.registration).ok();
+        let record = target.and_then(|target| control.change_to(located, target, located.registration.marks));
+        record.into_iter().for_each(|record| draft.push(record));
+    }
+    draft.records.len()
+}
+
+/// Removes some pins. Once none is left, the wish becomes an ordinary one.
+fn unpin(draft: &mut Draft, control: ReplicationControl<'_>) {
+    if !draft.records.is_empty() {
+        return;
+    }
+    let pinned = control.partitions().filter(|located| located.registration.marks.is_pinned);
+    for located in pinned.take(ENTRY_RECORDS_MAX) {
+        let marks = PlannerMarks { is_pinned: false, ..located.registration.marks };
+        let record = control.change_to(located, located.registration.as_ref().clone(), marks);
+        record.into_iter().for_each(|record| draft.push(record));
+    }
+    if draft.records.is_empty() {
+        draft.push(store(Wish::Balance { unpins: false }));
+    }
+}
+
+fn start(draft: &mut Draft, control: ReplicationControl<'_>, planned: &Move) {
+    let Some(located) = control.locate_id(planned.topic, planned.partition) else { return };
+    let target = control.redirected(located.registration, &planned.to, true);
+    let target = target.unwrap_or_else(|error| panic!("planned {planned:?}, which cannot be: {error}"));
+    let marks = PlannerMarks { planned_move: planned.reason, ..located.registration.marks };
+    control.change_to(located, target, marks).into_iter().for_each(|record| draft.push(record));
+}
+
+fn end_wishes(
+    draft: &mut Draft,
+    step: &mut Step,
+    situation: &Situation<'_>,
+    progress: Progress,
+    voters: &Voters,
+) {
+    let image = situation.control.image;
+    for wish in image.wishes() {
+        let is_fulfilled = match wish {
+            Wish::AutomaticByDefault => false,
+            Wish::Balance { .. } => progress == Progress::Balanced,
+            Wish::Replicas(topic, count) => image.topics.topic(topic).is_none_or(|topic| {
+                let mut partitions = topic.partitions();
+                partitions
+                    .all(|(_, known)| !known.is_reassigning() && known.replicas.len() == usize::from(count))
+            }),
+            Wish::Node(id, _) if image.topics.load(id).replicas > 0 => false,
+            Wish::Node(id, NodeWish::Drain) => image.cluster.broker(id).is_none(),
+            Wish::Node(id, _) if voters.all.contains(&id) => {
+                step.vote_to_remove =
+                    step.vote_to_remove.or(voters.obstacle_to_removal(id).is_none().then_some(id));
+                false
+            }
+            Wish::Node(id, _) => unregister_if_stopped(draft, situation, id),
+        };
+        if is_fulfilled {
+            draft.push(withdraw(wish));
+            step.fulfilled.push(wish);
+        }
+    }
+}
+
+/// Returns whether the empty broker has no registration now. One that still runs would only register again.
+fn unregister_if_stopped(draft: &mut Draft, situation: &Situation<'_>, broker: BrokerId) -> bool {
+    let Some(registration) = situation.control.image.cluster.broker(broker) else { return true };
+    let has_stopped = registration.fenced && (registration.shutting_down || situation.is_long_down(broker));
+    if has_stopped {
+        draft.push(MetadataRecord::BrokerUnregistered { broker, epoch: registration.epoch });
+    }
+    has_stopped
+}
+
+/// The name of a reason in the manual and in logs.
+#[must_use]
+pub fn reason_name(planned: &Move) -> &'static str {
+    match planned.reason {
+        None => "operator",
+        Some(MoveReason::Drain) => "drain",
+        Some(MoveReason::Rebuild) => "rebuild",
+        Some(MoveReason::Factor) => "factor",
+        Some(MoveReason::Rack) => "rack",
+        Some(MoveReason::Disk) => "disk",
+        Some(MoveReason::Balance) if planned.only_reorders() => "leader",
+        Some(MoveReason::Balance) => "balance",
+    }
+}
+
+/// Whether the metadata can store wishes and marks.
+#[must_use]
+pub fn is_available(image: &MetadataImage) -> bool {
+    image.features.level(METADATA_VERSION) >= PLANNER_LEVEL
+}
+
+/// The marks of a partition whose replicas an operator has chosen.
+pub(crate) fn pinned(image: &MetadataImage) -> PlannerMarks {
+    PlannerMarks { is_pinned: is_available(image), planned_move: None }
+}

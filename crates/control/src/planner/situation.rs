@@ -1,0 +1,176 @@
+//! What the planner is asked and allowed to do at one moment: wishes, settings, and the brokers that are down.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use klamm_metadata::{ConfigResource, MetadataImage, MoveReason, NodeWish, Wish};
+use klamm_types::{BrokerId, Timestamp, TopicId};
+
+use super::Planner;
+use crate::ReplicationControl;
+
+const ENABLE: &str = "klamm.planner.enable";
+const SETTLE_MS: &str = "klamm.planner.settle.ms";
+const REBUILD_AFTER_MS: &str = "klamm.planner.rebuild.after.ms";
+
+/// Since when each registered broker has been active or not. A new controller counts from its first step, so that it
+/// takes no broker for dead that it has not watched (Redpanda's issue 5894).
+#[derive(Clone, Debug, Default)]
+pub(super) struct Presence(BTreeMap<BrokerId, (bool, Timestamp)>);
+
+impl Presence {
+    pub(super) fn observe(&mut self, image: &MetadataImage, now: Timestamp) {
+        self.0.retain(|id, (was_active, _)| {
+            image.cluster.broker(*id).is_some_and(|known| known.is_active() == *was_active)
+        });
+        for broker in image.cluster.brokers() {
+            self.0.entry(broker.id).or_insert((broker.is_active(), now));
+        }
+    }
+
+    /// For how long `broker` has been as active as it is in `image`.
+    fn millis(&self, image: &MetadataImage, broker: BrokerId, now: Timestamp) -> i64 {
+        let known =
+            self.0.get(&broker).filter(|(was_active, _)| *was_active == image.cluster.is_active(broker));
+        known.map_or(0, |(_, since)| now.millis_since(*since))
+    }
+}
+
+/// Why moves that only improve the cluster do not begin.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Wait {
+    Down(BrokerId),
+    Unreported(BrokerId),
+    Settling { broker: BrokerId, left_ms: i64 },
+}
+
+impl fmt::Display for Wait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Down(broker) => write!(f, "broker {broker}, which is down"),
+            Self::Unreported(broker) => write!(f, "broker {broker} to report the sizes of its logs"),
+            Self::Settling { broker, left_ms } => {
+                write!(f, "{} s more after the start of broker {broker} ({SETTLE_MS})", left_ms / 1_000 + 1)
+            }
+        }
+    }
+}
+
+pub(super) struct Situation<'a> {
+    pub(super) control: ReplicationControl<'a>,
+    pub(super) memory: &'a Planner,
+    pub(super) now: Timestamp,
+    pub(super) is_automatic: bool,
+    is_balance_wished: bool,
+    pub(super) unpins: bool,
+    pub(super) factors: BTreeMap<TopicId, usize>,
+    /// The brokers that are to lose their replicas.
+    pub(super) leaving: BTreeMap<BrokerId, MoveReason>,
+    pub(super) replacements: BTreeMap<BrokerId, BrokerId>,
+    pub(super) wait: Option<Wait>,
+    settle_ms: i64,
+}
+
+impl<'a> Situation<'a> {
+    pub(super) fn new(control: ReplicationControl<'a>, memory: &'a Planner, now: Timestamp) -> Self {
+        let ReplicationControl { image, config } = control;
+        let setting = |key| image.configs.value(&ConfigResource::BrokerDefault, key).map(str::trim);
+        let millis = |key, default| setting(key).and_then(|text| text.parse().ok()).unwrap_or(default);
+        let enable = setting(ENABLE).map(|text| text.eq_ignore_ascii_case("true")).or(config.planner_enable);
+        let mut this = Self {
+            control,
+            memory,
+            now,
+            is_automatic: enable
+                .unwrap_or_else(|| image.wishes().any(|wish| wish == Wish::AutomaticByDefault)),
+            is_balance_wished: false,
+            unpins: false,
+            factors: BTreeMap::new(),
+            leaving: BTreeMap::new(),
+            replacements: BTreeMap::new(),
+            wait: None,
+            settle_ms: millis(SETTLE_MS, config.planner_settle_ms),
+        };
+        if this.is_automatic {
+            this.give_up_brokers(millis(REBUILD_AFTER_MS, config.planner_rebuild_after_ms));
+        }
+        image.wishes().for_each(|wish| this.add(wish));
+        this.wait = this.find_wait();
+        this
+    }
+
+    fn add(&mut self, wish: Wish) {
+        match wish {
+            Wish::Node(id, wish) => {
+                self.leaving.insert(id, MoveReason::Drain);
+                if let NodeWish::Replace(other) = wish {
+                    self.replacements.insert(id, other);
+                }
+            }
+            Wish::Balance { unpins } => (self.is_balance_wished, self.unpins) = (true, unpins),
+            Wish::Replicas(topic, count) => _ = self.factors.insert(topic, count.into()),
+            Wish::AutomaticByDefault => {}
+        }
+    }
+
+    /// If half of the brokers are down and they are not one rack, the cause is likely to be another than their disks.
+    fn give_up_brokers(&mut self, after_ms: i64) {
+        let image = self.control.image;
+        let unregistered = image.topics.loaded_brokers().filter(|id| image.cluster.broker(*id).is_none());
+        self.leaving.extend(unregistered.map(|id| (id, MoveReason::Rebuild)));
+        let down: Vec<_> = image.cluster.brokers().filter(|broker| broker.fenced).collect();
+        let racks: BTreeSet<_> = down.iter().map(|broker| &broker.rack).collect();
+        let is_one_rack = racks.len() == 1
+            && !racks.contains(&None)
+            && image.cluster.brokers().any(|broker| !racks.contains(&broker.rack));
+        if down.is_empty() || (down.len() * 2 >= image.cluster.brokers().count() && !is_one_rack) {
+            return;
+        }
+        // A predecessor of this controller has waited for these already.
+        let rebuilt = image
+            .topics
+            .partitions()
+            .filter(|(_, _, known)| known.marks.planned_move == Some(MoveReason::Rebuild));
+        let begun: BTreeSet<_> = rebuilt.flat_map(|(_, _, known)| known.removing.iter().copied()).collect();
+        for broker in down {
+            if begun.contains(&broker.id) || self.millis(broker.id) >= after_ms {
+                self.leaving.insert(broker.id, MoveReason::Rebuild);
+            }
+        }
+    }
+
+    fn find_wait(&self) -> Option<Wait> {
+        let image = self.control.image;
+        let staying = image.cluster.brokers().filter(|broker| !self.leaving.contains_key(&broker.id));
+        let wait_for = |broker: BrokerId| {
+            let left_ms = self.settle_ms - self.millis(broker);
+            if !image.cluster.is_active(broker) {
+                (image.topics.load(broker).replicas > 0 || left_ms > 0).then_some(Wait::Down(broker))
+            } else if !self.memory.knows_load_of(broker) {
+                Some(Wait::Unreported(broker))
+            } else {
+                (left_ms > 0 && !self.is_balance_wished).then_some(Wait::Settling { broker, left_ms })
+            }
+        };
+        staying.filter_map(|broker| wait_for(broker.id)).min_by_key(|wait| match wait {
+            Wait::Down(_) => i64::MIN,
+            Wait::Unreported(_) => i64::MIN + 1,
+            Wait::Settling { left_ms, .. } => -left_ms,
+        })
+    }
+
+    fn millis(&self, broker: BrokerId) -> i64 {
+        self.memory.presence.millis(self.control.image, broker, self.now)
+    }
+
+    /// Whether moves are wanted that only improve the cluster.
+    pub(super) fn may_balance(&self) -> bool {
+        self.is_automatic || self.is_balance_wished
+    }
+
+    /// Whether `broker` is down for longer than a restart takes.
+    pub(super) fn is_long_down(&self, broker: BrokerId) -> bool {
+        let cluster = &self.control.image.cluster;
+        cluster.broker(broker).is_none_or(|known| known.fenced && self.millis(broker) >= self.settle_ms)
+    }
+}

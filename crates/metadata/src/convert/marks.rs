@@ -1,0 +1,32 @@
+//! The planner's marks of a partition, to and from their message.
+
+use klamm_pb::metadata::v1 as pb;
+
+use super::RecordError;
+use crate::{MoveReason, PlannerMarks};
+
+const REASONS: [(MoveReason, pb::MoveReason); 6] = [
+    (MoveReason::Drain, pb::MoveReason::Drain),
+    (MoveReason::Rebuild, pb::MoveReason::Rebuild),
+    (MoveReason::Factor, pb::MoveReason::Factor),
+    (MoveReason::Rack, pb::MoveReason::Rack),
+    (MoveReason::Disk, pb::MoveReason::Disk),
+    (MoveReason::Balance, pb::MoveReason::Balance),
+];
+
+pub(super) fn to_pb(marks: PlannerMarks) -> pb::PlannerMarks {
+    let row = REASONS.iter().find(|(reason, _)| Some(*reason) == marks.planned_move);
+    pb::PlannerMarks { is_pinned: marks.is_pinned, planned_move: row.map(|(_, stored)| i32::from(*stored)) }
+}
+
+pub(super) fn from_pb(message: pb::PlannerMarks) -> Result<PlannerMarks, RecordError> {
+    let reason = |number: i32| {
+        let row = REASONS.iter().find(|(_, stored)| i32::from(*stored) == number);
+        row.map(|(reason, _)| *reason)
+            .ok_or(RecordError::BadField { field: "planned_move", value: number.into() })
+    };
+    Ok(PlannerMarks {
+        is_pinned: message.is_pinned,
+        planned_move: message.planned_move.map(reason).transpose()?,
+    })
+}

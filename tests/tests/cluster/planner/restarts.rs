@@ -1,0 +1,72 @@
+//! Rolling restarts need no other gate than `/readyz`.
+
+use std::time::Duration;
+
+use klamm_client::ProducerOptions;
+use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::workload::Writers;
+
+use super::{assert_nothing_lost, eager, get, total};
+use crate::admin::verbs::Verbs;
+use crate::{SECOND, create};
+
+async fn until_readyz(cluster: &Cluster, id: u16, text: &str) {
+    let reached = wait_for(text, 60 * SECOND, async || {
+        let response = get(cluster, id, "/readyz").await?;
+        if response.contains(text) { Ok(()) } else { Err(response) }
+    });
+    reached.await.unwrap();
+}
+
+#[tokio::test]
+async fn a_node_is_ready_once_it_is_in_sync_and_the_next_one_waits_for_that() {
+    let mut cluster = Cluster::start(&eager().with("klamm.shutdown.timeout.ms", "300000")).await.unwrap();
+    let verbs = Verbs::at(&cluster, 3);
+    create(&cluster.admin(), "orders", 1).await;
+    verbs.rows("config set brokers follower.replication.throttled.rate=1").await;
+    verbs.rows("topic alter orders -c follower.replication.throttled.replicas=*").await;
+    verbs.rows("node can-stop 1 --wait 60").await;
+    cluster.node(1).terminate(60 * SECOND).await.unwrap();
+    verbs.rows("perf produce --topic orders --records 4000 --record-size 1000").await;
+    cluster.node(1).restart().unwrap();
+    until_readyz(&cluster, 1, "1 replicas are not in sync yet").await;
+    assert!(get(&cluster, 1, "/readyz").await.unwrap().starts_with("HTTP/1.1 503"));
+    assert_eq!(verbs.run(&["node", "can-stop", "2"]).await.status.code(), Some(1));
+    super::why::expect(&verbs, "", "replica-behind").await;
+
+    cluster.node(2).send_terminate().unwrap();
+    let waiting = wait_for("its warning", 60 * SECOND, async || {
+        let log = cluster.node(2).log_end(50);
+        if log.contains("waiting until this node may stop") { Ok(()) } else { Err(log) }
+    });
+    waiting.await.unwrap();
+    verbs.rows("topic produce orders --value meanwhile").await;
+    verbs.rows("config unset brokers follower.replication.throttled.rate").await;
+    until_readyz(&cluster, 1, "HTTP/1.1 200").await;
+    cluster.node(2).ended(60 * SECOND).await.unwrap();
+    verbs.rows("topic produce orders --value afterwards").await;
+}
+
+#[ignore = "a long campaign"]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hundred_rolling_restarts_refuse_no_record() {
+    let mut cluster = Cluster::start(&eager()).await.unwrap();
+    let partitions = create(&cluster.admin(), "orders", 12).await;
+    let writers = Writers::with_values_of(
+        1_000,
+        &cluster.client(),
+        &ProducerOptions::default(),
+        &partitions,
+        Duration::from_millis(10),
+    );
+    for id in (1..=3).cycle().take(300) {
+        // Each node's counters begin again with it.
+        for other in 1..=3 {
+            assert!(total(&cluster, other, "NOT_ENOUGH_REPLICAS").await < 1.0, "node {other}");
+        }
+        cluster.node(id).terminate(60 * SECOND).await.unwrap();
+        cluster.node(id).restart().unwrap();
+        until_readyz(&cluster, id, "HTTP/1.1 200").await;
+    }
+    assert_nothing_lost(&cluster, &writers.stop().await).await;
+}

@@ -1,0 +1,120 @@
+//! What operators ask of the planner, and what it refuses.
+
+use klamm_tests::cluster::{Cluster, ClusterSpec, NodeRoles, wait_for};
+use serde_json::json;
+
+use super::{column, status, until_status};
+use crate::admin::verbs::Verbs;
+use crate::{SECOND, create, create_with, three};
+
+async fn assert_refused(verbs: &Verbs, line: &str, reason: &str) {
+    let before = status(verbs).await;
+    let output = verbs.run(&line.split(' ').collect::<Vec<_>>()).await;
+    assert!(
+        !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(reason),
+        "{line}: {output:?}"
+    );
+    let after = status(verbs).await;
+    assert_eq!(
+        ["state", "final_replicas", "voter"].map(|field| column(&after, field)),
+        ["state", "final_replicas", "voter"].map(|field| column(&before, field))
+    );
+}
+
+#[tokio::test]
+async fn an_impossible_wish_is_refused_and_a_possible_one_changes_the_factor() {
+    let cluster = Cluster::start(&three()).await.unwrap();
+    let verbs = Verbs::at(&cluster, 1);
+    create(&cluster.admin(), "orders", 3).await;
+    for line in ["node drain 3 --yes", "cluster drain 3 --yes", "node remove 3 --yes"] {
+        assert_refused(&verbs, line, "it needs 3 brokers, and only 2 can have replicas").await;
+    }
+    assert_refused(&verbs, "topic alter orders -r 4", "it needs 4 brokers, and only 3").await;
+    for line in
+        ["node drain 9 --yes", "node cancel 9", "node can-stop 9", "node replace 9 1 --yes", "why node/9"]
+    {
+        assert_refused(&verbs, line, "there is no node 9").await;
+    }
+    assert_refused(&verbs, "node add 9 --timeout 1", "no broker 9 is active").await;
+
+    assert_eq!(verbs.rows("topic alter orders -r 2 --dry-run").await.len(), 3);
+    assert_eq!(column(&status(&verbs).await, "final_replicas"), [3; 3]);
+    for factor in [2, 3] {
+        verbs.rows(&format!("topic alter orders -r {factor}")).await;
+        assert_eq!(column(&status(&verbs).await, "replicas"), [factor; 3]);
+    }
+}
+
+#[tokio::test]
+async fn the_last_voter_stays() {
+    let cluster = Cluster::start(&ClusterSpec { nodes: 1, ..ClusterSpec::default() }).await.unwrap();
+    assert_refused(&Verbs::at(&cluster, 1), "node remove 1 --yes", "node 1 is the last voter").await;
+}
+
+#[tokio::test]
+async fn a_throttled_drain_is_healthy_and_can_be_repeated_and_cancelled() {
+    let cluster = Cluster::start(&three().with("klamm.planner.enable", "false")).await.unwrap();
+    let verbs = Verbs::at(&cluster, 1);
+    create_with(&cluster.admin(), "orders", 1, 2).await;
+    verbs.rows("partition move orders-0=1,2 --wait").await;
+    verbs.rows("perf produce --topic orders --records 4000 --record-size 1000").await;
+    verbs.rows("config set brokers follower.replication.throttled.rate=1").await;
+    verbs.rows("topic alter orders -c follower.replication.throttled.replicas=*").await;
+    for _ in 0..2 {
+        assert_eq!(verbs.rows("cluster drain 2 --yes --no-wait").await[0]["to"], json!([1, 3]));
+        until_status(&verbs, "the move", |status| status["moves_under_way"] == 1).await;
+    }
+    verbs.rows("cluster health --wait 10").await;
+    assert!(verbs.rows("why").await.is_empty());
+    assert_eq!(verbs.rows("node cancel 2").await[0]["moves"], 1);
+    until_status(&verbs, "its end", |status| column(status, "replicas") == [1, 1, 0]).await;
+}
+
+#[tokio::test]
+async fn a_cordoned_broker_gets_no_replicas() {
+    let cluster = Cluster::start(&three()).await.unwrap();
+    let verbs = Verbs::at(&cluster, 1);
+    // Nodes run in their homes, so this relative path names the directory (KAFKA-20901).
+    verbs.rows("config set broker/3 cordoned.log.dirs=data").await;
+    until_status(&verbs, "the cordon", |status| column(status, "state")[2] == "up, cordoned").await;
+    create_with(&cluster.admin(), "orders", 4, 2).await;
+    assert_eq!(column(&status(&verbs).await, "final_replicas"), [4, 4, 0]);
+    verbs.rows("config unset broker/3 cordoned.log.dirs").await;
+    until_status(&verbs, "its end", |status| column(status, "state")[2] == "up").await;
+}
+
+/// In the end, the settings of broker 3 name no controller that exists.
+#[tokio::test]
+async fn the_only_voter_is_replaced_without_a_change_of_any_file() {
+    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() };
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    create_with(&cluster.admin(), "orders", 2, 1).await;
+    Verbs::at(&cluster, 1).rows("topic produce orders --value kept").await;
+    cluster.add_node(&spec, 2, NodeRoles::Combined).unwrap();
+    cluster.add_node(&spec, 3, NodeRoles::Broker).unwrap();
+    cluster.wait_ready().await.unwrap();
+    let verbs = Verbs::at(&cluster, 3);
+    assert_refused(&verbs, "node replace 1 2 --yes", "give --voter").await;
+    assert_eq!(
+        verbs.rows(&format!("node replace 1 2 --yes --voter {}", cluster.controller_endpoint(2))).await.len(),
+        2
+    );
+    cluster.node(1).terminate(60 * SECOND).await.unwrap();
+    until_status(&verbs, "the end of node 1", |status| column(status, "node") == [2, 3]).await;
+    let file = cluster.home(3).join("data/known-controllers");
+    wait_for("the stored voters", 60 * SECOND, async || {
+        std::fs::metadata(&file).map_err(|error| error.to_string())
+    })
+    .await
+    .unwrap();
+    for id in [2, 3] {
+        cluster.node(id).kill().unwrap();
+        cluster.node(id).restart().unwrap();
+    }
+    cluster.wait_ready().await.unwrap();
+    verbs.rows("cluster health --wait 60 --brokers 2").await;
+    assert_eq!(
+        (column(&status(&verbs).await, "voter"), &verbs.rows("topic consume orders").await[0]["value"]),
+        (vec![json!(true), json!(false)], &json!("kept"))
+    );
+}
