@@ -562,7 +562,10 @@ impl Drop for Cluster {
         {
             let path = dir.keep();
             eprintln!("the cluster's files are kept in {}", path.display());
-            for node in self.nodes.values() {
+            for node in self.nodes.values_mut() {
+                if let Err(ended) = node.check_alive() {
+                    eprintln!("--- {ended}");
+                }
                 eprintln!("--- the end of the log of node {}:\n{}", node.id(), node.log_end(30));
             }
         }
