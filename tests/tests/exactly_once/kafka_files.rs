@@ -121,6 +121,8 @@ fn copy_files(cluster: &Cluster, topics: &[&str], is_wanted: fn(&str) -> bool) {
             fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
         names.filter(|name| name != "partition.metadata").collect()
     };
+    // By this file the node would find that the segments are not its own.
+    fs::remove_file(cluster.home(1).join("data/segment-fingerprint-checkpoint")).unwrap();
     for topic in topics {
         let kafkas = workspace().join(format!("tests/interop/golden/kafka-4.3.1/data/{topic}-0"));
         let ours = cluster.home(1).join(format!("data/{topic}-0"));
