@@ -230,14 +230,13 @@ async fn groups_without_members_get_their_letters_and_their_alarm_after_a_restar
     for group in ["a", "b", "c"] {
         reject(&cluster, group, "dlq.late", true, 1).await;
     }
-    for node in 1..=3 {
-        cluster.node(node).kill().unwrap();
+    // A coordinator may load before its broker serves, which depends on the order of the starts.
+    for order in [[1, 2, 3], [2, 3, 1], [3, 1, 2]] {
+        order.into_iter().for_each(|node| cluster.node(node).kill().unwrap());
+        order.into_iter().for_each(|node| cluster.node(node).restart().unwrap());
+        cluster.wait_ready().await.unwrap();
+        until_alarm(&cluster, Some("creates it (2 more")).await;
     }
-    for node in 1..=3 {
-        cluster.node(node).restart().unwrap();
-    }
-    cluster.wait_ready().await.unwrap();
-    until_alarm(&cluster, Some("creates it (2 more")).await;
 
     create_topic(&cluster.admin(), "dlq.late", 1, &[(ACCEPTS_LETTERS, "true")]).await;
     let letters = until_letters(&cluster, "dlq.late", 3).await;
