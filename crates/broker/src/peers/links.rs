@@ -28,7 +28,7 @@ pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// A link is dead when its pings have failed for this long.
 const DEAD_AFTER_MS: i64 = 1_000;
 /// A dead link raises an alarm when its pings have failed for this long. A broker that has died is fenced by then.
-const ALARM_AFTER_MS: i64 = 2_500;
+const ALARM_AFTER_MS: i64 = 2_000;
 /// The most errors that an alarm names.
 const ERRORS_MAX: usize = 3;
 /// A timeout that is noticed later than this shows that this process was paused.
