@@ -14,6 +14,7 @@ mod start;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use klamm_log::{LogError, ManagerError};
 use klamm_metadata::{Endpoint, FeatureRange, IncarnationId};
@@ -135,6 +136,7 @@ pub struct Broker {
     tasks: parking_lot::Mutex<JoinSet<()>>,
     pub(crate) alarm_sources: parking_lot::Mutex<Vec<crate::alarms::AlarmSource>>,
     pub(crate) alarm_starts: parking_lot::Mutex<BTreeMap<AlarmCode, Timestamp>>,
+    pub(crate) is_no_voter: AtomicBool,
 }
 
 impl fmt::Debug for Broker {
@@ -177,6 +179,12 @@ impl Broker {
     #[must_use]
     pub fn isolation(&self) -> watch::Receiver<Isolation> {
         self.isolation.clone()
+    }
+
+    /// Whether the active controller has said that this node has no vote in the metadata quorum.
+    #[must_use]
+    pub fn is_no_voter(&self) -> bool {
+        self.is_no_voter.load(Ordering::Relaxed)
     }
 
     pub(crate) fn move_throttle(&self) -> &MoveThrottle {

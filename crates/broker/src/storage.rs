@@ -1,6 +1,7 @@
 //! The log directories and their disks, and the background work on logs: compaction, moves and repair.
 
 pub mod cleaner;
+pub mod cordon;
 pub(crate) mod disks;
 pub mod log_dirs;
 pub mod moves;

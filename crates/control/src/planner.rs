@@ -120,7 +120,10 @@ impl Planner {
     /// Everything that the steps from now on would do, if no load changed.
     #[must_use]
     pub fn forecast(&self, control: ReplicationControl<'_>, now: Timestamp) -> Forecast {
-        Forecast::new(&Situation::new(control, self, now))
+        let situation = Situation::new(control, self, now);
+        let mut draft = Draft::new(control.image);
+        cancel_unwanted(&mut draft, &situation, &Layout::new(&situation, Slots::Unlimited));
+        Forecast::new(&Situation::new(ReplicationControl::new(draft.image(), control.config), self, now))
     }
 }
 
@@ -181,6 +184,7 @@ fn end_wishes(
     voters: &Voters,
 ) {
     let image = situation.control.image;
+    let is_empty = |id| image.topics.load(id).replicas == 0;
     for wish in image.wishes() {
         let is_fulfilled = match wish {
             Wish::AutomaticByDefault => false,
@@ -190,14 +194,16 @@ fn end_wishes(
                 partitions
                     .all(|(_, known)| !known.is_reassigning() && known.replicas.len() == usize::from(count))
             }),
-            Wish::Node(id, _) if image.topics.load(id).replicas > 0 => false,
-            Wish::Node(id, NodeWish::Drain) => image.cluster.broker(id).is_none(),
+            Wish::Node(id, NodeWish::Drain) => is_empty(id) && image.cluster.broker(id).is_none(),
             Wish::Node(id, _) if voters.all.contains(&id) => {
-                step.vote_to_remove =
-                    step.vote_to_remove.or(voters.obstacle_to_removal(id).is_none().then_some(id));
+                // The vote of a dead node helps nobody, so it does not wait for replicas that may never move.
+                let is_dead = !voters.up_to_date.contains(&id) && !image.cluster.is_active(id);
+                if (is_empty(id) || is_dead) && voters.obstacle_to_removal(id).is_none() {
+                    step.vote_to_remove.get_or_insert(id);
+                }
                 false
             }
-            Wish::Node(id, _) => unregister_if_stopped(draft, situation, id),
+            Wish::Node(id, _) => is_empty(id) && unregister_if_stopped(draft, situation, id),
         };
         if is_fulfilled {
             draft.push(withdraw(wish));

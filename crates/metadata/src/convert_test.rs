@@ -299,8 +299,8 @@ fn impossible_fields_are_refused() {
     let level = pb::FeatureLevelSet { name: "f".to_owned(), level: 65_536 }.encode_to_vec();
     let expected = RecordError::BadField { field: "level", value: 65_536 };
     assert_eq!(refused(pb::RecordType::FeatureLevelSet, level), expected);
-    let resource = pb::ConfigChanged { resource_type: 9, ..Default::default() }.encode_to_vec();
-    let expected = RecordError::BadField { field: "resource_type", value: 9 };
+    let resource = pb::ConfigChanged { resource_type: 99, ..Default::default() }.encode_to_vec();
+    let expected = RecordError::BadField { field: "resource_type", value: 99 };
     assert_eq!(refused(pb::RecordType::ConfigChanged, resource), expected);
     let orphan = pb::PartitionCreated { topic_id: id, leader: -1, recovery: 1, ..Default::default() };
     let orphan = orphan.encode_to_vec();

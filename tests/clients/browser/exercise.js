@@ -348,7 +348,8 @@ async function odd(page) {
 async function lose(page) {
   await open(page, "/cluster", "3 of 3");
   const lost = await ask("kill");
-  await see(page, `broker ${lost} is offline`);
+  await see(page, `klamm node remove ${lost}`);
+  await see(page, "Spread of data and leaders");
   await see(page, "under-replicated");
   await page.waitForFunction((id) => /^\d/.test(document.querySelectorAll("tbody.rows tr")[id - 1].cells[6].innerText), POLLING, lost);
   await inspect(page, "cluster");

@@ -48,6 +48,14 @@ async fn get(cluster: &Cluster, id: u16, path: &str) -> Result<String, String> {
     request.await.map_err(|error| error.to_string())
 }
 
+async fn until_readyz(cluster: &Cluster, id: u16, text: &str) {
+    let reached = wait_for(text, 60 * SECOND, async || {
+        let response = get(cluster, id, "/readyz").await?;
+        if response.contains(text) { Ok(()) } else { Err(response) }
+    });
+    reached.await.unwrap();
+}
+
 /// The sum of a node's samples whose lines contain `text`.
 async fn total(cluster: &Cluster, id: u16, text: &str) -> f64 {
     let page = get(cluster, id, "/metrics").await.unwrap();

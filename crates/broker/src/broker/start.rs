@@ -172,6 +172,7 @@ impl StartingBroker {
             tasks: parking_lot::Mutex::new(tasks),
             alarm_sources: parking_lot::Mutex::default(),
             alarm_starts: parking_lot::Mutex::default(),
+            is_no_voter: false.into(),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -63,6 +64,7 @@ pub async fn report_loads(
             complete_due = if response.wants_complete { last.at } else { complete_due };
             let voters: Vec<_> = response.voters.iter().filter_map(|address| address.parse().ok()).collect();
             broker.controller().learn_voters(&voters);
+            broker.is_no_voter.store(response.is_no_voter, Ordering::Relaxed);
             on_voters(voters);
         }
         tokio::time::sleep_until(last.at + MOVING_INTERVAL).await;

@@ -15,7 +15,7 @@ use klamm_types::{BrokerEpoch, BrokerId, TopicPartition};
 use super::removed::RemovedLog;
 use super::{Hosted, Key, ReplicaManager};
 use crate::partition::{PartitionHandle, Setup};
-use crate::storage::log_dirs::CORDONED_LOG_DIRS;
+use crate::storage::cordon;
 use crate::storage::moves::DirMoves;
 
 impl ReplicaManager {
@@ -294,7 +294,7 @@ impl ReplicaManager {
             }
         }
         if all {
-            self.dirs.cordon(self.properties(image).get(CORDONED_LOG_DIRS).map_or("", String::as_str));
+            self.dirs.cordon(self.properties(image).get(cordon::SETTING).map_or("", String::as_str));
         }
         let mut touched = BTreeSet::new();
         if !all && names.is_empty() {

@@ -16,9 +16,8 @@ use tokio::sync::watch;
 
 use crate::alarms::{Alarm, AlarmCode};
 use crate::config::BrokerConfig;
+use crate::storage::cordon;
 use crate::storage::disks::{self, Disk};
-
-pub(crate) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogDirStatus {
@@ -93,7 +92,7 @@ impl LogDirs {
                 .collect(),
         };
         dirs.listen();
-        dirs.cordon(config.properties.get(CORDONED_LOG_DIRS).map_or("", String::as_str));
+        dirs.cordon(config.properties.get(cordon::SETTING).map_or("", String::as_str));
         Ok(dirs)
     }
 
@@ -145,15 +144,11 @@ impl LogDirs {
         }
     }
 
-    /// Applies the value of `cordoned.log.dirs`. Relative paths count from the working directory, as in `log.dirs`.
+    /// Applies the value of `cordoned.log.dirs`.
     pub(crate) fn cordon(&self, list: &str) {
-        let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-        let names = |dir: &Path| {
-            list.split(',')
-                .map(str::trim)
-                .any(|item| item == "*" || (!item.is_empty() && absolute(Path::new(item)) == absolute(dir)))
-        };
-        self.manager.directories().iter().for_each(|(dir, _)| dir.set_cordoned(names(dir.path())));
+        for (dir, _) in &self.manager.directories() {
+            dir.set_cordoned(cordon::names(list, dir.path()));
+        }
     }
 
     #[must_use]

@@ -113,6 +113,14 @@ pub(crate) fn print_moves<'a>(
     Ok(rows::print(out, format, rows, (["TOPIC", "PARTITION", "FROM", "TO", "SIZE", "REASON"], cells))?)
 }
 
+/// Why nodes that are being removed still vote.
+pub(crate) fn kept_votes(plan: &Plan) -> impl Iterator<Item = String> {
+    let leaving = plan.nodes.iter().filter(|node| !["", "drain"].contains(&node.wish.as_str()));
+    leaving
+        .filter(|node| !node.vote_obstacle.is_empty())
+        .map(|node| format!("node {} keeps its vote: {}", node.node_id, node.vote_obstacle))
+}
+
 /// How far the moves are, in one line.
 pub(crate) fn progress_text(plan: &Plan) -> String {
     let mut parts = vec![format!(
@@ -131,6 +139,7 @@ pub(crate) fn progress_text(plan: &Plan) -> String {
     if !plan.balancing_waits_for.is_empty() && plan.moves_under_way == 0 {
         parts.push(format!("balancing waits for {}", plan.balancing_waits_for));
     }
+    parts.extend(kept_votes(plan));
     parts.extend(
         plan.blocked
             .first()

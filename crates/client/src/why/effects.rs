@@ -37,6 +37,8 @@ struct Affected {
 #[derive(Default)]
 struct Lacking {
     by_state: BTreeMap<PartitionState, Affected>,
+    /// A move adds one of the replicas, and `min.insync.replicas` needs it already.
+    is_being_added: bool,
     records_max: Option<u64>,
     millis_max: Option<u64>,
 }
@@ -117,7 +119,9 @@ fn lacking_by_broker(facts: &Facts) -> BTreeMap<BrokerId, Lacking> {
                     && (is_needed || !adding.contains(broker))
             };
             for broker in view.replicas.iter().filter(is_missing) {
-                all.entry(*broker).or_default().add(facts, &topic.name, view, *broker);
+                let lacking = all.entry(*broker).or_default();
+                lacking.is_being_added |= adding.contains(broker);
+                lacking.add(facts, &topic.name, view, *broker);
             }
         }
     }
@@ -130,6 +134,12 @@ fn without_cause(facts: &Facts, broker: BrokerId, lacking: Lacking, is_offline: 
         let advice =
             "no replica is known to be complete; after a restart they compare their logs within seconds";
         Finding::new("partition-offline", what, "klamm topic describe --unavailable").advising(advice)
+    } else if lacking.is_being_added {
+        let what =
+            format!("broker {broker} is copying new replicas, which min.insync.replicas needs already");
+        Finding::new("replica-behind", what, "klamm node status")
+            .advising("wait until the copy ends")
+            .on(broker)
     } else {
         let what = format!("broker {broker} has replicas that are behind their leaders");
         let advice = "after a restart it catches up; otherwise look for a replication throttle, or a slow disk or link";

@@ -123,10 +123,10 @@ impl StopRequests {
         checks
     }
 
-    /// `voters` without those that are about to stop. A broker that has registered again since is back.
+    /// `voters` without those that are about to stop. The death of a broker shows sooner than the silence of its vote.
     fn staying(&self, control: ReplicationControl<'_>, voters: &Voters, now: Timestamp) -> Voters {
         let is_leaving = |voter: BrokerId| match control.image.cluster.broker(voter) {
-            Some(broker) => broker.shutting_down,
+            Some(broker) => !broker.is_active(),
             None => self.allowed.get(&voter).is_some_and(|at| now.millis_since(*at) < LEAVING_MS),
         };
         let up_to_date = voters.up_to_date.iter().copied().filter(|voter| !is_leaving(*voter)).collect();

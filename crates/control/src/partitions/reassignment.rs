@@ -39,7 +39,7 @@ pub enum ReassignmentError {
     #[error("a partition needs replicas")]
     NoReplicas,
     /// `INVALID_REPLICA_ASSIGNMENT`: a replica is listed twice, not registered, or cordoned.
-    #[error("broker {broker} cannot get a replica")]
+    #[error("broker {broker} cannot get a replica: it is unknown, listed twice, cordoned or being drained")]
     BadReplica { broker: BrokerId },
     /// `INVALID_REPLICATION_FACTOR`: the request does not allow a change of the number of replicas (KIP-860).
     #[error("the partition has {current} replicas and would get {wanted}")]

@@ -63,6 +63,7 @@ pub(super) struct Node {
     pub(super) id: BrokerId,
     /// Brokers without a rack share one.
     pub(super) rack: usize,
+    pub(super) is_active: bool,
     /// It is active and takes new replicas.
     pub(super) is_target: bool,
     pub(super) leaving: Option<MoveReason>,
@@ -381,6 +382,7 @@ fn nodes(situation: &Situation<'_>) -> Vec<Node> {
         Node {
             id,
             rack: racks.range(..rack_of(id)).count(),
+            is_active: image.cluster.is_active(id),
             is_target: image.cluster.is_active(id) && image.takes_replicas(id),
             leaving: situation.leaving.get(&id).copied(),
             replacement: situation.replacements.get(&id).map(|other| ids.range(..*other).count()),

@@ -106,7 +106,12 @@ fn best_target(
     if let Some(node) =
         replacement.map(|node| &layout.nodes[node]).filter(|node| !node.is_target && node.leaving.is_none())
     {
-        return Err(Obstacle::TargetDown { broker: node.id });
+        let broker = node.id;
+        return Err(if node.is_active {
+            Obstacle::TargetCordoned { broker }
+        } else {
+            Obstacle::TargetDown { broker }
+        });
     }
     let rank = |&node: &usize| {
         let shared = layout.in_rack(replicas, layout.nodes[node].rack, old);

@@ -18,10 +18,12 @@ pub enum Obstacle {
     NoTarget { needed: usize, usable: usize },
     #[error("no other broker has room for its {bytes} bytes")]
     NoRoom { bytes: u64 },
-    #[error("it has no leader to copy from")]
+    #[error("it has no leader to copy from; start one of its brokers, or delete the topic")]
     NoLeader,
     #[error("broker {broker}, to which it moves, is down")]
     TargetDown { broker: BrokerId },
+    #[error("broker {broker}, to which it moves, is cordoned")]
+    TargetCordoned { broker: BrokerId },
     #[error("its new replica on broker {broker} is offline")]
     TargetOffline { broker: BrokerId },
     #[error("its replica on broker {broker} is not in sync, and min.insync.replicas needs it")]
@@ -39,6 +41,7 @@ impl Obstacle {
             Self::NoRoom { .. } => "no-room",
             Self::NoLeader => "no-leader",
             Self::TargetDown { .. } => "target-down",
+            Self::TargetCordoned { .. } => "target-cordoned",
             Self::TargetOffline { .. } => "target-offline",
             Self::TooFewInSync { .. } => "too-few-in-sync",
             Self::Stalled { .. } => "stalled",
@@ -50,6 +53,7 @@ impl Obstacle {
         match self {
             Self::NoTarget { .. } | Self::NoRoom { .. } | Self::NoLeader => None,
             Self::TargetDown { broker }
+            | Self::TargetCordoned { broker }
             | Self::TargetOffline { broker }
             | Self::TooFewInSync { broker }
             | Self::Stalled { broker } => Some(broker),

@@ -162,6 +162,7 @@ fn the_planner_cancels_only_its_own_moves() {
         "its target has stayed away"
     );
     world.set(ConfigResource::Planner, "node/1", None).unwrap();
+    assert_eq!(world.forecast().under_way.len(), 1, "a forecast leaves out what the next step cancels");
     assert_eq!((world.step().cancelled, world.step().cancelled), (1, 0));
     assert_eq!((world.replicas(topic, 0), world.replicas(topic, 1)), (vec![2, 1], vec![3, 2, 1]));
 }
@@ -220,6 +221,18 @@ fn a_replacement_gets_each_replica_once_and_the_old_node_goes_step_by_step() {
     world.kill(1);
     world.settle();
     assert_eq!((world.counts().len(), world.open_wishes()), (4, vec![]));
+}
+
+#[test]
+fn a_dead_node_loses_its_vote_although_a_partition_cannot_leave_it() {
+    let mut world = World::new(13, &["", "", ""]);
+    world.pinned_topic("t", &[&[1]]);
+    world.voters =
+        Voters { all: ids(&[1, 2, 3]).into_iter().collect(), up_to_date: ids(&[2, 3]).into_iter().collect() };
+    world.kill(1);
+    world.wish(Wish::Node(BrokerId(1), NodeWish::Remove));
+    assert_eq!(world.step().vote_to_remove, Some(BrokerId(1)));
+    assert_eq!(world.forecast().blocked[0].obstacle, Obstacle::NoLeader);
 }
 
 #[test]

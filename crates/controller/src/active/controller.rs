@@ -163,9 +163,8 @@ impl ActiveController {
     async fn plan(&mut self) {
         let now = self.now();
         let Some(leading) = self.leading.as_mut().filter(|leading| leading.is_plan_due(now)) else { return };
-        let voters =
-            view(&self.raft.metrics().borrow_watched(), &leading.caught_up, wall_clock()).voters_now();
-        let outcome = leading.plan(&self.settings.control, &voters, now).await;
+        let quorum = view(&self.raft.metrics().borrow_watched(), &leading.caught_up, wall_clock());
+        let outcome = leading.plan(&self.settings.control, &quorum, now).await;
         if let Some(Some(voter)) = self.keep_step(outcome) {
             // A failure is logged, and the next step asks again.
             let _ = self.change_voters(VoterChange::RemoveVoter(voter.0.unsigned_abs().into())).await;

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use klamm_control::planner::{Planner, Step, reason_name};
 use klamm_control::{
     ClusterControl, ControlConfig, ControlResult, Evidence, FeatureControl, LeaderBalancer, Liveness,
-    LogReports, Randomness as _, ReplicationControl, RestoreControl, StopRequests, Suspicion, Voters,
+    LogReports, Randomness as _, ReplicationControl, RestoreControl, StopRequests, Suspicion,
 };
 use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_rpc::NodeAddress;
@@ -14,7 +14,7 @@ use klamm_types::{BrokerEpoch, BrokerId, Offset, QuorumId, Timestamp};
 use super::appender::{Appender, NotAppended};
 use super::deferred_responses::DeferredResponses;
 use super::handle::{DecisionContext, PreparedEntries, Request};
-use super::quorum::CaughtUp;
+use super::quorum::{CaughtUp, QuorumView};
 use super::sessions::{LastHeard, Sessions};
 use super::settings::ActiveSettings;
 use crate::ControllerError;
@@ -35,6 +35,8 @@ pub(crate) struct Leadership {
     stops: StopRequests,
     /// When the planner last ran, on which image, and whether it had work.
     last_planned: (Timestamp, Offset, bool),
+    /// When the last step of the planner ran, if it wanted to remove a voter.
+    removal_due_at: Option<Timestamp>,
     last_balanced: Timestamp,
     last_elected: Timestamp,
     randomness: SystemRandomness,
@@ -78,6 +80,7 @@ impl Leadership {
             planner: Planner::default(),
             stops: StopRequests::default(),
             last_planned: (now, Offset(-1), false),
+            removal_due_at: None,
             last_balanced: now,
             last_elected: now,
             randomness: SystemRandomness,
@@ -232,23 +235,29 @@ impl Leadership {
     }
 
     /// Runs one step of the planner. Returns the voter that is to be removed.
+    ///
+    /// A voter that has just died still looks up to date, and a removal that counts on it ends the quorum. So the next step
+    /// has to want the removal too, knowing only the voters that have responded in between.
     pub(crate) async fn plan(
         &mut self,
         control: &ControlConfig,
-        voters: &Voters,
+        quorum: &QuorumView,
         now: Timestamp,
     ) -> Result<Option<BrokerId>, StaleImage> {
+        let due_at = self.removal_due_at.take();
+        let voters = quorum.voters_heard_within(due_at.map_or(i64::MAX, |at| now.millis_since(at)));
         self.last_planned = (now, self.appender.last_offset(), false);
         let replication = ReplicationControl::new(self.appender.latest(), control);
-        let Ok(planned) = catch_unwind(AssertUnwindSafe(|| self.planner.step(replication, voters, now)))
+        let Ok(planned) = catch_unwind(AssertUnwindSafe(|| self.planner.step(replication, &voters, now)))
         else {
             tracing::error!("the planner panicked; no metadata was changed");
             return Ok(None);
         };
         let Some(step) = self.carry_out(planned).await? else { return Ok(None) };
-        self.last_planned.2 = step.is_busy;
+        self.last_planned.2 = step.is_busy || step.vote_to_remove.is_some();
+        self.removal_due_at = (step.vote_to_remove.is_some() && due_at.is_none()).then_some(now);
         log_step(self.appender.latest(), &step);
-        Ok(step.vote_to_remove)
+        Ok(step.vote_to_remove.filter(|_| due_at.is_some()))
     }
 
     /// Handles a piece of evidence: fences a dead broker, or returns a probe order.

@@ -59,12 +59,17 @@ pub(crate) struct QuorumView {
 
 impl QuorumView {
     pub(crate) fn voters_now(&self) -> Voters {
+        self.voters_heard_within(SILENCE_MAX_MS)
+    }
+
+    /// Like [`Self::voters_now`], but only a response to a call of the last `millis` counts.
+    pub(crate) fn voters_heard_within(&self, millis: i64) -> Voters {
         let now = crate::clock::wall_clock();
         let id = |voter: &ReplicaView| i32::try_from(voter.node_id).ok().map(BrokerId);
         let is_up_to_date = |voter: &&ReplicaView| {
             let has_log =
                 voter.log_end_offset.0 > 0 && self.high_watermark.0 - voter.log_end_offset.0 <= LAG_MAX;
-            has_log && now.millis_since(voter.last_fetch) <= SILENCE_MAX_MS
+            has_log && now.millis_since(voter.last_fetch) <= millis.min(SILENCE_MAX_MS)
         };
         let up_to_date = self.voters.iter().filter(is_up_to_date).filter_map(id).collect();
         Voters { all: self.voters.iter().filter_map(id).collect(), up_to_date }

@@ -70,10 +70,16 @@ impl Planning for PlanningService {
         });
         let (_, accepted) = decided.await?;
         let (move_bytes_per_second, wants_complete) = accepted.unwrap_or((0, true));
-        let voters =
-            self.dependencies.handle.describe().await?.voters.into_iter().filter_map(|voter| voter.node);
+        let quorum = self.dependencies.handle.describe().await?;
+        let is_no_voter = !quorum.voters_now().all.contains(&broker);
+        let voters = quorum.voters.into_iter().filter_map(|voter| voter.node);
         let voters = voters.map(|node| NodeAddress::new(node.host, node.port).to_string()).collect();
-        Ok(Response::new(pb::ReportLoadResponse { move_bytes_per_second, wants_complete, voters }))
+        Ok(Response::new(pb::ReportLoadResponse {
+            move_bytes_per_second,
+            wants_complete,
+            voters,
+            is_no_voter,
+        }))
     }
 
     async fn describe(

@@ -475,3 +475,31 @@ async fn share_state_needs_the_permission_of_a_broker() {
         ReadShareGroupStateSummaryRequest read_share_group_state_summary_request::ReadStateSummaryData;
     }
 }
+
+#[tokio::test]
+async fn the_plan_needs_describe_on_the_cluster_and_a_wish_alter() {
+    let resource_type = crate::handlers::configs::plan::RESOURCE_TYPE;
+    let plan = |_| DescribeConfigsRequest {
+        resources: vec![describe_configs_request::DescribeConfigsResource {
+            resource_type,
+            resource_name: "0".to_owned(),
+            configuration_keys: None,
+        }],
+        ..Default::default()
+    };
+    let wish = |_| IncrementalAlterConfigsRequest {
+        resources: vec![incremental_alter_configs_request::AlterConfigsResource {
+            resource_type,
+            ..Default::default()
+        }],
+        validate_only: false,
+    };
+    let on_cluster = |operation| [allowed(ResourceType::Cluster, "kafka-cluster", operation)];
+    let configurer = guarded(&on_cluster(Operation::AlterConfigs)).await;
+    configurer.refuses(CLUSTER, plan).await;
+    configurer.refuses(CLUSTER, wish).await;
+    let viewer = guarded(&on_cluster(Operation::Describe)).await;
+    // This broker has no controller.
+    viewer.refuses(ErrorCode::RequestTimedOut.code(), plan).await;
+    viewer.refuses(CLUSTER, wish).await;
+}

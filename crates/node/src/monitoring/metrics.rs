@@ -1,5 +1,6 @@
 //! The metrics of a node in Prometheus' text format.
 
+mod front;
 mod groups;
 mod host;
 mod partitions;
@@ -156,7 +157,10 @@ impl NodeView for Observed {
             parts.has_caught_up = behind == 0;
         }
         let mut is_ready = parts.has_caught_up && !parts.is_stopping;
-        if let Some(view) = &parts.controller {
+        let is_no_voter = parts.broker.as_ref().is_some_and(|view| view.broker.is_no_voter());
+        if parts.controller.is_some() && is_no_voter {
+            lines.push("controller: no voter; `klamm node add --voter` makes it one".to_owned());
+        } else if let Some(view) = &parts.controller {
             let status = view.status.borrow();
             is_ready &= status.is_ready;
             let leader =
@@ -251,7 +255,7 @@ impl Collector for NodeCollector {
             let coordinator = &coordinators.transactions.coordinator;
             transactions::write_transactions(&broker, coordinator, &self.held, &mut samples)?;
             share_state::write_share_state(&coordinators, &mut samples)?;
-            write_socket_server(&socket_server, &mut samples)?;
+            front::write_socket_server(&socket_server, &mut samples)?;
         }
         schema_registry.map_or(Ok(()), |monitor| registry::write_registry(&monitor, &mut samples))
     }
@@ -544,55 +548,4 @@ fn of_broker_counters(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Re
         samples.counter(name, help, counter.get())?;
     }
     Ok(())
-}
-
-fn write_socket_server(socket_server: &SocketServer, samples: &mut Samples<'_, '_>) -> fmt::Result {
-    let counts = socket_server.counts();
-    for (name, help, value) in [
-        ("front_connections_opened", "Connections served", counts.connections_opened),
-        ("front_connections_closed", "Connections ended", counts.connections_closed),
-        (
-            "front_connections_refused_per_ip",
-            "Refused by max.connections.per.ip",
-            counts.connections_refused_per_ip,
-        ),
-        ("front_connections_refused_full", "Refused by max.connections", counts.connections_refused_full),
-        (
-            "front_connections_refused_per_principal",
-            "Refused by klamm.max.connections.per.principal",
-            counts.connections_refused_per_principal,
-        ),
-        (
-            "front_connections_refused_failed_logins",
-            "Refused by klamm.max.login.failure.rate.per.ip",
-            counts.connections_refused_failed_logins,
-        ),
-        ("front_logins_failed", "SASL logins that failed", counts.logins_failed),
-        ("front_accept_backoffs", "Failures to accept", counts.accept_backoffs),
-        ("front_requests_received", "Requests handled", counts.requests_received),
-        ("front_responses_sent", "Responses sent", counts.responses_sent),
-        ("front_bytes_in", "Bytes read from clients", counts.bytes_in),
-        ("front_bytes_out", "Bytes sent to clients", counts.bytes_out),
-        ("front_memory_waits", "Times that a connection waited for memory", counts.memory_waits),
-        ("front_closed_refused", "Connections closed because of an invalid request", counts.closed_refused),
-        ("front_closed_idle", "Connections that were idle for too long", counts.closed_idle),
-        (
-            "front_closed_slow_request",
-            "Connections whose request came too slowly",
-            counts.closed_slow_request,
-        ),
-        (
-            "front_closed_slow_reader",
-            "Connections that read their responses too slowly",
-            counts.closed_slow_reader,
-        ),
-        ("front_closed_panicked", "Connections closed because a handler panicked", counts.closed_panicked),
-    ] {
-        samples.counter(name, help, value)?;
-    }
-    samples.requests(socket_server)?;
-    let memory = socket_server.memory();
-    let as_gauge = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
-    samples.gauge("front_memory_used_bytes", "Memory that requests hold", as_gauge(memory.used))?;
-    samples.gauge("front_memory_limit_bytes", "Memory that requests may hold", as_gauge(memory.limit))
 }

@@ -205,6 +205,7 @@ fn what_is_no_path_here_makes_no_directory() {
             assert!(error.contains(name) && error.contains(part), "{name}={path}: {error}");
         }
     }
+    assert!(error_of(&["log.dirs=/a", "cordoned.log.dirs=/b"]).contains("which is not in log.dirs"));
     let config = load(&ALONE, &["log.dirs=/mnt/it's 1/a$,data", "metadata.log.dir=/m:1"]).unwrap();
     assert_eq!(config.log_dirs, [PathBuf::from("/mnt/it's 1/a$"), PathBuf::from("data")]);
 }

@@ -6,17 +6,9 @@ use klamm_client::ProducerOptions;
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::workload::Writers;
 
-use super::{assert_nothing_lost, eager, get, total};
+use super::{assert_nothing_lost, eager, get, total, until_readyz};
 use crate::admin::verbs::Verbs;
 use crate::{SECOND, create};
-
-async fn until_readyz(cluster: &Cluster, id: u16, text: &str) {
-    let reached = wait_for(text, 60 * SECOND, async || {
-        let response = get(cluster, id, "/readyz").await?;
-        if response.contains(text) { Ok(()) } else { Err(response) }
-    });
-    reached.await.unwrap();
-}
 
 #[tokio::test]
 async fn a_node_is_ready_once_it_is_in_sync_and_the_next_one_waits_for_that() {
@@ -52,13 +44,10 @@ async fn a_node_is_ready_once_it_is_in_sync_and_the_next_one_waits_for_that() {
 async fn a_hundred_rolling_restarts_refuse_no_record() {
     let mut cluster = Cluster::start(&eager()).await.unwrap();
     let partitions = create(&cluster.admin(), "orders", 12).await;
-    let writers = Writers::with_values_of(
-        1_000,
-        &cluster.client(),
-        &ProducerOptions::default(),
-        &partitions,
-        Duration::from_millis(10),
-    );
+    // A batch that overtakes another at a change of leader gets the same code, for another reason (decision 10).
+    let options = ProducerOptions { in_flight_max: 1, ..ProducerOptions::default() };
+    let writers =
+        Writers::with_values_of(1_000, &cluster.client(), &options, &partitions, Duration::from_millis(10));
     for id in (1..=3).cycle().take(300) {
         // Each node's counters begin again with it.
         for other in 1..=3 {

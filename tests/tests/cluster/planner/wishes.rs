@@ -1,11 +1,12 @@
 //! What operators ask of the planner, and what it refuses.
 
+use klamm_client::{Admin, PlannerAdmin};
 use klamm_tests::cluster::{Cluster, ClusterSpec, NodeRoles, wait_for};
 use serde_json::json;
 
-use super::{column, status, until_status};
+use super::{column, status, until_readyz, until_status};
 use crate::admin::verbs::Verbs;
-use crate::{SECOND, create, create_with, three};
+use crate::{SECOND, create, create_with, follower, three};
 
 async fn assert_refused(verbs: &Verbs, line: &str, reason: &str) {
     let before = status(verbs).await;
@@ -74,9 +75,11 @@ async fn a_throttled_drain_is_healthy_and_can_be_repeated_and_cancelled() {
 async fn a_cordoned_broker_gets_no_replicas() {
     let cluster = Cluster::start(&three()).await.unwrap();
     let verbs = Verbs::at(&cluster, 1);
+    assert_refused(&verbs, "config set broker/3 cordoned.log.dirs=/other", "is not in log.dirs").await;
     // Nodes run in their homes, so this relative path names the directory (KAFKA-20901).
     verbs.rows("config set broker/3 cordoned.log.dirs=data").await;
     until_status(&verbs, "the cordon", |status| column(status, "state")[2] == "up, cordoned").await;
+    assert_refused(&verbs, "node replace 2 3 --yes", "broker 3 is cordoned").await;
     create_with(&cluster.admin(), "orders", 4, 2).await;
     assert_eq!(column(&status(&verbs).await, "final_replicas"), [4, 4, 0]);
     verbs.rows("config unset broker/3 cordoned.log.dirs").await;
@@ -117,4 +120,45 @@ async fn the_only_voter_is_replaced_without_a_change_of_any_file() {
         (column(&status(&verbs).await, "voter"), &verbs.rows("topic consume orders").await[0]["value"]),
         (vec![json!(true), json!(false)], &json!("kept"))
     );
+}
+
+#[tokio::test]
+async fn a_vote_stays_while_a_voter_that_has_just_died_would_be_needed() {
+    let mut cluster = Cluster::start(&three()).await.unwrap();
+    let (active, dead) = (cluster.active_controller().await.unwrap(), follower(&cluster).await);
+    let (verbs, leaving) = (Verbs::at(&cluster, active), 6 - active - dead);
+    cluster.node(dead).kill().unwrap();
+    // The command refuses once the death shows; the wish itself is always taken.
+    let wish = [(format!("node/{leaving}"), Some("remove".to_owned()))];
+    PlannerAdmin::new(Admin::new(cluster.client_at(active))).wish(&wish).await.unwrap();
+    let kept = wait_for("the obstacle", 60 * SECOND, async || {
+        let output = verbs.run(&["node", "status"]).await;
+        let text = String::from_utf8_lossy(&output.stdout);
+        if text.contains("keeps its vote") { Ok(()) } else { Err(format!("{output:?}")) }
+    });
+    kept.await.unwrap();
+    assert_eq!(column(&status(&verbs).await, "voter"), [true; 3]);
+
+    cluster.node(dead).restart().unwrap();
+    cluster.wait_ready().await.unwrap();
+    until_status(&verbs, "the removal", |status| column(status, "voter").contains(&json!(false))).await;
+    verbs.rows(&format!("node cancel {leaving}")).await;
+    cluster.node(leaving).kill().unwrap();
+    cluster.node(leaving).restart().unwrap();
+    until_readyz(&cluster, leaving, "HTTP/1.1 200").await;
+}
+
+#[tokio::test]
+async fn a_new_replica_that_the_minimum_needs_is_missing() {
+    let cluster = Cluster::start(&three()).await.unwrap();
+    let verbs = Verbs::at(&cluster, 1);
+    create_with(&cluster.admin(), "orders", 1, 1).await;
+    verbs.rows("perf produce --topic orders --records 4000 --record-size 1000").await;
+    verbs.rows("config set brokers follower.replication.throttled.rate=1").await;
+    verbs.rows("topic alter orders -c follower.replication.throttled.replicas=* -r 2 --no-wait").await;
+    let finding = super::why::expect(&verbs, "", "replica-behind").await;
+    assert_eq!(finding["command"], "klamm node status");
+    assert_eq!(verbs.run(&["cluster", "health"]).await.status.code(), Some(1));
+    verbs.rows("config unset brokers follower.replication.throttled.rate").await;
+    verbs.rows("cluster health --wait 60").await;
 }

@@ -1,12 +1,13 @@
 //! `klamm cluster health`.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::Duration;
 
-use klamm_client::status::{DiskSpace, PartitionCounts};
+use klamm_client::status::{DiskSpace, MIN_ISR_SETTING, PartitionCounts, min_isr};
 use klamm_client::{
-    Admin, BrokerAlarm, BrokerAlarms, ClusterDescription, LogDirDescription, LogDirs, QuorumDescription,
-    Reassignment, TopicSummary,
+    Admin, BrokerAlarm, BrokerAlarms, ClientError, ClusterDescription, ConfigEntry, LogDirDescription,
+    LogDirs, QuorumDescription, Reassignment, TopicSummary,
 };
 use klamm_types::BrokerId;
 use serde::Serialize;
@@ -66,6 +67,24 @@ struct Seen {
     reassignments: Vec<Reassignment>,
 }
 
+/// The moves of all partitions but those that are below `min.insync.replicas` until their new replicas are in sync.
+async fn harmless_moves(admin: &Admin, topics: &[TopicSummary]) -> Result<Vec<Reassignment>, ClientError> {
+    let mut moves = admin.list_reassignments().await?;
+    let names: BTreeSet<_> = moves.iter().map(|one| one.partition.topic.to_string()).collect();
+    if names.is_empty() {
+        return Ok(moves);
+    }
+    let settings = ConfigEntry::of_topics(admin, &Vec::from_iter(names), &[MIN_ISR_SETTING]).await?;
+    let mut refusing = BTreeSet::new();
+    for topic in topics.iter().map(|topic| &topic.view) {
+        let Some(minimum) = settings.get(&topic.name).and_then(|entries| min_isr(entries)) else { continue };
+        let below = topic.partitions.iter().filter(|view| view.is_under_min_isr(minimum));
+        refusing.extend(below.map(|view| (topic.name.as_str(), view.partition)));
+    }
+    moves.retain(|one| !refusing.contains(&(one.partition.topic.as_str(), one.partition.partition)));
+    Ok(moves)
+}
+
 impl Seen {
     async fn look(admin: &Admin) -> Result<Self, Failure> {
         let cluster = admin.describe_cluster().await?;
@@ -79,7 +98,7 @@ impl Seen {
         let is_lacking =
             topics.iter().flat_map(|topic| &topic.view.partitions).any(|view| view.is_under_replicated());
         let reassignments = if is_lacking && quorum.leader.is_some() {
-            admin.list_reassignments().await.unwrap_or_default()
+            harmless_moves(admin, &topics).await.unwrap_or_default()
         } else {
             Vec::new()
         };

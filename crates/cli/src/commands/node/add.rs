@@ -60,7 +60,7 @@ pub(super) async fn add_voter(
     Ok(())
 }
 
-/// Waits for a broker that may have been started a moment ago.
+/// Waits until a broker, which may have been started a moment ago, can take replicas.
 pub(super) async fn until_active(
     planner: &PlannerAdmin,
     id: BrokerId,
@@ -69,8 +69,13 @@ pub(super) async fn until_active(
     let deadline = Instant::now() + connect.timeout();
     loop {
         let plan = planner.plan(&[], 0).await?.ok_or_else(no_planner)?;
-        if find(&plan, id).is_some_and(|node| node.is_broker && node.is_active) {
-            return Ok(());
+        match find(&plan, id).filter(|node| node.is_broker && node.is_active) {
+            Some(node) if node.is_cordoned => {
+                let hint = "remove `cordoned.log.dirs` from its settings";
+                return Err(Failure::Impossible { message: format!("broker {id} is cordoned"), hint });
+            }
+            Some(_) => return Ok(()),
+            None => {}
         }
         if Instant::now() >= deadline {
             let hint = "start it first, with the id and the controllers of this cluster; `klamm node status` shows the nodes";

@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::exit::{Exit, Failure};
 use crate::output::columns::{Columns, ids, or_hyphen, printable, size};
 use crate::output::{Format, json};
-use crate::reassignment::wishes::{blocked_text, follow, no_planner, progress_text};
+use crate::reassignment::wishes::{blocked_text, follow, kept_votes, no_planner, progress_text};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// How many moves under way, and how many blocked partitions, are listed.
@@ -153,7 +153,9 @@ fn print(plan: &Plan, nodes: &[NodeRow<'_>], out: &mut impl Write) -> io::Result
     columns.print(out)?;
     let mode = if plan.is_automatic { "on" } else { "off (klamm.planner.enable)" };
     match plan.moves_under_way + plan.moves_queued + plan.partitions_blocked {
-        0 => writeln!(out, "nothing is to be moved; automatic moves are {mode}")?,
+        0 if kept_votes(plan).next().is_none() => {
+            writeln!(out, "nothing is to be moved; automatic moves are {mode}")?;
+        }
         _ => writeln!(out, "{}", progress_text(plan))?,
     }
     for one in plan.moves.iter().filter(|one| one.is_under_way) {

@@ -62,7 +62,7 @@ pub(super) async fn findings(
     findings.extend(rebalance.or_else(|| not_ready(&group)));
     findings.extend(transactions.into_iter().flatten().next());
     if findings.is_empty() {
-        findings.extend(behind(&group, &unread, now()));
+        findings.extend(behind(&group, &unread, now()).or_else(|| without_commits(&group, &lags)));
     }
     Ok(findings)
 }
@@ -159,4 +159,14 @@ fn behind(group: &GroupDescription, unread: &[&PartitionLag], now: Timestamp) ->
     };
     let evidence = unread.iter().filter(is_late).take(LOOKED_AT_MAX).map(line).collect();
     Some(Finding { since, evidence, advice: advice.to_owned(), ..about(group, code, what.to_owned()) })
+}
+
+/// A consumer that hangs on its first record looks like one that keeps its offsets elsewhere.
+fn without_commits(group: &GroupDescription, lags: &[PartitionLag]) -> Option<Finding> {
+    let has_records = lags.iter().any(|lag| lag.log_end > lag.log_start);
+    (has_records && lags.iter().all(|lag| lag.committed.is_none())).then(|| {
+        let finding = about(group, "unseen", "the progress of the group could not be seen".to_owned());
+        let evidence = vec!["its partitions have records, and it has never committed an offset".to_owned()];
+        Finding { evidence, ..finding }
+    })
 }

@@ -3,9 +3,12 @@
 mod key_stores;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_broker::storage::cordon;
+use klamm_config::keys;
 use klamm_pb::controller::v1::config_operation::Kind;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::submit_response::Outcome;
@@ -142,7 +145,7 @@ impl ConfigChanges {
             ResourceKind::Topic if change.name.is_empty() => {
                 return invalid("Default topic resources are not allowed.".to_owned());
             }
-            ResourceKind::Broker if !change.name.is_empty() => drop(broker_of(&change.name)?),
+            ResourceKind::Broker if !change.name.is_empty() => self.check_cordon(&change)?,
             ResourceKind::ClientMetrics => {
                 for added in
                     change.operations.iter().filter(|operation| matches!(operation.kind, SET | APPEND))
@@ -160,6 +163,19 @@ impl ConfigChanges {
             operations,
             replace_all: change.replace_all,
         }))
+    }
+
+    /// Only a broker knows its own directories, so a change for another one passes.
+    fn check_cordon(&self, change: &ResourceChange) -> Result<(), ApiError> {
+        let is_own = broker_of(&change.name)? == self.cluster.broker;
+        let added = change.operations.iter().find(|operation| {
+            is_own && operation.key == cordon::SETTING && matches!(operation.kind, SET | APPEND)
+        });
+        let Some(list) = added.and_then(|operation| operation.value.as_deref()) else { return Ok(()) };
+        let dirs: Vec<_> = self.cluster.settings.get(keys::LOG_DIRS).into_iter().map(PathBuf::from).collect();
+        cordon::check(list, &dirs).map_err(|reason| {
+            ApiError::new(ErrorCode::InvalidRequest, format!("{} {reason}", cordon::SETTING))
+        })
     }
 
     fn change_loggers(&self, change: &ResourceChange, validate_only: bool) -> Result<(), ApiError> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use klamm_broker::storage::cordon;
 use klamm_config::{Key, keys};
 
 use crate::settings::error::ConfigError;
@@ -18,7 +19,10 @@ pub(super) fn log_dirs(loaded: &LoadedSettings) -> Result<Vec<PathBuf>, ConfigEr
     if let Some(twice) = dirs.iter().find(|dir| !seen.insert(dir.trim_end_matches('/'))) {
         return Err(loaded.unfit(name, format!("names {twice} twice")));
     }
-    dirs.into_iter().map(|dir| plain_path(loaded, name, dir)).collect()
+    let dirs = dirs.into_iter().map(|dir| plain_path(loaded, name, dir)).collect::<Result<Vec<_>, _>>()?;
+    let cordoned = loaded.settings.get(keys::CORDONED_LOG_DIRS).join(",");
+    cordon::check(&cordoned, &dirs).map_err(|reason| loaded.unfit(cordon::SETTING, reason))?;
+    Ok(dirs)
 }
 
 /// `metadata.log.dir`, if it is set.
