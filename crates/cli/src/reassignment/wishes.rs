@@ -71,7 +71,7 @@ pub(crate) fn check_possible(
 }
 
 pub(crate) fn blocked_text(one: &BlockedPartition) -> String {
-    format!("{}-{} cannot move: {}", one.topic, one.partition_id, one.message)
+    format!("{}-{} cannot be moved: {}", one.topic, one.partition_id, one.message)
 }
 
 /// Prints `moves`, which have been `started` or not.

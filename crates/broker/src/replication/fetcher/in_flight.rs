@@ -125,10 +125,9 @@ impl<P> InFlightFetches<P> {
 
     /// Lets the held fetches of the partitions be sent that `may_go`. Returns whether there were any.
     pub(crate) fn release_held(&mut self, may_go: impl Fn(&P) -> bool) -> bool {
+        self.held.retain(|id| self.by_wire_id.contains_key(id));
         let count = self.held.len();
-        let released = self
-            .held
-            .extract_if(.., |id| self.by_wire_id.get(id).is_none_or(|fetch| may_go(&fetch.partition)));
+        let released = self.held.extract_if(.., |id| may_go(&self.by_wire_id[id].partition));
         self.unsent.extend(released);
         self.held.len() < count
     }
