@@ -61,7 +61,8 @@ async fn new_brokers_fill_by_themselves_and_are_removed_again() {
 /// Fills 20 partitions with 100 MB each, and returns their bytes.
 async fn fill(cluster: &Cluster) -> f64 {
     create(&cluster.admin(), "old", 20).await;
-    Verbs::at(cluster, 1).rows("perf produce --topic old --records 2000000 --record-size 1000").await;
+    let line = "perf produce --topic old --records 2000000 --record-size 1000 --duration 600";
+    assert_eq!(Verbs::at(cluster, 1).rows(line).await[0]["records"], 2_000_000);
     2e9
 }
 
