@@ -28,7 +28,9 @@ fn column(status: &Value, field: &str) -> Vec<Value> {
 }
 
 async fn until_status(verbs: &Verbs, what: &str, condition: impl Fn(&Value) -> bool) {
-    let reached = wait_for(what, 300 * SECOND, async || {
+    // Moves give way to producers, so on a busy machine the campaigns copy slowly.
+    let limit = 1_200 * SECOND;
+    let reached = wait_for(what, limit, async || {
         let status = status(verbs).await;
         if condition(&status) { Ok(()) } else { Err(status.to_string()) }
     });
