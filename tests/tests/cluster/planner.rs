@@ -13,9 +13,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use crate::admin::verbs::Verbs;
 use crate::{SECOND, three};
 
+/// Three nodes without retention, which would remove the writers' records for their old timestamps.
+fn keeping() -> ClusterSpec {
+    three().with("log.retention.ms", "-1")
+}
+
 /// Three nodes whose planner does not wait long for further brokers.
 fn eager() -> ClusterSpec {
-    three().with("klamm.planner.settle.ms", "2000").with("klamm.leader.rebalance.settle.ms", "1000")
+    keeping().with("klamm.planner.settle.ms", "2000").with("klamm.leader.rebalance.settle.ms", "1000")
 }
 
 async fn status(verbs: &Verbs) -> Value {

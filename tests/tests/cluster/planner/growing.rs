@@ -10,7 +10,7 @@ use klamm_tests::workload::Writers;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::{assert_nothing_lost, column, eager, status, total, until_status};
+use super::{assert_nothing_lost, column, eager, keeping, status, total, until_status};
 use crate::admin::verbs::Verbs;
 use crate::{SECOND, create, three};
 
@@ -126,7 +126,7 @@ async fn interrupt(cluster: &mut Cluster, line: &str, target: u16) -> f64 {
 #[ignore = "a long campaign"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cluster_grows_and_shrinks_among_kills() {
-    let mut cluster = Cluster::start(&three()).await.unwrap();
+    let mut cluster = Cluster::start(&keeping()).await.unwrap();
     let (verbs, bytes) = (Verbs::at(&cluster, 1), fill(&cluster).await);
     let partitions = create(&cluster.admin(), "orders", 5).await;
     let writers = Writers::start(
@@ -135,7 +135,7 @@ async fn the_cluster_grows_and_shrinks_among_kills() {
         &partitions,
         Duration::from_millis(10),
     );
-    add_two(&mut cluster, &three()).await;
+    add_two(&mut cluster, &keeping()).await;
     let lost = interrupt(&mut cluster, "node add 4", 5).await;
     until_status(&verbs, "equal counts", |status| is_at_rest(status, &[15; 5])).await;
     let ratio = (lost + total(&cluster, 4, COPIED).await + total(&cluster, 5, COPIED).await)
