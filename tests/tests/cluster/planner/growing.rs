@@ -68,8 +68,11 @@ async fn fill(cluster: &Cluster) -> f64 {
 
 /// The producers' p99 in milliseconds, over 20 s of a steady load.
 async fn p99(verbs: &Verbs) -> f64 {
-    let row = verbs.rows("perf produce --topic live --rate 1000 --duration 20 --acks all").await.remove(0);
-    assert_eq!(row["errors"], 0);
+    let line = "perf produce --topic live --rate 300 --batch-size 1000 --duration 20 --acks all --json";
+    // The command repeats no request, so it fails if a leader changes.
+    let output = verbs.run(&line.split(' ').collect::<Vec<_>>()).await;
+    let row: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    assert!(row["errors"].as_u64().unwrap() * 100 < row["requests"].as_u64().unwrap(), "{row}");
     row["latency"]["p99_ms"].as_f64().unwrap_or_else(|| panic!("{row}"))
 }
 
@@ -93,12 +96,9 @@ async fn the_cost_of_moves_for_producers() {
         let mut during = Vec::new();
         while during.is_empty() || status(&verbs).await["bytes_left"] != 0 {
             during.push(p99(&verbs).await);
+            println!("{command}: p99 in ms: {during:.1?}");
         }
-        println!(
-            "{command}: {:.1} GB within {:.0?}; p99 in ms: {during:.1?}",
-            bytes * 1.2 / 1e9,
-            started.elapsed()
-        );
+        println!("{command}: {:.1} GB within {:.0?}", bytes * 1.2 / 1e9, started.elapsed());
     }
 }
 
