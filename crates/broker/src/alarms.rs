@@ -103,7 +103,8 @@ impl Broker {
         alarms.extend(self.repairs.alarms());
         alarms.extend(self.replicas().log_cleaner().alarms());
         alarms.extend(self.link_alarms());
-        let (mut starts, now) = (self.alarm_starts.lock(), self.clock().wall());
+        let mut starts = self.alarm_starts.lock();
+        let now = self.clock().wall();
         starts.retain(|code, _| alarms.iter().any(|alarm| alarm.code == *code));
         alarms.iter().for_each(|alarm| _ = starts.entry(alarm.code).or_insert(now));
         alarms

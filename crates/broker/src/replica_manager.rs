@@ -184,7 +184,8 @@ impl ReplicaManager {
     /// Counts the replicas by state.
     #[must_use]
     pub fn gauges(&self) -> PartitionGauges {
-        let (hosted, image) = (self.hosted.read(), self.image());
+        let hosted = self.hosted.read();
+        let image = self.image();
         let mut gauges = PartitionGauges::default();
         for (&(topic, partition), replica) in hosted.iter() {
             gauges.partitions += 1;

@@ -156,7 +156,8 @@ fn plan_one_step(bencher: Bencher<'_, '_>, case: &str) {
         _ => None,
     };
     image = commit(&image, &ControlResult::atomic(Vec::from_iter(change), ()));
-    let (control, mut planner) = (ReplicationControl::new(&image, &config), Planner::default());
+    let control = ReplicationControl::new(&image, &config);
+    let mut planner = Planner::default();
     for broker in image.cluster.brokers().map(|broker| broker.id) {
         let led = image.topics.partitions().filter(|(_, _, known)| known.leader == Some(broker));
         let sizes = led.map(|(topic, partition, _)| (topic.id, partition, 1 << 20)).collect();

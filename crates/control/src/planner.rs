@@ -196,7 +196,7 @@ fn end_wishes(
             }),
             Wish::Node(id, NodeWish::Drain) => is_empty(id) && image.cluster.broker(id).is_none(),
             Wish::Node(id, _) if voters.all.contains(&id) => {
-                // The vote of a dead node helps nobody, so it does not wait for replicas that may never move.
+                // A dead voter weakens the quorum, so its removal does not wait until its replicas have moved.
                 let is_dead = !voters.up_to_date.contains(&id) && !image.cluster.is_active(id);
                 if (is_empty(id) || is_dead) && voters.obstacle_to_removal(id).is_none() {
                     step.vote_to_remove.get_or_insert(id);

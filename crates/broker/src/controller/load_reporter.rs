@@ -44,7 +44,8 @@ pub async fn report_loads(
     let mut last = totals();
     let mut complete_due = Instant::now();
     loop {
-        let (is_complete, replicas) = (Instant::now() >= complete_due, Arc::clone(broker.replicas()));
+        let is_complete = Instant::now() >= complete_due;
+        let replicas = Arc::clone(broker.replicas());
         let image = replicas.image();
         // A disk that hangs keeps this broker from reporting, and so keeps the planner from counting on it.
         let Ok(mut report) = tokio::task::spawn_blocking(move || sizes(&replicas, is_complete)).await else {
@@ -55,7 +56,7 @@ pub async fn report_loads(
         last = now;
         if is_complete {
             complete_due = last.at + COMPLETE_INTERVAL;
-            // This notes since when each has lasted, also while nobody asks.
+            // This records when each alarm began, even if no client asks for alarms.
             broker.alarms();
         }
         // A controller of an earlier release takes no reports. Others get the next one.
@@ -83,7 +84,8 @@ fn has_moves(image: &MetadataImage) -> bool {
 
 /// A report of the logs and disks.
 fn sizes(replicas: &ReplicaManager, is_complete: bool) -> pb::ReportLoadRequest {
-    let (image, node) = (replicas.image(), replicas.node_id());
+    let image = replicas.image();
+    let node = replicas.node_id();
     let mut by_topic: BTreeMap<TopicId, pb::TopicSizes> = BTreeMap::new();
     for (topic, id, known) in image.topics.partitions() {
         let is_led = known.leader == Some(node) && (is_complete || known.is_reassigning());

@@ -67,7 +67,9 @@ impl ReplicaManager {
 /// that a move adds do not count.
 #[must_use]
 pub fn catching_up(manager: &ReplicaManager) -> usize {
-    let (image, node, full) = (manager.image(), manager.node_id(), manager.dirs.full());
+    let image = manager.image();
+    let node = manager.node_id();
+    let full = manager.dirs.full();
     let can_follow = |replica: PartitionHandle| {
         let dir = replica.log().log_dir();
         !replica.role().is_failed && !dir.is_avoided() && !full.contains_key(dir.path())

@@ -52,7 +52,8 @@ fn last_heard(facts: &Facts, id: BrokerId) -> Option<Timestamp> {
 }
 
 fn absent_broker(facts: &Facts, broker: &BrokerDescription) -> Option<Finding> {
-    let (id, address) = (broker.id, broker.address());
+    let id = broker.id;
+    let address = broker.address();
     match facts.brokers.get(&id) {
         None => {
             // Its controller, or its heartbeats, may still respond.
@@ -158,7 +159,8 @@ fn of_dir(id: BrokerId, dir: &LogDirDescription) -> Option<Finding> {
         let advice = "replace the disk and restart the node, which fills it again";
         return Some(Finding { evidence: vec![error.to_string()], ..finding.advising(advice).on(id) });
     }
-    let (total, free) = (dir.total_bytes?, dir.usable_bytes?);
+    let total = dir.total_bytes?;
+    let free = dir.usable_bytes?;
     (DiskSpace::new(total, free) == DiskSpace::Full).then(|| {
         let finding = Finding::new(
             "disk-full",

@@ -67,7 +67,9 @@ impl Facts {
         let deadline = Instant::now() + PATIENCE;
         // A connection responds in order, and these wait for a controller that may not be there.
         let apart = || Admin::new(admin.cluster().apart());
-        let (for_quorum, for_plan, for_topics) = (apart(), PlannerAdmin::new(apart()), apart());
+        let for_quorum = apart();
+        let for_plan = PlannerAdmin::new(apart());
+        let for_topics = apart();
         let unfenced = cluster.brokers.iter().filter(|broker| !broker.is_fenced);
         let brokers =
             unfenced.map(async |broker| (broker.id, see(deadline, of_broker(admin, broker.id)).await));
@@ -96,7 +98,8 @@ impl Facts {
         let (reassignments, settings) = of_topics.unwrap_or_default();
         let minimums =
             settings.into_iter().filter_map(|(topic, entries)| Some((topic, min_isr(&entries)?))).collect();
-        let (brokers, lags) = (brokers.into_iter().collect(), lags.unwrap_or_default());
+        let brokers = brokers.into_iter().collect();
+        let lags = lags.unwrap_or_default();
         Ok(Self { now, cluster, topics, reassignments, quorum, plan, brokers, minimums, lags })
     }
 }

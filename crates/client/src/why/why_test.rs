@@ -177,7 +177,8 @@ fn partitions_without_a_leader_are_blamed_on_the_brokers_that_are_gone() {
 
 #[test]
 fn what_was_not_seen_is_never_healthy() {
-    let (silent, refused) = (Missing::Silent("late".to_owned()), Missing::Refused("denied".to_owned()));
+    let silent = Missing::Silent("late".to_owned());
+    let refused = Missing::Refused("denied".to_owned());
     let well = || facts(&[1, 2, 3]);
     assert_eq!(
         codes(&Facts { quorum: Err(silent.clone()), plan: Err(silent.clone()), ..well() }),

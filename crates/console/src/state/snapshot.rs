@@ -80,7 +80,8 @@ impl Snapshot {
         if !topics.is_complete {
             return Ok(None);
         }
-        let (admin, topics) = (self.replica_admin.clone(), Arc::clone(&topics.value));
+        let admin = self.replica_admin.clone();
+        let topics = Arc::clone(&topics.value);
         self.replica_lags.get(|load| load_replica_lags(admin, topics, load.pace)).await
     }
 
@@ -89,7 +90,8 @@ impl Snapshot {
         if !topics.is_complete {
             return Ok(None);
         }
-        let (admin, topics) = (self.replica_admin.clone(), Arc::clone(&topics.value));
+        let admin = self.replica_admin.clone();
+        let topics = Arc::clone(&topics.value);
         self.diagnosis.get(|load| Diagnosis::load(admin, topics, load.pace)).await
     }
 

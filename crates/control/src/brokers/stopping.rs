@@ -114,7 +114,8 @@ impl StopRequests {
         for &voter in staying.up_to_date.iter().filter(|voter| staying.others_up_to_date(**voter) < majority)
         {
             let check = checks.entry(voter).or_default();
-            let (left, all) = (staying.others_up_to_date(voter), voters.all.len());
+            let left = staying.others_up_to_date(voter);
+            let all = voters.all.len();
             let list = if all > majority { &mut check.obstacles } else { &mut check.warnings };
             list.push(format!(
                 "the metadata quorum would have {left} of its {all} voters, which is no majority"

@@ -87,7 +87,9 @@ impl Candidates {
     }
 
     fn find(&mut self, layout: &Layout, from: usize, to: usize) -> Option<Found> {
-        let (list, rack, row) = (&self.by_node[from], layout.nodes[to].rack, from * layout.nodes.len());
+        let list = &self.by_node[from];
+        let rack = layout.nodes[to].rack;
+        let row = from * layout.nodes.len();
         let keeps_racks = |index: usize| layout.keeps_racks(index, from, rack);
         let first = || list.iter().position(|index| keeps_racks(*index)).unwrap_or(list.len());
         let start = *self.rack_starts[row + rack].get_or_insert_with(first);

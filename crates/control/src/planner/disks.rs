@@ -128,10 +128,12 @@ fn best_exchange(layout: &Layout, full: usize, empty: usize) -> Option<(usize, u
     };
     let mut smallest = vec![None; layout.topics.len()];
     movable(empty, full).into_iter().for_each(|index| smallest[layout.partitions[index].topic] = Some(index));
-    let (from, to) = (&layout.nodes[full], &layout.nodes[empty]);
+    let from = &layout.nodes[full];
+    let to = &layout.nodes[empty];
     let exchanges = movable(full, empty).into_iter().filter_map(|large| {
         let small = smallest[layout.partitions[large].topic]?;
-        let (large_bytes, small_bytes) = (layout.partitions[large].bytes(), layout.partitions[small].bytes());
+        let large_bytes = layout.partitions[large].bytes();
+        let small_bytes = layout.partitions[small].bytes();
         // Otherwise too much would be copied for what is gained.
         let shifted = large_bytes.checked_sub(small_bytes).filter(|shifted| *shifted > small_bytes)?;
         let keeps_order = share(to, to.log_bytes.saturating_add(shifted))

@@ -270,7 +270,8 @@ impl Layout {
 
     /// Whether the replica on `from` can go to `rack` without sharing a rack with more of the others than now.
     pub(super) fn keeps_racks(&self, partition: usize, from: usize, rack: usize) -> bool {
-        let (replicas, own) = (&self.partitions[partition].replicas, self.nodes[from].rack);
+        let replicas = &self.partitions[partition].replicas;
+        let own = self.nodes[from].rack;
         own == rack || self.in_rack(replicas, rack, from) <= self.in_rack(replicas, own, from)
     }
 
@@ -304,7 +305,8 @@ impl Layout {
         }
         self.count(index, -1);
         let partition = &mut self.partitions[index];
-        let (bytes, weight) = (partition.bytes(), partition.weight());
+        let bytes = partition.bytes();
+        let weight = partition.weight();
         let from = std::mem::replace(&mut partition.replicas, to);
         partition.condition = Condition::Moving;
         let mut copied = 0_u64;
@@ -321,7 +323,8 @@ impl Layout {
         }
         self.count(index, 1);
         let (topic, partition) = self.key(index);
-        let (from, to) = (self.ids(&from), self.ids(&self.partitions[index].replicas));
+        let from = self.ids(&from);
+        let to = self.ids(&self.partitions[index].replicas);
         self.moves.push(Move {
             topic,
             partition,

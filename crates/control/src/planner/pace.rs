@@ -91,7 +91,8 @@ fn count(latencies: &Latencies) -> u64 {
 
 /// Whether the mean has grown by half, or 3 % of the requests are in buckets beyond that of the baseline's p99.
 fn is_much_slower(now: &Latencies, baseline: &Latencies) -> bool {
-    let (requests, usual_requests) = (u128::from(count(now)), u128::from(count(baseline)));
+    let requests = u128::from(count(now));
+    let usual_requests = u128::from(count(baseline));
     let from = |latencies: &Latencies, bucket: usize| -> u128 {
         latencies.counts.iter().skip(bucket).map(|count| u128::from(*count)).sum()
     };

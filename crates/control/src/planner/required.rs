@@ -64,7 +64,8 @@ fn choose(layout: &Layout, index: usize, factor: usize) -> Result<Vec<usize>, Ob
     let mut to = partition.replicas.clone();
     while to.len() > factor {
         let rank = |position: &usize| {
-            let (node, rack) = (to[*position], layout.nodes[to[*position]].rack);
+            let node = to[*position];
+            let rack = layout.nodes[to[*position]].rack;
             let is_spare = (layout.nodes[node].leaving.is_some(), partition.lagging.contains(&node));
             (is_spare, layout.in_rack(&to, rack, node), load(layout, index, node), *position)
         };

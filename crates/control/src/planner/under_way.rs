@@ -113,7 +113,8 @@ pub(super) fn copied_bytes(
 }
 
 fn obstacle(situation: &Situation<'_>, located: Located<'_>) -> Option<Obstacle> {
-    let (image, known) = (situation.control.image, located.registration);
+    let image = situation.control.image;
+    let known = located.registration;
     if known.leader.is_none() {
         return Some(Obstacle::NoLeader);
     }

@@ -61,7 +61,8 @@ fn the_quorum_keeps_its_majority() {
 
 #[test]
 fn two_stops_do_not_race_but_all_nodes_may_stop_together() {
-    let (mut world, mut requests) = (world(&[&[1, 2, 3]]), StopRequests::default());
+    let mut world = world(&[&[1, 2, 3]]);
+    let mut requests = StopRequests::default();
     assert!(may_stop(&mut world, &mut requests, 1) && may_stop(&mut world, &mut requests, 1));
     assert!(!may_stop(&mut world, &mut requests, 2));
     assert!(!may_stop(&mut world, &mut StopRequests::default(), 2), "also after a change of the controller");
@@ -70,7 +71,8 @@ fn two_stops_do_not_race_but_all_nodes_may_stop_together() {
 
 #[test]
 fn controllers_without_a_broker_take_turns_too() {
-    let (mut world, mut requests) = (world(&[&[1, 2, 3]]), StopRequests::default());
+    let mut world = world(&[&[1, 2, 3]]);
+    let mut requests = StopRequests::default();
     let all = || ids(&[11, 12, 13]).into_iter().collect();
     world.voters = Voters { all: all(), up_to_date: all() };
     assert!(may_stop(&mut world, &mut requests, 11) && !may_stop(&mut world, &mut requests, 12));

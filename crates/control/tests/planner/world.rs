@@ -223,7 +223,8 @@ impl World {
                 .collect();
             let Some(leader) = known.leader.filter(|_| !joined.is_empty()) else { continue };
             let isr = known.isr.iter().chain(joined).map(member).collect();
-            let (leader_epoch, partition_epoch) = (known.leader_epoch, known.partition_epoch);
+            let leader_epoch = known.leader_epoch;
+            let partition_epoch = known.partition_epoch;
             by_leader.entry(leader).or_default().push(IsrProposal {
                 topic: topic.id,
                 partition,

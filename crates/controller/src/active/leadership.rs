@@ -323,7 +323,8 @@ impl Leadership {
 fn log_step(image: &MetadataImage, step: &Step) {
     for one in &step.started {
         let Some(topic) = image.topics.topic(one.topic) else { continue };
-        let (partition, reason) = (format!("{}-{}", topic.name, one.partition), reason_name(one));
+        let partition = format!("{}-{}", topic.name, one.partition);
+        let reason = reason_name(one);
         let [from, to] = [&one.from, &one.to].map(|ids| ids.iter().map(|id| id.0).collect::<Vec<_>>());
         tracing::info!(partition, ?from, ?to, reason, "the planner moves a partition");
     }

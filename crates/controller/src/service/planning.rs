@@ -48,7 +48,8 @@ impl Planning for PlanningService {
     ) -> Result<Response<pb::ReportLoadResponse>, Status> {
         let (peer, message) = LinkPeer::split(request);
         let broker = self.dependencies.admit(peer, message.caller.as_ref())?;
-        let (epoch, is_cordoned) = (BrokerEpoch(message.broker_epoch), message.is_cordoned);
+        let epoch = BrokerEpoch(message.broker_epoch);
+        let is_cordoned = message.is_cordoned;
         let report = report_from_pb(broker, message)?;
         let decided = self.dependencies.handle.change(move |context| {
             let Some(registration) =
@@ -184,7 +185,8 @@ impl Snapshot {
                 delta.replay(record).expect("a decision follows from its image");
             }
         }
-        let (planner, stops) = (context.planner.clone(), context.stops.clone());
+        let planner = context.planner.clone();
+        let stops = context.stops.clone();
         Ok(Self { image: delta.image().clone(), planner, stops, voters, now: context.now })
     }
 
@@ -227,7 +229,8 @@ impl Snapshot {
 
     fn node(&self, id: BrokerId, forecast: &Forecast, check: StopCheck) -> pb::NodePlan {
         let registration = self.image.cluster.broker(id);
-        let (load, node) = (self.image.topics.load(id), forecast.nodes.get(&id).copied().unwrap_or_default());
+        let load = self.image.topics.load(id);
+        let node = forecast.nodes.get(&id).copied().unwrap_or_default();
         pb::NodePlan {
             node_id: id.0,
             rack: registration.and_then(|known| known.rack.clone()),

@@ -225,7 +225,8 @@ impl BrokerRole {
             if std::mem::replace(&mut last, voters.clone()) == voters {
                 return;
             }
-            let (known, fs) = (self.known_controllers.clone(), Arc::clone(fs));
+            let known = self.known_controllers.clone();
+            let fs = Arc::clone(fs);
             tokio::task::spawn_blocking(move || {
                 if let Err(error) = known.keep(&*fs, &voters) {
                     tracing::warn!(%error, "cannot store the addresses of the voters");

@@ -42,7 +42,8 @@ async fn stop_two(cluster: &mut Cluster, verbs: &Verbs, partitions: u32) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_brokers_fill_by_themselves_and_are_removed_again() {
     let mut cluster = Cluster::start(&eager()).await.unwrap();
-    let (partitions, verbs) = (create(&cluster.admin(), "orders", 5).await, Verbs::at(&cluster, 1));
+    let partitions = create(&cluster.admin(), "orders", 5).await;
+    let verbs = Verbs::at(&cluster, 1);
     let writers = Writers::start(
         &cluster.client(),
         &ProducerOptions::default(),
@@ -81,7 +82,8 @@ async fn p99(verbs: &Verbs) -> f64 {
 async fn the_cost_of_moves_for_producers() {
     let spec = three().with("klamm.planner.enable", "false");
     let mut cluster = Cluster::start(&spec).await.unwrap();
-    let (verbs, bytes) = (Verbs::at(&cluster, 1), fill(&cluster).await);
+    let verbs = Verbs::at(&cluster, 1);
+    let bytes = fill(&cluster).await;
     create(&cluster.admin(), "live", 5).await;
     add_two(&mut cluster, &spec).await;
     println!(
@@ -127,7 +129,8 @@ async fn interrupt(cluster: &mut Cluster, line: &str, target: u16) -> f64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cluster_grows_and_shrinks_among_kills() {
     let mut cluster = Cluster::start(&keeping()).await.unwrap();
-    let (verbs, bytes) = (Verbs::at(&cluster, 1), fill(&cluster).await);
+    let verbs = Verbs::at(&cluster, 1);
+    let bytes = fill(&cluster).await;
     let partitions = create(&cluster.admin(), "orders", 5).await;
     let writers = Writers::start(
         &cluster.client(),

@@ -76,7 +76,8 @@ async fn a_dead_node_and_a_lost_quorum_are_named_first() {
 #[tokio::test]
 async fn a_paused_node_and_a_cut_between_two_are_named_first() {
     let mut cluster = Cluster::start(&three().with_network()).await.unwrap();
-    let (active, victim) = (cluster.active_controller().await.unwrap(), follower(&cluster).await);
+    let active = cluster.active_controller().await.unwrap();
+    let victim = follower(&cluster).await;
     let verbs = Verbs::at(&cluster, active);
     create(&cluster.admin(), "orders", 3).await;
     cluster.node(victim).pause().unwrap();
@@ -115,7 +116,8 @@ async fn an_hour_of_healthy_load_gives_no_finding() {
     let minutes =
         std::env::var_os("KLAMM_MINUTES").map_or(60, |text| text.to_str().unwrap().parse().unwrap());
     let cluster = Cluster::start(&eager()).await.unwrap();
-    let (partitions, verbs) = (create(&cluster.admin(), "orders", 6).await, Verbs::at(&cluster, 1));
+    let partitions = create(&cluster.admin(), "orders", 6).await;
+    let verbs = Verbs::at(&cluster, 1);
     let writers = Writers::start(
         &cluster.client(),
         &ProducerOptions::default(),

@@ -125,8 +125,10 @@ async fn the_only_voter_is_replaced_without_a_change_of_any_file() {
 #[tokio::test]
 async fn a_vote_stays_while_a_voter_that_has_just_died_would_be_needed() {
     let mut cluster = Cluster::start(&three()).await.unwrap();
-    let (active, dead) = (cluster.active_controller().await.unwrap(), follower(&cluster).await);
-    let (verbs, leaving) = (Verbs::at(&cluster, active), 6 - active - dead);
+    let active = cluster.active_controller().await.unwrap();
+    let dead = follower(&cluster).await;
+    let verbs = Verbs::at(&cluster, active);
+    let leaving = 6 - active - dead;
     cluster.node(dead).kill().unwrap();
     // The command refuses once the death shows; the wish itself is always taken.
     let wish = [(format!("node/{leaving}"), Some("remove".to_owned()))];

@@ -24,7 +24,8 @@ pub struct DrainArgs {
 }
 
 pub(super) fn run(args: &DrainArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let (broker, args) = (BrokerId(args.broker), &args.options);
+    let broker = BrokerId(args.broker);
+    let args = &args.options;
     // Only a planner that can store wishes accepts the assumption.
     let assumed = [("balance".to_owned(), None)];
     let has_planner = async {

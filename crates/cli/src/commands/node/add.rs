@@ -33,7 +33,8 @@ pub struct AddArgs {
 }
 
 pub(super) async fn run(args: &AddArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let (planner, id) = (PlannerAdmin::new(args.connect.admin().await?), args.node);
+    let planner = PlannerAdmin::new(args.connect.admin().await?);
+    let id = args.node;
     let mut changes = vec![(wish_key(id), None)];
     if let Some(address) = &args.voter {
         add_voter(&planner, id, address, args.wish).await?;

@@ -39,7 +39,8 @@ struct CancelRow {
 }
 
 pub(super) async fn run(args: &CancelArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let (planner, id) = (PlannerAdmin::new(args.connect.admin().await?), args.node);
+    let planner = PlannerAdmin::new(args.connect.admin().await?);
+    let id = args.node;
     let plan = preview(&planner, &[]).await?;
     let wish = Some(find(&plan, id).ok_or_else(|| unknown(id))?.wish.clone()).filter(|wish| !wish.is_empty());
     let drains = plan.moves.iter().filter(|one| one.is_under_way && one.reason == "drain");

@@ -74,7 +74,8 @@ impl Leave {
 }
 
 pub(super) fn replace(args: &ReplaceArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let (old, new) = (args.old, args.new);
+    let old = args.old;
+    let new = args.new;
     if old == new {
         return Err(Failure::Usage {
             message: "a node cannot replace itself".to_owned(),

@@ -159,7 +159,10 @@ fn print(plan: &Plan, nodes: &[NodeRow<'_>], out: &mut impl Write) -> io::Result
         _ => writeln!(out, "{}", progress_text(plan))?,
     }
     for one in plan.moves.iter().filter(|one| one.is_under_way) {
-        let (from, to, copied, all) = (ids(&one.from), ids(&one.to), size(one.copied_bytes), size(one.bytes));
+        let from = ids(&one.from);
+        let to = ids(&one.to);
+        let copied = size(one.copied_bytes);
+        let all = size(one.bytes);
         writeln!(
             out,
             "  {}-{}: from {from} to {to} ({}), {copied} of {all}",
