@@ -13,6 +13,8 @@ fn an_append_that_cannot_be_flushed_is_not_acknowledged() {
         block_on(async {
             let mut store = open(&fs);
             append(&mut store, vec![entry(1, 0)]).await.unwrap();
+            // A vote waits for all earlier flushes, so the fault can only meet that of the next entry.
+            store.save_vote(&vote(1, 1, false)).await.unwrap();
             fs.add_fault(FaultRule::always(Operation::SyncData, kind).on_paths_with(".log"));
             append(&mut store, vec![entry(1, 1)]).await.unwrap_err();
             assert!(fs.faults_injected() > 0);
