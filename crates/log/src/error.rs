@@ -34,13 +34,18 @@ impl StorageError {
 }
 
 /// Turns the error of a disk call into a [`StorageError`].
-pub(crate) trait Describe<T> {
-    fn describe(self, verb: &'static str, path: &Path) -> Result<T, StorageError>;
+pub(crate) trait Describe<T>: Sized {
+    fn describe(self, verb: &'static str, path: &Path) -> Result<T, StorageError> {
+        self.describe_with(verb, || path.to_owned())
+    }
+
+    /// For frequent calls: building the path of a segment's file takes as long as a small read.
+    fn describe_with(self, verb: &'static str, path: impl FnOnce() -> PathBuf) -> Result<T, StorageError>;
 }
 
 impl<T> Describe<T> for io::Result<T> {
-    fn describe(self, verb: &'static str, path: &Path) -> Result<T, StorageError> {
-        self.map_err(|source| StorageError { verb, path: path.to_owned(), source })
+    fn describe_with(self, verb: &'static str, path: impl FnOnce() -> PathBuf) -> Result<T, StorageError> {
+        self.map_err(|source| StorageError { verb, path: path(), source })
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod time_lookup;
 use std::ops::Range;
 use std::sync::Arc;
 
+use klamm_record::BatchHeader;
 use klamm_types::{Offset, Timestamp};
 
 use crate::damage::{Checked, Freshness};
@@ -39,6 +40,8 @@ pub struct LogSlice {
     len: usize,
     /// `None` for the tail of the log, which is served unchecked.
     checked: Option<Checked>,
+    /// The header of the first batch, if the read has seen it.
+    first: Option<BatchHeader>,
 }
 
 impl LogSlice {
@@ -71,7 +74,7 @@ impl LogSlice {
     pub fn read_into(&self, buffer: &mut Vec<u8>) -> Result<(), ReadError> {
         buffer.resize(self.len, 0);
         let read = read_up_to_at(self.file.as_ref(), buffer, self.position);
-        buffer.truncate(read.describe("read", &self.segment.log().path())?);
+        buffer.truncate(read.describe_with("read", || self.segment.log().path())?);
         Ok(())
     }
 
@@ -241,6 +244,7 @@ impl LogReader {
                     position: batch.position,
                     len: checked.map_or(len, |checked| checked.len),
                     checked,
+                    first: Some(batch.header),
                 }));
             }
             segment.len_in_place(offset, end..end)?;

@@ -203,10 +203,10 @@ impl Segment {
         }
         let file = self.open_log()?;
         let mut batches = self.batches(file.as_ref(), position, BatchScanner::BULK_BUFFER);
-        while let Some(next) = batches.next().describe("read", &self.log().path())? {
+        while let Some(next) = batches.next().describe_with("read", || self.log().path())? {
             // Damage is reported by the recovery of the tail, or by a read.
             if let Sound::Batch(batch) = next {
-                visit(&batch, file.as_ref()).describe("read", &self.log().path())?;
+                visit(&batch, file.as_ref()).describe_with("read", || self.log().path())?;
             }
         }
         Ok(())
@@ -268,7 +268,7 @@ impl Segment {
             Ok(Walk::Doubtful | Walk::IndexLies) => self.seek_past_damage(offset, file.as_ref(), start..end),
             Err(error) => Err(error),
         };
-        place.describe("read", &self.log.path())
+        place.describe_with("read", || self.log.path())
     }
 
     /// Whether the bytes after the last valid batch are invalid.
@@ -280,7 +280,7 @@ impl Segment {
         let entry = self.offsets.last()?.map(|entry| u64::from(entry.position));
         let bytes = entry.filter(|position| *position < size).unwrap_or(0)..size;
         let place = self.seek_past_damage(Offset(i64::MAX), self.open_log()?.as_ref(), bytes);
-        Ok(matches!(place.describe("read", &self.log.path())?, Place::Damage { .. }))
+        Ok(matches!(place.describe_with("read", || self.log.path())?, Place::Damage { .. }))
     }
 
     /// The end offset of the last batch before `position`, which must be the start of a batch or the end of the file;

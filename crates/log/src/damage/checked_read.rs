@@ -55,7 +55,7 @@ impl LogReader {
         let damage_starts = self.damage().into_iter().map(|range| range.start);
         let sound_end = damage_starts.filter(|start| *start > offsets.start).min().unwrap_or(bound);
         let result = check(&mut window, len, offsets, sound_end, &self.leader_epochs());
-        let (checked, invalid) = result.describe("read", &segment.log().path())?;
+        let (checked, invalid) = result.describe_with("read", || segment.log().path())?;
         if buffer.len() <= BUFFER_BYTES_MAX {
             BUFFER.set(buffer);
         }

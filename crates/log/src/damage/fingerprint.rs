@@ -104,7 +104,8 @@ impl FirstBatch<'_> {
     ) -> Result<Option<(Fingerprint, Fingerprint)>, StorageError> {
         // Locked during the read, or a truncation and an append in between would look like another file.
         let mut stored = self.0.condition.fingerprint.lock();
-        let found = Fingerprint::read(file, self.0.size(), *stored).describe("read", &self.0.log().path())?;
+        let found =
+            Fingerprint::read(file, self.0.size(), *stored).describe_with("read", || self.0.log().path())?;
         *stored = stored.or(found);
         Ok(stored.zip(found).filter(|(known, found)| found.contradicts(*known)))
     }

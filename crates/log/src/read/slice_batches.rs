@@ -18,6 +18,9 @@ impl LogSlice {
     /// # Errors
     /// [`ReadError::Corrupt`] if the first batch is invalid; errors of the disk.
     pub fn batch_headers(&self) -> Result<Vec<BatchHeader>, ReadError> {
+        if let Some(only) = self.first.filter(|first| first.size() == self.len) {
+            return Ok(vec![only]);
+        }
         let end = self.position + self.len as u64;
         let mut scanner = BatchScanner::new(self.file.as_ref(), self.position, end, HEADERS_BUFFER);
         let mut headers = Vec::new();
@@ -44,6 +47,12 @@ impl LogSlice {
     pub fn part(&self, bytes: Range<usize>) -> Self {
         let end = bytes.end.min(self.len);
         let start = bytes.start.min(end);
-        Self { position: self.position + start as u64, len: end - start, checked: None, ..self.clone() }
+        Self {
+            position: self.position + start as u64,
+            len: end - start,
+            checked: None,
+            first: None,
+            ..self.clone()
+        }
     }
 }

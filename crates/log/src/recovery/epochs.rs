@@ -54,7 +54,7 @@ fn unknown_below(tail: &Tail, end: Offset, log_start: Offset) -> Result<Vec<Epoc
         }
         let file = segment.open_log()?;
         let mut batches = segment.batches(file.as_ref(), 0, BatchScanner::LOOKUP_BUFFER);
-        while let Some(next) = batches.next().describe("read", &segment.log().path())? {
+        while let Some(next) = batches.next().describe_with("read", || segment.log().path())? {
             // Damage is reported by the recovery of the tail, or by a read.
             let Sound::Batch(Scanned { header, .. }) = next else { continue };
             if header.base_offset() >= end {

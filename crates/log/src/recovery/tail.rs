@@ -223,7 +223,7 @@ impl Walk<'_> {
             .with_epochs_below(self.options.flush_point.offset())
             .dense(next_base.is_none() && segment.base_offset() >= self.sparse_end);
         let mut is_damaged = false;
-        while let Some(next) = batches.next().describe("read", &segment.log().path())? {
+        while let Some(next) = batches.next().describe_with("read", || segment.log().path())? {
             match next {
                 Sound::Batch(batch) => {
                     if std::mem::take(&mut is_damaged) {
@@ -293,7 +293,8 @@ impl Walk<'_> {
     /// Cuts a torn tail off.
     fn cut(&mut self, segment: &Segment, file: &dyn LogFile, position: u64) -> Result<(), LogError> {
         let was_flushed = may_have_been_flushed(file, position, segment.size());
-        self.report.cut_may_have_been_flushed |= was_flushed.describe("read", &segment.log().path())?;
+        self.report.cut_may_have_been_flushed |=
+            was_flushed.describe_with("read", || segment.log().path())?;
         self.report.truncated_bytes += segment.size() - position;
         file.set_len(position).describe("truncate", &segment.log().path())?;
         segment.publish_size(position);

@@ -53,8 +53,10 @@ struct State<E> {
 impl<E: IndexEntry> Index<E> {
     /// Entries in memory before they are written out: one page of offset entries.
     const TAIL_MAX: usize = 512;
-    /// Entries read at once when a search has come this close.
+    /// Entries that a scan reads at once.
     const BLOCK: u32 = 256;
+    /// A search reads all entries that are left once they have 16 KiB. That is as fast as reading one more.
+    const SEARCHED_BLOCK: u32 = (16 << 10) / E::LEN as u32;
 
     /// The index of a new segment. A file that already exists under its name is emptied at the first write.
     pub(crate) fn create(dir: &Arc<PartitionDir>, base_offset: Offset) -> Self {
@@ -139,10 +141,7 @@ impl<E: IndexEntry> Index<E> {
 
     /// The last entry for which `wanted` is true. `wanted` must be true for a prefix of the entries only.
     pub(crate) fn floor(&self, wanted: impl Fn(&E) -> bool) -> Result<Option<E>, StorageError> {
-        match self.partition_point(wanted)?.checked_sub(1) {
-            Some(found) => self.get(found),
-            None => Ok(None),
-        }
+        Ok(self.search(wanted)?.1)
     }
 
     /// The first entry for which `wanted` is false. `wanted` must be true for a prefix of the entries only.
@@ -153,24 +152,43 @@ impl<E: IndexEntry> Index<E> {
 
     /// The number of entries before the first one for which `wanted` is false.
     pub(crate) fn partition_point(&self, wanted: impl Fn(&E) -> bool) -> Result<u32, StorageError> {
+        Ok(self.search(wanted)?.0)
+    }
+
+    /// The number of wanted entries, and the last of them. An invalid entry is not wanted.
+    fn search(&self, wanted: impl Fn(&E) -> bool) -> Result<(u32, Option<E>), StorageError> {
         let stored = self.stored()?;
         {
             let state = self.state.read();
-            let in_tail = state.tail.partition_point(&wanted) as u32;
+            let in_tail = state.tail.partition_point(&wanted);
             if in_tail > 0 {
-                return Ok(state.stored.unwrap_or(stored) + in_tail);
+                return Ok((state.stored.unwrap_or(stored) + in_tail as u32, Some(state.tail[in_tail - 1])));
             }
         }
-        let (mut low, mut high) = (0, self.stored()?);
-        while high - low > Self::BLOCK {
+        let mut low = 0;
+        let mut high = self.stored()?;
+        let mut last = None;
+        let mut block = None;
+        while low < high {
             let middle = low + (high - low) / 2;
-            match self.read_block(middle, 1)?.first() {
-                Some(entry) if wanted(entry) => low = middle,
-                _ => high = middle,
+            if block.is_none() && high - low <= Self::SEARCHED_BLOCK {
+                block = Some((low, self.read_bytes(low, high - low)?));
+            }
+            let entry = match &block {
+                Some((first, bytes)) => {
+                    bytes.chunks_exact(E::LEN).nth((middle - first) as usize).and_then(E::decode)
+                }
+                None => self.read_block(middle, 1)?.pop(),
+            };
+            match entry.filter(&wanted) {
+                Some(entry) => {
+                    low = middle + 1;
+                    last = Some(entry);
+                }
+                None => high = middle,
             }
         }
-        let block = self.read_block(low, high - low)?;
-        Ok(low + block.partition_point(wanted) as u32)
+        Ok((low, last))
     }
 
     fn get(&self, at: u32) -> Result<Option<E>, StorageError> {
@@ -252,6 +270,11 @@ impl<E: IndexEntry> Index<E> {
 
     /// Up to `count` entries of the file from number `at`; fewer at the end of the file or at an invalid entry.
     fn read_block(&self, at: u32, count: u32) -> Result<Vec<E>, StorageError> {
+        Ok(self.read_bytes(at, count)?.chunks_exact(E::LEN).map_while(E::decode).collect())
+    }
+
+    /// The bytes of `count` entries from number `at`; none if the file is too short.
+    fn read_bytes(&self, at: u32, count: u32) -> Result<Vec<u8>, StorageError> {
         if count == 0 {
             return Ok(Vec::new());
         }
@@ -260,9 +283,9 @@ impl<E: IndexEntry> Index<E> {
         match read_exact_at(file.as_ref(), &mut bytes, u64::from(at) * E::LEN as u64) {
             // Truncated since `stored` was read.
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(Vec::new()),
-            read => read.describe("read", &self.file.path())?,
+            read => read.describe_with("read", || self.file.path())?,
         }
-        Ok(bytes.chunks_exact(E::LEN).map_while(E::decode).collect())
+        Ok(bytes)
     }
 
     fn write_lock(&self) -> RwLockWriteGuard<'_, State<E>> {

@@ -128,7 +128,7 @@ impl<'a> BatchReader<'a> {
         throttle.on_bytes(wanted as u64)?;
         self.buffer.resize(wanted, 0);
         let read = read_up_to_at(self.file, self.buffer, self.position);
-        self.buffer.truncate(read.describe("read", &self.segment.log().path())?);
+        self.buffer.truncate(read.describe_with("read", || self.segment.log().path())?);
         self.buffer_start = self.position;
         Ok(())
     }
