@@ -42,7 +42,7 @@ use crate::supervision::essential;
 pub(crate) use move_throttle::MoveThrottle;
 pub use peers::MetadataPeers;
 use session::{Session, SessionTask};
-use throttle::Throttle;
+use throttle::{Admission, Throttle};
 use wire::PartitionKey;
 
 /// Information about other brokers for the fetchers, and reports of broken streams.
@@ -111,16 +111,18 @@ impl Context {
 
     /// Whether a fetch of the partition must wait. An operator's throttle replaces the one that moves have by
     /// themselves, and that one never delays a partition whose producers wait for the replica.
-    pub(crate) fn must_hold(&self, partition: &PartitionHandle) -> bool {
+    pub(crate) fn admit(&self, partition: &PartitionHandle) -> Admission {
         if self.is_throttled(partition)
             && let Some(rate) = self.peers.follower_rate()
         {
-            return self.throttle.is_exhausted(rate, Instant::now());
+            let is_exhausted = self.throttle.is_exhausted(rate, Instant::now());
+            return if is_exhausted { Admission::Held } else { Admission::Free };
         }
         let role = partition.role();
-        self.is_copied(partition)
-            && role.in_sync_replicas.len() >= role.min_in_sync_replicas
-            && self.move_throttle.is_exhausted()
+        match self.is_copied(partition) && role.in_sync_replicas.len() >= role.min_in_sync_replicas {
+            true => self.move_throttle.admit(Instant::now()),
+            false => Admission::Free,
+        }
     }
 }
 
@@ -232,8 +234,7 @@ impl FollowerFetches for ReplicaFetchers {
     fn send(&self, partition: &PartitionHandle, id: FetchId, leader: BrokerId, fetch: FollowerFetch) {
         let key = PartitionKey::of(partition);
         if let Some(session) = self.shared.session(leader, key) {
-            let hold = self.shared.context.must_hold(partition);
-            session.send(key, partition.clone(), id, fetch, hold);
+            session.send(key, partition.clone(), id, fetch, self.shared.context.admit(partition));
         }
     }
 

@@ -11,6 +11,7 @@ use foldhash::{HashMap, HashMapExt as _};
 use klamm_pb::replication::v1 as pb;
 use klamm_replica::{FetchId, FollowerFetch};
 
+use super::throttle::Admission;
 use super::wire::{PartitionKey, WireError, fetch_to_pb};
 
 /// The most fetches and cancellations in one message.
@@ -26,6 +27,8 @@ pub(crate) struct InFlightFetch<P> {
     pub(crate) partition: P,
     pub(crate) id: FetchId,
     pub(crate) fetch: FollowerFetch,
+    /// The bytes that the throttle of moves has granted to it.
+    pub(crate) granted_bytes: Option<u32>,
     was_sent: bool,
     parts: Option<PartialBatch>,
 }
@@ -80,7 +83,7 @@ impl<P> InFlightFetches<P> {
         self.by_wire_id.len()
     }
 
-    /// Adds a fetch, which replaces an earlier one of the same partition, also on the leader. With `hold` it is not
+    /// Adds a fetch, which replaces an earlier one of the same partition, also on the leader. A held one is not
     /// sent before [`release_held`](Self::release_held).
     pub(crate) fn add(
         &mut self,
@@ -88,16 +91,17 @@ impl<P> InFlightFetches<P> {
         partition: P,
         id: FetchId,
         fetch: FollowerFetch,
-        hold: bool,
+        admission: Admission,
     ) {
         self.last_wire_id += 1;
         let wire_id = self.last_wire_id;
         if let Some(replaced) = self.by_partition.insert(key, wire_id) {
             self.by_wire_id.remove(&replaced);
         }
-        let fetch = InFlightFetch { key, partition, id, fetch, was_sent: false, parts: None };
+        let granted_bytes = admission.granted_bytes();
+        let fetch = InFlightFetch { key, partition, id, fetch, granted_bytes, was_sent: false, parts: None };
         self.by_wire_id.insert(wire_id, fetch);
-        if hold {
+        if admission == Admission::Held {
             self.held.push(wire_id);
         } else {
             self.unsent.push_back(wire_id);
@@ -123,11 +127,17 @@ impl<P> InFlightFetches<P> {
         !self.held.is_empty()
     }
 
-    /// Lets the held fetches of the partitions be sent that `may_go`. Returns whether there were any.
-    pub(crate) fn release_held(&mut self, may_go: impl Fn(&P) -> bool) -> bool {
+    /// Asks again for each held fetch, oldest first, whether it may be sent. Returns whether one may.
+    pub(crate) fn release_held(&mut self, mut admit: impl FnMut(&P) -> Admission) -> bool {
         self.held.retain(|id| self.by_wire_id.contains_key(id));
         let count = self.held.len();
-        let released = self.held.extract_if(.., |id| may_go(&self.by_wire_id[id].partition));
+        let released = self.held.extract_if(.., |id| {
+            self.by_wire_id.get_mut(id).is_some_and(|fetch| {
+                let admission = admit(&fetch.partition);
+                fetch.granted_bytes = admission.granted_bytes();
+                admission != Admission::Held
+            })
+        });
         self.unsent.extend(released);
         self.held.len() < count
     }
@@ -158,7 +168,8 @@ impl<P> InFlightFetches<P> {
         {
             if let Some(fetch) = self.by_wire_id.get_mut(&wire_id) {
                 fetch.was_sent = true;
-                request.fetches.push(fetch_to_pb(wire_id, fetch.key, &fetch.fetch));
+                let unlimited = fetch_to_pb(wire_id, fetch.key, &fetch.fetch);
+                request.fetches.push(pb::PartitionFetch { bytes_max: fetch.granted_bytes, ..unlimited });
             }
         }
         (request != pb::FetchRequest::default()).then_some(request)
@@ -280,8 +291,8 @@ mod tests {
     #[test]
     fn a_fetch_is_sent_once_and_answered_once() {
         let mut fetches = InFlightFetches::new();
-        fetches.add(key(0), (), FetchId(1), fetch(10), false);
-        fetches.add(key(1), (), FetchId(1), fetch(20), false);
+        fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
+        fetches.add(key(1), (), FetchId(1), fetch(20), Admission::Free);
         assert_eq!(sent(&mut fetches), [(1, 10), (2, 20)]);
         assert!(fetches.take_request().is_none());
         assert!(fetches.take(1).is_some());
@@ -290,12 +301,25 @@ mod tests {
     }
 
     #[test]
+    fn held_fetches_are_released_in_turn_and_ask_for_what_was_granted() {
+        let mut fetches = InFlightFetches::new();
+        fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Held);
+        fetches.add(key(1), (), FetchId(1), fetch(20), Admission::Held);
+        assert!(fetches.take_request().is_none());
+        let mut grant = Some(Admission::Granted(500));
+        assert!(fetches.release_held(|()| grant.take().unwrap_or(Admission::Held)));
+        let [released] = &fetches.take_request().unwrap().fetches[..] else { panic!() };
+        assert_eq!((released.offset, released.bytes_max), (10, Some(500)));
+        assert!(fetches.has_held());
+    }
+
+    #[test]
     fn a_new_fetch_replaces_the_earlier_one_of_its_partition() {
         let mut fetches = InFlightFetches::new();
-        fetches.add(key(0), (), FetchId(1), fetch(10), false);
-        fetches.add(key(0), (), FetchId(2), fetch(11), false);
+        fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
+        fetches.add(key(0), (), FetchId(2), fetch(11), Admission::Free);
         assert_eq!(sent(&mut fetches), [(2, 11)]);
-        fetches.add(key(0), (), FetchId(3), fetch(12), false);
+        fetches.add(key(0), (), FetchId(3), fetch(12), Admission::Free);
         assert!(matches!(fetches.receive(2, Bytes::new(), false), Ok(Received::Unwanted)));
         assert_eq!(sent(&mut fetches), [(3, 12)]);
     }
@@ -303,10 +327,10 @@ mod tests {
     #[test]
     fn cancelling_tells_the_leader_only_of_what_it_knows() {
         let mut fetches = InFlightFetches::new();
-        fetches.add(key(0), (), FetchId(1), fetch(10), false);
+        fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
         assert!(!fetches.cancel(key(0), FetchId(1)));
         assert!(fetches.take_request().is_none() && fetches.len() == 0);
-        fetches.add(key(0), (), FetchId(2), fetch(10), false);
+        fetches.add(key(0), (), FetchId(2), fetch(10), Admission::Free);
         assert_eq!(sent(&mut fetches), [(2, 10)]);
         assert!(!fetches.cancel(key(0), FetchId(1)));
         assert_eq!(fetches.len(), 1, "the cancelled fetch is another one");
@@ -317,8 +341,8 @@ mod tests {
     #[test]
     fn a_lost_stream_voids_what_was_sent_and_in_part_received() {
         let mut fetches = InFlightFetches::new();
-        fetches.add(key(0), (), FetchId(1), fetch(10), false);
-        fetches.add(key(1), (), FetchId(1), fetch(20), false);
+        fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
+        fetches.add(key(1), (), FetchId(1), fetch(20), Admission::Free);
         assert_eq!(sent(&mut fetches).len(), 2);
         assert!(fetches.cancel(key(1), FetchId(1)));
         let part = batch_of(100).slice(..50);
@@ -340,7 +364,7 @@ mod tests {
                 .map(|of| of.iter().filter_map(|f| f.flushed_offset).collect::<Vec<_>>())
         };
         let mut fetches = InFlightFetches::new();
-        fetches.add(key(0), (), FetchId(1), fetch(10), false);
+        fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
         fetches.report_flushed(key(0), flushed(1));
         assert_eq!(offsets(&mut fetches), [vec![1], vec![]], "not sent yet");
         fetches.report_flushed(key(0), flushed(2));
@@ -353,7 +377,7 @@ mod tests {
         fetches.report_flushed(key(0), flushed(5));
         assert_eq!(offsets(&mut fetches), [vec![], vec![5]], "answered");
         fetches.report_flushed(key(0), flushed(6));
-        fetches.add(key(0), (), FetchId(2), flushed(6), false);
+        fetches.add(key(0), (), FetchId(2), flushed(6), Admission::Free);
         assert_eq!(offsets(&mut fetches), [vec![6], vec![]], "followed by the next one");
         assert!(fetches.take_request().is_none());
     }
@@ -368,7 +392,7 @@ mod tests {
     #[test]
     fn parts_of_a_large_batch_become_one() {
         let mut fetches = InFlightFetches::new();
-        fetches.add(key(0), (), FetchId(1), fetch(10), false);
+        fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
         let batch = batch_of(1000);
         assert!(matches!(fetches.receive(1, batch.slice(..400), true), Ok(Received::Part)));
         assert!(matches!(fetches.receive(1, batch.slice(400..800), true), Ok(Received::Part)));
@@ -381,7 +405,7 @@ mod tests {
     #[test]
     fn parts_that_make_no_batch_are_refused() {
         let mut fetches = InFlightFetches::new();
-        fetches.add(key(0), (), FetchId(1), fetch(10), false);
+        fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
         let short = Bytes::from_static(b"0123456789");
         assert!(matches!(fetches.receive(1, short, true), Err(WireError::PartTooSmall { fetch_id: 1 })));
         let batch = batch_of(100);
@@ -395,8 +419,8 @@ mod tests {
     #[test]
     fn what_is_held_goes_out_when_it_is_released() {
         let mut fetches = InFlightFetches::new();
-        fetches.add(key(0), (), FetchId(1), fetch(10), true);
-        fetches.add(key(1), (), FetchId(1), fetch(20), true);
+        fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Held);
+        fetches.add(key(1), (), FetchId(1), fetch(20), Admission::Held);
         assert!(fetches.take_request().is_none() && fetches.has_held());
         assert!(!fetches.cancel(key(1), FetchId(1)));
         assert!(!fetches.release_held(|_| false) && fetches.release_held(|_| true));
@@ -408,7 +432,7 @@ mod tests {
     fn what_waits_for_a_dead_leader_stays_bounded() {
         let mut fetches = InFlightFetches::new();
         for id in 0..10_000 {
-            fetches.add(key(0), (), FetchId(id), fetch(10), false);
+            fetches.add(key(0), (), FetchId(id), fetch(10), Admission::Free);
         }
         assert!(fetches.unsent.len() < 100);
         assert_eq!(sent(&mut fetches), [(10_000, 10)]);

@@ -1,15 +1,25 @@
 //! Limits how fast this broker copies for replicas that moves add. The controller chooses the rate.
+//!
+//! Producers feel bursts more than the rate. So a fetch gets its bytes before it is sent, and only what has been earned
+//! since the last one: many small responses on a short link, and larger ones on a long link.
 
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use foldhash::HashMap;
 use klamm_types::Offset;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::throttle::Throttle;
+use super::throttle::{Admission, Throttle};
 use super::wire::PartitionKey;
 use crate::partition::PartitionHandle;
+
+/// The size of a response. Each one costs a sync.
+const GRANT_BYTES: RangeInclusive<u32> = 128 << 10..=1 << 20;
+/// How much of what was not used is kept for later.
+const BURST: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct MoveThrottle {
@@ -45,14 +55,37 @@ impl MoveThrottle {
         self.leader_ends.lock().clear();
     }
 
-    pub(super) fn is_exhausted(&self) -> bool {
-        let rate = self.rate.load(Ordering::Relaxed);
-        rate > 0 && self.bucket.is_exhausted(rate, Instant::now())
+    pub(super) fn admit(&self, now: Instant) -> Admission {
+        match self.rate.load(Ordering::Relaxed) {
+            0 => Admission::Free,
+            rate => match self.bucket.take_all(rate, BURST, GRANT_BYTES, now) {
+                // The rate is so high that only `replica.fetch.max.bytes` needs to limit the response.
+                Some(bytes) if bytes == *GRANT_BYTES.end() => {
+                    self.bucket.give_back(bytes);
+                    Admission::Free
+                }
+                Some(bytes) => Admission::Granted(bytes),
+                None => Admission::Held,
+            },
+        }
     }
 
-    /// Counts a response of `bytes`. As much as producers have added since the last one is free, so that the replica
-    /// catches up at any rate.
-    pub(super) fn take(&self, partition: &PartitionHandle, bytes: usize, leader_end: Option<Offset>) {
+    /// Charges what a response has copied in place of what its fetch was granted.
+    pub(super) fn settle(&self, granted_bytes: Option<u32>, copied_bytes: usize) {
+        if self.rate.load(Ordering::Relaxed) > 0 {
+            self.bucket.take(copied_bytes);
+            self.bucket.give_back(granted_bytes.unwrap_or(0));
+        }
+    }
+
+    /// Counts a response of `bytes`, and returns how many of them are a copy. As much as producers have added since the
+    /// last one is not, so that the replica catches up at any rate.
+    pub(super) fn count(
+        &self,
+        partition: &PartitionHandle,
+        bytes: usize,
+        leader_end: Option<Offset>,
+    ) -> usize {
         let before =
             leader_end.and_then(|end| self.leader_ends.lock().insert(PartitionKey::of(partition), end));
         let grown =
@@ -63,8 +96,45 @@ impl MoveThrottle {
             (u128::from(log.size_bytes()) * u128::from(grown)).checked_div(offsets.into()).unwrap_or(0);
         let backlog = bytes.saturating_sub(usize::try_from(produced).unwrap_or(usize::MAX));
         self.copied_bytes.fetch_add(backlog as u64, Ordering::Relaxed);
-        if self.rate.load(Ordering::Relaxed) > 0 {
-            self.bucket.take(backlog);
+        backlog
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The sizes of the responses in ten seconds, for one partition whose fetches take `round_trip`.
+    fn responses(rate: u64, round_trip: Duration) -> Vec<u32> {
+        let throttle = MoveThrottle::new();
+        throttle.set_rate(rate);
+        let start = Instant::now();
+        let mut now = start;
+        let mut sizes = Vec::new();
+        while now < start + Duration::from_secs(10) {
+            now += round_trip;
+            let admission = throttle.admit(now);
+            if admission != Admission::Held {
+                let size = admission.granted_bytes().unwrap_or(4 << 20);
+                throttle.settle(admission.granted_bytes(), size as usize);
+                sizes.push(size);
+            }
         }
+        sizes
+    }
+
+    #[test]
+    fn responses_are_as_small_as_the_link_allows_at_the_rate() {
+        for (round_trip_ms, size_max) in [(1, 128 << 10), (80, 700 << 10)] {
+            let sizes = responses(8 << 20, Duration::from_millis(round_trip_ms));
+            assert!(sizes.iter().all(|size| *size <= size_max), "{sizes:?}");
+            assert!((79 << 20..81 << 20).contains(&sizes.iter().sum::<u32>()), "{sizes:?}");
+        }
+    }
+
+    #[test]
+    fn a_high_rate_leaves_the_size_to_the_settings() {
+        let sizes = responses(40 << 20, Duration::from_millis(80));
+        assert!((380 << 20..420 << 20).contains(&sizes.iter().sum::<u32>()), "{sizes:?}");
     }
 }

@@ -21,6 +21,7 @@ use crate::partition::{FetchOutcome, PartitionHandle};
 
 use super::Context;
 use super::in_flight::{InFlightFetch, InFlightFetches, Received};
+use super::throttle::Admission;
 use super::wire::{PartitionKey, WireError, fetch_error_from_pb};
 
 /// How long a leader may take to open a stream.
@@ -64,12 +65,12 @@ impl Session {
         partition: PartitionHandle,
         id: FetchId,
         fetch: FollowerFetch,
-        hold: bool,
+        admission: Admission,
     ) {
         let waker = {
             let mut state = self.state();
-            state.fetches.add(key, partition, id, fetch, hold);
-            if hold { None } else { state.waker.take() }
+            state.fetches.add(key, partition, id, fetch, admission);
+            if admission == Admission::Held { None } else { state.waker.take() }
         };
         match waker {
             Some(waker) => waker.wake(),
@@ -104,7 +105,7 @@ impl Session {
 
     fn release_held(&self, context: &Context) {
         let mut state = self.state();
-        if state.fetches.release_held(|partition| !context.must_hold(partition)) {
+        if state.fetches.release_held(|partition| context.admit(partition)) {
             wake(state);
         }
     }
@@ -410,7 +411,9 @@ impl SessionTask {
                 self.context.throttle.take(batches.len());
             }
             if self.context.is_copied(&fetch.partition) {
-                self.context.move_throttle.take(&fetch.partition, batches.len(), log_end_offset.map(Offset));
+                let throttle = &self.context.move_throttle;
+                let backlog = throttle.count(&fetch.partition, batches.len(), log_end_offset.map(Offset));
+                throttle.settle(fetch.granted_bytes, backlog);
             }
             let outcome = FetchOutcome::Records {
                 records: batches,

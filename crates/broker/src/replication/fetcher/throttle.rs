@@ -1,6 +1,7 @@
 //! Limits on the bytes of replication in a second, for replicas that the topic names (KIP-73): what moves replicas
 //! must not crowd out those that serve. Replicas in sync are never held up.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use klamm_log::ThrottledReplicas;
@@ -17,6 +18,24 @@ pub(crate) const LEADER_RATE: &str = "leader.replication.throttled.rate";
 /// How much of what was not used is kept for later.
 const BURST: Duration = Duration::from_secs(1);
 
+/// What the throttles say to a fetch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Admission {
+    Free,
+    /// It may be sent, and ask for this many bytes.
+    Granted(u32),
+    Held,
+}
+
+impl Admission {
+    pub(crate) fn granted_bytes(self) -> Option<u32> {
+        match self {
+            Self::Granted(bytes) => Some(bytes),
+            Self::Free | Self::Held => None,
+        }
+    }
+}
+
 /// A token bucket. What is taken may exceed what is there; the debt is waited for.
 #[derive(Debug)]
 pub(crate) struct Throttle(Mutex<Bucket>);
@@ -28,6 +47,20 @@ struct Bucket {
     filled_at: Instant,
 }
 
+impl Bucket {
+    /// Adds what was earned since the last call, and keeps at most the bytes of `burst`.
+    fn fill(&mut self, rate: u64, burst: Duration, now: Instant) {
+        let bytes_in = |time: Duration| {
+            i64::try_from(u128::from(rate) * time.as_micros() / 1_000_000).unwrap_or(i64::MAX)
+        };
+        let earned = bytes_in(now.saturating_duration_since(self.filled_at));
+        if earned > 0 {
+            self.bytes = self.bytes.saturating_add(earned).min(bytes_in(burst));
+            self.filled_at = now;
+        }
+    }
+}
+
 impl Throttle {
     pub(crate) fn new() -> Self {
         Self(Mutex::new(Bucket { bytes: 0, filled_at: Instant::now() }))
@@ -36,15 +69,31 @@ impl Throttle {
     /// Whether nothing may go at `rate` bytes a second now.
     pub(crate) fn is_exhausted(&self, rate: u64, now: Instant) -> bool {
         let mut bucket = self.0.lock();
-        let elapsed = now.saturating_duration_since(bucket.filled_at);
-        let earned = u128::from(rate) * elapsed.as_micros() / 1_000_000;
-        if earned > 0 {
-            let burst = i64::try_from(u128::from(rate) * BURST.as_micros() / 1_000_000).unwrap_or(i64::MAX);
-            let earned = i64::try_from(earned).unwrap_or(i64::MAX);
-            bucket.bytes = bucket.bytes.saturating_add(earned).min(burst);
-            bucket.filled_at = now;
-        }
+        bucket.fill(rate, BURST, now);
         bucket.bytes <= 0
+    }
+
+    /// Takes all that is there, within the limits of `bytes`. `None` during a debt.
+    pub(crate) fn take_all(
+        &self,
+        rate: u64,
+        burst: Duration,
+        bytes: RangeInclusive<u32>,
+        now: Instant,
+    ) -> Option<u32> {
+        let mut bucket = self.0.lock();
+        bucket.fill(rate, burst, now);
+        if bucket.bytes <= 0 {
+            return None;
+        }
+        let taken = u32::try_from(bucket.bytes).unwrap_or(u32::MAX).clamp(*bytes.start(), *bytes.end());
+        bucket.bytes -= i64::from(taken);
+        Some(taken)
+    }
+
+    pub(crate) fn give_back(&self, bytes: u32) {
+        let mut bucket = self.0.lock();
+        bucket.bytes = bucket.bytes.saturating_add(bytes.into());
     }
 
     /// Counts what went.

@@ -55,6 +55,7 @@ pub(crate) fn fetch_to_pb(fetch_id: u64, key: PartitionKey, fetch: &FollowerFetc
         last_epoch: fetch.last_epoch.0,
         log_start_offset: fetch.log_start_offset.0,
         high_watermark: fetch.high_watermark.0,
+        bytes_max: None,
     }
 }
 

@@ -79,6 +79,7 @@ struct FollowedPartition {
 struct PendingFetch {
     id: u64,
     fetch: FollowerFetch,
+    bytes_max: usize,
 }
 
 /// What a response to a fetch could contain now.
@@ -225,7 +226,8 @@ impl FollowerSession {
         }
         for fetch in &request.fetches {
             let (key, follower_fetch) = decode(fetch)?;
-            self.on_fetch(fetch.fetch_id, key, follower_fetch);
+            let bytes_max = self.partition_bytes_max.min(fetch.bytes_max.unwrap_or(u32::MAX) as usize);
+            self.on_fetch(key, PendingFetch { id: fetch.fetch_id, fetch: follower_fetch, bytes_max });
         }
         Ok(())
     }
@@ -252,7 +254,8 @@ impl FollowerSession {
         }
     }
 
-    fn on_fetch(&mut self, id: u64, key: PartitionKey, fetch: FollowerFetch) {
+    fn on_fetch(&mut self, key: PartitionKey, pending: PendingFetch) {
+        let PendingFetch { id, fetch, .. } = pending;
         if !self.followed.contains_key(&key) {
             let Some(partition) = self.context.hosted.hosted(key.topic, key.partition) else {
                 return self.answers.push_back(rejected(id, FetchError::NotLeader));
@@ -260,7 +263,6 @@ impl FollowerSession {
             self.followed.insert(key, FollowedPartition::new(key, partition, &self.changed));
         }
         let Some(followed) = self.followed.get_mut(&key) else { return };
-        let pending = PendingFetch { id, fetch };
         if let Some(replaced) = followed.fetch.replace(pending) {
             self.by_fetch_id.remove(&replaced.id);
         }
@@ -368,11 +370,10 @@ impl FollowerSession {
     fn read(&mut self, key: PartitionKey, room: usize) -> usize {
         let Some(followed) = self.followed.get_mut(&key) else { return 0 };
         followed.queued = false;
-        let Some(PendingFetch { id, fetch }) = followed.fetch else { return 0 };
+        let Some(PendingFetch { id, fetch, bytes_max }) = followed.fetch else { return 0 };
         // A partition gets one response per round trip, so a long link needs responses beyond the usual message.
         let room = if self.partition_bytes_max > MESSAGE_BYTES { PARTITION_BYTES_MAX } else { room };
-        let bytes_max = self.partition_bytes_max.min(room);
-        let read = self.reader.read(&followed.partition, &fetch, bytes_max);
+        let read = self.reader.read(&followed.partition, &fetch, bytes_max.min(room));
         match read {
             Ok(Some((bounds, batches))) => {
                 // After the read: compaction raises it before it replaces a segment.
