@@ -1,17 +1,17 @@
 //! How fast moves may copy: as fast as they can without slowing producers down.
 //!
 //! Every broker reports how long its Produce requests take. While nothing is copied, that is its *baseline*. During
-//! moves, one rate applies to every target. It halves when any broker is much slower than its baseline, and rises
-//! otherwise.
+//! moves, one rate applies to every target. It falls when the requests of one broker, or of all together, are much slower
+//! than their baseline, and rises otherwise.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use klamm_types::{BrokerId, Timestamp};
 
 use super::{Latencies, LoadReport};
 
 /// The rate in bytes a second at which moves begin, and the lowest one.
-const RATE_FIRST: u64 = 8 << 20;
+const RATE_FIRST: u64 = 4 << 20;
 const RATE_MIN: u64 = 1 << 20;
 /// The rate changes at most once in this time, so that each change shows in the reports before the next one.
 const CHANGE_GAP_MS: i64 = 1_500;
@@ -19,6 +19,9 @@ const CHANGE_GAP_MS: i64 = 1_500;
 const QUIET_AFTER_MS: i64 = 3_000;
 /// A report with fewer requests says too little.
 const REQUESTS_MIN: u64 = 10;
+/// Fewer additional slow requests happen by chance: one slow sync delays several.
+const SLOW_REQUESTS_MIN: u64 = 4;
+const BASELINE_REPORTS: usize = 16;
 
 #[derive(Clone, Debug)]
 pub(super) struct Pace {
@@ -28,9 +31,9 @@ pub(super) struct Pace {
     /// Until producers have suffered once, the rate doubles.
     has_backed_off: bool,
     /// What the reports since the last change have shown.
-    is_strained: bool,
+    strains: BTreeMap<BrokerId, Strain>,
     is_rate_used: bool,
-    baselines: BTreeMap<BrokerId, Latencies>,
+    baselines: BTreeMap<BrokerId, Baseline>,
 }
 
 impl Default for Pace {
@@ -40,7 +43,7 @@ impl Default for Pace {
             changed_at: Timestamp(0),
             copied_at: None,
             has_backed_off: false,
-            is_strained: false,
+            strains: BTreeMap::new(),
             is_rate_used: false,
             baselines: BTreeMap::new(),
         }
@@ -55,13 +58,15 @@ impl Pace {
         }
         let quiet_ms = QUIET_AFTER_MS + i64::from(report.window_ms);
         let is_quiet = self.copied_at.is_none_or(|at| now.millis_since(at) > quiet_ms);
-        if count(&report.latencies) >= REQUESTS_MIN {
-            match self.baselines.get(&report.broker) {
+        if count_from(&report.latencies, 0) >= REQUESTS_MIN {
+            let baseline = self.baselines.entry(report.broker).or_default();
+            match baseline.latencies() {
                 // At the lowest rate, moves are not the cause: the load itself has changed.
                 Some(baseline) if !is_quiet && self.rate > RATE_MIN => {
-                    self.is_strained |= is_much_slower(&report.latencies, baseline);
+                    let strain = self.strains.entry(report.broker).or_default();
+                    *strain = strain.plus(&Strain::new(&report.latencies, &baseline));
                 }
-                _ => _ = self.baselines.insert(report.broker, report.latencies.clone()),
+                _ => baseline.add(&report.latencies),
             }
         }
         self.is_rate_used |= report.bytes_per_second() >= self.rate / 2;
@@ -75,36 +80,114 @@ impl Pace {
     }
 
     fn change(&mut self, now: Timestamp) {
-        if self.is_strained {
-            self.rate = (self.rate / 2).max(RATE_MIN);
+        let strains = std::mem::take(&mut self.strains);
+        let total = strains.values().fold(Strain::default(), |total, strain| total.plus(strain));
+        if total.is_high() || strains.values().any(Strain::is_high) {
+            self.rate = (self.rate / 3 * 2).max(RATE_MIN);
             self.has_backed_off = true;
         } else if self.is_rate_used {
             self.rate = self.rate.saturating_add(if self.has_backed_off { self.rate / 8 } else { self.rate });
         }
-        (self.changed_at, self.is_strained, self.is_rate_used) = (now, false, false);
+        self.changed_at = now;
+        self.is_rate_used = false;
     }
 }
 
-fn count(latencies: &Latencies) -> u64 {
-    latencies.counts.iter().fold(0, |sum, count| sum.saturating_add(*count))
+/// Requests during moves, beside what the baseline predicts for as many.
+#[derive(Clone, Copy, Debug, Default)]
+struct Strain {
+    requests: u64,
+    /// Those in buckets beyond that of the baseline's p99.
+    slow: u64,
+    /// A report usually has less than one.
+    usual_slow_hundredths: u64,
+    micros: u64,
+    usual_micros: u64,
 }
 
-/// Whether the mean has grown by half, or 3 % of the requests are in buckets beyond that of the baseline's p99.
-fn is_much_slower(now: &Latencies, baseline: &Latencies) -> bool {
-    let requests = u128::from(count(now));
-    let usual_requests = u128::from(count(baseline));
-    let from = |latencies: &Latencies, bucket: usize| -> u128 {
-        latencies.counts.iter().skip(bucket).map(|count| u128::from(*count)).sum()
-    };
-    let rare = (0..=baseline.counts.len()).find(|bucket| from(baseline, *bucket) * 100 <= usual_requests);
-    let has_longer_tail = rare.is_some_and(|bucket| from(now, bucket) * 100 > requests * 3);
-    has_longer_tail
-        || u128::from(now.micros) / requests * 2 > u128::from(baseline.micros) / usual_requests * 3
+impl Strain {
+    /// `baseline` must have requests.
+    fn new(now: &Latencies, baseline: &Latencies) -> Self {
+        let requests = count_from(now, 0);
+        let usual_requests = count_from(baseline, 0);
+        let is_rare = |bucket: &usize| count_from(baseline, *bucket) <= usual_requests / 100;
+        let rare = (0..baseline.counts.len()).find(is_rare).unwrap_or(baseline.counts.len());
+        let scaled = |usual: u64| {
+            let scaled = u128::from(usual) * u128::from(requests) / u128::from(usual_requests);
+            u64::try_from(scaled).unwrap_or(u64::MAX)
+        };
+        Self {
+            requests,
+            slow: count_from(now, rare),
+            usual_slow_hundredths: scaled(count_from(baseline, rare).saturating_mul(100)),
+            micros: now.micros,
+            usual_micros: scaled(baseline.micros),
+        }
+    }
+
+    fn plus(&self, other: &Self) -> Self {
+        Self {
+            requests: self.requests.saturating_add(other.requests),
+            slow: self.slow.saturating_add(other.slow),
+            usual_slow_hundredths: self.usual_slow_hundredths.saturating_add(other.usual_slow_hundredths),
+            micros: self.micros.saturating_add(other.micros),
+            usual_micros: self.usual_micros.saturating_add(other.usual_micros),
+        }
+    }
+
+    /// Whether the p99 or the mean has about doubled. The more requests are usually slow, the nearer is the p99 to the
+    /// end of its bucket, and the more may pass that end.
+    fn is_high(&self) -> bool {
+        let more_slow = self.slow.saturating_sub(self.usual_slow_hundredths.saturating_mul(3) / 100);
+        more_slow >= SLOW_REQUESTS_MIN.max(self.requests / 100) || self.micros / 2 > self.usual_micros
+    }
+}
+
+fn count_from(latencies: &Latencies, bucket: usize) -> u64 {
+    latencies.counts.iter().skip(bucket).fold(0, |sum, count| sum.saturating_add(*count))
+}
+
+/// A broker's last reports without moves. A single one has too few requests to show their tail.
+#[derive(Clone, Debug, Default)]
+struct Baseline(VecDeque<Latencies>);
+
+impl Baseline {
+    fn add(&mut self, latencies: &Latencies) {
+        self.0.push_front(latencies.clone());
+        self.0.truncate(BASELINE_REPORTS);
+    }
+
+    /// Their sum, without those whose mean is half as high again as the lowest: a hiccup would allow any harm.
+    fn latencies(&self) -> Option<Latencies> {
+        let mean = |latencies: &Latencies| latencies.micros / count_from(latencies, 0).max(1);
+        let lowest = self.0.iter().map(mean).min()?;
+        let usual = self.0.iter().filter(|latencies| mean(latencies) - lowest <= lowest / 2);
+        usual.cloned().reduce(|mut sum, latencies| {
+            for (total, count) in sum.counts.iter_mut().zip(latencies.counts) {
+                *total = total.saturating_add(count);
+            }
+            sum.micros = sum.micros.saturating_add(latencies.micros);
+            sum
+        })
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn report(copied_bytes: u64, latencies: Latencies) -> LoadReport {
+        LoadReport {
+            broker: BrokerId(1),
+            capacity_bytes: 0,
+            free_bytes: 0,
+            is_complete: false,
+            sizes: Vec::new(),
+            window_ms: 1_000,
+            copied_bytes,
+            latencies,
+        }
+    }
 
     /// A broker that copies at the allowed rate for `seconds`, with the latency that `micros_at` gives for a rate.
     fn run(
@@ -115,17 +198,8 @@ mod tests {
     ) -> Vec<u64> {
         let report = |second| {
             let copied_bytes = if copies { pace.rate } else { 0 };
-            let report = LoadReport {
-                broker: BrokerId(1),
-                capacity_bytes: 0,
-                free_bytes: 0,
-                is_complete: false,
-                sizes: Vec::new(),
-                window_ms: 1_000,
-                copied_bytes,
-                latencies: Latencies { counts: vec![100, 0], micros: 100 * micros_at(copied_bytes) },
-            };
-            pace.on_report(&report, Timestamp(second * 1_000))
+            let latencies = Latencies { counts: vec![100, 0], micros: 100 * micros_at(copied_bytes) };
+            pace.on_report(&report(copied_bytes, latencies), Timestamp(second * 1_000))
         };
         seconds.map(report).collect()
     }
@@ -137,7 +211,7 @@ mod tests {
         let mut pace = Pace::default();
         run(&mut pace, 0..5, false, latency);
         let rates = run(&mut pace, 5..200, true, latency);
-        assert!(rates[10..].iter().all(|rate| (BEARABLE / 2..BEARABLE * 4 / 3).contains(rate)), "{rates:?}");
+        assert!(rates[12..].iter().all(|rate| (BEARABLE / 2..BEARABLE * 4 / 3).contains(rate)), "{rates:?}");
         assert_eq!(run(&mut pace, 200..210, false, latency).last(), Some(&RATE_FIRST));
     }
 
@@ -150,9 +224,53 @@ mod tests {
     }
 
     #[test]
+    fn a_hiccup_before_the_moves_is_no_baseline() {
+        let mut pace = Pace::default();
+        run(&mut pace, 0..5, false, |_| 1_000);
+        run(&mut pace, 5..6, false, |_| 50_000);
+        let rates = run(&mut pace, 6..10, true, |_| 9_000);
+        assert!(rates.last() < Some(&RATE_FIRST), "{rates:?}");
+    }
+
+    /// Five brokers with 60 requests a second each, of which 4 % are slower and 0.7 % slow by chance.
+    #[test]
+    fn chance_does_not_hold_moves_back() {
+        const BEARABLE: u64 = 50 << 20;
+        let mut random = klamm_types::SplitMix64::new(1);
+        let mut pace = Pace::default();
+        let mut rates = Vec::new();
+        for second in 0..400 {
+            for broker in 1..=5 {
+                let copied_bytes = if second < 20 { 0 } else { pace.rate };
+                let slow_per_mille = if copied_bytes > BEARABLE { 80 } else { 7 };
+                let mut counts = vec![0; 3];
+                for draw in (0..60).map(|_| random.below(1_000)) {
+                    counts[usize::from(draw < slow_per_mille + 40) + usize::from(draw < slow_per_mille)] += 1;
+                }
+                let latencies = Latencies { counts, micros: 60_000 };
+                let report = LoadReport { broker: BrokerId(broker), ..report(copied_bytes, latencies) };
+                pace.on_report(&report, Timestamp(second * 1_000));
+            }
+            rates.push(pace.rate);
+        }
+        assert!(rates[100..].iter().all(|rate| (BEARABLE / 4..BEARABLE * 3 / 2).contains(rate)), "{rates:?}");
+    }
+
+    fn strain(counts: [u64; 3]) -> Strain {
+        let latencies = |counts: [u64; 3]| Latencies { counts: counts.to_vec(), micros: counts.iter().sum() };
+        Strain::new(&latencies(counts), &latencies([950, 45, 5]))
+    }
+
+    #[test]
     fn a_longer_tail_counts_although_the_mean_stays() {
-        let latencies = |counts: [u64; 3]| Latencies { counts: counts.to_vec(), micros: 1_000 };
-        assert!(is_much_slower(&latencies([950, 10, 40]), &latencies([950, 45, 5])));
-        assert!(!is_much_slower(&latencies([900, 80, 20]), &latencies([950, 45, 5])));
+        assert!(strain([950, 20, 30]).is_high());
+        assert!(!strain([900, 90, 10]).is_high());
+    }
+
+    #[test]
+    fn a_few_slow_requests_count_only_if_other_brokers_have_them_too() {
+        let few = strain([55, 3, 2]);
+        assert!(!few.is_high());
+        assert!(few.plus(&few).plus(&few).is_high());
     }
 }
