@@ -16,6 +16,8 @@ use crate::{
 
 /// How long the nodes may take. One that takes longer is a finding.
 const PATIENCE: Duration = Duration::from_millis(1_800);
+/// How long the quorum may take when it is asked again.
+const SECOND_PATIENCE: Duration = Duration::from_millis(700);
 /// Of how many topics with missing replicas the settings and the lags are requested.
 const TOPICS_MAX: usize = 200;
 
@@ -94,6 +96,13 @@ impl Facts {
             see(deadline, of_topics),
             timeout_at(deadline, admin.follower_lags(&lacking)),
         );
+        // A quorum looks whole for a moment after it has lost a voter, which may be the node that did not respond.
+        let quorum = match quorum {
+            Ok(_) if Instant::now() >= deadline => {
+                see(Instant::now() + SECOND_PATIENCE, QuorumDescription::survey(&for_quorum)).await
+            }
+            quorum => quorum,
+        };
         // Without these, a replica that moves counts as missing, and a finding has less evidence.
         let (reassignments, settings) = of_topics.unwrap_or_default();
         let minimums =
@@ -105,13 +114,14 @@ impl Facts {
 }
 
 async fn see<T>(deadline: Instant, request: impl Future<Output = Result<T, ClientError>>) -> Seen<T> {
+    let patience = deadline.saturating_duration_since(Instant::now());
     match timeout_at(deadline, request).await {
         Ok(Ok(seen)) => Ok(seen),
         Ok(Err(error)) if error.is_unreachable() || error.is_retryable() => {
             Err(Missing::Silent(error.to_string()))
         }
         Ok(Err(error)) => Err(Missing::Refused(error.to_string())),
-        Err(_) => Err(Missing::Silent(format!("no response within {PATIENCE:?}"))),
+        Err(_) => Err(Missing::Silent(format!("no response within {patience:.1?}"))),
     }
 }
 
