@@ -2,8 +2,8 @@
 //! engine that the test starts.
 //!
 //! Unmodified clients write from this machine and from a container in the nodes' network while containers with
-//! leaders are killed. Then the nodes are stopped, started, removed and created again, and no acknowledged record may
-//! be missing.
+//! leaders are killed. Then the nodes are stopped, started, removed and created again, the cluster grows and shrinks,
+//! and no acknowledged record may be missing.
 
 use std::path::Path;
 use std::time::Duration;
@@ -50,7 +50,7 @@ print('records', count)
 ";
 
 /// Everything except the compilation, which is replaced by the program built with this test.
-#[ignore = "wants root, Debian's container engine and the ports 9092 to 9094; takes two minutes"]
+#[ignore = "wants root, Debian's container engine and the ports 9092 to 9096; takes five minutes"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn containers_with_the_program_of_this_build_keep_what_they_acknowledged() {
     let test = "containers_with_the_program_of_this_build_keep_what_they_acknowledged";
@@ -106,7 +106,32 @@ async fn deploy(test: &str, builder: &Builder) {
         assert_eq!(count_between_containers(&server, &clients), written, "after {leave}");
         println!("{leave} and {}: all data are there", come_back.join(" "));
     }
+    grows_and_shrinks(containers_of(&server)).await;
+    assert_eq!(count_between_containers(&server, &clients), written, "after scaling");
     publishes_metrics_on_request(containers_of(&server)).await;
+}
+
+/// Goes to five nodes and back, with the commands of the manual.
+async fn grows_and_shrinks(deployment: &Deployment) {
+    let klamm = |line: &str| {
+        let command = format!("klamm {line} --bootstrap-server klamm-1:19092");
+        deployment.exec(1, &command.split(' ').collect::<Vec<_>>()).map_err(|error| error.to_string())
+    };
+    let is_spread_over = |nodes: usize| {
+        let status: Value = serde_json::from_str(&klamm("node status --json")?).unwrap();
+        let counts = status["nodes"].as_array().unwrap().iter().map(|node| node["replicas"].as_u64());
+        let counts: Vec<_> = counts.flatten().collect();
+        let is_even = counts.iter().all(|one| counts.iter().all(|other| one.abs_diff(*other) <= 1));
+        let is_at_rest = status["moves_under_way"] == 0 && status["moves_queued"] == 0;
+        if counts.len() == nodes && is_even && is_at_rest { Ok(()) } else { Err(status.to_string()) }
+    };
+    deployment.compose(&["--profile", "five", "up", "-d"]).unwrap();
+    wait_for("the new brokers fill", 3 * PATIENCE, async || is_spread_over(5)).await.unwrap();
+    klamm("node remove 4 5 --yes").unwrap();
+    deployment.compose(&["rm", "--stop", "--force", "klamm-4", "klamm-5"]).unwrap();
+    wait_for("three nodes are left", PATIENCE, async || is_spread_over(3)).await.unwrap();
+    klamm("cluster health --wait 60").unwrap();
+    println!("to five nodes and back");
 }
 
 /// Checks what scripts for the Apache image rely on: mounted settings, `CLUSTER_ID`, its tools and a shell.

@@ -17,6 +17,8 @@ import yaml  # type: ignore[import-untyped, unused-ignore]
 
 # The command of a node, and its variables.
 Node = tuple[list[str], dict[str, str]]
+# As after the scaling that the manual describes.
+NODES = 5
 
 
 def expand(value: str, known: dict[str, str]) -> str:
@@ -36,7 +38,7 @@ def pods(manifest: dict[str, Any]) -> Iterator[Node]:
     """The commands and variables of all pods of a StatefulSet, as Kubernetes fills them in."""
     name, spec = manifest["metadata"]["name"], manifest["spec"]
     (container,) = spec["template"]["spec"]["containers"]
-    for number in range(spec["replicas"]):
+    for number in range(NODES):
         fields = {"metadata.name": f"{name}-{number}", "metadata.namespace": "default"}
         variables: dict[str, str] = {}
         for variable in container["env"]:
@@ -88,8 +90,8 @@ def main(directory: str, *files: str) -> None:
             if checked.returncode != 0 or "warn" in checked.stderr.lower():
                 sys.exit(f"{file}: {checked.stdout}{checked.stderr}")
             said.append(checked.stdout.strip())
-        if len(said) != 3 or len(set(said)) != 3:
-            sys.exit(f"{file}: three nodes with ids of their own were expected: {said}")
+        if len(said) != NODES or len(set(said)) != NODES:
+            sys.exit(f"{file}: {NODES} nodes with ids of their own were expected: {said}")
         print(f"{file}: {'; '.join(said)}")
 
 
