@@ -14,7 +14,7 @@ const STALLED_AFTER_MS: i64 = 60_000;
 /// Why a partition does not move, or its move does not end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Obstacle {
-    #[error("it needs {needed} brokers, and only {usable} can have replicas")]
+    #[error("it needs {needed} {}, and only {usable} can have replicas", if *needed == 1 { "broker" } else { "brokers" })]
     NoTarget { needed: usize, usable: usize },
     #[error("no other broker has room for its {bytes} bytes")]
     NoRoom { bytes: u64 },
