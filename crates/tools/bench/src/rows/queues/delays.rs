@@ -18,8 +18,13 @@ use crate::rows::{KLAMM, Run};
 const RECORDS: u64 = 1_000_000;
 /// The time until the first record is due, in which all must be written and read.
 const LEAD: Duration = Duration::from_secs(12);
-/// The time over which the due times are spread.
-const SPREAD: Duration = Duration::from_secs(50);
+/// The order of the due times, whether it is random, and the seconds over which they are spread. The last load is more
+/// than one member can get on a slow core.
+const LOADS: [(&str, bool, u64); 3] = [
+    ("in the order of their offsets", false, 50),
+    ("in random order", true, 100),
+    ("in random order", true, 50),
+];
 const VALUE: Bytes = Bytes::from_static(&[b'.'; 100]);
 
 /// When each offset is due, in milliseconds since 1970.
@@ -38,7 +43,7 @@ impl Schedule {
 }
 
 pub(in crate::rows) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
-    for (order, is_random) in [("in the order of their offsets", false), ("in random order", true)] {
+    for (order, is_random, seconds) in LOADS {
         if run.skips(order) {
             continue;
         }
@@ -47,7 +52,7 @@ pub(in crate::rows) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow
         let topic = run.topic_name();
         let side = run.bed.side(System::Klamm);
         side.create(&topic, 1, 1, &[]).await?;
-        let spread = run.scaled_time(SPREAD);
+        let spread = run.scaled_time(Duration::from_secs(seconds));
         let schedule = Schedule {
             records: run.scaled(RECORDS),
             first: u64::try_from((wall()? + LEAD).as_millis())?,
