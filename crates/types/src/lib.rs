@@ -21,6 +21,7 @@ mod leader_epochs;
 mod mutants;
 mod offset;
 mod random;
+mod tier;
 mod time;
 mod topic;
 
@@ -34,5 +35,6 @@ pub use leader_epochs::{EpochEndOffset, EpochEntry, EpochOrderError, LeaderEpoch
 pub use mutants::is_chosen_mutant;
 pub use offset::Offset;
 pub use random::{SplitMix64, XorShift64};
+pub use tier::{SegmentName, SegmentRef, TierPointer};
 pub use time::Timestamp;
 pub use topic::{TopicName, TopicNameError, TopicPartition};

@@ -31,6 +31,7 @@ const SIM: &str = "klamm-sim";
 const OS: &str = "klamm-os";
 const LOG: &str = "klamm-log";
 const SECURITY: &str = "klamm-security";
+const TIER: &str = "klamm-tier";
 const RPC: &str = "klamm-rpc";
 const CLIENT: &str = "klamm-client";
 const BROKER: &str = "klamm-broker";
@@ -48,7 +49,7 @@ const CODEGEN: &str = "klamm-codegen";
 const XTASK: &str = "xtask";
 
 /// All crates of the workspace.
-const TABLE: [Row; 30] = [
+const TABLE: [Row; 31] = [
     row(TYPES, 0, &[]),
     row(RECORD, 0, &[TYPES]),
     row(PB, 0, &[]),
@@ -65,12 +66,13 @@ const TABLE: [Row; 30] = [
     row(OS, 2, &[]),
     row(LOG, 3, &[OS, TYPES, RECORD]),
     row(SECURITY, 3, &[TYPES, CONFIG, METADATA]),
-    // A tool that drives the layers below it; nothing but tests may use it.
-    row(SIM, 4, &[TYPES, RECORD, PB, METADATA, PROTOCOL, REPLICA, CONTROL, COORDINATOR, LOG]),
+    row(TIER, 4, &[TYPES, RECORD, PB, LOG]),
     row(RPC, 4, &[OS, TYPES, PB]),
     row(CLIENT, 4, &[SECURITY, TYPES, RECORD, PB, PROTOCOL]),
+    // A tool that drives the layers below it; nothing but tests may use it.
+    row(SIM, 5, &[TYPES, RECORD, PB, METADATA, PROTOCOL, REPLICA, CONTROL, COORDINATOR, LOG, TIER]),
     row(CONTROLLER, 5, &[TYPES, RECORD, METADATA, CONTROL, LOG, RPC, PB]),
-    row(BROKER, 5, &[OS, TYPES, RECORD, CONFIG, METADATA, REPLICA, LOG, SECURITY, RPC, PB]),
+    row(BROKER, 5, &[OS, TYPES, RECORD, CONFIG, METADATA, REPLICA, LOG, SECURITY, TIER, RPC, PB]),
     row(REGISTRY, 5, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT]),
     row(
         BROKER_COORDINATORS,
@@ -111,6 +113,7 @@ const TABLE: [Row; 30] = [
             COORDINATOR,
             LOG,
             SECURITY,
+            TIER,
             RPC,
             CLIENT,
             BROKER,

@@ -1,0 +1,8 @@
+//! Tiered storage: the object store, and the records in it.
+//!
+//! **For:** storing immutable objects, the format of remote segments, and reading them through a bounded cache.
+//!
+//! **Not for:** deciding what is uploaded or deleted, which `klamm-replica` does, or which upload counts, which the
+//! metadata log says.
+//!
+//! **Called by:** the broker, the node, the tools. **Calls:** `klamm-log`, `klamm-record`, and `object_store`.
