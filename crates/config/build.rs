@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::{env, fs};
 
-const TABLES: [&str; 3] = ["settings/server.table", "settings/security.table", "settings/klamm.table"];
+const TABLES: [&str; 4] =
+    ["settings/server.table", "settings/security.table", "settings/klamm.table", "settings/remote.table"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut keys = String::new();

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use klamm_tier::TierConfig;
 use klamm_types::BrokerId;
 
 /// The static settings of a broker, with Kafka's names.
@@ -34,6 +35,8 @@ pub struct BrokerConfig {
     pub high_watermark_interval_ms: i64,
     /// `producer.id.expiration.ms`, in milliseconds.
     pub producer_id_expiration_ms: i64,
+    /// `klamm.remote.*`; `None` without tiered storage.
+    pub tier: Option<TierConfig>,
 }
 
 impl BrokerConfig {
@@ -54,6 +57,7 @@ impl BrokerConfig {
             checkpoint_interval_ms: 60_000,
             high_watermark_interval_ms: 5_000,
             producer_id_expiration_ms: 86_400_000,
+            tier: None,
         }
     }
 }

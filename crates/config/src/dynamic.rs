@@ -136,9 +136,7 @@ mod tests {
     #[test]
     fn topics_take_what_has_an_effect() {
         assert_eq!(check_topic("retention.ms", "-1"), Ok(()));
-        assert_eq!(check_topic("remote.storage.enable", "false"), Ok(()));
-        let tiered = check_topic("remote.storage.enable", "true").unwrap_err();
-        assert!(tiered.to_string().contains("tiered storage is not built yet"), "{tiered}");
+        assert_eq!(check_topic("remote.storage.enable", "true"), Ok(()));
         assert!(check_topic("retention.ms", "-2").is_err());
         assert_eq!(check_group(Table::Group, "share.isolation.level", "read_committed"), Ok(()));
         assert!(check_group(Table::ClientMetrics, "interval.ms", "soon").is_err());

@@ -38,6 +38,7 @@ static SERVER: LazyLock<Listing> = LazyLock::new(|| {
         include_str!("../settings/server.table"),
         include_str!("../settings/security.table"),
         include_str!("../settings/klamm.table"),
+        include_str!("../settings/remote.table"),
     ])
 });
 static TOPIC: LazyLock<Listing> = LazyLock::new(|| Listing::read(&[include_str!("../settings/topic.table")]));
@@ -150,7 +151,7 @@ fn read_scope(text: &str) -> Option<Scope> {
 }
 
 /// The reasons why settings have no effect or cannot be used, by the keyword in the table.
-const REASONS: [(&str, &str); 30] = [
+const REASONS: [(&str, &str); 31] = [
     ("threads", "work is spread over the machine's cores; there is no pool of this kind to size"),
     (
         "metrics",
@@ -183,7 +184,8 @@ const REASONS: [(&str, &str); 30] = [
     ("node-links", "nodes do not log in to each other as clients"),
     ("key-set", "a failed download of the keys is repeated every ten seconds"),
     ("scopes", "permissions come from ACLs, not from the scopes of a token"),
-    ("tiering", "tiered storage is not built yet"),
+    ("tiering", "tiered storage is built in, and klamm.remote.url names the object store"),
+    ("remote-cache", "indexes share the cache of klamm.remote.cache.bytes with records"),
     ("plugin", "plug-in classes are not supported"),
     ("steady", "leaderships move back continuously, at the rate of klamm.leader.rebalance.moves.per.second"),
     ("checkpoints", "this checkpoint is written at log.flush.offset.checkpoint.interval.ms"),

@@ -29,6 +29,17 @@ pub trait ConfigSchema {
         Ok(())
     }
 
+    /// Checks the rules that depend on the cluster, or on the values that the resource has in `image`, which it may
+    /// not be in yet. By default there are none.
+    fn validate_change(
+        &self,
+        _image: &klamm_metadata::MetadataImage,
+        _resource: &ConfigResource,
+        _settings: &BTreeMap<String, String>,
+    ) -> Result<(), ConfigValueError> {
+        Ok(())
+    }
+
     /// Whether the setting is a comma-separated list to which values can be added and from which they can be removed.
     fn is_list(&self, resource: &ConfigResource, key: &str) -> bool;
 
@@ -200,6 +211,9 @@ impl<'a> ConfigurationControl<'a> {
             };
         }
         self.schema.validate_together(resource, &together).map_err(ConfigError::Rejected)?;
+        self.schema
+            .validate_change(self.control.image, resource, &together)
+            .map_err(ConfigError::Rejected)?;
         Ok(values)
     }
 

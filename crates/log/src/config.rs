@@ -12,9 +12,11 @@ use klamm_record::{Codec, Compression, TimestampType};
 use klamm_types::{BrokerId, PartitionId};
 
 mod definitions;
+mod remote;
 
 use definitions::ValueError;
 pub use definitions::{BrokerSynonym, ConfigKind, TopicConfigDef, definitions};
+pub use remote::{RemoteConfig, RemoteConflict};
 
 /// The settings of one topic. [`Default`] gives Kafka's defaults; [`check`](Self::check) validates a value.
 ///
@@ -67,6 +69,8 @@ pub struct LogConfig {
     pub accepts_dead_letters: bool,
     /// `preallocate`: accepted for Kafka's tools, without effect.
     pub preallocate: bool,
+    /// `remote.*` and `local.retention.*`: tiered storage.
+    pub remote: RemoteConfig,
     /// `retention.bytes`: size above which the oldest segments of a partition go; `None` for no limit.
     pub retention_bytes: Option<u64>,
     /// `retention.ms`: age at which segments go, from 0; `None` for no limit.
@@ -125,14 +129,6 @@ pub enum ConfigError {
         value: String,
         allowed: String,
     },
-    /// The value means something in Kafka that is not built here.
-    #[error("value {value:?} for {name} is not supported yet: only the default, {default}, is")]
-    NotSupported {
-        name: &'static str,
-        value: String,
-        /// The only value that is supported.
-        default: &'static str,
-    },
     /// The minimum compaction lag exceeds the maximum.
     #[error("min.compaction.lag.ms ({min_ms}) is greater than max.compaction.lag.ms ({max_ms})")]
     CompactionLags {
@@ -163,10 +159,10 @@ impl ConfigError {
     }
 
     fn refused(refusal: ValueError, name: &'static str, value: &str, def: &TopicConfigDef) -> Self {
-        let value = Self::cut(value);
         match refusal {
-            ValueError::Invalid => Self::InvalidValue { name, value, allowed: def.allowed() },
-            ValueError::NotSupported => Self::NotSupported { name, value, default: def.default },
+            ValueError::Invalid => {
+                Self::InvalidValue { name, value: Self::cut(value), allowed: def.allowed() }
+            }
         }
     }
 }
@@ -197,6 +193,7 @@ impl Default for LogConfig {
             min_insync_replicas: 1,
             accepts_dead_letters: false,
             preallocate: false,
+            remote: RemoteConfig::default(),
             retention_bytes: None,
             retention_ms: Some(604_800_000),
             segment_bytes: 1_073_741_824,

@@ -6,3 +6,12 @@
 //! metadata log says.
 //!
 //! **Called by:** the broker, the node, the tools. **Calls:** `klamm-log`, `klamm-record`, and `object_store`.
+
+pub mod backup;
+mod config;
+pub mod ownership;
+pub mod store;
+
+pub use config::{TierConfig, TierLimits};
+pub use ownership::{Ownership, OwnershipError};
+pub use store::{Call, Fault, MemoryStore, Object, Store, StoreError};

@@ -117,6 +117,13 @@ fn each_setting_changes_its_own_field() {
         ("retention.bytes", "9"),
         ("flush.messages", "3"),
         ("write.caching", "true"),
+        ("local.retention.bytes", "-1"),
+        ("local.retention.ms", "1000"),
+        ("remote.copy.lag.bytes", "5"),
+        ("remote.copy.lag.ms", "-1"),
+        ("remote.log.copy.disable", "true"),
+        ("remote.log.delete.on.disable", "true"),
+        ("remote.storage.enable", "true"),
         ("leader.replication.throttled.replicas", "1:2"),
     ] {
         let changed = config(&[(name, value)]).unwrap();
@@ -128,24 +135,6 @@ fn each_setting_changes_its_own_field() {
     let all = config(&[("retention.bytes", "-7"), ("cleanup.policy", ""), ("retention.ms", "0")]).unwrap();
     assert_eq!((all.retention_bytes, all.retention_ms), (None, Some(0)));
     assert_eq!(all.cleanup_policy, CleanupPolicy { delete: false, compact: false });
-}
-
-#[test]
-fn tiered_storage_is_refused_clearly() {
-    for (name, value) in [
-        ("remote.storage.enable", "true"),
-        ("remote.log.copy.disable", "true"),
-        ("remote.log.delete.on.disable", "TRUE"),
-        ("local.retention.ms", "1000"),
-        ("local.retention.bytes", "-1"),
-    ] {
-        let error = config(&[(name, value)]).unwrap_err();
-        assert!(
-            matches!(error, ConfigError::NotSupported { name: reported, .. } if reported == name),
-            "{error}"
-        );
-        assert!(error.to_string().contains("not supported yet"), "{error}");
-    }
 }
 
 #[test]

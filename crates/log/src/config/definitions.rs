@@ -46,7 +46,6 @@ pub struct TopicConfigDef {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ValueError {
     Invalid,
-    NotSupported,
 }
 
 /// How the text of a setting is read, and where its value is kept.
@@ -71,11 +70,6 @@ enum Slot {
     Throttle {
         get: fn(&LogConfig) -> &ThrottledReplicas,
         set: fn(&mut LogConfig, ThrottledReplicas),
-    },
-    /// Belongs to a part that is not there (tiered storage): a value of this kind, and only the default is supported.
-    DefaultOnly {
-        kind: ConfigKind,
-        least: i64,
     },
 }
 
@@ -105,7 +99,7 @@ impl TopicConfigDef {
     pub fn kind(&self) -> ConfigKind {
         match self.slot {
             Slot::Flag { .. } => ConfigKind::Boolean,
-            Slot::Number { kind, .. } | Slot::DefaultOnly { kind, .. } => kind,
+            Slot::Number { kind, .. } => kind,
             Slot::GzipLevel => ConfigKind::Int,
             Slot::DirtyRatio => ConfigKind::Double,
             Slot::CompressionType | Slot::TimestampKind => ConfigKind::String,
@@ -117,11 +111,8 @@ impl TopicConfigDef {
     #[must_use]
     pub fn allowed(&self) -> String {
         match self.slot {
-            Slot::Flag { .. } | Slot::DefaultOnly { kind: ConfigKind::Boolean, .. } => {
-                "true or false".to_owned()
-            }
+            Slot::Flag { .. } => "true or false".to_owned(),
             Slot::Number { kind, least, most, .. } => range_text(kind, least, most),
-            Slot::DefaultOnly { kind, least } => range_text(kind, least, i64::MAX),
             Slot::GzipLevel => "an integer from 1 to 9, or -1".to_owned(),
             Slot::DirtyRatio => "a number from 0 to 1".to_owned(),
             Slot::Cleanup => "a list of compact and delete, or empty".to_owned(),
@@ -143,7 +134,6 @@ impl TopicConfigDef {
             Slot::CompressionType => name_of(&CODECS, config.compression_type),
             Slot::TimestampKind => name_of(&TIMESTAMP_TYPES, config.message_timestamp_type),
             Slot::Throttle { get, .. } => get(config).to_string(),
-            Slot::DefaultOnly { .. } => self.default.to_owned(),
         }
     }
 
@@ -178,17 +168,8 @@ impl TopicConfigDef {
             Slot::CompressionType => config.compression_type = choice(&CODECS, text)?,
             Slot::TimestampKind => config.message_timestamp_type = choice(&TIMESTAMP_TYPES, text)?,
             Slot::Throttle { set, .. } => set(config, throttled_replicas(text)?),
-            Slot::DefaultOnly { kind, least } => self.check_default(*kind, *least, text)?,
         }
         Ok(())
-    }
-
-    fn check_default(&self, kind: ConfigKind, least: i64, text: &str) -> Result<(), ValueError> {
-        let canonical = match kind {
-            ConfigKind::Boolean => flag(text)?.to_string(),
-            _ => within(integer(kind, text)?, least, i64::MAX)?.to_string(),
-        };
-        if canonical == self.default { Ok(()) } else { Err(ValueError::NotSupported) }
     }
 }
 
@@ -307,6 +288,21 @@ macro_rules! flag {
     };
 }
 
+macro_rules! remote {
+    ($field:ident) => {
+        Slot::Flag { get: |config| config.remote.$field, set: |config, flag| config.remote.$field = flag }
+    };
+    ($field:ident, $least:expr) => {
+        Slot::Number {
+            kind: ConfigKind::Long,
+            least: $least,
+            most: i64::MAX,
+            get: |config| config.remote.$field,
+            set: |config, number| config.remote.$field = number,
+        }
+    };
+}
+
 macro_rules! throttle {
     ($field:ident) => {
         Slot::Throttle { get: |config| &config.$field, set: |config, replicas| config.$field = replicas }
@@ -381,11 +377,10 @@ static DEFINITIONS: &[TopicConfigDef] = table! {
     "leader.replication.throttled.replicas" ""; throttle!(leader_throttled_replicas);
     "Replicas whose fetches count against the leader's replication quota: partition:broker pairs, or * for all."
 
-    "local.retention.bytes" "-2" <- "log.local.retention.bytes";
-    Slot::DefaultOnly { kind: ConfigKind::Long, least: -2 };
+    "local.retention.bytes" "-2" <- "log.local.retention.bytes"; remote!(local_retention_bytes, -2);
     "Size of a partition that is kept on local disks, in bytes; -2 means the value of retention.bytes."
 
-    "local.retention.ms" "-2" <- "log.local.retention.ms"; Slot::DefaultOnly { kind: ConfigKind::Long, least: -2 };
+    "local.retention.ms" "-2" <- "log.local.retention.ms"; remote!(local_retention_ms, -2);
     "Milliseconds for which segments are kept on local disks; -2 means the value of retention.ms."
 
     "max.compaction.lag.ms" "9223372036854775807" <- "log.cleaner.max.compaction.lag.ms";
@@ -424,21 +419,20 @@ static DEFINITIONS: &[TopicConfigDef] = table! {
     "preallocate" "false" <- "log.preallocate"; flag!(preallocate);
     "Whether the file of a new segment is allocated at its full size."
 
-    "remote.copy.lag.bytes" "-1" <- "log.remote.copy.lag.bytes";
-    Slot::DefaultOnly { kind: ConfigKind::Long, least: -1 };
+    "remote.copy.lag.bytes" "-1" <- "log.remote.copy.lag.bytes"; remote!(copy_lag_bytes, -1);
     "Size of the newer records after which a segment is copied to remote storage, in bytes; -1 means the value of \
      local.retention.bytes."
 
-    "remote.copy.lag.ms" "0" <- "log.remote.copy.lag.ms"; Slot::DefaultOnly { kind: ConfigKind::Long, least: -1 };
+    "remote.copy.lag.ms" "0" <- "log.remote.copy.lag.ms"; remote!(copy_lag_ms, -1);
     "Age at which a segment is copied to remote storage, in milliseconds; -1 means the value of local.retention.ms."
 
-    "remote.log.copy.disable" "false"; Slot::DefaultOnly { kind: ConfigKind::Boolean, least: 0 };
+    "remote.log.copy.disable" "false"; remote!(copy_disable);
     "Whether copying the topic's segments to remote storage is turned off."
 
-    "remote.log.delete.on.disable" "false"; Slot::DefaultOnly { kind: ConfigKind::Boolean, least: 0 };
+    "remote.log.delete.on.disable" "false"; remote!(delete_on_disable);
     "Whether the topic's remote segments are deleted when remote storage is disabled for it."
 
-    "remote.storage.enable" "false"; Slot::DefaultOnly { kind: ConfigKind::Boolean, least: 0 };
+    "remote.storage.enable" "false"; remote!(storage_enable);
     "Whether the topic's older segments are copied to remote storage."
 
     "retention.bytes" "-1" <- "log.retention.bytes";

@@ -93,9 +93,6 @@ fn check_log_defaults(loaded: &LoadedSettings) -> Result<(), ConfigError> {
         Err(LogConfigError::InvalidValue { name, value, allowed }) => {
             (name, format!("cannot be {value:?}: it must be {allowed}"))
         }
-        Err(LogConfigError::NotSupported { name, value, default }) => {
-            (name, format!("cannot be {value:?}: only {default:?} is built yet"))
-        }
         Err(LogConfigError::CompactionLags { min_ms, max_ms }) => {
             let problem = format!("is {min_ms}, above log.cleaner.max.compaction.lag.ms, {max_ms}");
             ("log.cleaner.min.compaction.lag.ms", problem)

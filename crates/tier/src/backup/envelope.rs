@@ -1,0 +1,149 @@
+//! The bytes of a backup: a header, the image, and a CRC-32C of both.
+//!
+//! The header is a line that names the format, the time, and a byte that says whether the image is encrypted. If it
+//! is, the id of the key and a random salt follow. Each backup has its own AES-256-GCM key, derived by HKDF from the
+//! secret and the salt. The tag also covers the header and the name, so an old backup cannot pass for a newer one.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+use klamm_types::Timestamp;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use ring::hkdf::{HKDF_SHA256, Salt};
+use ring::hmac;
+use ring::rand::{SecureRandom, SystemRandom};
+
+use super::BackupName;
+
+const FORMAT: &[u8] = b"klamm backup 1\n";
+const PLAIN: u8 = 0;
+const ENCRYPTED: u8 = 1;
+const KEY_ID_LEN: usize = 8;
+const SALT_LEN: usize = 32;
+const SECRET_LEN_MIN: usize = 32;
+
+/// Why a backup cannot be written or read.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum BackupError {
+    #[error("it is not a backup, or one of a newer release")]
+    UnknownFormat,
+    #[error("it is damaged or has been altered")]
+    Damaged,
+    #[error("it is encrypted, and klamm.remote.backup.key.file is not set")]
+    NoKey,
+    #[error("it is encrypted with a key that klamm.remote.backup.key.file does not have")]
+    WrongKey,
+    /// Otherwise write access to the bucket would be enough to add a user to a restored cluster.
+    #[error("it is not encrypted, although klamm.remote.backup.key.file is set")]
+    NotEncrypted,
+    #[error("each line must have at least {SECRET_LEN_MIN} characters; `openssl rand -base64 32` makes one")]
+    WeakKey,
+    #[error("the system cannot encrypt it")]
+    Encryption,
+}
+
+/// The secrets of a key file, one a line. The first encrypts, and all decrypt.
+#[derive(Clone)]
+pub struct BackupKey(Arc<[String]>);
+
+impl BackupKey {
+    pub fn parse(text: &str) -> Result<Self, BackupError> {
+        let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+        let secrets: Arc<[String]> = lines.map(str::to_owned).collect();
+        if secrets.is_empty() || secrets.iter().any(|secret| secret.len() < SECRET_LEN_MIN) {
+            return Err(BackupError::WeakKey);
+        }
+        Ok(Self(secrets))
+    }
+}
+
+impl fmt::Debug for BackupKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("BackupKey([hidden])")
+    }
+}
+
+/// The content of a backup.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Backup {
+    /// By the clock of the broker that made it. It informs people and decides nothing.
+    pub made_at: Timestamp,
+    pub image: Bytes,
+}
+
+impl Backup {
+    pub fn seal(&self, name: BackupName, key: Option<&BackupKey>) -> Result<Bytes, BackupError> {
+        let mut bytes = [FORMAT, &self.made_at.0.to_be_bytes()].concat();
+        bytes.push(if key.is_some() { ENCRYPTED } else { PLAIN });
+        match key.map(|key| key.0[0].as_str()) {
+            None => bytes.extend_from_slice(&self.image),
+            Some(secret) => {
+                let mut salt = [0; SALT_LEN];
+                SystemRandom::new().fill(&mut salt).map_err(|_| BackupError::Encryption)?;
+                bytes.extend(key_id(secret).iter().chain(&salt));
+                let header_len = bytes.len();
+                let covered = covered(&bytes, name);
+                bytes.extend_from_slice(&self.image);
+                let tag = cipher(secret, &salt)?.seal_in_place_separate_tag(
+                    nonce(),
+                    covered,
+                    &mut bytes[header_len..],
+                );
+                bytes.extend_from_slice(tag.map_err(|_| BackupError::Encryption)?.as_ref());
+            }
+        }
+        bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
+        Ok(bytes.into())
+    }
+
+    pub fn open(bytes: &Bytes, name: BackupName, key: Option<&BackupKey>) -> Result<Self, BackupError> {
+        if !bytes.starts_with(FORMAT) {
+            return Err(BackupError::UnknownFormat);
+        }
+        let checked =
+            bytes.split_last_chunk().filter(|(body, crc)| crc32c::crc32c(body).to_be_bytes() == **crc);
+        let (body, _) = checked.ok_or(BackupError::Damaged)?;
+        let mut rest = body.strip_prefix(FORMAT).ok_or(BackupError::Damaged)?;
+        let made_at = Timestamp(rest.try_get_i64().map_err(|_| BackupError::Damaged)?);
+        let image = match (rest.try_get_u8().map_err(|_| BackupError::Damaged)?, key) {
+            (PLAIN, None) => bytes.slice_ref(rest),
+            (PLAIN, Some(_)) => return Err(BackupError::NotEncrypted),
+            (ENCRYPTED, None) => return Err(BackupError::NoKey),
+            (ENCRYPTED, Some(key)) => {
+                let (id, rest) = rest.split_first_chunk().ok_or(BackupError::Damaged)?;
+                let (salt, sealed) = rest.split_first_chunk().ok_or(BackupError::Damaged)?;
+                let secret =
+                    key.0.iter().find(|secret| key_id(secret) == *id).ok_or(BackupError::WrongKey)?;
+                let covered = covered(&body[..body.len() - sealed.len()], name);
+                let mut image = sealed.to_vec();
+                let opened = cipher(secret, salt)?.open_in_place(nonce(), covered, &mut image);
+                let len = opened.map_err(|_| BackupError::Damaged)?.len();
+                image.truncate(len);
+                image.into()
+            }
+            _ => return Err(BackupError::UnknownFormat),
+        };
+        Ok(Self { made_at, image })
+    }
+}
+
+fn key_id(secret: &str) -> [u8; KEY_ID_LEN] {
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), b"klamm backup key id");
+    std::array::from_fn(|at| tag.as_ref()[at])
+}
+
+fn cipher(secret: &str, salt: &[u8; SALT_LEN]) -> Result<LessSafeKey, BackupError> {
+    let extracted = Salt::new(HKDF_SHA256, salt).extract(secret.as_bytes());
+    let expanded = extracted.expand(&[FORMAT], &AES_256_GCM).map_err(|_| BackupError::Encryption)?;
+    Ok(LessSafeKey::new(UnboundKey::from(expanded)))
+}
+
+/// Constant, since each derived key encrypts once.
+fn nonce() -> Nonce {
+    Nonce::assume_unique_for_key([0; 12])
+}
+
+fn covered(header: &[u8], name: BackupName) -> Aad<Vec<u8>> {
+    Aad::from([header, name.key().as_bytes()].concat())
+}

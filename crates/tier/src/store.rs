@@ -1,0 +1,206 @@
+//! An object store: immutable objects by key, with deadlines and a limit on concurrent calls.
+//!
+//! A key is a path of ASCII letters, digits, `-`, `_` and `.`, with `/` between its parts. No key may be a directory of
+//! another. A call is made once: callers retry, with a backoff. A call that fails may still take effect, even later.
+
+mod directory;
+mod error;
+mod memory;
+mod stats;
+mod threads;
+
+use std::fmt;
+use std::future::Future;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tokio::sync::Semaphore;
+
+pub use self::error::StoreError;
+pub use self::memory::{Fault, MemoryStore};
+use self::stats::Counters;
+pub use self::stats::{Call, CallStats};
+use self::threads::Threads;
+
+const PUTS_MAX: usize = 4;
+const GETS_MAX: usize = 32;
+/// Listings and deletions together.
+const OTHER_CALLS_MAX: usize = 8;
+
+const RANGE_DEADLINE: Duration = Duration::from_secs(10);
+const DEADLINE: Duration = Duration::from_secs(60);
+/// Keys in one call of the backend. GCS deletes them one by one, and all must fit the deadline.
+const DELETE_KEYS_MAX: usize = 256;
+
+/// An entry of a listing.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Object {
+    /// The whole key, with the prefix that was listed.
+    pub key: String,
+    pub len: u64,
+}
+
+/// What differs between kinds of stores. Keys are valid, and ranges are not empty.
+#[async_trait]
+trait Backend: Send + Sync + 'static {
+    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError>;
+    /// Returns fewer bytes if the object ends before the range does.
+    async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError>;
+    /// In any order. `dir` is empty or ends with `/`.
+    async fn list(&self, dir: &str) -> Result<Vec<Object>, StoreError>;
+    async fn delete(&self, keys: &[String]) -> Result<(), StoreError>;
+}
+
+/// A handle to an object store. Calls run on the store's own threads, and end when their future is dropped.
+#[derive(Clone)]
+pub struct Store(Arc<Shared>);
+
+struct Shared {
+    name: String,
+    backend: Arc<dyn Backend>,
+    /// `None` for a store in memory, which runs on the caller's runtime and by its clock.
+    threads: Option<Threads>,
+    puts: Semaphore,
+    gets: Semaphore,
+    others: Semaphore,
+    counters: Counters,
+}
+
+impl Store {
+    fn new(name: String, backend: Arc<dyn Backend>, threads: Option<Threads>) -> Self {
+        Self(Arc::new(Shared {
+            name,
+            backend,
+            threads,
+            puts: Semaphore::new(PUTS_MAX),
+            gets: Semaphore::new(GETS_MAX),
+            others: Semaphore::new(OTHER_CALLS_MAX),
+            counters: Counters::default(),
+        }))
+    }
+
+    /// Writes an object, completely or not at all. It is durable when this returns `Ok`.
+    pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+        let key = valid_key(key)?.to_owned();
+        let len = bytes.len() as u64;
+        self.call(Call::Put, DEADLINE, |backend| async move { backend.put(&key, bytes).await }).await?;
+        self.0.counters.add_bytes(Call::Put, len);
+        Ok(())
+    }
+
+    /// Reads exactly `range` of an object.
+    ///
+    /// # Errors
+    /// [`StoreError::Missing`] only if the store says that there is no such object, and [`StoreError::TooShort`] if
+    /// the object ends before the range does.
+    pub async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        if range.is_empty() {
+            return Ok(Bytes::new());
+        }
+        let bytes = self.read(key, Some(range.clone()), RANGE_DEADLINE).await?;
+        if bytes.len() as u64 != range.end - range.start {
+            return Err(StoreError::TooShort { key: key.to_owned(), end: range.end });
+        }
+        Ok(bytes)
+    }
+
+    /// Reads a whole object.
+    pub async fn get_all(&self, key: &str) -> Result<Bytes, StoreError> {
+        self.read(key, None, DEADLINE).await
+    }
+
+    async fn read(
+        &self,
+        key: &str,
+        range: Option<Range<u64>>,
+        deadline: Duration,
+    ) -> Result<Bytes, StoreError> {
+        let key = valid_key(key)?.to_owned();
+        let bytes =
+            self.call(Call::Get, deadline, |backend| async move { backend.get(&key, range).await }).await?;
+        self.0.counters.add_bytes(Call::Get, bytes.len() as u64);
+        Ok(bytes)
+    }
+
+    /// All objects below the directory `prefix`, at any depth, sorted by key. `a/1` and `a/1/` mean the same, and do
+    /// not include `a/10/x`. The empty prefix lists everything.
+    pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, StoreError> {
+        let dir = match prefix {
+            "" => String::new(),
+            _ => format!("{}/", valid_key(prefix.strip_suffix('/').unwrap_or(prefix))?),
+        };
+        let mut objects =
+            self.call(Call::List, DEADLINE, |backend| async move { backend.list(&dir).await }).await?;
+        // Other programs' objects, which no call could name.
+        objects.retain(|object| valid_key(&object.key).is_ok());
+        objects.sort_unstable();
+        Ok(objects)
+    }
+
+    /// Deletes objects; those that do not exist are no error. After an error, any of them may be left.
+    pub async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
+        keys.iter().try_for_each(|key| valid_key(key).map(drop))?;
+        for keys in keys.chunks(DELETE_KEYS_MAX).map(<[String]>::to_vec) {
+            self.call(Call::Delete, DEADLINE, |backend| async move { backend.delete(&keys).await }).await?;
+        }
+        Ok(())
+    }
+
+    /// What calls of this kind have done since the store was opened.
+    pub fn stats(&self, call: Call) -> CallStats {
+        self.0.counters.read(call)
+    }
+
+    async fn call<T, F>(
+        &self,
+        call: Call,
+        deadline: Duration,
+        start: impl FnOnce(Arc<dyn Backend>) -> F,
+    ) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, StoreError>> + Send + 'static,
+    {
+        let shared = &self.0;
+        let slots = match call {
+            Call::Put => &shared.puts,
+            Call::Get => &shared.gets,
+            Call::List | Call::Delete => &shared.others,
+        };
+        let _slot = slots.acquire().await.map_err(|_| StoreError::Closed)?;
+        let work = start(Arc::clone(&shared.backend));
+        let timed = async move {
+            let timed_out = StoreError::TimedOut { call, after: deadline };
+            tokio::time::timeout(deadline, work).await.unwrap_or(Err(timed_out))
+        };
+        let result = match &shared.threads {
+            Some(threads) => threads.run(timed).await,
+            None => timed.await,
+        };
+        shared.counters.add_call(call, result.is_ok());
+        result
+    }
+}
+
+/// The location, without secrets.
+impl fmt::Display for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.name)
+    }
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Store({self})")
+    }
+}
+
+/// A part cannot start with a dot, so no key leaves a directory store or names its temporary files.
+fn valid_key(key: &str) -> Result<&str, StoreError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    let is_part = |part: &str| !part.is_empty() && !part.starts_with('.') && part.bytes().all(is_allowed);
+    if key.split('/').all(is_part) { Ok(key) } else { Err(StoreError::InvalidKey { key: key.to_owned() }) }
+}

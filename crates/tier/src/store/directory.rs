@@ -1,0 +1,210 @@
+//! A store in a directory: an object is the file at its key. Several nodes may share the directory.
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use klamm_log::fs::{LogFs, OpenMode, RealFs, read_exact_at, write_all_at};
+use ring::rand::SystemRandom;
+use tokio::sync::Semaphore;
+
+use super::threads::Threads;
+use super::{Backend, GETS_MAX, OTHER_CALLS_MAX, Object, PUTS_MAX, Store, StoreError};
+
+/// Holds files until they are complete.
+const INCOMING: &str = ".incoming";
+/// A temporary file that is this much older than the one being written was left by a crash.
+const ABANDONED_AFTER_MS: i64 = 3_600_000;
+/// A deletion removes directories that it has emptied, also one that a put has just created.
+const RENAME_ATTEMPTS: usize = 8;
+
+impl Store {
+    /// The store in `root`. As with a bucket, calls fail while the directory does not exist.
+    pub fn directory(root: &Path) -> io::Result<Self> {
+        let files = Files { fs: Arc::new(RealFs), root: root.to_owned() };
+        let threads = Semaphore::new(PUTS_MAX + GETS_MAX + OTHER_CALLS_MAX);
+        let backend = Directory { files: Arc::new(files), threads: Arc::new(threads) };
+        Ok(Self::new(root.display().to_string(), Arc::new(backend), Some(Threads::start()?)))
+    }
+}
+
+struct Directory {
+    files: Arc<Files>,
+    /// A call that hangs in the file system keeps its thread and its bytes after its deadline.
+    threads: Arc<Semaphore>,
+}
+
+impl Directory {
+    async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Files) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let permit = Arc::clone(&self.threads).acquire_owned().await.map_err(|_| StoreError::Closed)?;
+        let files = Arc::clone(&self.files);
+        let task = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            files.check_root()?;
+            work(&files)
+        });
+        task.await.unwrap_or(Err(StoreError::Closed))
+    }
+}
+
+#[async_trait]
+impl Backend for Directory {
+    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+        let key = key.to_owned();
+        self.run(move |files| files.put(&key, &bytes).map_err(|error| files.failed(&key, &error))).await
+    }
+
+    async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
+        let key = key.to_owned();
+        self.run(move |files| match files.get(&key, range) {
+            Ok(bytes) => Ok(bytes),
+            Err(error) if is_absent(&error) => Err(StoreError::Missing { key }),
+            Err(error) => Err(files.failed(&key, &error)),
+        })
+        .await
+    }
+
+    async fn list(&self, dir: &str) -> Result<Vec<Object>, StoreError> {
+        let dir = dir.to_owned();
+        self.run(move |files| files.list(&dir).map_err(|error| files.failed(&dir, &error))).await
+    }
+
+    async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
+        let keys = keys.to_vec();
+        self.run(move |files| {
+            keys.iter().try_for_each(|key| files.delete(key).map_err(|error| files.failed(key, &error)))
+        })
+        .await
+    }
+}
+
+struct Files {
+    fs: Arc<dyn LogFs>,
+    root: PathBuf,
+}
+
+impl Files {
+    fn check_root(&self) -> Result<(), StoreError> {
+        match self.fs.stat(&self.root).map_err(|error| self.failed("", &error))? {
+            Some(stat) if stat.is_dir => Ok(()),
+            _ => Err(StoreError::NoBucket { name: format!("the directory {}", self.root.display()) }),
+        }
+    }
+
+    fn put(&self, key: &str, bytes: &[u8]) -> io::Result<()> {
+        let incoming = self.root.join(INCOMING);
+        self.fs.create_dir_all(&incoming)?;
+        let random =
+            ring::rand::generate(&SystemRandom::new()).map_err(|_| io::Error::other("no randomness"))?;
+        let temporary = incoming.join(format!("{:032x}", u128::from_be_bytes(random.expose())));
+        let result = self.write(&temporary, bytes).and_then(|()| self.publish(&temporary, key));
+        if result.is_err() {
+            let _ = self.fs.remove_file(&temporary);
+        }
+        result
+    }
+
+    fn write(&self, temporary: &Path, bytes: &[u8]) -> io::Result<()> {
+        let file = self.fs.open(temporary, OpenMode::Truncate)?;
+        write_all_at(&*file, bytes, 0)?;
+        file.sync_data()?;
+        // The next put tries again.
+        let _ = self.remove_abandoned(temporary);
+        Ok(())
+    }
+
+    /// Compares times of the same file system, so the clocks of nodes do not matter.
+    fn remove_abandoned(&self, newest: &Path) -> io::Result<()> {
+        let Some(now) = self.fs.modified(newest)? else { return Ok(()) };
+        let incoming = self.root.join(INCOMING);
+        for entry in self.fs.list(&incoming)? {
+            let path = incoming.join(entry.name);
+            if self.fs.modified(&path)?.is_some_and(|time| now.0.saturating_sub(time.0) > ABANDONED_AFTER_MS)
+            {
+                self.fs.remove_file(&path)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn publish(&self, temporary: &Path, key: &str) -> io::Result<()> {
+        let path = self.root.join(key);
+        let parent = path.parent().unwrap_or(&self.root);
+        let rename = || self.fs.create_dir_all(parent).and_then(|()| self.fs.rename(temporary, &path));
+        let mut renamed = rename();
+        for _ in 1..RENAME_ATTEMPTS {
+            if renamed.is_err() {
+                renamed = rename();
+            }
+        }
+        renamed?;
+        // Another node may have created a directory without having synced it yet.
+        parent.ancestors().take(key.split('/').count()).try_for_each(|dir| self.fs.sync_dir(dir))
+    }
+
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> io::Result<Bytes> {
+        let file = self.fs.open(&self.root.join(key), OpenMode::Read)?;
+        let len = file.len()?;
+        let range = range.map_or(0..len, |range| range.start.min(len)..range.end.min(len));
+        let mut bytes = vec![0; (range.end - range.start) as usize];
+        read_exact_at(&*file, &mut bytes, range.start)?;
+        Ok(bytes.into())
+    }
+
+    fn list(&self, dir: &str) -> io::Result<Vec<Object>> {
+        let mut objects = Vec::new();
+        let mut dirs = vec![dir.to_owned()];
+        while let Some(dir) = dirs.pop() {
+            let path = self.root.join(&dir);
+            let entries = match self.fs.list(&path) {
+                Err(error) if is_absent(&error) && !self.is_dir(&path) => continue,
+                listed => listed?,
+            };
+            for entry in entries.into_iter().filter(|entry| !entry.name.starts_with('.')) {
+                let key = format!("{dir}{}", entry.name);
+                if entry.stat.is_dir {
+                    dirs.push(key + "/");
+                } else {
+                    objects.push(Object { key, len: entry.stat.len });
+                }
+            }
+        }
+        Ok(objects)
+    }
+
+    fn is_dir(&self, path: &Path) -> bool {
+        matches!(self.fs.stat(path), Ok(Some(stat)) if stat.is_dir)
+    }
+
+    /// Syncs nothing: an object that returns after a power cut is garbage again.
+    fn delete(&self, key: &str) -> io::Result<()> {
+        let path = self.root.join(key);
+        match self.fs.remove_file(&path) {
+            Err(error) if !is_absent(&error) => return Err(error),
+            _ => {}
+        }
+        let mut dirs = path.ancestors().take(key.split('/').count()).skip(1);
+        let _not_empty = dirs.try_for_each(|dir| self.fs.remove_dir(dir));
+        Ok(())
+    }
+
+    fn failed(&self, key: &str, error: &io::Error) -> StoreError {
+        let reason = format!("{}: {error}", self.root.join(key).display());
+        match error.kind() {
+            io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
+                StoreError::Denied { reason }
+            }
+            _ => StoreError::Failed { reason },
+        }
+    }
+}
+
+fn is_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}
