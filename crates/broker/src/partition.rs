@@ -41,7 +41,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use klamm_log::{FlushListener, FlushQueue, Log};
 use klamm_replica::{
     BrokerStates, DeletionId, Durability, Effect, Effects, Event, FetchGate, LogPosition, LogPositionError,
@@ -179,6 +179,7 @@ impl PartitionHandle {
                 partition: log.partition().clone(),
                 log: log.reader().clone(),
                 role: ArcSwap::from_pointee(Role::unassigned()),
+                tier_pointer: ArcSwapOption::empty(),
                 waiters: Arc::default(),
                 context,
                 traffic: PartitionTraffic::default(),

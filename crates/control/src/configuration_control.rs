@@ -9,7 +9,7 @@ use crate::decision::draft::Draft;
 use crate::partitions::partition_change::Election;
 use crate::partitions::replication_control::{LeaderEligibility, is_unfenced};
 use crate::partitions::settings::{MIN_INSYNC_REPLICAS, min_insync_replicas};
-use crate::{ControlConfig, ControlResult, HasErrorCode, ReplicationControl};
+use crate::{ControlConfig, ControlResult, HasErrorCode, ReplicationControl, tier_control};
 
 /// The longest value, as in Kafka.
 const VALUE_BYTES_MAX: usize = 32_767;
@@ -214,6 +214,10 @@ impl<'a> ConfigurationControl<'a> {
         self.schema
             .validate_change(self.control.image, resource, &together)
             .map_err(ConfigError::Rejected)?;
+        if let ConfigResource::Topic(name) = resource {
+            tier_control::check_settings(self.control.image, name, &together)
+                .map_err(ConfigError::Rejected)?;
+        }
         Ok(values)
     }
 
@@ -323,4 +327,7 @@ fn apply(draft: &mut Draft, resource: &ConfigResource, values: NewValues, config
         }
     }
     after.records.into_iter().for_each(|record| draft.push(record));
+    if let ConfigResource::Topic(name) = resource {
+        tier_control::empty_if_turned_off(draft, &before, name);
+    }
 }

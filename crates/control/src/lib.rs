@@ -28,6 +28,7 @@ mod partitions;
 pub mod planner;
 mod producer_id_control;
 mod restore;
+mod tier_control;
 mod topics;
 
 pub use brokers::cluster_control::{
@@ -60,6 +61,7 @@ pub use partitions::settings::{
 };
 pub use producer_id_control::{PRODUCER_ID_BLOCK, ProducerIdBlock, ProducerIdControl, ProducerIdError};
 pub use restore::{Adoption, RestoreControl, RestoreError};
+pub use tier_control::{CommitTiersRequest, TierControl, TierError, TierProposal};
 pub use topics::{
     CreatedTopic, DeletedTopic, GrowTopic, NewTopic, RECORDS_PER_REQUEST_MAX, TopicError, TopicReference,
 };

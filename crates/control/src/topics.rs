@@ -211,6 +211,7 @@ impl ReplicationControl<'_> {
         let together = topic.configs.iter().cloned().collect();
         schema.validate_together(&resource, &together).map_err(TopicError::Config)?;
         schema.validate_change(draft.image(), &resource, &together).map_err(TopicError::Config)?;
+        crate::tier_control::check_settings(draft.image(), &name, &together).map_err(TopicError::Config)?;
         let room = RECORDS_PER_REQUEST_MAX.saturating_sub(draft.records.len() + 1 + topic.configs.len());
         let partitions = self.new_partitions(topic, placer, room)?;
         let replication_factor = partitions.first().map_or(0, |partition| partition.replicas.len());

@@ -5,6 +5,7 @@
 
 pub(crate) mod history;
 mod marks;
+pub(crate) mod tiers;
 
 use bytes::Bytes;
 use klamm_pb::metadata::v1 as pb;
@@ -150,6 +151,12 @@ fn to_envelope(record: &MetadataRecord) -> pb::RecordEnvelope {
         }
         MetadataRecord::TimelineStarted(t) => (T::TimelineStarted, history::to_timeline(t).encode_to_vec()),
         MetadataRecord::ImageRestored(image) => (T::ImageRestored, history::to_image(image).encode_to_vec()),
+        MetadataRecord::PartitionTiered { topic, partition, pointer } => {
+            (T::PartitionTiered, tiers::to_tiered(*topic, *partition, pointer).encode_to_vec())
+        }
+        MetadataRecord::TierTombstone { topic, exists } => {
+            (T::TierTombstone, tiers::to_tombstone(*topic, *exists).encode_to_vec())
+        }
     };
     pb::RecordEnvelope { r#type: record_type.into(), version: version_of(record), payload: payload.into() }
 }
@@ -242,6 +249,8 @@ fn from_payload(record_type: pb::RecordType, payload: Bytes) -> Result<MetadataR
         }
         T::TimelineStarted => history::from_timeline(&decode("timeline started", payload)?),
         T::ImageRestored => history::from_image(decode("image restored", payload)?),
+        T::PartitionTiered => tiers::from_tiered(&decode("partition tiered", payload)?),
+        T::TierTombstone => tiers::from_tombstone(&decode("tier tombstone", payload)?),
     }
 }
 

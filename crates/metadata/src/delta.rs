@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use klamm_types::{BrokerEpoch, BrokerId, PartitionId, ProducerId, QuorumId, TopicId, TopicName};
+use klamm_types::{
+    BrokerEpoch, BrokerId, PartitionId, ProducerId, QuorumId, TierPointer, TopicId, TopicName,
+};
 
 use crate::image::TopicImage;
 use crate::{
@@ -76,6 +78,9 @@ pub enum ReplayError {
     /// A replica is marked as offline on a broker that does not have it.
     #[error("broker {broker} has no replica of partition {partition} of topic {topic}")]
     NoReplica { broker: BrokerId, topic: TopicId, partition: PartitionId },
+    /// A pointer is invalid, or does not follow the one before it.
+    #[error("partition {partition} of topic {topic} cannot have the tier pointer {sequence}")]
+    BadPointer { topic: TopicId, partition: PartitionId, sequence: u64 },
     /// Producer ids would be allocated twice.
     #[error("producer ids up to {found} overlap those already allocated, up to {known}")]
     ProducerIds {
@@ -103,6 +108,7 @@ pub struct MetadataDelta {
     base: MetadataImage,
     image: MetadataImage,
     partitions: BTreeSet<(TopicId, PartitionId)>,
+    pointers: BTreeSet<(TopicId, PartitionId)>,
     created_topics: BTreeSet<TopicId>,
     deleted_topics: BTreeMap<TopicId, Arc<TopicImage>>,
     brokers: BTreeSet<BrokerId>,
@@ -120,6 +126,7 @@ impl MetadataDelta {
             image: base.clone(),
             base,
             partitions: BTreeSet::new(),
+            pointers: BTreeSet::new(),
             created_topics: BTreeSet::new(),
             deleted_topics: BTreeMap::new(),
             brokers: BTreeSet::new(),
@@ -150,6 +157,10 @@ impl MetadataDelta {
         let differ = old.iter().filter(|&(broker, topic, id)| !new.contains(broker, topic, id));
         let differ = differ.chain(new.iter().filter(|&(broker, topic, id)| !old.contains(broker, topic, id)));
         delta.partitions.extend(differ.map(|(_, topic, partition)| (topic, partition)));
+        let old = &delta.base.tiers;
+        let differ = image.tiers.pointers().filter(|&(topic, id, new)| old.pointer(topic, id) != Some(new));
+        let gone = old.pointers().filter(|&(topic, id, _)| image.tiers.pointer(topic, id).is_none());
+        delta.pointers = differ.chain(gone).map(|(topic, partition, _)| (topic, partition)).collect();
         delta.image = image;
         delta
     }
@@ -230,6 +241,10 @@ impl MetadataDelta {
                     MetadataImage { provenance: self.image.provenance, ..MetadataImage::clone(image) };
                 *self = Self::between(self.base.clone(), image);
             }
+            MetadataRecord::PartitionTiered { topic, partition, pointer } => {
+                self.replay_partition_tiered(*topic, *partition, *pointer)?;
+            }
+            MetadataRecord::TierTombstone { topic, exists } => self.replay_tombstone(*topic, *exists)?,
         }
         self.image.history.count(record);
         Ok(())
@@ -246,6 +261,7 @@ impl MetadataDelta {
             self.partitions.remove(&partition);
         }
         self.created_topics.remove(&id);
+        self.image.tiers.delete_topic(id);
         if !self.image.offline.is_empty() {
             for (partition, registration) in topic.partitions() {
                 self.forget_offline_replicas(&registration.replicas, id, partition);
@@ -254,6 +270,30 @@ impl MetadataDelta {
         if let Some(before) = self.base.topics.topic(id) {
             self.deleted_topics.insert(id, Arc::clone(before));
         }
+        Ok(())
+    }
+
+    fn replay_partition_tiered(
+        &mut self,
+        topic: TopicId,
+        partition: PartitionId,
+        pointer: TierPointer,
+    ) -> Result<(), ReplayError> {
+        self.image
+            .topics
+            .partition(topic, partition)
+            .ok_or(ReplayError::UnknownPartition { topic, partition })?;
+        self.image.tiers.set(topic, partition, pointer)?;
+        self.pointers.insert((topic, partition));
+        Ok(())
+    }
+
+    /// A tombstone for a topic that exists would have its objects deleted.
+    fn replay_tombstone(&mut self, topic: TopicId, exists: bool) -> Result<(), ReplayError> {
+        if exists && self.image.topics.topic(topic).is_some() {
+            return Err(ReplayError::TopicIdTaken { topic });
+        }
+        self.image.tiers.set_tombstone(topic, exists);
         Ok(())
     }
 
@@ -329,6 +369,11 @@ impl MetadataDelta {
             let old = self.base.topics.partition(topic, partition);
             Some(PartitionStep { topic: image, partition, old, new })
         })
+    }
+
+    /// The partitions whose tier pointer changed. Their topic may have been deleted since.
+    pub fn changed_pointers(&self) -> impl Iterator<Item = (TopicId, PartitionId)> {
+        self.pointers.iter().copied()
     }
 
     /// Topics that the base does not have and the image has.

@@ -7,6 +7,7 @@ mod features;
 mod history;
 mod offline;
 mod producer_ids;
+mod tiers;
 mod topics;
 mod wishes;
 
@@ -16,13 +17,14 @@ pub use configs::ConfigurationsImage;
 pub use features::{
     DEAD_LETTERS_LEVEL, FeaturesImage, GROUP_VERSION, HISTORY_LEVEL, METADATA_VERSION,
     METADATA_VERSION_LEVELS, OFFLINE_REPLICAS_LEVEL, PLANNER_LEVEL, QUORUM_ID_LEVEL, SECURITY_LEVEL,
-    SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL,
-    supported_features,
+    SHARE_VERSION, STREAMS_VERSION, TIER_LEVEL, TRANSACTION_VERSION, UNCLEAN_EPOCH_LEVEL,
+    UNVERIFIED_ELR_LEVEL, supported_features,
 };
 pub use history::{HistoryImage, HistoryPosition, Timeline};
 use klamm_types::{Offset, QuorumId};
 pub use offline::OfflineReplicasImage;
 pub use producer_ids::ProducerIdsImage;
+pub use tiers::{REMOTE_STORAGE_ENABLE, TiersImage, is_always_copied, is_tiered};
 pub(crate) use topics::EpochPair;
 pub use topics::{BrokerLoad, TopicImage, TopicsImage};
 pub use wishes::{NodeWish, Wish};
@@ -65,6 +67,7 @@ pub struct MetadataImage {
     /// The id of the metadata quorum; `None` only before its first records, or below level 3 of `metadata.version`.
     pub quorum_id: Option<QuorumId>,
     pub history: HistoryImage,
+    pub tiers: TiersImage,
 }
 
 impl MetadataImage {

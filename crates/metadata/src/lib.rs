@@ -26,6 +26,7 @@ mod shown_level;
 mod snapshot;
 
 pub use convert::history::{position_from_pb, position_to_pb};
+pub use convert::tiers::{pointer_from_pb, pointer_to_pb};
 pub use convert::{
     BATCH_BYTES_MAX, RecordError, decode_batch, encode_batch, endpoint_from_pb, endpoint_to_pb,
     feature_from_pb, feature_to_pb, from_batch, recovery_from_pb, recovery_to_pb, to_batch,
@@ -40,6 +41,7 @@ pub use image::{
 };
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
 pub use image::{NodeWish, PLANNER_LEVEL, Wish};
+pub use image::{REMOTE_STORAGE_ENABLE, TIER_LEVEL, TiersImage, is_always_copied, is_tiered};
 pub use local_changes::{DeletedReplica, LocalReplicaChanges, ReplicaChange};
 pub use partition::{LeaderRecovery, MoveReason, PartitionError, PartitionRegistration, PlannerMarks};
 pub use persistent_map::PersistentMap;

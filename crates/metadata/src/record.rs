@@ -1,7 +1,8 @@
 //! The records of the metadata log.
 
 use klamm_types::{
-    BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, ProducerId, QuorumId, TopicId, TopicName,
+    BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, ProducerId, QuorumId, TierPointer,
+    TopicId, TopicName,
 };
 
 use crate::{
@@ -71,6 +72,17 @@ pub enum MetadataRecord {
     TimelineStarted(Timeline),
     /// Replaces the whole image, except for its provenance, after the quorum has lost metadata.
     ImageRestored(Box<MetadataImage>),
+    /// The state of a partition in the object store; from `metadata.version` 8 on, like the next variant.
+    PartitionTiered {
+        topic: TopicId,
+        partition: PartitionId,
+        pointer: TierPointer,
+    },
+    /// Whether the object store may still have objects of a deleted topic.
+    TierTombstone {
+        topic: TopicId,
+        exists: bool,
+    },
 }
 
 /// Changes of a broker's registration; `None` means unchanged.

@@ -87,7 +87,16 @@ pub fn snapshot_records(image: &MetadataImage) -> impl Iterator<Item = MetadataR
     let offline = offline.map(|(broker, epoch, replicas)| {
         MetadataRecord::ReplicasOffline(ReplicasOffline { broker, epoch, replicas })
     });
+    let pointers = image.tiers.pointers();
+    let pointers = pointers.map(|(topic, partition, pointer)| MetadataRecord::PartitionTiered {
+        topic,
+        partition,
+        pointer: *pointer,
+    });
+    let tombstones =
+        image.tiers.tombstones().map(|topic| MetadataRecord::TierTombstone { topic, exists: true });
     let facts = features.chain(quorum).chain(brokers).chain(topics).chain(offline);
+    let facts = facts.chain(pointers).chain(tombstones);
     // Last, or the records of the snapshot would be counted as new ones.
     let timelines = image.history.timelines().copied().map(MetadataRecord::TimelineStarted);
     facts.chain(configs).chain(producer_ids).chain(timelines)

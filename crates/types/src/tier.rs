@@ -40,4 +40,53 @@ pub struct TierPointer {
     pub oldest_timestamp: Timestamp,
     /// The largest timestamp of all of them.
     pub max_timestamp: Timestamp,
+    /// Whether the store only has a copy of a compacted log, for a restore. Replicas then keep all their records.
+    pub is_copy: bool,
+    /// The highest end at which tiering was turned off. Replicas may lack records below it that the store lacks too.
+    pub discarded_end: Offset,
+}
+
+impl TierPointer {
+    /// The state before the first commit.
+    pub const EMPTY: Self = Self {
+        sequence: 0,
+        newest: None,
+        start: Offset::ZERO,
+        end: Offset::ZERO,
+        last_epoch: LeaderEpoch::NONE,
+        bytes: 0,
+        oldest_timestamp: Timestamp::NONE,
+        max_timestamp: Timestamp::NONE,
+        is_copy: false,
+        discarded_end: Offset::ZERO,
+    };
+
+    /// Whether the store has no records of the partition.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.newest.is_none()
+    }
+
+    /// Whether the offsets fit each other and the newest segment.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        let fits = match self.newest {
+            Some(newest) => self.start < self.end && newest.name.sequence <= self.sequence,
+            None => self.start == self.end && self.bytes == 0,
+        };
+        fits && self.start >= Offset::ZERO
+    }
+
+    /// The next pointer, with nothing else changed.
+    #[must_use]
+    pub const fn next(&self) -> Self {
+        Self { sequence: self.sequence.saturating_add(1), ..*self }
+    }
+
+    /// The next pointer, without records, at `start`.
+    #[must_use]
+    pub const fn emptied_at(&self, start: Offset) -> Self {
+        let Self { sequence, is_copy, discarded_end, .. } = self.next();
+        Self { sequence, start, end: start, is_copy, discarded_end, ..Self::EMPTY }
+    }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use klamm_log::LogReader;
 use klamm_replica::Acks;
-use klamm_types::{LeaderEpoch, Timestamp, TopicId, TopicPartition};
+use klamm_types::{LeaderEpoch, TierPointer, Timestamp, TopicId, TopicPartition};
 
 use super::waiters::{Interest, PartitionWakeUp, Waiters, WakeTarget, Watch};
 use super::{NotServing, PartitionContext, ReadFrom, Role};
@@ -17,6 +17,7 @@ pub struct PartitionReader {
     pub(super) partition: TopicPartition,
     pub(super) log: Arc<LogReader>,
     pub(super) role: ArcSwap<Role>,
+    pub(super) tier_pointer: ArcSwapOption<TierPointer>,
     pub(super) waiters: Arc<Waiters>,
     pub(super) context: PartitionContext,
     pub(super) traffic: PartitionTraffic,
@@ -50,6 +51,18 @@ impl PartitionReader {
     #[must_use]
     pub fn role(&self) -> Arc<Role> {
         self.role.load_full()
+    }
+
+    /// What the object store has of the partition, according to the last image; `None` if it was never tiered.
+    #[must_use]
+    pub fn tier_pointer(&self) -> Option<TierPointer> {
+        self.tier_pointer.load().as_deref().copied()
+    }
+
+    pub(crate) fn set_tier_pointer(&self, pointer: Option<TierPointer>) {
+        if self.tier_pointer() != pointer {
+            self.tier_pointer.store(pointer.map(Arc::new));
+        }
     }
 
     /// Has `wake_up` woken whenever something happens that `interest` names, until the returned [`Watch`] is dropped.

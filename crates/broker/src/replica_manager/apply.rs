@@ -96,6 +96,7 @@ impl ReplicaManager {
             touched.insert((change.topic, change.partition));
         }
         touched.extend(self.touched_by_brokers(delta, image));
+        touched.extend(delta.changed_pointers());
         for key in touched {
             self.update_replica(key, image);
         }
@@ -331,6 +332,7 @@ impl ReplicaManager {
             return;
         };
         let config = self.replica_config(&partition.log().config());
+        partition.set_tier_pointer(image.tiers.pointer(key.0, key.1).copied());
         partition.on_image(config, registration(new), broker_states(key, new, image));
     }
 }

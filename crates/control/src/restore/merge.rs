@@ -58,6 +58,7 @@ impl<'a> Merge<'a> {
             }));
         }
         self.add_topics_and_settings(&mut draft);
+        self.add_tiers(&mut draft);
         let end = self.ours.producer_ids.end().max(self.theirs.producer_ids.end());
         skip_producer_ids(end, randomness).into_iter().for_each(|record| draft.push(record));
         let mut draft = Draft::new(&with_marks(draft.image(), newer));
@@ -88,6 +89,28 @@ impl<'a> Merge<'a> {
         for topic in second.topics.topics().filter(|topic| first.topics.topic_like(&topic.name).is_none()) {
             self.add_topic(draft, topic, None);
             add_settings(draft, second, &ConfigResource::Topic(topic.name.clone()));
+        }
+    }
+
+    /// Takes the newer pointer of each partition: replicas may have deleted the records below its end. A topic that is
+    /// left out gets no tombstone, since no record has said that it was deleted.
+    fn add_tiers(&self, draft: &mut Draft) {
+        let mut newest = BTreeMap::new();
+        for (topic, partition, pointer) in self.ours.tiers.pointers().chain(self.theirs.tiers.pointers()) {
+            let known = newest.entry((topic, partition)).or_insert(*pointer);
+            if pointer.sequence > known.sequence {
+                *known = *pointer;
+            }
+        }
+        for ((topic, partition), pointer) in newest {
+            if draft.image().topics.partition(topic, partition).is_some() {
+                draft.push(MetadataRecord::PartitionTiered { topic, partition, pointer });
+            }
+        }
+        for topic in self.ours.tiers.tombstones().chain(self.theirs.tiers.tombstones()) {
+            if draft.image().topics.topic(topic).is_none() {
+                draft.push(MetadataRecord::TierTombstone { topic, exists: true });
+            }
         }
     }
 
@@ -186,6 +209,8 @@ fn with_marks(image: &MetadataImage, source: &MetadataImage) -> MetadataImage {
             | R::PartitionCreated { .. }
             | R::ConfigChanged { .. }
             | R::ProducerIdsAllocated { .. }
+            | R::PartitionTiered { .. }
+            | R::TierTombstone { .. }
             | R::TimelineStarted(_) => {}
             // An error means that a replica no longer exists. The broker reports the others again.
             mark => _ = delta.replay(&mark),

@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use klamm_control::{
-    AlterPartitionRequest, IsrMember, IsrProposal, IsrResponse, PartitionState, ProducerIdControl,
-    ReplicationControl,
+    AlterPartitionRequest, CommitTiersRequest, IsrMember, IsrProposal, IsrResponse, PartitionState,
+    ProducerIdControl, ReplicationControl, TierControl, TierProposal,
 };
-use klamm_metadata::{recovery_from_pb, recovery_to_pb};
+use klamm_metadata::{pointer_from_pb, recovery_from_pb, recovery_to_pb};
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::LinkPeer;
 use klamm_rpc::stubs::controller::v1::partition_control_server::PartitionControl;
-use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
+use klamm_types::{
+    BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch, PartitionId, TopicId,
+};
 use tonic::{Request, Response, Status};
 
 use super::ServiceDependencies;
@@ -85,6 +87,51 @@ impl PartitionControl for PartitionService {
         };
         Ok(Response::new(pb::AllocateProducerIdsResponse { result: Some(result) }))
     }
+
+    async fn commit_tiers(
+        &self,
+        request: Request<pb::CommitTiersRequest>,
+    ) -> Result<Response<pb::CommitTiersResponse>, Status> {
+        let (peer, message) = LinkPeer::split(request);
+        let broker = self.dependencies.admit(peer, message.caller.as_ref())?;
+        if message.proposals.len() + message.cleared_topic_ids.len() > PROPOSALS_MAX {
+            return Err(Status::invalid_argument("too many proposals"));
+        }
+        let cleared =
+            message.cleared_topic_ids.iter().map(|id| identity("cleared_topic_ids", id).map(TopicId));
+        let request = CommitTiersRequest {
+            broker,
+            broker_epoch: BrokerEpoch(message.broker_epoch),
+            proposals: message.proposals.iter().map(tier_proposal_from_pb).collect::<Result<_, _>>()?,
+            cleared_topics: cleared.collect::<Result<_, _>>()?,
+        };
+        let decided = self
+            .dependencies
+            .handle
+            .change(move |context| outcome(TierControl::new(context.image).commit(&request)));
+        let response = match decided.await?.1 {
+            Ok(outcomes) => {
+                let refusals = outcomes.iter().map(|outcome| outcome.as_ref().err().map(to_request_error));
+                let answers = refusals.map(|refusal| pb::TierResponse { refusal }).collect();
+                pb::CommitTiersResponse { refusal: None, answers }
+            }
+            Err(error) => {
+                pb::CommitTiersResponse { refusal: Some(to_request_error(&error)), answers: Vec::new() }
+            }
+        };
+        Ok(Response::new(response))
+    }
+}
+
+fn tier_proposal_from_pb(message: &pb::TierProposal) -> Result<TierProposal, Status> {
+    let pointer = message.pointer.ok_or_else(|| Status::invalid_argument("a proposal has no pointer"))?;
+    Ok(TierProposal {
+        topic: TopicId(identity("topic_id", &message.topic_id)?),
+        partition: PartitionId(message.partition_id),
+        leader_epoch: LeaderEpoch(message.leader_epoch),
+        pointer: pointer_from_pb(&pointer).map_err(|error| Status::invalid_argument(error.to_string()))?,
+        uploaded_from: message.uploaded_from.map(Offset),
+    })
 }
 
 fn proposal_from_pb(message: pb::IsrProposal) -> Result<IsrProposal, Status> {

@@ -15,7 +15,7 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// | 4 | [`MetadataRecord::ReplicasOffline`](crate::MetadataRecord::ReplicasOffline) |
 /// | 5 | settings of users, ACLs, quotas and delegation tokens ([`ConfigResource::is_about_security`](crate::ConfigResource::is_about_security)) |
 /// | 6 and 7 | nothing: Kafka 4.4 has three levels more than 4.3, and clients see ours by Kafka's names |
-/// | 8 | the records that recovery from damage and loss needs, and the planner's wishes and marks |
+/// | 8 | the records that recovery from damage and loss needs, the planner's wishes and marks, and tiered storage |
 pub const METADATA_VERSION_LEVELS: (u16, u16) = (1, 8);
 
 /// The feature whose level determines which group protocols are allowed: 1 allows that of KIP-848.
@@ -54,6 +54,9 @@ pub const UNVERIFIED_ELR_LEVEL: u16 = 8;
 
 /// The level of `metadata.version` from which there are [wishes](crate::Wish) and [marks](crate::PlannerMarks).
 pub const PLANNER_LEVEL: u16 = 8;
+
+/// The level of `metadata.version` from which partitions can have [records in an object store](crate::TiersImage).
+pub const TIER_LEVEL: u16 = 8;
 
 /// The features that this binary supports, for its registration, ordered by name.
 #[must_use]

@@ -64,6 +64,13 @@ impl PartitionControl for Controller {
         let result = Some(pb::allocate_producer_ids_response::Result::Block(block));
         Ok(Response::new(pb::AllocateProducerIdsResponse { result }))
     }
+
+    async fn commit_tiers(
+        &self,
+        _: Request<pb::CommitTiersRequest>,
+    ) -> Result<Response<pb::CommitTiersResponse>, Status> {
+        Err(Status::unimplemented("this controller has no tiered storage"))
+    }
 }
 
 /// A node that serves until it is shut down.

@@ -387,6 +387,13 @@ impl PartitionControl for Service {
         let block = pb::ProducerIdBlock { first: request.broker_epoch * 1_000, length: 1_000 };
         Ok(Response::new(pb::AllocateProducerIdsResponse { result: Some(Outcome::Block(block)) }))
     }
+
+    async fn commit_tiers(
+        &self,
+        _: Request<pb::CommitTiersRequest>,
+    ) -> Result<Response<pb::CommitTiersResponse>, Status> {
+        Err(Status::unimplemented("this controller has no tiered storage"))
+    }
 }
 
 #[tonic::async_trait]

@@ -94,6 +94,20 @@ impl ControllerRequest for pb::SubmitRequest {
     }
 }
 
+/// Returns the result of each proposal, in order.
+impl ControllerRequest for pb::CommitTiersRequest {
+    type Output = Vec<Result<(), ControllerError>>;
+
+    method!(PartitionControlClient::commit_tiers -> pb::CommitTiersResponse, Always);
+    caller!();
+
+    fn output(response: pb::CommitTiersResponse) -> Result<Self::Output, ControllerError> {
+        let result = |refusal: Option<pb::RequestError>| refusal.map_or(Ok(()), |error| Err(error.into()));
+        result(response.refusal)?;
+        Ok(response.answers.into_iter().map(|answer| result(answer.refusal)).collect())
+    }
+}
+
 impl ControllerRequest for pb::ReportLoadRequest {
     type Output = pb::ReportLoadResponse;
 
