@@ -28,6 +28,7 @@ pub mod replica_manager;
 pub mod replication;
 pub mod storage;
 pub mod supervision;
+pub mod tier;
 
 pub use broker::{Broker, BrokerFailure, BrokerOptions, BrokerStartError, ShutdownError, StartingBroker};
 pub use clock::Clock;

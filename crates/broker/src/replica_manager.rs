@@ -26,6 +26,7 @@ use crate::storage::cleaner::LogCleaner;
 use crate::storage::log_dirs::LogDirs;
 use crate::storage::moves::DirMoves;
 use crate::storage::repair::RequestedScrubs;
+use crate::tier::Tier;
 
 pub(crate) use apply::delete_removed_log;
 pub(crate) use demotion::{is_applying, leave_in_sync_sets};
@@ -43,6 +44,7 @@ pub struct ReplicaManager {
     pub(crate) context: PartitionContext,
     dirs: Arc<LogDirs>,
     cleaner: Arc<LogCleaner>,
+    tier: Option<Arc<Tier>>,
     timers: PartitionTimers,
     hosted: RwLock<HashMap<Key, Hosted, foldhash::fast::FixedState>>,
     removed: RemovedLogs,
@@ -101,6 +103,7 @@ impl ReplicaManager {
                 context.clock,
                 Arc::clone(&context.metrics),
             )),
+            tier: config.tier.clone().map(|tier| Arc::new(Tier::new(tier))),
             config,
             context,
             dirs,
@@ -163,6 +166,12 @@ impl ReplicaManager {
     #[must_use]
     pub fn log_cleaner(&self) -> &LogCleaner {
         &self.cleaner
+    }
+
+    /// `None` if the broker has no object store.
+    #[must_use]
+    pub fn tier(&self) -> Option<&Arc<Tier>> {
+        self.tier.as_ref()
     }
 
     #[must_use]

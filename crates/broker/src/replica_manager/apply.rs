@@ -295,7 +295,11 @@ impl ReplicaManager {
             }
         }
         if all {
-            self.dirs.cordon(self.properties(image).get(cordon::SETTING).map_or("", String::as_str));
+            let properties = self.properties(image);
+            self.dirs.cordon(properties.get(cordon::SETTING).map_or("", String::as_str));
+            if let Some(tier) = &self.tier {
+                tier.apply_properties(&properties);
+            }
         }
         let mut touched = BTreeSet::new();
         if !all && names.is_empty() {

@@ -1,0 +1,36 @@
+//! Tiered storage on a broker: the object store, and the tasks that write to it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use klamm_tier::{Store, TierConfig, TierLimits};
+
+/// What the parts of a broker share of tiered storage.
+#[derive(Debug)]
+pub struct Tier {
+    config: TierConfig,
+    limits: ArcSwap<TierLimits>,
+}
+
+impl Tier {
+    pub(crate) fn new(config: TierConfig) -> Self {
+        Self { limits: ArcSwap::from_pointee(config.limits.clone()), config }
+    }
+
+    #[must_use]
+    pub fn store(&self) -> &Store {
+        &self.config.store
+    }
+
+    /// With the dynamic settings of the last image.
+    #[must_use]
+    pub fn limits(&self) -> Arc<TierLimits> {
+        self.limits.load_full()
+    }
+
+    pub(crate) fn apply_properties(&self, properties: &BTreeMap<String, String>) {
+        let limits = self.config.limits.with_properties(properties);
+        self.limits.store(Arc::new(limits));
+    }
+}
