@@ -4,23 +4,30 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use klamm_tier::{Store, TierConfig, TierLimits};
+use klamm_tier::{Remote, Store, TierConfig, TierLimits};
 
 /// What the parts of a broker share of tiered storage.
 #[derive(Debug)]
 pub struct Tier {
     config: TierConfig,
     limits: ArcSwap<TierLimits>,
+    remote: Remote,
 }
 
 impl Tier {
     pub(crate) fn new(config: TierConfig) -> Self {
-        Self { limits: ArcSwap::from_pointee(config.limits.clone()), config }
+        let remote = Remote::new(config.store.clone(), &config.limits);
+        Self { limits: ArcSwap::from_pointee(config.limits.clone()), config, remote }
     }
 
     #[must_use]
     pub fn store(&self) -> &Store {
         &self.config.store
+    }
+
+    #[must_use]
+    pub fn remote(&self) -> &Remote {
+        &self.remote
     }
 
     /// With the dynamic settings of the last image.
@@ -31,6 +38,7 @@ impl Tier {
 
     pub(crate) fn apply_properties(&self, properties: &BTreeMap<String, String>) {
         let limits = self.config.limits.with_properties(properties);
+        self.remote.set_quota(limits.fetch_bytes_per_second);
         self.limits.store(Arc::new(limits));
     }
 }

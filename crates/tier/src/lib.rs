@@ -8,10 +8,14 @@
 //! **Called by:** the broker, the node, the tools. **Calls:** `klamm-log`, `klamm-record`, and `object_store`.
 
 pub mod backup;
+mod cache;
 mod config;
 pub mod ownership;
+mod remote;
+pub mod segment;
 pub mod store;
 
 pub use config::{TierConfig, TierLimits};
 pub use ownership::{Ownership, OwnershipError};
+pub use remote::{LoadWaiter, NotReady, Remote, RemoteError, RemoteRead, RemoteStats, Verified};
 pub use store::{Call, Fault, MemoryStore, Object, Store, StoreError};

@@ -1,0 +1,184 @@
+//! A checked chunk, and the search for batches and records in it.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use klamm_log::{AbortedTxn, TimestampedOffset};
+use klamm_record::{Batches, RecordBatch};
+use klamm_types::{Offset, Timestamp};
+
+use super::index::overlapping;
+use super::{FormatError, SegmentIndex};
+
+/// The distance between the batches at which a search may begin.
+const MARK_INTERVAL: usize = 16 << 10;
+/// The maximum decompressed size of a batch whose timestamps are read, as in the local log.
+const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;
+
+/// Whole batches that match their checksum, with the aborted transactions that overlap them.
+#[derive(Debug)]
+pub struct Chunk {
+    bytes: Bytes,
+    /// The base offsets and positions of some batches.
+    marks: Vec<(Offset, usize)>,
+    end: Offset,
+    aborted: Vec<AbortedTxn>,
+}
+
+/// Which batches a read wants.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Selection {
+    /// From the batch that contains the start, and no batch that begins at or after the end.
+    pub offsets: Range<Offset>,
+    pub bytes_max: usize,
+    /// Whether the first batch is returned even if it exceeds `bytes_max`.
+    pub at_least_one: bool,
+    /// Whether to hide batches without records, as [`klamm_log::LogReader::read_for_consumer`] does.
+    pub for_consumer: bool,
+}
+
+/// What a chunk has for a [`Selection`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ChunkSlice {
+    /// These bytes, after which the next read begins at `end`. They are empty if the first batch is too large.
+    Batches { bytes: Range<usize>, end: Offset },
+    /// Nothing to return below `end`, except perhaps batches without records. The last of those begins at `last_empty`.
+    Nothing { end: Offset, last_empty: Option<Offset> },
+}
+
+impl Selection {
+    /// Batches as they are stored, and at least one.
+    #[must_use]
+    pub fn all(offsets: Range<Offset>, bytes_max: usize) -> Self {
+        Self { offsets, bytes_max, at_least_one: true, for_consumer: false }
+    }
+}
+
+impl Chunk {
+    /// Checks the [`bytes`](super::ChunkEntry::bytes) of the chunk with this number.
+    pub fn decode(index: &SegmentIndex, number: usize, bytes: Bytes) -> Result<Self, FormatError> {
+        let entry = index.chunks.get(number).ok_or(FormatError::Inconsistent)?;
+        if bytes.len() != entry.len as usize || crc32c::crc32c(&bytes) != entry.crc {
+            return Err(FormatError::Checksum { part: "batches" });
+        }
+        let mut marks: Vec<(Offset, usize)> = Vec::new();
+        let mut position = 0;
+        let mut end = None;
+        for batch in Batches::new(&bytes) {
+            let batch = batch?;
+            if marks.last().is_none_or(|(_, marked)| position - marked >= MARK_INTERVAL) {
+                marks.push((batch.base_offset(), position));
+            }
+            position += batch.size();
+            end = Some(batch.next_offset());
+        }
+        let Some(&(start, _)) = marks.first().filter(|_| end == Some(entry.end)) else {
+            return Err(FormatError::Inconsistent);
+        };
+        Ok(Self { bytes, marks, end: entry.end, aborted: overlapping(&index.aborted, start..entry.end) })
+    }
+
+    #[must_use]
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// The offset after its last batch.
+    #[must_use]
+    pub fn end(&self) -> Offset {
+        self.end
+    }
+
+    /// The memory that it takes.
+    #[must_use]
+    pub fn weight(&self) -> usize {
+        self.bytes.len() + size_of_val(self.marks.as_slice()) + size_of_val(self.aborted.as_slice())
+    }
+
+    /// The aborted transactions that overlap `offsets`, by first offset.
+    #[must_use]
+    pub fn aborted_in(&self, offsets: Range<Offset>) -> Vec<AbortedTxn> {
+        overlapping(&self.aborted, offsets)
+    }
+
+    #[must_use]
+    pub fn select(&self, selection: &Selection) -> ChunkSlice {
+        let is_hidden = |batch: &RecordBatch<'_>| selection.for_consumer && batch.record_count() == 0;
+        let mut batches = self.batches(selection.offsets.clone()).peekable();
+        let mut last_empty = None;
+        while let Some((_, batch)) = batches.next_if(|(_, batch)| is_hidden(batch)) {
+            last_empty = Some(batch.base_offset());
+        }
+        let Some(&(start, _)) = batches.peek() else {
+            return ChunkSlice::Nothing { end: self.end.min(selection.offsets.end), last_empty };
+        };
+        let mut bytes = start..start;
+        let mut end = selection.offsets.start;
+        let mut follows_empty = false;
+        for (_, batch) in batches {
+            let fits = bytes.len() + batch.size() <= selection.bytes_max
+                || (bytes.is_empty() && selection.at_least_one);
+            if !fits || (follows_empty && is_hidden(&batch)) {
+                break;
+            }
+            follows_empty = is_hidden(&batch);
+            bytes.end += batch.size();
+            end = batch.next_offset();
+        }
+        ChunkSlice::Batches { bytes, end }
+    }
+
+    /// The first record in `offsets` whose timestamp is `target` or later. May decompress batches.
+    pub fn first_at(
+        &self,
+        offsets: Range<Offset>,
+        target: Timestamp,
+    ) -> Result<Option<TimestampedOffset>, FormatError> {
+        for (_, batch) in self.batches(offsets.clone()).filter(|(_, batch)| batch.max_timestamp() >= target) {
+            let mut records = batch.records(DECOMPRESSED_BYTES_MAX)?;
+            while let Some(record) = records.next_record()? {
+                if offsets.contains(&record.offset) && record.timestamp >= target {
+                    return Ok(Some(TimestampedOffset {
+                        timestamp: record.timestamp,
+                        offset: record.offset,
+                        leader_epoch: batch.leader_epoch(),
+                    }));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// The largest timestamp of the records from `start` on. May decompress the batch that contains `start`.
+    pub fn max_timestamp_from(&self, start: Offset) -> Result<Timestamp, FormatError> {
+        let mut max = Timestamp::NONE;
+        for (_, batch) in self.batches(start..self.end).filter(|(_, batch)| batch.record_count() > 0) {
+            if batch.base_offset() >= start {
+                max = max.max(batch.max_timestamp());
+                continue;
+            }
+            let mut records = batch.records(DECOMPRESSED_BYTES_MAX)?;
+            while let Some(record) = records.next_record()? {
+                if record.offset >= start {
+                    max = max.max(record.timestamp);
+                }
+            }
+        }
+        Ok(max)
+    }
+
+    /// The batches that overlap `offsets`, with their positions.
+    fn batches(&self, offsets: Range<Offset>) -> impl Iterator<Item = (usize, RecordBatch<'_>)> {
+        let marked = self.marks.partition_point(|(base, _)| *base <= offsets.start);
+        let mut position = self.marks[marked.saturating_sub(1)].1;
+        // `decode` has parsed them all.
+        let batches = Batches::new(&self.bytes[position..]).map_while(Result::ok);
+        let placed = batches.map(move |batch| {
+            position += batch.size();
+            (position - batch.size(), batch)
+        });
+        placed
+            .skip_while(move |(_, batch)| batch.last_offset() < offsets.start)
+            .take_while(move |(_, batch)| batch.base_offset() < offsets.end)
+    }
+}

@@ -1,0 +1,88 @@
+//! The keys of objects: `<topic id>/<partition>/<sequence>-<leader epoch>-<nonce>.<piece>`.
+
+use std::fmt;
+use std::ops::Range;
+
+use klamm_types::{LeaderEpoch, PartitionId, SegmentName, TopicId};
+
+/// The size of every object of a segment but its last.
+pub const PIECE_BYTES: u64 = 16 << 20;
+
+/// A partition in the store.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct PartitionKey {
+    pub topic: TopicId,
+    pub partition: PartitionId,
+}
+
+/// Bytes of one object.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PieceRange {
+    pub key: String,
+    pub bytes: Range<u64>,
+}
+
+impl PartitionKey {
+    #[must_use]
+    pub fn new(topic: TopicId, partition: PartitionId) -> Self {
+        Self { topic, partition }
+    }
+
+    /// What the keys of all partitions of `topic` begin with.
+    #[must_use]
+    pub fn topic_prefix(topic: TopicId) -> String {
+        format!("{topic}/")
+    }
+
+    /// What the keys of this partition begin with.
+    #[must_use]
+    pub fn prefix(&self) -> String {
+        format!("{self}/")
+    }
+
+    /// The key of a piece. The sequence is padded, so that a listing is in the order of the uploads.
+    #[must_use]
+    pub fn key(&self, name: SegmentName, piece: u64) -> String {
+        let SegmentName { sequence, leader_epoch, nonce } = name;
+        format!("{self}/{sequence:012}-{leader_epoch}-{nonce:016x}.{piece}")
+    }
+
+    /// The inverse of [`key`](Self::key). `None` for any key that it does not produce.
+    #[must_use]
+    pub fn parse(key: &str) -> Option<(Self, SegmentName, u64)> {
+        let (topic, rest) = key.split_once('/')?;
+        let (partition, rest) = rest.split_once('/')?;
+        let (sequence, rest) = rest.split_once('-')?;
+        let (leader_epoch, rest) = rest.rsplit_once('-')?;
+        let (nonce, piece) = rest.split_once('.')?;
+        let partition = Self::new(topic.parse().ok()?, PartitionId(partition.parse().ok()?));
+        let name = SegmentName {
+            sequence: sequence.parse().ok()?,
+            leader_epoch: LeaderEpoch(leader_epoch.parse().ok()?),
+            nonce: u64::from_str_radix(nonce, 16).ok()?,
+        };
+        let piece = piece.parse().ok()?;
+        (partition.key(name, piece) == key).then_some((partition, name, piece))
+    }
+
+    /// Where the `bytes` of a segment are, in order.
+    #[must_use]
+    pub fn locate(&self, name: SegmentName, bytes: Range<u64>) -> Vec<PieceRange> {
+        let mut ranges = Vec::new();
+        let mut position = bytes.start;
+        while position < bytes.end {
+            let start = position % PIECE_BYTES;
+            let len = (PIECE_BYTES - start).min(bytes.end - position);
+            ranges
+                .push(PieceRange { key: self.key(name, position / PIECE_BYTES), bytes: start..start + len });
+            position += len;
+        }
+        ranges
+    }
+}
+
+impl fmt::Display for PartitionKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.topic, self.partition)
+    }
+}

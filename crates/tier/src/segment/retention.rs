@@ -1,0 +1,105 @@
+//! Raises the start of a pointer, and recomputes its totals.
+
+use klamm_types::{Offset, TierPointer, Timestamp};
+
+use super::{Manifest, PageNeeded, Pages};
+
+/// What may be dropped. As in Kafka, time and size drop whole segments, and only from the front.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Retention {
+    /// The start of the partition's log, which DeleteRecords may have moved into a segment.
+    pub log_start: Offset,
+    /// A segment goes if all its records are older than this.
+    pub expired_before: Option<Timestamp>,
+    /// By how much both tiers together, with each record counted once, exceed `retention.bytes`. Segments go as long as
+    /// they fit into this.
+    pub excess_bytes: u64,
+}
+
+impl Retention {
+    /// Whether [`Manifest::retain`] may change `pointer`. If not, its manifest need not be read.
+    #[must_use]
+    pub fn may_change(&self, pointer: &TierPointer) -> bool {
+        pointer.newest.is_some()
+            && (self.log_start > pointer.start
+                || self.excess_bytes > 0
+                || self.expired_before.is_some_and(|limit| pointer.oldest_timestamp < limit))
+    }
+
+    /// Whether the next segments go, which have these totals. If so, they count against the excess.
+    fn try_drop(&mut self, end: Offset, bytes: u64, timestamp: Timestamp) -> bool {
+        let goes = end <= self.log_start
+            || (self.excess_bytes > 0 && bytes <= self.excess_bytes)
+            || self.expired_before.is_some_and(|limit| timestamp < limit);
+        if goes {
+            self.excess_bytes = self.excess_bytes.saturating_sub(bytes);
+        }
+        goes
+    }
+}
+
+impl Manifest {
+    /// The pointer that follows `pointer` once `retention` is applied; `None` if its start stays. This must be the
+    /// manifest of the pointer's newest segment. The start does not pass the pointer's end.
+    pub fn retain(
+        &self,
+        pointer: &TierPointer,
+        retention: Retention,
+        pages: &Pages,
+    ) -> Result<Option<TierPointer>, PageNeeded> {
+        let start = self.first_kept(pointer, retention, pages)?.max(retention.log_start).min(pointer.end);
+        if start <= pointer.start {
+            return Ok(None);
+        }
+        let mut next = TierPointer {
+            sequence: pointer.sequence + 1,
+            newest: pointer.newest.filter(|_| start < pointer.end),
+            start,
+            bytes: 0,
+            oldest_timestamp: Timestamp::NONE,
+            max_timestamp: Timestamp::NONE,
+            ..*pointer
+        };
+        let mut kept_pages = self.pages.iter().filter(|page| page.end > start);
+        let first_page = kept_pages.next().map(|page| page.segments(pages)).transpose()?.unwrap_or_default();
+        let kept = first_page.iter().chain(&self.recent).filter(|entry| entry.end > start);
+        if let Some(oldest) = kept.clone().next() {
+            next.oldest_timestamp = oldest.retention_timestamp();
+        }
+        let totals = kept.map(|entry| (entry.segment.batches_len, entry.max_timestamp));
+        for (bytes, max_timestamp) in totals.chain(kept_pages.map(|page| (page.bytes, page.max_timestamp))) {
+            next.bytes += bytes;
+            next.max_timestamp = next.max_timestamp.max(max_timestamp);
+        }
+        Ok(Some(next))
+    }
+
+    /// The start of the first segment that stays.
+    fn first_kept(
+        &self,
+        pointer: &TierPointer,
+        mut retention: Retention,
+        pages: &Pages,
+    ) -> Result<Offset, PageNeeded> {
+        let kept_pages = self.pages.iter().filter(|page| page.end > pointer.start);
+        for page in kept_pages.map(Some).chain([None]) {
+            let segments = match page {
+                // The totals of a page that is partly dropped already would count bytes twice.
+                Some(page)
+                    if page.start >= pointer.start
+                        && retention.try_drop(page.end, page.bytes, page.retention_timestamp) =>
+                {
+                    continue;
+                }
+                Some(page) => page.segments(pages)?,
+                None => &self.recent,
+            };
+            for entry in segments.iter().filter(|entry| entry.end > pointer.start) {
+                if !retention.try_drop(entry.end, entry.segment.batches_len, entry.retention_timestamp()) {
+                    return Ok(entry.start);
+                }
+            }
+        }
+        Ok(pointer.end)
+    }
+}
