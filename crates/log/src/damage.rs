@@ -26,6 +26,7 @@ pub(crate) mod segment_list;
 mod transactions;
 
 pub(crate) use checked_read::Checked;
+pub(crate) use copy::empty_batch;
 pub use copy::{RangeRead, RepairSource};
 pub(crate) use fingerprint::{Fingerprint, FirstBatch, SegmentFiles, set_aside};
 pub(crate) use gaps::{GapCheck, GapIndex};
@@ -140,8 +141,8 @@ impl LogReader {
             [before, after]
         });
         let mut ranges: Vec<_> = outside.chain(found.iter().copied()).collect();
-        let log_start = self.log_start_offset();
-        ranges.retain(|range| range.end > range.start.max(log_start));
+        let local_start = self.local_start_offset();
+        ranges.retain(|range| range.end > range.start.max(local_start));
         ranges.sort_unstable_by_key(|range| range.start);
         *damage = ranges;
     }

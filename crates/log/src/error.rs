@@ -196,6 +196,13 @@ pub enum ReadError {
         /// The end of what may be read.
         log_end_offset: Offset,
     },
+    /// The offset is in the log, but only the object store has it.
+    #[error("offset {offset} is only in the object store; the local log starts at {local_start_offset}")]
+    Remote {
+        /// The requested offset.
+        offset: Offset,
+        local_start_offset: Offset,
+    },
     /// The bytes are damaged, and their segment will be examined (`KAFKA_STORAGE_ERROR`).
     #[error("{path} is damaged at byte {position}: {reason}")]
     Corrupt { path: PathBuf, position: u64, reason: BatchError },

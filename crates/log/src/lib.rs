@@ -31,6 +31,7 @@ mod producers;
 mod read;
 mod recovery;
 mod segment;
+mod tiered;
 mod write;
 
 pub use cleanup::compaction::{
@@ -64,4 +65,7 @@ pub use read::reader::LogReader;
 pub use read::{FetchIsolation, LogSlice, ReadOutcome, TimestampedOffset};
 pub use recovery::{FlushPoint, OpenOptions, RecoveryReport};
 pub use segment::index::{AbortedTxn, OffsetEntry, TimeEntry};
+pub use tiered::{
+    Agreement, CutState, CutStateError, Export, ExportError, Exported, LocalSegment, TakeoverError,
+};
 pub use write::append::{AppendInfo, AppendOrigin, Duplicate, PreparedAppend};

@@ -92,6 +92,7 @@ pub(crate) struct RecoveredState {
     pub(crate) damage: Vec<DamagedRange>,
     pub(crate) stray_snapshot: Option<Offset>,
     pub(crate) log_start: Offset,
+    pub(crate) trimmed_end: Offset,
     pub(crate) high_watermark: Offset,
     pub(crate) log_end: Offset,
     pub(crate) recovery_point: Offset,
@@ -108,6 +109,7 @@ impl Log {
             segments: RwLock::new(state.segments.into()),
             offsets: Offsets {
                 log_start: AtomicI64::new(state.log_start.0),
+                trimmed_end: AtomicI64::new(state.trimmed_end.0),
                 high_watermark: AtomicI64::new(state.high_watermark.0),
                 log_end: AtomicI64::new(state.log_end.0),
                 flushed_end: AtomicI64::new(state.log_end.0),

@@ -12,6 +12,7 @@ use klamm_types::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Timestamp
 use crate::error::ProducerError;
 use crate::producers::sequence::comes_after;
 use crate::segment::index::AbortedTxn;
+use crate::tiered::OpenTransaction;
 
 mod entry;
 mod replay;
@@ -20,7 +21,7 @@ pub(crate) mod snapshot;
 mod verification;
 
 pub use entry::{BatchMetadata, ProducerEntry};
-pub(crate) use replay::{ReplayStart, rebuild_producers, replay_producers};
+pub(crate) use replay::{ReplayStart, rebuild_producers, replay_batch, replay_producers};
 pub use verification::TransactionGuard;
 
 /// The batches from which the state of the log's producers can be rebuilt if everything else is lost.
@@ -272,6 +273,20 @@ impl Producers {
         let open = self.open.keys().next();
         let unreplicated = self.unreplicated.keys().next();
         open.into_iter().chain(unreplicated).min().copied().filter(|_| !mutant!("open-transaction-is-stable"))
+    }
+
+    /// The open transactions that began below `end`, oldest first.
+    pub(crate) fn open_before(&self, end: Offset) -> Vec<OpenTransaction> {
+        let describe = |(first_offset, producer_id): (&Offset, &ProducerId)| {
+            let entry = self.entries.get(producer_id)?;
+            Some(OpenTransaction {
+                producer_id: *producer_id,
+                producer_epoch: entry.epoch,
+                coordinator_epoch: entry.coordinator_epoch,
+                first_offset: *first_offset,
+            })
+        };
+        self.open.range(..end).filter_map(describe).collect()
     }
 
     /// Removes ended transactions whose marker is below `high_watermark`, since their result is final. Returns

@@ -112,8 +112,8 @@ impl LogReader {
     /// or below the recovery point are read and checked first; the slice ends before a damaged one.
     ///
     /// # Errors
-    /// [`ReadError::OutOfRange`] outside the log; [`ReadError::Damaged`] and [`ReadError::Corrupt`] for damaged
-    /// bytes; errors of the disk.
+    /// [`ReadError::OutOfRange`] outside the log; [`ReadError::Remote`] below the local start; [`ReadError::Damaged`]
+    /// and [`ReadError::Corrupt`] for damaged bytes; errors of the disk.
     pub fn read(
         &self,
         offset: Offset,
@@ -149,6 +149,7 @@ impl LogReader {
         // Use the same list of segments for the records and the offsets: retention may change the list in between.
         let generation = self.bound_generation();
         let segments = self.segments();
+        self.check_local(offset)?;
         let slice = match self.slice(&segments, generation, offset..bound, bytes_max) {
             // The error is due to a concurrent truncation, or the files have been removed since.
             Err(ReadError::Corrupt { .. } | ReadError::Storage(_))
@@ -295,9 +296,11 @@ impl LogReader {
         *remembered = BoundPositions { generation, ..BoundPositions::default() };
     }
 
-    /// The aborted transactions with records in `start..end`, by first offset.
+    /// The aborted transactions with records in `start..end`, by first offset. `start` must not be remote.
     pub fn aborted_between(&self, start: Offset, end: Offset) -> Result<Vec<AbortedTxn>, ReadError> {
-        aborted_in(&self.segments(), start, end)
+        let segments = self.segments();
+        self.check_local(start)?;
+        aborted_in(&segments, start, end)
     }
 }
 

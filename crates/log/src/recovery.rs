@@ -39,13 +39,16 @@ use crate::read::offsets::{DamagedRange, Offsets};
 use crate::read::reader::LogReader;
 use crate::segment::scan::BatchScanner;
 use crate::segment::{MaxTimestamp, Segment};
+use crate::tiered::local_start::FoundStart;
 use crate::write::active_segment::ActiveSegment;
 
 mod epochs;
 pub(crate) mod names;
+mod start;
 mod tail;
 
 use names::{ListedSegment, Listing};
+use start::Start;
 pub(crate) use tail::seal_times;
 
 /// The parameters for opening a log.
@@ -123,18 +126,15 @@ impl Log {
         let topic_id = identify(&dir, options.topic_id, is_new)?;
         let mut report = RecoveryReport::default();
         let is_list_expected = expects_segment_list(dir.fs(), &dir.file(PARTITION_METADATA_FILE))?;
-        let (listing, list) = list_files(&dir, &options, (topic_id, is_list_expected), &mut report)?;
+        let (listing, list, found) = list_files(&dir, &options, (topic_id, is_list_expected), &mut report)?;
         let tail = tail::pass(&dir, &options, &listing, &mut report)?;
-        let log_start = options.log_start_offset.clamp(tail.segments[0].base_offset(), tail.log_end);
-        if log_start < options.log_start_offset {
-            // After another crash, the stored start would hide the records that are appended below it.
-            options.log_dir.lower_log_start(&options.partition, log_start)?;
-        }
-        let (epochs, epochs_changed) = epochs::pass(&dir, &tail, log_start)?;
+        let start = Start::settle(&options, found, tail.segments[0].base_offset()..tail.log_end)?;
+        let log_start = start.log_start;
+        let (epochs, epochs_changed) = epochs::pass(&dir, &tail, log_start, start.stored.as_ref())?;
         let mut producers = Producers::new(options.producers.count_max);
         let listed = listing.snapshots.len();
-        let mut snapshots =
-            usable_snapshots(&dir, listing.snapshots, options.flush_point.offset().min(tail.log_end))?;
+        let durable_end = options.flush_point.offset().min(tail.log_end).max(start.trimmed_end);
+        let mut snapshots = usable_snapshots(&dir, listing.snapshots, durable_end)?;
         let snapshots_removed = snapshots.len() < listed;
         let stray_snapshot =
             snapshots.iter().rev().find(|s| !tail.segments.iter().any(|t| t.base_offset() == **s));
@@ -154,7 +154,7 @@ impl Log {
         // Sync the removal: a snapshot of lost batches must not reappear after new batches were written at these
         // offsets.
         sync_changes(&dir, &tail.touched, epochs_changed || report.removed_files > 0 || snapshots_removed)?;
-        let high_watermark = options.high_watermark.clamp(log_start, tail.log_end);
+        let high_watermark = options.high_watermark.clamp(log_start.max(start.trimmed_end), tail.log_end);
         producers.on_high_watermark(high_watermark);
         let log = Self::assemble(RecoveredState {
             dir,
@@ -168,6 +168,7 @@ impl Log {
             damage: report.damage.clone(),
             stray_snapshot,
             log_start,
+            trimmed_end: start.trimmed_end,
             high_watermark,
             log_end: tail.log_end,
             recovery_point: options.flush_point.offset().min(tail.log_end),
@@ -175,6 +176,9 @@ impl Log {
         *log.flush.segment_list.lock() = StoredList { content: None, is_expected: is_list_expected };
         Offsets::store(&log.offsets.sparse_end, tail.sparse_end);
         finish_opening(&log, list, replayed_from, is_new)?;
+        if !start.is_recorded_in(&listing.local_starts) {
+            log.rewrite_local_start()?;
+        }
         // A last batch that is newer than the stored epochs was reported as damage.
         if let Some(offset) = tail.foreign_batch.or(report.damage.last().map(|range| range.start)) {
             Repairer(&log).check_stored_epochs(offset)?;
@@ -224,7 +228,7 @@ fn list_files(
     options: &OpenOptions,
     (topic_id, is_list_expected): (Option<TopicId>, bool),
     report: &mut RecoveryReport,
-) -> Result<(Listing, FoundList), LogError> {
+) -> Result<(Listing, FoundList, FoundStart), LogError> {
     let mut listing = names::pass(dir, report)?;
     let mut list = match listing.has_segment_list.then(|| SegmentList::read(dir.fs(), &dir.path())) {
         // It is written again from the files.
@@ -246,6 +250,7 @@ fn list_files(
         set_aside(dir, &foreign)?;
         listing = names::pass(dir, report)?;
     }
+    let found = start::find(dir, topic_id, list.as_ref(), &mut listing)?;
     listing.flushed_end =
         list.as_ref().map_or(Offset::ZERO, SegmentList::flushed_end).max(options.flush_point.offset());
     listing.sparse_end = list.as_ref().map_or(Offset::ZERO, |list| list.sparse_end);
@@ -260,11 +265,12 @@ fn list_files(
         (FoundList::Lost, FlushPoint::Lost, Some(first)) => first,
         _ => listing.flushed_end,
     };
-    let restored = restore_first_segment(dir, &list, first, options.log_start_offset, flushed_end)?;
+    let restored =
+        restore_first_segment(dir, &list, first, (options.log_start_offset, found.trimmed_end), flushed_end)?;
     if let Some(base_offset) = restored {
         listing.segments.insert(0, ListedSegment { base_offset, size: 0, indexed: true });
     }
-    Ok((listing, list))
+    Ok((listing, list, found))
 }
 
 /// Makes sure that the directory exists and belongs to the topic. Returns the topic's id, if known. The log's first

@@ -1,6 +1,7 @@
 //! Removes old segments, and those before the log start.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use klamm_types::{Offset, Timestamp};
 
@@ -94,16 +95,20 @@ impl LogWriter<'_> {
         count = count.min(segments.len() - 1);
         let (gone, kept) = segments.split_at(count);
         self.raise_log_start(kept[0].base_offset());
+        let was_trimmed = self.offsets.trimmed_end.swap(0, Ordering::AcqRel) > 0;
         self.publish_segments(kept.to_vec());
         self.forget_bound_position();
         self.retire(gone, now)?;
+        if was_trimmed {
+            self.remove_local_start()?;
+        }
         self.forget_epochs_below(kept[0].base_offset());
         self.check_invariants();
         Ok(count)
     }
 
     /// Renames the files of segments, oldest first, so that a crash leaves a log without a hole.
-    fn retire(&mut self, gone: &[Arc<Segment>], now: Timestamp) -> Result<(), LogError> {
+    pub(crate) fn retire(&mut self, gone: &[Arc<Segment>], now: Timestamp) -> Result<(), LogError> {
         let running = self.flush.exclude();
         self.flusher().sync_segment_list(Offset::ZERO)?;
         drop(running);
@@ -120,7 +125,8 @@ impl LogWriter<'_> {
         let segments = self.segments();
         let high_watermark = self.high_watermark();
         let log_start = self.log_start_offset();
-        let delete = config.cleanup_policy.delete && !keeps_all;
+        // The oldest records go first, and the leader decides about those in the object store.
+        let delete = config.cleanup_policy.delete && !keeps_all && self.remote_offsets().is_none();
         let mut surplus = match config.retention_bytes {
             Some(keep) if delete => self.size_bytes().saturating_sub(keep),
             _ => 0,

@@ -68,6 +68,9 @@ impl LogReader {
             Err(ReadError::OutOfRange { log_start_offset, .. }) if offset < log_start_offset => {
                 RangeRead::Lacks { until: log_start_offset }
             }
+            Err(ReadError::Remote { local_start_offset, .. }) => {
+                RangeRead::Lacks { until: local_start_offset }
+            }
             Ok(None) | Err(ReadError::OutOfRange { .. }) => RangeRead::Lacks { until: NEVER },
             Err(ReadError::Corrupt { .. } | ReadError::Storage(_) | ReadError::Offline(_)) => {
                 RangeRead::Unavailable
@@ -173,7 +176,7 @@ impl<'a> Copier<'a> {
         let mut next = offsets.start;
         let mut size = 0;
         loop {
-            next = next.max(self.log.log_start_offset());
+            next = next.max(self.log.local_start_offset());
             if next >= offsets.end {
                 break;
             }
@@ -302,7 +305,7 @@ impl<'a> Copier<'a> {
     /// what is damaged, the committed batches of an in-sync replica decide.
     fn is_of_own_history(&mut self, replica: Replica, header: &BatchHeader) -> bool {
         let Replica::Peer(peer) = replica else { return true };
-        let offset = header.base_offset().max(self.log.log_start_offset());
+        let offset = header.base_offset().max(self.log.local_start_offset());
         let agrees = |offset| self.epochs.epoch_at(offset) == Some(header.leader_epoch());
         if agrees(offset) && agrees(header.last_offset().max(offset)) {
             return true;
@@ -336,7 +339,12 @@ impl<'a> Copier<'a> {
 }
 
 /// A batch of format 2 without records or producer, like those that compaction leaves.
-fn empty_batch(base: Offset, last_offset_delta: i32, epoch: LeaderEpoch, time: Timestamp) -> Vec<u8> {
+pub(crate) fn empty_batch(
+    base: Offset,
+    last_offset_delta: i32,
+    epoch: LeaderEpoch,
+    time: Timestamp,
+) -> Vec<u8> {
     let attributes = [0; 2];
     let no_producer = [0xff; 8 + 2 + 4];
     let record_count = [0; 4];

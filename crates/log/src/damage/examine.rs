@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::vec::IntoIter;
 
 use klamm_record::{BatchError, BatchHeader};
-use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset};
+use klamm_types::{EpochEntry, LeaderEpoch, LeaderEpochCache, Offset};
 
 use super::checked_read::has_epoch_of;
 use super::{FirstBatch, GapCheck, Repairer};
@@ -52,6 +52,12 @@ impl Log {
     pub fn examine_suspects(&self) -> Result<(), CleaningError> {
         Repairer(self).examine_all_suspects(false)?;
         Ok(Repairer(self).store_segment_list()?)
+    }
+
+    /// Has the next flush write the leader epochs, and the replica take them over.
+    pub(crate) fn note_rebuilt_epochs(&self) {
+        self.has_rebuilt_epochs.store(true, Ordering::Release);
+        self.flush.lock().epochs_changed = true;
     }
 }
 
@@ -129,7 +135,8 @@ impl Repairer<'_> {
         })
     }
 
-    /// Takes the leader epochs from the batches. Only those that begin in damage or after the batches are kept.
+    /// Takes the leader epochs from the batches. Only those that begin in damage, after the batches or in the object
+    /// store are kept.
     pub(super) fn rebuild_epochs(&self) -> Result<(), CleaningError> {
         let truncations = self.truncations();
         let mut found = LeaderEpochCache::new();
@@ -148,16 +155,25 @@ impl Repairer<'_> {
             return Err(CleaningError::Changed);
         }
         let mut entries = self.leader_epochs().entries().to_vec();
-        entries.retain(|entry| entry.start_offset >= end || self.check_damage(entry.start_offset).is_err());
+        let local_start = self.remote_offsets().map_or(Offset::ZERO, |remote| remote.end);
+        let is_remote = |entry: &EpochEntry| {
+            entry.start_offset < local_start
+                && found.entries().first().is_none_or(|first| entry.epoch <= first.epoch)
+        };
+        entries.retain(|entry| {
+            entry.start_offset >= end || self.check_damage(entry.start_offset).is_err() || is_remote(entry)
+        });
         entries.extend(found.entries());
         entries.sort_by_key(|entry| (entry.start_offset, entry.epoch));
         let mut epochs = LeaderEpochCache::new();
         for entry in entries {
             epochs.assign(entry.epoch, entry.start_offset);
         }
+        if let Some(stored) = self.stored_local_start()? {
+            epochs = stored.continued_by(&epochs);
+        }
         *self.epochs.write() = epochs;
-        self.has_rebuilt_epochs.store(true, Ordering::Release);
-        self.flush.lock().epochs_changed = true;
+        self.note_rebuilt_epochs();
         drop(writer);
         self.flush()?;
         Ok(())

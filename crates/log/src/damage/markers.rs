@@ -37,7 +37,7 @@ impl LogReader {
     #[must_use]
     pub fn may_lack_marker(&self, peer: StableOffsets) -> bool {
         let has_all = self.high_watermark() >= peer.high_watermark;
-        let ended = peer.log_start_offset.max(self.log_start_offset())..peer.last_stable_offset;
+        let ended = peer.log_start_offset.max(self.local_start_offset())..peer.last_stable_offset;
         has_all && ended.contains(&Offsets::load(&self.offsets.first_unstable)) && !self.needs_repair()
     }
 }

@@ -22,22 +22,23 @@ pub(crate) enum FoundList {
 }
 
 /// Creates an empty first segment if the real one is lost, so that the log start stays where it was
-/// (`lost-file-keeps-log-start`). Returns its base offset. `first` is the oldest segment on the disk; everything below
-/// `flushed_end` had been flushed.
+/// (`lost-file-keeps-log-start`). Returns its base offset. `first` is the oldest segment on the disk; `stored` are the
+/// log start and the end of what was trimmed; everything below `flushed_end` had been flushed.
 pub(crate) fn restore_first_segment(
     dir: &Arc<PartitionDir>,
     list: &FoundList,
     first: Option<Offset>,
-    log_start: Offset,
+    stored: (Offset, Offset),
     flushed_end: Offset,
 ) -> Result<Option<Offset>, LogError> {
+    let (log_start, trimmed_end) = stored;
     let base = match (list, first) {
         (FoundList::Sound(list), _) => {
             let with_start = list.sealed.iter().map(|sealed| sealed.end).take_while(|end| *end <= log_start);
             with_start.last().unwrap_or(list.start)
         }
-        (FoundList::Lost, _) => log_start,
-        (FoundList::Absent, None) => Offset::ZERO,
+        (FoundList::Lost, _) => log_start.max(trimmed_end),
+        (FoundList::Absent, None) => trimmed_end,
         // Written by Kafka or an older version, which may have deleted segments without storing the log start.
         (FoundList::Absent, Some(_)) => return Ok(None),
     };
@@ -58,7 +59,7 @@ impl Repairer<'_> {
             let found = list.aborted.binary_search_by_key(&base, |(listed, _)| *listed);
             found.map_or(TxnDigest::EMPTY, |at| list.aborted[at].1)
         };
-        for listed in list.sealed.iter().filter(|listed| listed.end > self.log_start_offset()) {
+        for listed in list.sealed.iter().filter(|listed| listed.end > self.local_start_offset()) {
             let segment = floor(listed.base_offset);
             if let Some(first) = list.fingerprints.get(&listed.base_offset)
                 && segment.base_offset() == listed.base_offset

@@ -144,7 +144,7 @@ impl Repairer<'_> {
         for range in
             self.damage().iter().filter(|range| range.start < offsets.end && offsets.start < range.end)
         {
-            let start = range.start.max(offsets.start).max(self.log_start_offset());
+            let start = range.start.max(offsets.start).max(self.local_start_offset());
             let stuck_at = stuck_at.filter(|offset| (start..range.end).contains(offset));
             copier.probe(stuck_at.unwrap_or(start), range.end)?;
         }
@@ -171,7 +171,7 @@ impl Repairer<'_> {
     /// The segments to replace, by their index.
     fn plan(&self, segments: &[Arc<Segment>], is_whole: bool) -> Vec<Range<usize>> {
         let ends = || segments[1..].iter().map(|next| next.base_offset());
-        let first = ends().take_while(|end| *end <= self.log_start_offset()).count();
+        let first = ends().take_while(|end| *end <= self.local_start_offset()).count();
         let last = ends().take_while(|end| *end <= self.recovery_point()).count();
         if is_whole {
             return (first < last).then_some(first..last).into_iter().collect();

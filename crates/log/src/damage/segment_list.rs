@@ -5,6 +5,7 @@
 //!   version 0
 //!   owner 2596069104                      a checksum of the topic's id and the partition's index
 //!   start 0                               the base offset of the first segment
+//!   trimmed 0                             the segments below this offset were left to the object store
 //!   segment 0 929 1048311 1700000000 928  a flushed, sealed segment: base, end, bytes, largest timestamp, its offset
 //!   first 0 0 1985229328                  the fingerprint of a sealed segment: base, offset, checksum
 //!   gaps 0 2882400001                     a sealed segment with gaps: base, the checksum of its offset index
@@ -47,6 +48,7 @@ const FIRST_LINE: &str = "version 0";
 pub(crate) struct SegmentList {
     pub(crate) owner: Option<u32>,
     pub(crate) start: Offset,
+    pub(crate) trimmed_end: Offset,
     pub(crate) sealed: Vec<SealedSegment>,
     pub(crate) fingerprints: BTreeMap<Offset, Fingerprint>,
     pub(crate) gaps: BTreeMap<Offset, u32>,
@@ -122,6 +124,7 @@ impl SegmentList {
             match (kind, &fields[..]) {
                 ("owner", &[owner]) => list.owner = Some(owner.try_into().ok()?),
                 ("start", &[start]) => list.start = Offset(start),
+                ("trimmed", &[end]) => list.trimmed_end = Offset(end),
                 ("segment", &[base, end, size, timestamp, offset]) => list.sealed.push(SealedSegment {
                     base_offset: Offset(base),
                     end: Offset(end),
@@ -156,6 +159,9 @@ impl SegmentList {
         let owner = self.owner.map(|owner| format!("owner {owner}\n")).unwrap_or_default();
         let mut text = format!("{FIRST_LINE}\n{owner}start {}\n", self.start);
         let mut line = |line: std::fmt::Arguments<'_>| writeln!(text, "{line}").expect("a string can grow");
+        if self.trimmed_end > Offset::ZERO {
+            line(format_args!("trimmed {}", self.trimmed_end));
+        }
         for SealedSegment { base_offset, end, size, max_timestamp: max } in &self.sealed {
             line(format_args!("segment {base_offset} {end} {size} {} {}", max.timestamp.0, max.offset));
         }
@@ -284,6 +290,7 @@ impl LogFlusher<'_> {
         let mut list = SegmentList {
             owner: SegmentList::owner_of(self.topic_id, self.dir.partition.partition),
             start: segments[0].base_offset(),
+            trimmed_end: self.trimmed_end(),
             damage: self.damage(),
             incomplete_from: *self.incomplete_from.lock(),
             removed_end: Offsets::load(&self.offsets.removed_end),
@@ -319,6 +326,7 @@ mod tests {
         let list = SegmentList {
             owner: Some(u32::MAX),
             start: Offset(5),
+            trimmed_end: Offset(5),
             sealed: vec![SealedSegment {
                 base_offset: Offset(5),
                 end: Offset(9),

@@ -110,7 +110,7 @@ impl LogReader {
 
 impl Repairer<'_> {
     /// The producer snapshots from which batches at `offset` and later can be replayed.
-    pub(super) fn snapshots_for(&self, offset: Offset) -> Result<Vec<Offset>, LogError> {
+    pub(crate) fn snapshots_for(&self, offset: Offset) -> Result<Vec<Offset>, LogError> {
         // Compaction may have removed the marker of a transaction that is open in an earlier snapshot.
         let cleaned = self.dir.log_dir().offset_in(OffsetKind::Cleaned, self.partition());
         let mut usable = snapshots(&self.dir)?;

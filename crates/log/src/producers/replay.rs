@@ -12,6 +12,7 @@ use crate::error::LogError;
 use crate::segment::index::{AbortedTxn, IndexEntry as _};
 use crate::segment::scan::{Scanned, read_batch};
 use crate::segment::{Segment, floor_segment};
+use crate::tiered::local_start::LocalStart;
 use crate::write::ready::marker_of;
 
 /// Rebuilds the producer state at the log end from the newest valid one of `snapshots` and the batches after it.
@@ -48,14 +49,14 @@ pub(crate) fn replay_producers(
 ) -> Result<Offset, LogError> {
     let ReplayStart { mut snapshots, log_start } = start;
     producers.clear();
-    let mut from = log_start;
+    let mut from = None;
     // A snapshot from before the first segment is useless, since the batches after it are missing.
     snapshots.retain(|offset| *offset >= segments[0].base_offset());
     while let Some(offset) = snapshots.pop() {
         let path = dir.file(&segment_file_name(offset, FileKind::Snapshot));
         match snapshot::read(producers, dir.fs(), &path) {
             Ok(()) => {
-                from = offset;
+                from = Some(offset);
                 break;
             }
             Err(LogError::Damaged { .. }) => {
@@ -67,12 +68,18 @@ pub(crate) fn replay_producers(
             Err(error) => return Err(error),
         }
     }
+    let first = segments[0].base_offset();
+    let from = match from {
+        Some(from) => from,
+        None if LocalStart::load_producers(dir, first, producers)? => first,
+        None => log_start.max(first),
+    };
     for segment in &segments[floor_segment(segments, from)..] {
         let start = segment.position_of(from, segment.size())?;
         let mut aborted = Vec::new();
         segment.for_each_batch(start, |batch, file| {
             if batch.header.base_offset() >= from && batch.header.has_producer_id() {
-                aborted.extend(replay(producers, batch, file)?);
+                aborted.extend(replay_batch(producers, batch, file)?);
             }
             Ok(())
         })?;
@@ -82,7 +89,7 @@ pub(crate) fn replay_producers(
 }
 
 /// Takes a batch into account. Returns the transaction that it aborts.
-fn replay(
+pub(crate) fn replay_batch(
     producers: &mut Producers,
     batch: &Scanned,
     file: &dyn LogFile,

@@ -31,9 +31,14 @@ const FILE_LEN_MAX: u64 = 1 << 30;
 /// Replaces the state by that of `path`.
 pub(crate) fn read(producers: &mut Producers, fs: &dyn LogFs, path: &Path) -> Result<(), LogError> {
     let bytes = read_file(fs, path, FILE_LEN_MAX).describe("read", path)?;
-    producers.clear();
     let damaged = |reason: &str| LogError::Damaged { path: path.to_owned(), reason: reason.to_owned() };
-    let content = decode(&bytes).map_err(damaged)?;
+    load(producers, &bytes).map_err(damaged)
+}
+
+/// Replaces the state by that of a snapshot's `bytes`.
+pub(crate) fn load(producers: &mut Producers, bytes: &[u8]) -> Result<(), &'static str> {
+    producers.clear();
+    let content = decode(bytes)?;
     for (producer_id, entry) in content.entries {
         producers.insert(producer_id, entry);
     }

@@ -8,6 +8,8 @@ use klamm_types::{Offset, Timestamp};
 #[derive(Debug)]
 pub(crate) struct Offsets {
     pub(crate) log_start: AtomicI64,
+    /// The base offset of the first segment if older ones were left to the object store; otherwise 0.
+    pub(crate) trimmed_end: AtomicI64,
     pub(crate) high_watermark: AtomicI64,
     pub(crate) log_end: AtomicI64,
     pub(crate) flushed_end: AtomicI64,

@@ -74,7 +74,7 @@ impl LogReader {
         Arc::clone(&self.config.read())
     }
 
-    /// The first offset that is still there.
+    /// The first offset that is still there, on the disk or in the object store.
     #[must_use]
     pub fn log_start_offset(&self) -> Offset {
         Offsets::load(&self.offsets.log_start)

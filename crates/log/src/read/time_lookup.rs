@@ -17,10 +17,26 @@ const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;
 
 impl LogReader {
     /// The first record at or after the log start whose timestamp is `target` or later. `None` if there is none.
+    ///
+    /// # Errors
+    /// [`ReadError::Remote`] if the log has remote offsets. Search the object store up to the local start in the error,
+    /// and go on with [`offset_for_timestamp_from`](Self::offset_for_timestamp_from).
     pub fn offset_for_timestamp(&self, target: Timestamp) -> Result<Option<TimestampedOffset>, ReadError> {
+        self.offset_for_timestamp_from(target, Offset::ZERO)
+    }
+
+    /// Like [`offset_for_timestamp`](Self::offset_for_timestamp), among the records from `start` on. Fails in the same
+    /// way if `start` is remote.
+    pub fn offset_for_timestamp_from(
+        &self,
+        target: Timestamp,
+        start: Offset,
+    ) -> Result<Option<TimestampedOffset>, ReadError> {
         self.dir.log_dir().check()?;
-        let start = self.log_start_offset();
-        for segment in self.segments().iter() {
+        let start = start.max(self.log_start_offset());
+        let segments = self.segments();
+        self.check_local(start)?;
+        for segment in segments.iter() {
             if segment.max_timestamp()?.timestamp < target {
                 continue;
             }
@@ -44,16 +60,27 @@ impl LogReader {
 
     /// Fails if the record before `offset` is damaged, since it may be the one that a look-up should find.
     fn check_record_before(&self, offset: Offset) -> Result<(), ReadError> {
-        match offset > self.log_start_offset() {
+        match offset > self.local_start_offset() {
             true => self.check_damage(Offset(offset.0 - 1)),
             false => Ok(()),
         }
     }
 
     /// The record with the largest timestamp; of several, the first. `None` if no record has a timestamp.
+    ///
+    /// # Errors
+    /// [`ReadError::Remote`] if the log has remote offsets.
     pub fn max_timestamp_offset(&self) -> Result<Option<TimestampedOffset>, ReadError> {
+        self.max_timestamp_offset_from(Offset::ZERO)
+    }
+
+    /// Like [`max_timestamp_offset`](Self::max_timestamp_offset), among the records from `start` on. Fails in the
+    /// same way if `start` is remote.
+    pub fn max_timestamp_offset_from(&self, start: Offset) -> Result<Option<TimestampedOffset>, ReadError> {
         self.dir.log_dir().check()?;
+        let start = start.max(self.log_start_offset());
         let segments = self.segments();
+        self.check_local(start)?;
         let mut newest = Vec::with_capacity(segments.len());
         for segment in segments.iter() {
             newest.push((segment.max_timestamp()?, segment));
@@ -62,7 +89,7 @@ impl LogReader {
         newest.sort_by_key(|(max, _)| Reverse(max.timestamp));
         // Compaction leaves segments that have a timestamp and no record.
         for (max, segment) in newest {
-            let found = first_record(segment, max.offset, self.log_start_offset(), |t| t >= max.timestamp)?;
+            let found = first_record(segment, max.offset, start, |t| t >= max.timestamp)?;
             if found.is_some() {
                 return Ok(found);
             }

@@ -11,12 +11,14 @@ use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
 use crate::segment::floor_segment;
 use crate::segment::scan::{BatchScanner, Scanned, Sound};
+use crate::tiered::local_start::LocalStart;
 
 /// Reads the leader epochs and makes them consistent with the log. Returns whether the file must be written.
 pub(super) fn pass(
     dir: &PartitionDir,
     tail: &Tail,
     log_start: Offset,
+    local_start: Option<&LocalStart>,
 ) -> Result<(LeaderEpochCache, bool), LogError> {
     let stored = stored(dir)?;
     let entries = stored.as_ref().map_or(&[][..], LeaderEpochCache::entries);
@@ -32,6 +34,10 @@ pub(super) fn pass(
     let mut epochs = LeaderEpochCache::new();
     for EpochEntry { epoch, start_offset } in all {
         epochs.assign(epoch, start_offset);
+    }
+    // No batch has the epochs of remote offsets, and only this file has a checksum.
+    if let Some(local_start) = local_start {
+        epochs = local_start.continued_by(&epochs);
     }
     epochs.truncate_from_start(log_start);
     let changed = stored.as_ref() != Some(&epochs);

@@ -12,6 +12,7 @@ use crate::disk::names::{Ending, FileKind, segment_file_name};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
 use crate::segment::scan::BatchScanner;
+use crate::tiered::local_start::LocalStart;
 
 /// The files of a partition, once nothing is left over.
 #[derive(Debug, Default)]
@@ -21,6 +22,8 @@ pub(super) struct Listing {
     /// The offsets of the producer snapshots, in order.
     pub(super) snapshots: Vec<Offset>,
     pub(super) has_segment_list: bool,
+    /// The offsets of the `.local-start` files, in order.
+    pub(super) local_starts: Vec<Offset>,
     /// Everything below was flushed, according to the recovery point or the segment list.
     pub(super) flushed_end: Offset,
     /// Segments that begin below this offset were copied with gaps, according to the segment list.
@@ -125,6 +128,8 @@ fn classify(
     let len_of = |offset: Offset, wanted: FileKind| files.get(&(offset, wanted)).copied();
     let has_segment_list = entries.iter().any(|entry| entry.name == SEGMENT_LIST_FILE);
     let mut listing = Listing { has_segment_list, ..Listing::default() };
+    listing.local_starts = entries.iter().filter_map(|entry| LocalStart::parse_name(&entry.name)).collect();
+    listing.local_starts.sort_unstable();
     for ((offset, kind), len) in &files {
         match kind {
             FileKind::Log => {

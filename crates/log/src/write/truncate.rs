@@ -25,7 +25,7 @@ impl Log {
     /// without records are removed, since another leader may have written there.
     ///
     /// Leader epochs, producer state, indexes and all published offsets are adjusted. The caller must make sure that
-    /// truncating below the high watermark is right.
+    /// truncating below the high watermark is right. Below the local start, the log becomes empty at its log start.
     ///
     /// # Errors
     /// Errors of the disk. The log may then end anywhere between `offset` and its old end.
@@ -41,7 +41,7 @@ impl Log {
         self.writer().restart_at(offset, now)
     }
 
-    fn check_present(&self) -> Result<(), LogError> {
+    pub(crate) fn check_present(&self) -> Result<(), LogError> {
         self.dir.log_dir().check()?;
         match self.dir.is_deleted() {
             true => Err(LogError::Deleted(self.partition().clone())),
@@ -58,9 +58,15 @@ impl<'a> LogWriter<'a> {
             return Ok(end);
         }
         let segments = self.segments();
-        if offset <= segments[0].base_offset() || offset < self.log_start_offset() {
-            self.restart_at(offset, now)?;
-            return Ok(offset);
+        let restart = match self.remote_offsets() {
+            // The state of the producers at a remote offset is unknown.
+            Some(remote) => (offset < remote.end).then_some(offset.min(remote.start)),
+            None => {
+                (offset <= segments[0].base_offset() || offset < self.log_start_offset()).then_some(offset)
+            }
+        };
+        if let Some(start) = restart {
+            return self.restart_at(start, now).map(|()| start);
         }
         let floor = floor_segment(&segments, offset);
         let (kept, dropped) = segments.split_at(floor + 1);
@@ -108,7 +114,7 @@ impl<'a> LogWriter<'a> {
         Ok(end)
     }
 
-    fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), LogError> {
+    pub(crate) fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), LogError> {
         self.settle_swap()?;
         self.offsets.truncations.fetch_add(1, Ordering::AcqRel);
         let segments = self.segments();
@@ -117,12 +123,14 @@ impl<'a> LogWriter<'a> {
         self.lower_recovery_point(recovery_point)?;
         self.lower_cleaned_offset(offset)?;
         let goes_back = offset < self.log_start_offset();
+        let was_trimmed = self.trimmed_end() > Offset::ZERO;
         self.cut_epochs(Offset::ZERO)?;
         let running = self.exclude_flushes();
         for published in [&self.offsets.flushed_end, &self.offsets.log_start, &self.offsets.high_watermark] {
             Offsets::store(published, offset);
         }
         Offsets::store(&self.offsets.log_end, offset);
+        Offsets::store(&self.offsets.trimmed_end, Offset::ZERO);
         // Last, or the last stable offset would jump to the old high watermark.
         Offsets::store(&self.offsets.first_unstable, Offset(Offsets::STABLE));
         if goes_back {
@@ -140,6 +148,10 @@ impl<'a> LogWriter<'a> {
         self.flusher().sync_segment_list(segments[0].base_offset())?;
         self.drop_segments(&segments, now)?;
         self.remove_snapshots(|_| true)?;
+        // Only now: the old segments without this file would raise the log start.
+        if was_trimmed {
+            self.remove_local_start()?;
+        }
         let mut unflushed = self.flush.lock();
         unflushed.sealed.clear();
         unflushed.snapshots.clear();
@@ -157,7 +169,7 @@ impl<'a> LogWriter<'a> {
     }
 
     /// Keeps flushes out while files are truncated. The next flush syncs the active segment, whose length may change.
-    fn exclude_flushes(&self) -> MutexGuard<'a, ()> {
+    pub(crate) fn exclude_flushes(&self) -> MutexGuard<'a, ()> {
         let running = self.flush.exclude();
         *self.flush.tail.lock() = None;
         running

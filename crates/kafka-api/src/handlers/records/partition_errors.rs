@@ -89,6 +89,7 @@ fn log_read_code(error: &ReadError) -> ErrorCode {
         // Not CORRUPT_MESSAGE, on which Java consumers throw: clients retry this one until the log is repaired.
         ReadError::Corrupt { .. }
         | ReadError::Damaged { .. }
+        | ReadError::Remote { .. }
         | ReadError::Storage(_)
         | ReadError::Offline(_) => ErrorCode::KafkaStorageError,
     }

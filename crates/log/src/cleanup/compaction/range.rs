@@ -114,7 +114,7 @@ impl Log {
 
     /// The first offset that no cleaning has looked at.
     fn first_dirty_offset(&self) -> Offset {
-        let log_start = self.log_start_offset();
+        let log_start = self.local_start_offset();
         match self.dir.log_dir().offset_in(OffsetKind::Cleaned, self.partition()) {
             // Written by another log of this name.
             cleaned if cleaned > self.log_end_offset() => log_start,

@@ -1,0 +1,131 @@
+//! Reads a range of offsets for the object store.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use klamm_record::Batches;
+use klamm_types::Offset;
+
+use super::CutState;
+use crate::damage::Freshness;
+use crate::error::{LogError, ReadError};
+use crate::log::Log;
+use crate::segment::index::AbortedTxn;
+
+/// Why a range, or the state at an offset, cannot be read now.
+#[derive(Debug, thiserror::Error)]
+pub enum ExportError {
+    /// Records from the last stable offset on may still be truncated or aborted.
+    #[error("offset {offset} is past the last stable offset {last_stable_offset}")]
+    NotStable { offset: Offset, last_stable_offset: Offset },
+    #[error("offset {offset} is inside a batch")]
+    InsideBatch { offset: Offset },
+    /// The log was truncated or moved, or compaction has removed a tombstone or a marker of the range.
+    #[error("the log has changed during the export")]
+    Changed,
+    /// The offsets are not local, or are damaged.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
+
+/// The batches of a range of offsets, read in pieces. It holds no lock, and every call may wait for the disk.
+#[derive(Debug)]
+pub struct Export {
+    log: Arc<Log>,
+    /// The offsets that have not been read yet.
+    unread: Range<Offset>,
+    start: Offset,
+    aborted: Vec<AbortedTxn>,
+    truncations: u64,
+    removed_end: Offset,
+}
+
+/// What belongs to the batches of an [`Export`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Exported {
+    /// Every aborted transaction that overlaps the range, by first offset. Its marker may be after the range.
+    pub aborted: Vec<AbortedTxn>,
+    /// The state at the end of the range.
+    pub state: CutState,
+}
+
+impl Log {
+    /// Starts to read `offsets`. They must be local and end where a batch ends, at most at the last stable offset. The
+    /// end need not be that of a segment. If the start is inside a batch, all of that batch is read.
+    pub fn export(self: &Arc<Self>, offsets: Range<Offset>) -> Result<Export, ExportError> {
+        let truncations = self.truncations();
+        let removed_end = Freshness(self).removed_end();
+        let last_stable_offset = self.last_stable_offset();
+        if offsets.end > last_stable_offset {
+            return Err(ExportError::NotStable { offset: offsets.end, last_stable_offset });
+        }
+        self.check_transactions(offsets.start)?;
+        // Before the batches: compaction removes an aborted transaction from the index together with its records.
+        let aborted = self.aborted_between(offsets.start, offsets.end)?;
+        let start = offsets.start;
+        Ok(Export { log: Arc::clone(self), unread: offsets, start, aborted, truncations, removed_end })
+    }
+}
+
+impl Export {
+    /// The next whole batches, with checked checksums, offsets and epochs: at least one, and otherwise at most
+    /// `bytes_max` bytes. Fewer at the end of a local segment. `None` at the end of the range.
+    pub fn next_batches(&mut self, bytes_max: usize) -> Result<Option<Bytes>, ExportError> {
+        if self.unread.is_empty() {
+            return Ok(None);
+        }
+        Freshness(&self.log).check_read(self.unread.start)?;
+        let slice = self.log.read_checked(self.unread.start, bytes_max)?.ok_or(ExportError::Changed)?;
+        let mut bytes = slice.to_vec()?;
+        let mut len = 0;
+        // The last batch may be cut off. The bytes are checked again, since they were read again.
+        for batch in Batches::new(&bytes).map_while(Result::ok) {
+            if batch.base_offset() >= self.unread.end {
+                self.unread.start = self.unread.end;
+                break;
+            }
+            if batch.next_offset() > self.unread.end {
+                return Err(ExportError::InsideBatch { offset: self.unread.end });
+            }
+            if batch.verify_crc().is_err() {
+                break;
+            }
+            len += batch.size();
+            self.unread.start = batch.next_offset();
+        }
+        self.check_unchanged()?;
+        if len == 0 && !self.unread.is_empty() {
+            self.log.suspect(self.unread.start);
+            return Err(ExportError::Changed);
+        }
+        bytes.truncate(len);
+        Ok((len > 0).then(|| bytes.into()))
+    }
+
+    /// The end of the batches that have been read.
+    #[must_use]
+    pub fn position(&self) -> Offset {
+        self.unread.start
+    }
+
+    /// Ends the export at [`position`](Self::position), which is the end of the range once all batches are read.
+    pub fn finish(mut self) -> Result<Exported, ExportError> {
+        let end = self.position();
+        let state = self.log.state_at(end)?;
+        self.check_unchanged()?;
+        self.aborted.retain(|txn| txn.first_offset < end);
+        Ok(Exported { aborted: self.aborted, state })
+    }
+
+    fn check_unchanged(&self) -> Result<(), ExportError> {
+        // A record that was read may have lost its tombstone or its marker.
+        let has_removed = Freshness(&self.log).removed_end() > self.removed_end.max(self.start);
+        match has_removed || self.log.truncations() != self.truncations {
+            true => Err(ExportError::Changed),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Continues a log after records that only the object store has.
+
+use klamm_types::{Offset, Timestamp};
+
+use super::CutState;
+use crate::error::LogError;
+use crate::log::Log;
+use crate::read::offsets::Offsets;
+use crate::segment::Segment;
+use crate::write::writer::LogWriter;
+
+impl Log {
+    /// Removes all records, and continues at the offset of `state` with its epochs and producers. The offsets from
+    /// `log_start` up to there count as remote and as committed. Durable on return.
+    ///
+    /// # Errors
+    /// Errors of the disk. If it is full, the log is left empty at `log_start`. A crash leaves a prefix of the old log,
+    /// that empty one, or the new one.
+    pub fn restart_with_state(
+        &self,
+        log_start: Offset,
+        state: &CutState,
+        now: Timestamp,
+    ) -> Result<(), LogError> {
+        self.check_present()?;
+        if log_start > state.offset() || log_start < Offset::ZERO {
+            return Err(self.out_of_range("move the log start", log_start));
+        }
+        let mut writer = self.writer();
+        // The directory must be durable before it has a state that no flush would write again.
+        writer.flusher().flush()?;
+        writer.restart_at(log_start, now)?;
+        if state.offset() == Offset::ZERO {
+            return Ok(());
+        }
+        let written = self.local_start_file(log_start, state.clone()).write(&self.dir);
+        if let Err(error) = written {
+            return Err(if error.is_full() { error } else { self.dir.log_dir().fail(error) }.into());
+        }
+        // The next start would complete the restart, so this log must not go on without it.
+        if let Err(LogError::Storage(error)) = writer.continue_at(log_start, state) {
+            return Err(self.dir.log_dir().fail(error).into());
+        }
+        drop(writer);
+        match self.flush() {
+            // The epochs and the producers are in the other file.
+            Err(LogError::Storage(error)) if error.is_full() => Ok(()),
+            flushed => flushed.map(drop),
+        }
+    }
+}
+
+impl LogWriter<'_> {
+    /// Moves an empty log to the offset of `state`.
+    fn continue_at(&mut self, log_start: Offset, state: &CutState) -> Result<(), LogError> {
+        let offset = state.offset();
+        let running = self.exclude_flushes();
+        self.dir.sync()?;
+        if offset > log_start {
+            self.active_segment().remove_files()?;
+            self.dir.sync()?;
+        }
+        let segment = Segment::create_file(&self.dir, offset)?;
+        self.dir.sync()?;
+        let mut epochs = state.epochs().clone();
+        epochs.truncate_from_start(log_start);
+        epochs.truncate_from_end(offset);
+        *self.epochs.write() = epochs;
+        Offsets::store(&self.offsets.trimmed_end, offset);
+        self.publish_segments(vec![segment]);
+        self.forget_bound_position();
+        state.load_into(&mut self.state.producers);
+        self.state.producers.on_high_watermark(offset);
+        self.publish_first_unstable();
+        for published in [&self.offsets.log_end, &self.offsets.flushed_end, &self.offsets.high_watermark] {
+            Offsets::store(published, offset);
+        }
+        self.flusher().sync_segment_list(Offset::ZERO)?;
+        let mut unflushed = self.flush.lock();
+        unflushed.epochs_changed = true;
+        unflushed.add_snapshot(offset, state.snapshot().into());
+        drop(unflushed);
+        drop(running);
+        self.check_invariants();
+        Ok(())
+    }
+}

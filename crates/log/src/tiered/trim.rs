@@ -1,0 +1,236 @@
+//! Local retention: removes old segments that the object store has.
+
+use klamm_types::{LeaderEpochCache, Offset, TierPointer, Timestamp};
+
+use super::local_start::LocalStart;
+use super::{Agreement, CutState, ExportError};
+use crate::cleanup::retention::into_log_error;
+use crate::config::LogConfig;
+use crate::damage::segment_list::SegmentList;
+use crate::error::LogError;
+use crate::log::Log;
+use crate::read::offsets::{DamagedRange, Offsets};
+use crate::read::reader::LogReader;
+use crate::segment::Segment;
+
+impl Log {
+    /// Removes the segments that `local.retention.ms` and `local.retention.bytes` no longer keep, as far as `tiered`
+    /// has them and this log [agrees](LogReader::agreement) with it. The log start stays. An active segment that has
+    /// expired is rolled, also if it has not been uploaded, so call this with an empty pointer too. Returns the number
+    /// of removed segments.
+    pub fn trim_local(&self, tiered: &TierPointer, now: Timestamp) -> Result<usize, LogError> {
+        self.dir.log_dir().check()?;
+        let config = self.config();
+        if self.dir.is_deleted() || !config.trims_locally() {
+            return Ok(0);
+        }
+        self.roll_if_locally_expired(&config, now)?;
+        let truncations = self.truncations();
+        match self.trimmable_end(tiered, &config, now)? {
+            Some(end) => self.trim_to(end, truncations, now),
+            None => Ok(0),
+        }
+    }
+
+    /// The offsets of the oldest segments, if their files are lost and the store has all of them. A repair may
+    /// [leave them there](Self::trim_lost_start).
+    #[must_use]
+    pub fn lost_tiered_start(&self, tiered: &TierPointer) -> Option<DamagedRange> {
+        let segments = self.segments();
+        let [first, next, ..] = &segments[..] else { return None };
+        let lost = DamagedRange { start: self.local_start_offset(), end: next.base_offset() };
+        let is_lost = first.size() == 0 && lost.start < lost.end && self.is_damaged_in(lost.start, lost.end);
+        (is_lost && self.config().trims_locally() && lost.end <= self.trim_bound(tiered)).then_some(lost)
+    }
+
+    /// Trims the offsets of [`lost_tiered_start`](Self::lost_tiered_start), whatever their age. If the record of
+    /// earlier trimming was lost too, they may be far more than the disk can hold. Returns whether it did.
+    pub fn trim_lost_start(&self, tiered: &TierPointer, now: Timestamp) -> Result<bool, LogError> {
+        self.dir.log_dir().check()?;
+        let truncations = self.truncations();
+        match self.lost_tiered_start(tiered) {
+            Some(lost) => Ok(self.trim_to(lost.end, truncations, now)? > 0),
+            None => Ok(false),
+        }
+    }
+
+    /// Removes the segments before the one at `end`, unless the log has been truncated since it was chosen.
+    fn trim_to(&self, end: Offset, truncations: u64, now: Timestamp) -> Result<usize, LogError> {
+        // The name of the remaining segment must be durable before the others are removed.
+        self.flush()?;
+        let state = self.state_if_known(end)?;
+        let mut writer = self.writer();
+        let segments = self.segments();
+        let count = segments.iter().position(|segment| segment.base_offset() == end).unwrap_or(0);
+        if count == 0 || self.truncations() != truncations || self.dir.is_deleted() {
+            return Ok(0);
+        }
+        let log_start = self.log_start_offset();
+        if self.record_local_start(end, log_start, state)? {
+            let mut unflushed = self.flush.lock();
+            unflushed.epochs_changed |= self.epochs.write().truncate_from_start(log_start.min(end));
+        }
+        // Before the segments: see `check_local`.
+        Offsets::store(&self.offsets.trimmed_end, end);
+        self.damage.write().retain(|range| range.end > end);
+        let (gone, kept) = segments.split_at(count);
+        writer.publish_segments(kept.to_vec());
+        self.forget_bound_position();
+        writer.retire(gone, now)?;
+        writer.check_invariants();
+        Ok(count)
+    }
+
+    /// Whether the leader epochs of remote offsets are lost: both files that have them were damaged.
+    #[must_use]
+    pub fn lacks_remote_epochs(&self) -> bool {
+        self.remote_offsets().is_some_and(|remote| self.epochs.read().epoch_at(remote.start).is_none())
+    }
+
+    /// Adds the epochs of `tiered`, the history in the object store, that are older than those of this log.
+    pub fn restore_remote_epochs(&self, tiered: &LeaderEpochCache) -> Result<(), LogError> {
+        let writer = self.writer();
+        let Some(remote) = self.remote_offsets() else { return Ok(()) };
+        let own = self.leader_epochs();
+        let mut epochs = tiered.clone();
+        epochs.truncate_from_end(remote.end);
+        for entry in own.entries() {
+            epochs.assign(entry.epoch, entry.start_offset);
+        }
+        epochs.truncate_from_start(remote.start);
+        // An older epoch that follows a newer one would be dropped: the histories differ.
+        if epochs == own || own.entries().iter().any(|e| epochs.epoch_at(e.start_offset) != Some(e.epoch)) {
+            return Ok(());
+        }
+        *self.epochs.write() = epochs;
+        self.note_rebuilt_epochs();
+        drop(writer);
+        self.rewrite_local_start()?;
+        self.flush().map(drop)
+    }
+
+    /// Writes the file for the local start again, and removes those for other offsets.
+    pub(crate) fn rewrite_local_start(&self) -> Result<(), LogError> {
+        let end = self.trimmed_end();
+        let state = if self.remote_offsets().is_some() { self.state_if_known(end)? } else { None };
+        let _writer = self.writer();
+        match self.remote_offsets() {
+            Some(remote) if remote.end == end => self.record_local_start(end, remote.start, state).map(drop),
+            Some(_) => Ok(()),
+            None => self.remove_local_start(),
+        }
+    }
+
+    /// The state at `offset`; `None` if damage hides it.
+    fn state_if_known(&self, offset: Offset) -> Result<Option<CutState>, LogError> {
+        match self.state_at(offset) {
+            Ok(state) => Ok(Some(state)),
+            Err(ExportError::Log(error)) => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// Otherwise the last records of an idle partition would stay on its disks.
+    fn roll_if_locally_expired(&self, config: &LogConfig, now: Timestamp) -> Result<(), LogError> {
+        let active = self.active_segment();
+        if active.size() == 0 || config.remote.copy_disable || !is_locally_expired(&active, config, now)? {
+            return Ok(());
+        }
+        let mut writer = self.writer();
+        let end = self.log_end_offset();
+        if end <= self.high_watermark() && self.active_segment().base_offset() == active.base_offset() {
+            writer.roll_at(end, now).map_err(into_log_error)?;
+            drop(writer);
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    /// The end of the offsets that may be trimmed (`trim-needs-agreement`).
+    fn trim_bound(&self, tiered: &TierPointer) -> Offset {
+        // Offsets below the tiered start are deleted; the log start must say so first.
+        let is_covered =
+            tiered.newest.is_some() && !tiered.is_copy && tiered.start <= self.log_start_offset();
+        match is_covered && self.agreement(tiered) == Agreement::Agrees {
+            true => tiered.end.min(self.high_watermark()),
+            false => Offset::ZERO,
+        }
+    }
+
+    /// The base offset of the oldest segment to keep; `None` if all are kept.
+    fn trimmable_end(
+        &self,
+        tiered: &TierPointer,
+        config: &LogConfig,
+        now: Timestamp,
+    ) -> Result<Option<Offset>, LogError> {
+        let bound = self.trim_bound(tiered);
+        let mut surplus =
+            config.local_retention_bytes().map_or(0, |keep| self.size_bytes().saturating_sub(keep));
+        let mut end = None;
+        for pair in self.segments().windows(2).take_while(|pair| pair[1].base_offset() <= bound) {
+            let [segment, next] = pair else { break };
+            // The age of lost records is unknown, but those after them are younger.
+            let is_damaged =
+                segment.size() == 0 || self.is_damaged_in(segment.base_offset(), next.base_offset());
+            let dated_by = if is_damaged { next } else { segment };
+            let goes = next.base_offset() <= self.log_start_offset()
+                || surplus >= segment.size().max(1)
+                || dated_by.size() > 0 && is_locally_expired(dated_by, config, now)?;
+            if !goes {
+                break;
+            }
+            surplus = surplus.saturating_sub(segment.size());
+            end = Some(next.base_offset());
+        }
+        Ok(end.filter(|end| *end > self.log_start_offset()))
+    }
+}
+
+/// The caller of these holds the writer's lock.
+impl LogReader {
+    /// Durably records that the segments below `offset` may be absent. Returns whether the log start is recorded too.
+    fn record_local_start(
+        &self,
+        offset: Offset,
+        log_start: Offset,
+        state: Option<CutState>,
+    ) -> Result<bool, LogError> {
+        let log_dir = self.dir.log_dir();
+        let written = state.map(|state| self.local_start_file(log_start, state).write(&self.dir));
+        let is_complete = match written {
+            Some(Ok(())) => true,
+            Some(Err(error)) if !error.is_full() => return Err(log_dir.fail(error).into()),
+            _ => {
+                log_dir
+                    .fail_on_disk_error(LocalStart::write_name(&self.dir, offset).map_err(LogError::from))?;
+                false
+            }
+        };
+        self.dir.sync()?;
+        log_dir.fail_on_disk_error(LocalStart::remove_others(&self.dir, offset).map_err(LogError::from))?;
+        Ok(is_complete)
+    }
+
+    pub(super) fn local_start_file(&self, log_start: Offset, state: CutState) -> LocalStart {
+        let owner = SegmentList::owner_of(self.topic_id, self.partition().partition).unwrap_or(0);
+        LocalStart { owner, log_start, state }
+    }
+
+    /// Durably removes the record of trimming, once the log has no remote offsets.
+    pub(crate) fn remove_local_start(&self) -> Result<(), LogError> {
+        let removed = LocalStart::remove_others(&self.dir, Offset(-1)).map_err(LogError::from);
+        if self.dir.log_dir().fail_on_disk_error(removed)? {
+            self.dir.sync()?;
+        }
+        Ok(())
+    }
+}
+
+fn is_locally_expired(segment: &Segment, config: &LogConfig, now: Timestamp) -> Result<bool, LogError> {
+    let Some(retention_ms) = config.local_retention_ms() else { return Ok(false) };
+    let newest = segment.max_timestamp()?.timestamp;
+    // A timestamp in the future must not keep a segment, and all later ones, on the disk (KAFKA-20609).
+    let newest = if (0..=now.0).contains(&newest.0) { Some(newest) } else { segment.modified()? };
+    Ok(newest.is_some_and(|newest| now.millis_since(newest) > retention_ms))
+}
