@@ -30,6 +30,7 @@ mod nodes;
 pub mod replicas;
 pub mod requests;
 pub mod skip;
+pub mod stores;
 pub mod tools;
 
 pub use clients::{group_load, light_group, share_member, streams_requests, transactional, workload};

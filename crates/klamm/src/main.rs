@@ -106,6 +106,9 @@ fn check(sources: &Sources) -> Result<(), NodeError> {
     let mut checked = CheckedSettings::read(sources)?;
     let warnings = checked.check_security()?;
     checked.notices().iter().chain(&warnings).for_each(|notice| complain(notice));
+    if let Some(store) = checked.check_store()? {
+        let _ = writeln!(io::stdout().lock(), "the object store {store} works");
+    }
     let (node, dirs) = (checked.config.node_id, &checked.config.log_dirs);
     let dirs: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
     // If stdout is closed, the exit code still shows the result.

@@ -12,6 +12,7 @@ use klamm_config::keys;
 use klamm_log::fs::{LogFs, RealFs};
 use klamm_rpc::{Deadline, KnownQuorum, RpcError};
 use klamm_security::audit::AuditLog;
+use klamm_tier::TierConfig;
 use klamm_types::BrokerEpoch;
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
@@ -35,6 +36,7 @@ use crate::settings::checked::CheckedSettings;
 use crate::settings::derived::DerivedSettings;
 use crate::settings::node_config::{AdminAddress, NodeConfig};
 use crate::settings::sources::{LoadedSettings, Sources};
+use crate::settings::tier::log_probe;
 use crate::signals::stop_reason;
 use crate::storage::{StoredIdentity, format_directories, keep_quorum, keep_to_owner, take_back};
 use klamm_broker::controller::client::{ControllerClient, ControllerClientConfig};
@@ -69,6 +71,7 @@ pub struct ServerOptions {
 pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
     let mut checked = CheckedSettings::read(sources)?;
     let links = Arc::new(checked.secure()?);
+    let tier = if checked.config.roles.broker { checked.open_tier()? } else { None };
     let CheckedSettings { loaded, config, derived, levels } = checked;
     let telemetry = Arc::new(Telemetry::start(config.log_format, levels));
     panics::install_hook();
@@ -95,6 +98,7 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
         telemetry,
         runtimes,
         links,
+        tier,
         observed: Observed::new(),
     };
     let outcome = control.block_on(node.live(options, shutdown_timeout));
@@ -232,6 +236,7 @@ struct Node {
     telemetry: Arc<Telemetry>,
     runtimes: Runtimes,
     links: Arc<NodeLinks>,
+    tier: Option<TierConfig>,
     observed: Observed,
 }
 
@@ -452,6 +457,10 @@ impl Node {
         let (cluster_id, fs) = (self.identity.cluster_id.clone(), self.fs.clone());
         let (known_quorum, links) = (self.quorum.clone(), self.links.clone());
         let (runtimes, telemetry) = (self.runtimes.clone(), self.telemetry.clone());
+        let tier = self.tier.clone();
+        if let Some(tier) = &tier {
+            tokio::spawn(log_probe(tier.store.clone()));
+        }
         let starting = self.runtimes.data.spawn(async move {
             let start = BrokerStart {
                 config: &config,
@@ -463,6 +472,7 @@ impl Node {
                 telemetry,
                 links,
                 audit,
+                tier,
                 open_files_max: open_files_max(),
             };
             BrokerRole::start(start).await

@@ -11,3 +11,4 @@ pub(crate) mod schema;
 pub(crate) mod sources;
 #[cfg(test)]
 pub(crate) mod test_node;
+pub(crate) mod tier;

@@ -1,5 +1,7 @@
 //! The settings of tiered storage on a broker.
 
+pub(crate) mod location;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

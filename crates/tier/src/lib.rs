@@ -15,6 +15,7 @@ mod remote;
 pub mod segment;
 pub mod store;
 
+pub use config::location::{Location, SettingProblem};
 pub use config::{TierConfig, TierLimits};
 pub use ownership::{Ownership, OwnershipError};
 pub use remote::{LoadWaiter, NotReady, Remote, RemoteError, RemoteRead, RemoteStats, Verified};

@@ -128,3 +128,71 @@ impl Ownership {
         Ok(newest.filter(|backup| backup.owner == owner).map(|backup| backup.offset))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::backup::BackupName;
+    use crate::store::{Call, Fault, MemoryStore};
+
+    const OLD: QuorumId = QuorumId([9; 16]);
+    const NEW: QuorumId = QuorumId([1; 16]);
+    const OTHER: QuorumId = QuorumId([5; 16]);
+
+    fn add_backup(memory: &MemoryStore, owner: Owner, offset: i64) {
+        memory.insert(&BackupName { owner, offset: Offset(offset) }.key(), Bytes::new());
+    }
+
+    #[tokio::test]
+    async fn the_first_cluster_owns_the_bucket_until_a_restore_takes_it() {
+        let ownership = Ownership::new(MemoryStore::new().store());
+        let first = ownership.confirm(OLD, &[]).await.unwrap();
+        assert_eq!(ownership.confirm(NEW, &[]).await, Err(OwnershipError::Foreign { owner: first }));
+        assert_eq!(ownership.confirm(OLD, &[]).await, Ok(first));
+        let second = ownership.take_over(NEW).await.unwrap();
+        assert_eq!(second, Owner { generation: 2, quorum: NEW });
+        assert_eq!(ownership.confirm(OLD, &[]).await, Err(OwnershipError::Foreign { owner: second }));
+        assert_eq!(ownership.confirm(OTHER, &[OLD]).await, Err(OwnershipError::Foreign { owner: second }));
+        assert_eq!(ownership.confirm(OTHER, &[NEW]).await, Ok(Owner { generation: 3, quorum: OTHER }));
+    }
+
+    #[tokio::test]
+    async fn a_failed_listing_is_not_an_unowned_bucket() {
+        let memory = MemoryStore::new();
+        memory.fail_next(Call::List, Fault::Refused);
+        let result = Ownership::new(memory.store()).confirm(NEW, &[]).await;
+        assert!(matches!(result, Err(OwnershipError::Store(_))), "{result:?}");
+        assert!(memory.objects().is_empty());
+    }
+
+    #[tokio::test]
+    async fn only_an_own_backup_permits_deletions() {
+        let memory = MemoryStore::new();
+        let ownership = Ownership::new(memory.store());
+        add_backup(&memory, ownership.confirm(OLD, &[]).await.unwrap(), 70);
+        assert_eq!(ownership.deletion_horizon(OLD, &[]).await, Ok(Some(Offset(70))));
+        let owner = ownership.take_over(NEW).await.unwrap();
+        assert_eq!(ownership.deletion_horizon(NEW, &[]).await, Ok(None));
+        add_backup(&memory, owner, 9);
+        add_backup(&memory, owner, 10);
+        assert_eq!(ownership.deletion_horizon(NEW, &[]).await, Ok(Some(Offset(10))));
+    }
+
+    /// A restore and a late backup of the old cluster happen between its two calls.
+    #[tokio::test(start_paused = true)]
+    async fn a_backup_that_a_restore_has_not_seen_permits_no_deletion() {
+        let memory = MemoryStore::new();
+        let ownership = Ownership::new(memory.store());
+        let old = ownership.confirm(OLD, &[]).await.unwrap();
+        memory.set_delay(Duration::from_secs(2));
+        let restore = async {
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            memory.insert(&Owner::after(Some(old), NEW).key(), Bytes::new());
+            add_backup(&memory, old, 80);
+        };
+        let (horizon, ()) = tokio::join!(ownership.deletion_horizon(OLD, &[]), restore);
+        assert!(matches!(horizon, Err(OwnershipError::Foreign { .. })), "{horizon:?}");
+    }
+}

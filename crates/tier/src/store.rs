@@ -3,9 +3,12 @@
 //! A key is a path of ASCII letters, digits, `-`, `_` and `.`, with `/` between its parts. No key may be a directory of
 //! another. A call is made once: callers retry, with a backoff. A call that fails may still take effect, even later.
 
+mod cloud;
+pub mod conformance;
 mod directory;
 mod error;
 mod memory;
+mod open;
 mod stats;
 mod threads;
 
@@ -135,7 +138,7 @@ impl Store {
         let mut objects =
             self.call(Call::List, DEADLINE, |backend| async move { backend.list(&dir).await }).await?;
         // Other programs' objects, which no call could name.
-        objects.retain(|object| valid_key(&object.key).is_ok());
+        objects.retain(|object| is_valid_key(&object.key));
         objects.sort_unstable();
         Ok(objects)
     }
@@ -199,8 +202,15 @@ impl fmt::Debug for Store {
 }
 
 /// A part cannot start with a dot, so no key leaves a directory store or names its temporary files.
-fn valid_key(key: &str) -> Result<&str, StoreError> {
+pub(crate) fn is_valid_key(key: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     let is_part = |part: &str| !part.is_empty() && !part.starts_with('.') && part.bytes().all(is_allowed);
-    if key.split('/').all(is_part) { Ok(key) } else { Err(StoreError::InvalidKey { key: key.to_owned() }) }
+    key.split('/').all(is_part)
 }
+
+fn valid_key(key: &str) -> Result<&str, StoreError> {
+    if is_valid_key(key) { Ok(key) } else { Err(StoreError::InvalidKey { key: key.to_owned() }) }
+}
+
+#[cfg(test)]
+mod store_test;

@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_broker::Isolation;
 use klamm_broker::broker::{Broker, BrokerOptions, StartingBroker};
 use klamm_broker::controller::lifecycle::BrokerPhase;
 use klamm_broker::controller::load_reporter::report_loads;
+use klamm_broker::{BrokerConfig, Isolation};
 use klamm_broker_coordinators::Coordinators;
 use klamm_kafka_api::{ApiKey, ClientMetrics, ListenerSecurity, SocketServer};
 use klamm_log::fs::LogFs;
@@ -17,6 +17,7 @@ use klamm_metadata::{Endpoint, IncarnationId, SecurityProtocol};
 use klamm_rpc::{Deadline, KnownQuorum, NodeAddress};
 use klamm_security::audit::AuditLog;
 use klamm_security::sasl::SaslMechanism;
+use klamm_tier::TierConfig;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -58,6 +59,7 @@ pub(crate) struct BrokerStart<'a> {
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) links: Arc<NodeLinks>,
     pub(crate) audit: Option<AuditLog>,
+    pub(crate) tier: Option<TierConfig>,
     pub(crate) open_files_max: usize,
 }
 
@@ -97,12 +99,13 @@ impl BrokerRole {
             telemetry,
             links,
             audit,
+            tier,
             open_files_max,
         } = start;
         let bound = BoundSockets::bind(config, derived.socket_server.listen_backlog, links.clone()).await?;
         let known_controllers = KnownControllers::new(&config.log_dirs[0], config.quorum.addresses.clone());
         let options = BrokerOptions {
-            config: derived::broker(config, cluster_id, open_files_max),
+            config: BrokerConfig { tier, ..derived::broker(config, cluster_id, open_files_max) },
             quorum: tokio::task::block_in_place(|| known_controllers.addresses()),
             known_quorum: known_quorum.clone(),
             inter_broker_listener: config.listeners.inter_broker.clone(),

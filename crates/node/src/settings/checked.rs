@@ -2,6 +2,7 @@
 
 use klamm_config::keys;
 use klamm_log::fs::RealFs;
+use klamm_tier::TierConfig;
 
 use crate::error::NodeError;
 use crate::monitoring::telemetry::Levels;
@@ -14,6 +15,7 @@ use crate::settings::derived::DerivedSettings;
 use crate::settings::listener_settings::ListenerSettings;
 use crate::settings::node_config::{InitialControllers, NodeConfig};
 use crate::settings::sources::{LoadedSettings, Sources};
+use crate::settings::tier;
 use crate::storage::was_open_by_default;
 
 /// Valid settings, as far as this can be checked without access to disks and sockets.
@@ -32,9 +34,11 @@ impl CheckedSettings {
     /// # Errors
     /// All errors that were found.
     pub fn read(sources: &Sources) -> Result<Self, NodeError> {
-        let loaded = sources.load()?;
+        let mut loaded = sources.load()?;
+        tier::imply_switch(&mut loaded.settings);
         let mut config = NodeConfig::new(&loaded)?;
         InitialControllers::apply_stored(&mut config)?;
+        tier::check(&loaded, config.roles)?;
         let derived = DerivedSettings::new(&loaded)?;
         let levels = Levels::read(&config.log_level)
             .map_err(|error| loaded.unfit(keys::KLAMM_LOG_LEVEL, format!("cannot be used: {error}")))?;
@@ -51,6 +55,21 @@ impl CheckedSettings {
         let renewal = Renewal::from_disk(&self.config, links)?;
         renewal.start()?;
         Ok(renewal.expiry_warnings())
+    }
+
+    /// Opens the object store, if there is one. Reads files, but makes no call.
+    pub fn open_tier(&self) -> Result<Option<TierConfig>, NodeError> {
+        Ok(tier::open(&self.config.settings).map_err(|error| self.loaded.unfit(error.name, error.problem))?)
+    }
+
+    /// Writes, reads, lists and deletes an object in the store of a broker. Returns the name of the store.
+    pub fn check_store(&self) -> Result<Option<String>, NodeError> {
+        let tier = if self.config.roles.broker { self.open_tier()? } else { None };
+        let Some(TierConfig { store, .. }) = tier else { return Ok(None) };
+        let runtime = tokio::runtime::Builder::new_current_thread().build();
+        let runtime = runtime.map_err(|source| NodeError::System { what: "start a runtime", source })?;
+        runtime.block_on(store.probe()).map_err(|error| self.loaded.unfit(error.name, error.problem))?;
+        Ok(Some(store.to_string()))
     }
 
     pub(crate) fn secure(&mut self) -> Result<NodeLinks, NodeError> {

@@ -1,27 +1,61 @@
 //! The table of settings, as the controller checks changes against it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use klamm_config::{
     BrokerLayers, DynamicError, Kind, ServerSettings, Table, ValueError, check_dynamic_server, check_group,
-    check_group_settings, check_topic,
+    check_group_settings, check_topic, keys,
 };
 use klamm_control::{ConfigSchema, ConfigValueError};
-use klamm_log::{ConfigError, LogConfig};
-use klamm_metadata::ConfigResource;
+use klamm_log::{ConfigError, LogConfig, RemoteConflict};
+use klamm_metadata::{ConfigResource, MetadataImage, REMOTE_STORAGE_ENABLE, TopicImage};
 
 /// Checks changes of settings against the table of [`klamm_config`].
 #[derive(Clone, Debug)]
 pub struct TableSchema {
-    started_with: std::sync::Arc<ServerSettings>,
+    started_with: Arc<ServerSettings>,
 }
 
 impl TableSchema {
     /// The table, with the settings that this controller was started with as the defaults of lists.
     #[must_use]
-    pub fn new(started_with: std::sync::Arc<ServerSettings>) -> Self {
+    pub fn new(started_with: Arc<ServerSettings>) -> Self {
         Self { started_with }
     }
+
+    /// The defaults of topics from this node's settings and, above them, the dynamic `layers`.
+    fn topic_defaults<'a>(
+        &self,
+        layers: impl IntoIterator<Item = &'a BTreeMap<String, String>>,
+    ) -> LogConfig {
+        let own = self.started_with.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let dynamic = layers.into_iter().flatten().map(|(name, value)| (name.clone(), value.clone()));
+        LogConfig::from_kept_broker_properties(&own.chain(dynamic).collect()).0
+    }
+}
+
+fn topic_config(defaults: &LogConfig, settings: &BTreeMap<String, String>) -> LogConfig {
+    LogConfig::from_overrides(defaults, settings.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+        .0
+}
+
+/// A default must not make a topic compacted whose older records may be only in the object store.
+fn check_defaults(image: &MetadataImage, defaults: &LogConfig) -> Result<(), RemoteConflict> {
+    defaults.check_local_retention()?;
+    if !defaults.cleanup_policy.compact {
+        return Ok(());
+    }
+    let is_affected = |topic: &&Arc<TopicImage>| {
+        let policy = image.configs.value(&ConfigResource::Topic(topic.name.clone()), "cleanup.policy");
+        let mut pointers =
+            topic.partitions().filter_map(|(partition, _)| image.tiers.pointer(topic.id, partition));
+        policy.is_none() && pointers.any(|pointer| !pointer.is_copy && !pointer.is_empty())
+    };
+    let Some(topic) = image.topics.topics().find(is_affected) else { return Ok(()) };
+    let rule =
+        format!("the topic {} has remote records; set its own cleanup.policy=delete first", topic.name);
+    Err(RemoteConflict { name: "log.cleanup.policy", value: defaults.cleanup_policy.to_string(), rule })
 }
 
 fn table_of(resource: &ConfigResource) -> Table {
@@ -96,6 +130,41 @@ impl ConfigSchema for TableSchema {
             }
             _ => Ok(()),
         }
+    }
+
+    /// The rules of tiered storage, with the defaults that all brokers have now.
+    fn validate_change(
+        &self,
+        image: &MetadataImage,
+        resource: &ConfigResource,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<(), ConfigValueError> {
+        let has_store = self.started_with.get(keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE);
+        let of_all = image.configs.resource(&ConfigResource::BrokerDefault).map(AsRef::as_ref);
+        let checked = match resource {
+            ConfigResource::Topic(_) if settings.contains_key(REMOTE_STORAGE_ENABLE) => {
+                let config = topic_config(&self.topic_defaults(of_all), settings);
+                if config.remote.storage_enable && !has_store {
+                    let rule =
+                        "this cluster has no object store; set klamm.remote.url on all nodes".to_owned();
+                    Err(RemoteConflict { name: REMOTE_STORAGE_ENABLE, value: "true".to_owned(), rule })
+                } else {
+                    config.check_remote()
+                }
+            }
+            ConfigResource::BrokerDefault if has_store => {
+                check_defaults(image, &self.topic_defaults([settings]))
+            }
+            ConfigResource::Broker(_) if has_store => {
+                check_defaults(image, &self.topic_defaults(of_all.into_iter().chain([settings])))
+            }
+            _ => Ok(()),
+        };
+        checked.map_err(|RemoteConflict { name, value, rule }| ConfigValueError::BadValue {
+            key: name.to_owned(),
+            value,
+            allowed: rule,
+        })
     }
 
     fn is_list(&self, resource: &ConfigResource, key: &str) -> bool {

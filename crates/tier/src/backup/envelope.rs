@@ -147,3 +147,59 @@ fn nonce() -> Nonce {
 fn covered(header: &[u8], name: BackupName) -> Aad<Vec<u8>> {
     Aad::from([header, name.key().as_bytes()].concat())
 }
+
+#[cfg(test)]
+mod tests {
+    use klamm_types::{Offset, QuorumId};
+
+    use super::*;
+    use crate::ownership::Owner;
+
+    const NAME: BackupName =
+        BackupName { owner: Owner { generation: 1, quorum: QuorumId([7; 16]) }, offset: Offset(5) };
+    const BACKUP: Backup = Backup { made_at: Timestamp(3), image: Bytes::from_static(b"password hash") };
+
+    fn key(letters: &[&str]) -> BackupKey {
+        BackupKey::parse(&letters.iter().map(|letter| letter.repeat(32) + "\r\n").collect::<String>())
+            .unwrap()
+    }
+
+    #[test]
+    fn every_changed_or_missing_byte_is_noticed() {
+        for key in [None, Some(&key(&["a"]))] {
+            let bytes = BACKUP.seal(NAME, key).unwrap();
+            assert_eq!(Backup::open(&bytes, NAME, key), Ok(BACKUP));
+            for at in 0..bytes.len() {
+                let mut changed = bytes.to_vec();
+                changed[at] ^= 1;
+                assert!(Backup::open(&changed.into(), NAME, key).is_err(), "byte {at}");
+                assert!(Backup::open(&bytes.slice(..at), NAME, key).is_err(), "{at} bytes");
+            }
+        }
+    }
+
+    #[test]
+    fn an_encrypted_backup_hides_its_image_and_is_bound_to_its_name_and_header() {
+        let key = key(&["a"]);
+        let bytes = BACKUP.seal(NAME, Some(&key)).unwrap();
+        assert!(!bytes.windows(8).any(|window| window == b"password"));
+        assert_ne!(bytes, BACKUP.seal(NAME, Some(&key)).unwrap());
+        let later = BackupName { offset: Offset(6), ..NAME };
+        assert_eq!(Backup::open(&bytes, later, Some(&key)), Err(BackupError::Damaged));
+        let mut redated = bytes[..bytes.len() - 4].to_vec();
+        redated[FORMAT.len()] ^= 1;
+        redated.extend(crc32c::crc32c(&redated).to_be_bytes());
+        assert_eq!(Backup::open(&redated.into(), NAME, Some(&key)), Err(BackupError::Damaged));
+    }
+
+    #[test]
+    fn the_first_secret_encrypts_and_all_decrypt() {
+        let bytes = BACKUP.seal(NAME, Some(&key(&["a", "b"]))).unwrap();
+        assert_eq!(Backup::open(&bytes, NAME, Some(&key(&["c", "a"]))), Ok(BACKUP));
+        assert_eq!(Backup::open(&bytes, NAME, Some(&key(&["b"]))), Err(BackupError::WrongKey));
+        assert_eq!(Backup::open(&bytes, NAME, None), Err(BackupError::NoKey));
+        let plain = BACKUP.seal(NAME, None).unwrap();
+        assert_eq!(Backup::open(&plain, NAME, Some(&key(&["a"]))), Err(BackupError::NotEncrypted));
+        assert!(BackupKey::parse("\n").is_err() && BackupKey::parse("short").is_err());
+    }
+}

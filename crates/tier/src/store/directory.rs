@@ -208,3 +208,42 @@ impl Files {
 fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
+
+#[cfg(test)]
+mod tests {
+    use klamm_log::fs::{CrashPlan, MemoryFs};
+
+    use super::*;
+
+    #[test]
+    fn after_a_power_cut_an_object_is_whole_or_absent_and_a_stored_one_is_there() {
+        let fs = MemoryFs::new();
+        let files = |fs: MemoryFs| Files { fs: Arc::new(fs), root: "/store".into() };
+        fs.create_dir_all(Path::new("/store")).unwrap();
+        fs.sync_dir(Path::new("/")).unwrap();
+        fs.record();
+        let live = files(fs.clone());
+        let content = vec![7; 10_000];
+        live.put("t/0/deleted", &content).unwrap();
+        live.delete("t/0/deleted").unwrap();
+        let stored = ["t/0/a", "t/1/a"].map(|key| {
+            live.put(key, &content).unwrap();
+            (key, fs.journal_position())
+        });
+        live.delete("t/0/absent").unwrap();
+        let mut points = fs.crash_points();
+        let mut found_stored = 0;
+        while let Some(point) = points.next() {
+            for plan in (0..64).map(CrashPlan::masked) {
+                let found = files(point.power_cut(&plan));
+                let objects = found.list("").unwrap();
+                assert!(objects.iter().all(|object| found.get(&object.key, None).unwrap() == content));
+                for (key, _) in stored.iter().filter(|(_, position)| *position <= point.position()) {
+                    assert!(objects.iter().any(|object| object.key == *key), "{key} at {}", point.position());
+                    found_stored += 1;
+                }
+            }
+        }
+        assert!(found_stored > 64);
+    }
+}

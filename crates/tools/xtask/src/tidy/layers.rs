@@ -126,7 +126,7 @@ const TABLE: [Row; 31] = [
     // `log dump` and `log verify` read the files of a stopped node, which no public API can show.
     row(CLI, 8, &[OS, CONFIG, TYPES, RECORD, PROTOCOL, SECURITY, CLIENT, LOG, SCHEMA, REGISTRY]),
     row(CONSOLE, 8, &[TYPES, SCHEMA, PROTOCOL, CLIENT, REGISTRY]),
-    row(TESTS, 8, &[TYPES, RECORD, PROTOCOL, CLIENT]),
+    row(TESTS, 8, &[TYPES, RECORD, PROTOCOL, CLIENT, TIER]),
     // A tool that measures the program from outside; nothing uses it.
     row(BENCH, 9, &[TYPES, RECORD, PROTOCOL, CLIENT, TESTS]),
     row(KLAMM, 9, &[OS, NODE, CLI, CONSOLE, REGISTRY]),

@@ -1,0 +1,25 @@
+//! Tiered storage on live nodes, with a directory and with MinIO as their store.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod settings;
+
+use std::time::Duration;
+
+use klamm_tests::cluster::ClusterSpec;
+use klamm_tests::stores::TestStore;
+
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// A cluster with this store that keeps everything on all of its nodes, with small internal topics.
+fn nodes(count: u16, store: &TestStore) -> ClusterSpec {
+    let replicas = count.to_string();
+    let spec = ClusterSpec { nodes: count, ..ClusterSpec::default() }
+        .with("default.replication.factor", &replicas)
+        .with("offsets.topic.num.partitions", "2")
+        .with("offsets.topic.replication.factor", &replicas)
+        .with("transaction.state.log.num.partitions", "1")
+        .with("transaction.state.log.replication.factor", &replicas)
+        .with("transaction.state.log.min.isr", "1");
+    store.configure(spec)
+}
