@@ -26,6 +26,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::alarms::{Alarm, AlarmCode};
+use crate::backup::BackupStatus;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::controller::client::{ControllerClient, ControllerError};
@@ -131,6 +132,7 @@ pub struct Broker {
     lease: SessionLease,
     isolation: watch::Receiver<Isolation>,
     is_blocked: watch::Receiver<bool>,
+    backups: Option<watch::Receiver<BackupStatus>>,
     shutdown: CancellationToken,
     loader: tokio::sync::Mutex<Option<oneshot::Receiver<LoaderFault>>>,
     tasks: parking_lot::Mutex<JoinSet<()>>,
@@ -179,6 +181,12 @@ impl Broker {
     #[must_use]
     pub fn isolation(&self) -> watch::Receiver<Isolation> {
         self.isolation.clone()
+    }
+
+    /// `None` without an object store.
+    #[must_use]
+    pub fn backup_status(&self) -> Option<BackupStatus> {
+        self.backups.as_ref().map(|status| status.borrow().clone())
     }
 
     /// Whether the active controller has said that this node has no vote in the metadata quorum.

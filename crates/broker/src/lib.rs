@@ -16,6 +16,7 @@
 //! Callers run it inline under its lock. No call waits for a disk's sync or for another node.
 
 pub mod alarms;
+pub mod backup;
 pub mod broker;
 pub mod clock;
 pub mod config;

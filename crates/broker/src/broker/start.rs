@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{Broker, BrokerOptions, BrokerStartError};
+use crate::backup::BackupTask;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::controller::client::{ControllerClient, ControllerClientConfig};
@@ -148,6 +149,11 @@ impl StartingBroker {
         links.start_peer_watches(&options, &lifecycle, &lease, &mut tasks);
         let isolation = links.start_silence_watch(&options, &lifecycle, lease.clone(), &mut tasks);
         let is_blocked = links.start_disk_watch(&options, &lifecycle, &mut tasks);
+        let backups = BackupTask::new(&options.config, &links.metadata, links.clock).map(|task| {
+            let status = task.status();
+            tasks.spawn(essential("the backup of the metadata", task.run()));
+            status
+        });
         let peers = links.peers(&options);
         let Links { identity, clock, controller, metadata, replicas, peer_links } = links;
         let service = ReplicaService::new(identity, Arc::clone(&replicas) as _, options.silence_timeout_ms);
@@ -167,6 +173,7 @@ impl StartingBroker {
             lease,
             isolation,
             is_blocked,
+            backups,
             shutdown,
             loader: tokio::sync::Mutex::new(Some(loader)),
             tasks: parking_lot::Mutex::new(tasks),

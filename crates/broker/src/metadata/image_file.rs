@@ -27,8 +27,11 @@ impl ImageFile {
     /// # Errors
     /// Those of the disk, and [`io::ErrorKind::InvalidData`] for a damaged file or one of another kind.
     pub fn read(fs: &dyn LogFs, path: &Path) -> io::Result<Self> {
+        Self::from_bytes(&read_file(fs, path, LEN_MAX)?.into())
+    }
+
+    pub fn from_bytes(bytes: &Bytes) -> io::Result<Self> {
         let invalid = |reason: &str| io::Error::new(io::ErrorKind::InvalidData, reason);
-        let bytes = Bytes::from(read_file(fs, path, LEN_MAX)?);
         let rest = bytes.strip_prefix(FORMAT).ok_or_else(|| invalid("it is no image of the metadata"))?;
         let checked =
             rest.split_first_chunk().filter(|(crc, body)| u32::from_be_bytes(**crc) == crc32c::crc32c(body));

@@ -1,0 +1,148 @@
+//! Backs up the metadata to the object store, so that `klamm restore` can rebuild the cluster from the store alone.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_metadata::{METADATA_VERSION, MetadataImage, TIER_LEVEL};
+use klamm_tier::backup::{self, Backup, BackupError, BackupName, BackupSchedule};
+use klamm_tier::{Ownership, OwnershipError, StoreError, TierConfig};
+use klamm_types::{BrokerId, Offset, QuorumId, Timestamp};
+use tokio::sync::watch;
+
+use crate::clock::Clock;
+use crate::config::BrokerConfig;
+use crate::metadata::{ImageFile, MetadataCache};
+
+/// How often a broker looks whether it has become active.
+const INACTIVE_PAUSE: Duration = Duration::from_millis(500);
+
+/// What a broker knows of its cluster's backups. It is as old as one `klamm.remote.backup.interval.ms`.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct BackupStatus {
+    /// The offset of the metadata in the newest backup.
+    pub newest: Option<Offset>,
+    /// Since when, by the wall clock, there is a change of the metadata that no backup has.
+    pub pending_since: Option<Timestamp>,
+    /// Why the last round has failed.
+    pub failure: Option<BackupFailure>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum BackupFailure {
+    #[error(transparent)]
+    Ownership(#[from] OwnershipError),
+    #[error("cannot encode the backup: {0}")]
+    Encoding(#[from] BackupError),
+}
+
+impl From<StoreError> for BackupFailure {
+    fn from(error: StoreError) -> Self {
+        Self::Ownership(error.into())
+    }
+}
+
+pub(crate) struct BackupTask {
+    tier: TierConfig,
+    node: BrokerId,
+    cluster_id: String,
+    metadata: Arc<MetadataCache>,
+    clock: Clock,
+    schedule: BackupSchedule,
+    status: watch::Sender<BackupStatus>,
+}
+
+impl BackupTask {
+    /// `None` without an object store.
+    pub(crate) fn new(config: &BrokerConfig, metadata: &Arc<MetadataCache>, clock: Clock) -> Option<Self> {
+        Some(Self {
+            tier: config.tier.clone()?,
+            node: config.node_id,
+            cluster_id: config.cluster_id.clone(),
+            metadata: Arc::clone(metadata),
+            clock,
+            schedule: BackupSchedule::default(),
+            status: watch::Sender::default(),
+        })
+    }
+
+    pub(crate) fn status(&self) -> watch::Receiver<BackupStatus> {
+        self.status.subscribe()
+    }
+
+    /// Never completes.
+    pub(crate) async fn run(mut self) {
+        let interval = Duration::from_millis(self.tier.limits.backup_interval_ms.unsigned_abs());
+        let mut backoff = self.tier.limits.backoff();
+        loop {
+            let image = self.metadata.image();
+            let is_ready =
+                image.cluster.is_active(self.node) && image.features.level(METADATA_VERSION) >= TIER_LEVEL;
+            let Some(quorum) = image.quorum_id.filter(|_| is_ready) else {
+                drop(image);
+                tokio::time::sleep(INACTIVE_PAUSE).await;
+                continue;
+            };
+            let failure = self.round(image, quorum).await.err();
+            let pause = match &failure {
+                None | Some(BackupFailure::Ownership(OwnershipError::Foreign { .. })) => {
+                    backoff.reset();
+                    interval
+                }
+                Some(_) => backoff.next_pause().min(interval),
+            };
+            self.publish(failure);
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    async fn round(&mut self, image: Arc<MetadataImage>, quorum: QuorumId) -> Result<(), BackupFailure> {
+        let store = &self.tier.store;
+        let offset = image.provenance.last_offset;
+        let made_at = self.clock.wall();
+        self.schedule.on_round(made_at, offset);
+        let listed = backup::list(store).await?;
+        let owner = Ownership::new(store.clone()).confirm(quorum, &image.history.replaced_quorums()).await?;
+        let newest = listed.last().filter(|name| name.owner == owner).map(|name| name.offset);
+        let rank =
+            image.cluster.brokers().filter(|broker| broker.is_active() && broker.id < self.node).count();
+        if !self.schedule.on_listed(newest, offset, rank) {
+            return Ok(());
+        }
+        let name = BackupName { owner, offset };
+        let file = ImageFile { cluster_id: self.cluster_id.clone(), image: MetadataImage::clone(&image) };
+        let key = self.tier.backup_key.clone();
+        let sealing = tokio::task::spawn_blocking(move || {
+            Backup { made_at, image: file.to_bytes().into() }.seal(name, key.as_ref())
+        });
+        let bytes = sealing.await.map_err(|_| StoreError::Closed)??;
+        tracing::debug!(%offset, bytes = bytes.len(), "backing up the metadata");
+        backup::put(store, name, bytes, &listed).await?;
+        self.schedule.on_backup(Some(offset));
+        Ok(())
+    }
+
+    /// Logs a failure when it begins or changes its kind, not in each round.
+    fn publish(&self, failure: Option<BackupFailure>) {
+        let store = &self.tier.store;
+        let is_foreign = |failure: &BackupFailure| {
+            matches!(failure, BackupFailure::Ownership(OwnershipError::Foreign { .. }))
+        };
+        let before = self.status.borrow().failure.as_ref().map(is_foreign);
+        match &failure {
+            _ if failure.as_ref().map(is_foreign) == before => {}
+            Some(error) if is_foreign(error) => tracing::error!(
+                %store, %error,
+                "no backups or uploads; restore that cluster with `klamm restore`, or give this one another \
+                 klamm.remote.url"
+            ),
+            Some(error) => tracing::warn!(%store, %error, "cannot back up the metadata; retrying"),
+            None => tracing::info!(%store, "backups of the metadata work again"),
+        }
+        let schedule = &self.schedule;
+        self.status.send_replace(BackupStatus {
+            newest: schedule.newest(),
+            pending_since: schedule.pending_since(),
+            failure,
+        });
+    }
+}
