@@ -28,6 +28,7 @@ const OWN_SETTINGS: [&str; 11] = [
     "klamm.console.listener",
     "klamm.registry.listener",
 ];
+const STORE_SETTINGS: [&str; 2] = ["klamm.remote.url", "remote.log.storage.system.enable"];
 /// How far the ports of the schema registry lie below those for clients: 8081 goes with 9092.
 const REGISTRY_PORTS_BELOW: u16 = 1_011;
 /// The first port that needs no privileges.
@@ -74,7 +75,7 @@ impl Layout {
         {
             return Err(LayoutError::OtherSize { dir, has: saved.size() });
         }
-        let own = |text: &&String| OWN_SETTINGS.contains(&text.split('=').next().unwrap_or_default().trim());
+        let own = |text: &&String| OWN_SETTINGS.contains(&name_of(text));
         if let Some(text) = args.set.iter().find(own) {
             return Err(LayoutError::OwnSetting { name: text.clone() });
         }
@@ -114,6 +115,14 @@ impl Layout {
             client_port = client_port.saturating_add(1);
         }
         layout.choose_registry_ports(&mut ports)?;
+        if let Some(store) = layout.store() {
+            // Its backups have the credentials of users.
+            fs::DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(&store)
+                .map_err(failed("make", &store))?;
+        }
         for node in &layout.nodes {
             let text = layout.properties(node);
             fs::write(&node.properties, text).map_err(failed("write", &node.properties))?;
@@ -151,6 +160,12 @@ impl Layout {
         Err(LayoutError::Settings { problem })
     }
 
+    /// The directory that serves as object store, unless the user's settings decide on tiered storage.
+    fn store(&self) -> Option<PathBuf> {
+        let is_about_store = |text: &String| STORE_SETTINGS.contains(&name_of(text));
+        (!self.more_settings.iter().any(is_about_store)).then(|| self.dir.join("store"))
+    }
+
     fn data_dir(&self, node: &NodePlan) -> PathBuf {
         node.properties.parent().unwrap_or(&self.dir).join("data")
     }
@@ -185,7 +200,9 @@ impl Layout {
         let mut text = "# Written by klamm dev at every start.\n".to_owned();
         let registry =
             node.registry_port.map(|port| ("klamm.registry.listener", format!("127.0.0.1:{port}")));
-        for (name, value) in settings.into_iter().chain(registry) {
+        let store =
+            self.store().map(|dir| ("klamm.remote.url", escaped(&format!("file://{}", dir.display()))));
+        for (name, value) in settings.into_iter().chain(registry).chain(store) {
             // Writing to a string does not fail.
             let _ = writeln!(text, "{name}={value}");
         }
@@ -223,6 +240,10 @@ impl Layout {
         }
         text
     }
+}
+
+fn name_of(setting: &str) -> &str {
+    setting.split('=').next().unwrap_or_default().trim()
 }
 
 /// A backslash has a meaning of its own in properties.
