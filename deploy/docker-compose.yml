@@ -8,6 +8,7 @@
 # From other containers: http://klamm-1:8081,http://klamm-2:8082,http://klamm-3:8083
 # The console in a browser: http://127.0.0.1:8080
 # With `--profile five`, the brokers 4 and 5 run too, at the ports 9095 and 9096.
+# With `--env-file deploy/tiered.env`, the profile s3 runs too: an S3 server for tiered storage.
 # `down` keeps the data, `down --volumes` removes it.
 #
 # Variables: KLAMM_IMAGE, KLAMM_MEMORY and KLAMM_CPUS of each node, and KLAMM_METRICS=0.0.0.0, which lets others read the
@@ -48,6 +49,10 @@ x-settings: &settings
   # To secure a running open cluster node by node, see docs/operate/tls-and-logins.md.
   KAFKA_KLAMM_NODE_TLS: ${KLAMM_NODE_TLS:-enforced}
   KAFKA_KLAMM_ADMIN_LISTENER: ${KLAMM_METRICS:-127.0.0.1}:9190
+  # Empty without deploy/tiered.env, and then ignored.
+  KAFKA_KLAMM_REMOTE_URL: ${KLAMM_REMOTE_URL:-}
+  KAFKA_KLAMM_REMOTE_ACCESS_KEY_ID: ${KLAMM_REMOTE_KEY_ID:-}
+  KAFKA_KLAMM_REMOTE_SECRET_ACCESS_KEY: ${KLAMM_REMOTE_SECRET_KEY:-}
 
 services:
   klamm-1:
@@ -121,6 +126,37 @@ services:
     healthcheck:
       disable: true
 
+  # MinIO, for trying tiered storage. Nodes start and serve without it, and upload once it runs.
+  s3:
+    profiles: [s3]
+    image: ${KLAMM_S3_IMAGE:-minio/minio:RELEASE.2025-01-20T14-49-07Z}
+    user: "1000:1000"
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    restart: unless-stopped
+    entrypoint: [minio, server, --quiet, --address, ":9000", --certs-dir, /data/certs, /data/buckets]
+    volumes: ["s3:/data"]
+    environment:
+      MINIO_ROOT_USER: ${KLAMM_REMOTE_KEY_ID:-}
+      MINIO_ROOT_PASSWORD: ${KLAMM_REMOTE_SECRET_KEY:-}
+      MINIO_BROWSER: "off"
+      MINIO_CALLHOME_ENABLE: "off"
+      MINIO_UPDATE: "off"
+    depends_on:
+      s3-bucket: {condition: service_completed_successfully}
+
+  # Creates the bucket, which for MinIO is a directory.
+  s3-bucket:
+    <<: *node
+    profiles: [s3]
+    restart: "no"
+    depends_on: {}
+    volumes: ["s3:/var/lib/klamm"]
+    entrypoint: [mkdir, -p, /var/lib/klamm/buckets/klamm]
+    healthcheck:
+      disable: true
+
   # It has no login: publish its port on this machine only.
   console:
     image: ${KLAMM_IMAGE:-klamm}
@@ -154,4 +190,5 @@ volumes:
   data-3:
   data-4:
   data-5:
+  s3:
   secret:

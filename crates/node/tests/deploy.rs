@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_node::{DerivedSettings, NodeConfig, Sources};
+use klamm_node::{CheckedSettings, DerivedSettings, NodeConfig, Sources};
 
 const COMPOSE: &str = include_str!("../../../deploy/docker-compose.yml");
 
@@ -60,6 +60,24 @@ fn the_three_nodes_of_the_compose_file_are_one_cluster() {
         );
     }
     assert_eq!(nodes[0].quorum.voters.len(), 3);
+}
+
+#[test]
+fn the_env_file_gives_the_nodes_the_bucket_of_the_profile_s3() {
+    let of_file: BTreeMap<_, _> =
+        include_str!("../../../deploy/tiered.env").lines().filter_map(|line| line.split_once('=')).collect();
+    let store = |is_tiered: bool| {
+        let mut variables = variables_below("x-settings: &settings");
+        variables.extend(variables_below("klamm-1:"));
+        for (name, reference) in COMPOSE.lines().filter_map(|line| line.trim().strip_suffix(":-}")?.split_once(": ${")) {
+            if is_tiered && name.starts_with("KAFKA_") {
+                variables.insert(name.to_owned(), of_file[reference].to_owned());
+            }
+        }
+        let sources = Sources { variables: variables.into_iter().collect(), ..Sources::default() };
+        CheckedSettings::read(&sources).unwrap().open_tier().unwrap().map(|tier| tier.store.to_string())
+    };
+    assert_eq!((store(false), store(true)), (None, Some("s3://klamm".to_owned())));
 }
 
 #[test]
