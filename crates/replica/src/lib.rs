@@ -34,6 +34,7 @@ mod log_position;
 mod partition;
 mod registration;
 mod replica;
+pub mod tier;
 mod truncation;
 
 pub use disk::{DiskHealth, DiskMonitor, DiskSample, DiskSymptom, FetchGate};

@@ -1,0 +1,37 @@
+//! The decisions of tiered storage: when to upload, commit, expire, trim and delete.
+//!
+//! Each replica of a tiered partition has a [`Tiering`], and each broker has one [`TopicSweeper`] for deleted topics.
+//! `docs/internals/protocols/tiering.md` explains the rules.
+//!
+//! # Contract
+//! The caller polls a machine with a view of the present: at every task interval, after every outcome, and at
+//! [`Tiering::retry_at`]. It carries out the effects in order. A task takes any time, and ends with exactly one
+//! outcome. A failed task may have had its effect, or have it later.
+//!
+//! ```text
+//!   Upload ──▶ Uploaded ──┐
+//!                         ├──▶ Propose ──▶ the image has the pointer ──▶ AdvanceLogStart, Trim
+//!   Retain ──▶ Retained ──┘                          │
+//!                                                    ▼
+//!                                       a backup has it too ──▶ Collect
+//! ```
+//!
+//! # Invariants
+//! TIER-1, TIER-2, TIER-3 and TIER-6 of `docs/internals/invariants.md`.
+
+mod cut;
+mod effect;
+mod garbage;
+mod machine;
+mod pending;
+mod sweeper;
+mod view;
+
+pub use effect::{PointerProposal, TierEffect, TierOutcome, TierTask, Upload};
+pub use machine::{TierStatus, Tiering};
+pub use sweeper::{SweepEffect, SweepOutcome, SweepView, TopicSweeper};
+pub use view::{TierLog, TierMode, TierSegment, TierSettings, TierView};
+
+/// How many garbage intervals pass before a quiet partition is listed again, and for how many the prefix of a deleted
+/// topic must stay empty. Both find objects whose call timed out and arrived later.
+const QUIET_INTERVALS: i64 = 24;

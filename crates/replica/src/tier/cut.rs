@@ -1,0 +1,59 @@
+//! Chooses the range of the next upload.
+
+use std::ops::Range;
+
+use klamm_types::{LeaderEpoch, Offset, TierPointer};
+
+use super::{TierSegment, TierView, Upload};
+
+/// The upload that is due after `pointer`, whose oldest pending record has waited for `waited_ms`.
+pub(super) fn next_upload(
+    view: &TierView<'_>,
+    pointer: &TierPointer,
+    leader_epoch: LeaderEpoch,
+    waited_ms: i64,
+) -> Option<Upload> {
+    let offsets =
+        if pointer.is_copy { cut_copy(view, pointer, waited_ms) } else { cut_tiered(view, waited_ms) };
+    let offsets = offsets.filter(|offsets| !offsets.is_empty() && offsets.end >= pointer.end)?;
+    let previous = Some(*pointer).filter(|pointer| !pointer.is_empty() && offsets.start == pointer.end);
+    Some(Upload { sequence: pointer.next().sequence, leader_epoch, offsets, previous })
+}
+
+/// Never more than one local segment, so that retention deletes no larger steps than it does without tiering.
+fn cut_tiered(view: &TierView<'_>, waited_ms: i64) -> Option<Range<Offset>> {
+    let start = view.pending_start();
+    let (segment, is_rolled) = view.log.segment_from(start)?;
+    let is_complete = is_rolled && segment.end_offset <= view.log.last_stable_offset;
+    let is_due = is_complete || waited_ms >= view.settings.upload_interval_ms;
+    let end = segment.end_offset.min(view.log.last_stable_offset);
+    (is_due && has_reached_lag(view, segment, waited_ms)).then_some(start..end)
+}
+
+fn has_reached_lag(view: &TierView<'_>, segment: &TierSegment, waited_ms: i64) -> bool {
+    // A timestamp in the future, or none, must not hold back this segment and all later ones.
+    let is_dated = (0..=view.wall.0).contains(&segment.max_timestamp.0);
+    let age_ms = if is_dated { view.wall.millis_since(segment.max_timestamp) } else { waited_ms };
+    let by_age = view.settings.copy_lag_ms.map(|lag| age_ms >= lag);
+    let by_size = view.settings.copy_lag_bytes.map(|lag| view.log.size_from(segment.end_offset) >= lag);
+    matches!((by_age, by_size), (None, None) | (Some(true), _) | (_, Some(true)))
+}
+
+/// Adds to the copy, or replaces it by the whole log.
+fn cut_copy(view: &TierView<'_>, pointer: &TierPointer, waited_ms: i64) -> Option<Range<Offset>> {
+    let log = &view.log;
+    let whole = log.log_start_offset..log.last_stable_offset;
+    if pointer.bytes / 2 > log.size() {
+        return Some(whole);
+    }
+    let start = view.pending_start();
+    let (segment, is_rolled) = log.segment_from(start)?;
+    let is_complete = is_rolled && segment.end_offset <= log.last_stable_offset;
+    if start >= log.last_stable_offset || !(is_complete || waited_ms >= view.settings.upload_interval_ms) {
+        return None;
+    }
+    // Otherwise the copy would keep a value whose tombstone it never gets.
+    let may_lack_tombstone = log.compacted_end > pointer.end;
+    let starts_over = may_lack_tombstone || log.size() <= view.settings.whole_copy_bytes_max;
+    Some(if starts_over { whole } else { start..log.last_stable_offset })
+}

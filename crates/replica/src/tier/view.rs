@@ -1,0 +1,132 @@
+//! What the machine of a tiered partition looks at.
+
+use klamm_types::{LeaderEpoch, Offset, TierPointer, Timestamp};
+
+/// What the object store is for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TierMode {
+    /// Nothing is uploaded. What was uploaded earlier is still deleted.
+    Off,
+    /// It has the older records, and replicas may delete theirs.
+    Tiered,
+    /// It has a copy of a compacted log, for a restore.
+    Copy,
+}
+
+/// The settings of the topic and the broker. `None` is no limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TierSettings {
+    pub mode: TierMode,
+    /// `remote.log.copy.disable`
+    pub copy_disable: bool,
+    /// `retention.ms`, if the cleanup policy deletes.
+    pub retention_ms: Option<i64>,
+    /// `retention.bytes`, if the cleanup policy deletes.
+    pub retention_bytes: Option<u64>,
+    /// Records are uploaded once they have reached either lag, and at once if there is none.
+    pub copy_lag_ms: Option<i64>,
+    pub copy_lag_bytes: Option<u64>,
+    /// After this time records are uploaded although their segment is not rolled.
+    pub upload_interval_ms: i64,
+    /// The least time between two listings of the partition.
+    pub garbage_interval_ms: i64,
+    /// `file.delete.delay.ms`: how long reads of dead objects can go on.
+    pub delete_delay_ms: i64,
+    /// The first and the longest pause after a failed task.
+    pub retry_backoff_ms: (i64, i64),
+    /// A compacted log up to this size is always uploaded whole, which takes no more calls than adding to its copy.
+    pub whole_copy_bytes_max: u64,
+}
+
+impl TierSettings {
+    /// The defaults of a broker, for a topic without limits.
+    #[must_use]
+    pub const fn new(mode: TierMode) -> Self {
+        Self {
+            mode,
+            copy_disable: false,
+            retention_ms: None,
+            retention_bytes: None,
+            copy_lag_ms: None,
+            copy_lag_bytes: None,
+            upload_interval_ms: 3_600_000,
+            garbage_interval_ms: 3_600_000,
+            delete_delay_ms: 60_000,
+            retry_backoff_ms: (500, 30_000),
+            whole_copy_bytes_max: 1 << 20,
+        }
+    }
+
+    pub(super) fn uploads(&self) -> bool {
+        self.mode != TierMode::Off && !self.copy_disable
+    }
+}
+
+/// A segment on the local disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TierSegment {
+    pub base_offset: Offset,
+    pub end_offset: Offset,
+    pub size: u64,
+    pub max_timestamp: Timestamp,
+}
+
+/// The replica's log.
+#[derive(Clone, Copy, Debug)]
+pub struct TierLog<'a> {
+    pub log_start_offset: Offset,
+    pub local_start_offset: Offset,
+    pub last_stable_offset: Offset,
+    pub high_watermark: Offset,
+    /// Below this offset compaction may have removed tombstones and markers.
+    pub compacted_end: Offset,
+    /// Oldest first. The last one is active.
+    pub segments: &'a [TierSegment],
+}
+
+impl TierLog<'_> {
+    pub(super) fn size(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.size).sum()
+    }
+
+    /// The size of the segments that begin at or above `offset`.
+    pub(super) fn size_from(&self, offset: Offset) -> u64 {
+        let later = self.segments.iter().rev().take_while(|segment| segment.base_offset >= offset);
+        later.map(|segment| segment.size).sum()
+    }
+
+    /// The first segment with offsets from `offset` on, and whether it is rolled.
+    pub(super) fn segment_from(&self, offset: Offset) -> Option<(&TierSegment, bool)> {
+        let index = self.segments.partition_point(|segment| segment.end_offset <= offset);
+        Some((self.segments.get(index)?, index + 1 < self.segments.len()))
+    }
+}
+
+/// The present, for one replica. The caller reads its role first, then its log, then the pointer, then
+/// `metadata_offset`.
+#[derive(Clone, Copy, Debug)]
+pub struct TierView<'a> {
+    /// On a clock that never goes back.
+    pub now: Timestamp,
+    /// On the clock of records' timestamps.
+    pub wall: Timestamp,
+    pub settings: TierSettings,
+    /// `Some` while this replica leads. Its log then continues the records in the store.
+    pub leader_epoch: Option<LeaderEpoch>,
+    pub log: TierLog<'a>,
+    pub pointer: Option<TierPointer>,
+    /// The last offset of an image that has `pointer`, or a later one.
+    pub metadata_offset: Offset,
+    /// The last offset of the image on this broker's disk.
+    pub stored_metadata_offset: Offset,
+    /// The offset of a backup that was the newest while this cluster owned the bucket; `None` if none is known.
+    pub backup_offset: Option<Offset>,
+}
+
+impl TierView<'_> {
+    /// The first offset that is kept and not in the store.
+    #[must_use]
+    pub fn pending_start(&self) -> Offset {
+        self.pointer.map_or(Offset::ZERO, |pointer| pointer.end).max(self.log.log_start_offset)
+    }
+}

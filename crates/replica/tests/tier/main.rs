@@ -1,0 +1,7 @@
+//! The decisions of tiered storage, case by case.
+
+mod garbage;
+mod replica;
+mod retention;
+mod sweeper;
+mod uploads;
