@@ -8,6 +8,7 @@ use klamm_types::Timestamp;
 use crate::broker::Broker;
 use crate::partition::PartitionHandle;
 use crate::replica_manager::ReplicaManager;
+use crate::tier::TierService;
 
 /// The kind of an alarm. Its name is stable, and has a section in `docs/operate/findings.md`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -38,6 +39,14 @@ pub enum AlarmCode {
     CleanerPanicked,
     /// The dead letters of a share group cannot be written.
     DeadLettersFailing,
+    /// Uploads, remote retention or deletions of objects keep failing.
+    TieringFails,
+    /// Records have waited much longer for their upload than the settings say.
+    UploadsLate,
+    /// Some offsets are neither on a leader nor among its remote records.
+    TieredGap,
+    /// The newest backup of the metadata is much older than the settings say.
+    BackupLate,
 }
 
 impl AlarmCode {
@@ -55,6 +64,10 @@ impl AlarmCode {
         Self::FetchFailing,
         Self::CleanerPanicked,
         Self::DeadLettersFailing,
+        Self::TieringFails,
+        Self::UploadsLate,
+        Self::TieredGap,
+        Self::BackupLate,
     ];
 
     pub fn name(self) -> &'static str {
@@ -72,6 +85,10 @@ impl AlarmCode {
             Self::FetchFailing => "fetch-failing",
             Self::CleanerPanicked => "cleaner-panicked",
             Self::DeadLettersFailing => "dead-letters-failing",
+            Self::TieringFails => "tiering-fails",
+            Self::UploadsLate => "uploads-late",
+            Self::TieredGap => "tiered-gap",
+            Self::BackupLate => "backup-late",
         }
     }
 }
@@ -103,6 +120,7 @@ impl Broker {
         alarms.extend(self.repairs.alarms());
         alarms.extend(self.replicas().log_cleaner().alarms());
         alarms.extend(self.link_alarms());
+        alarms.extend(self.tier_service().into_iter().flat_map(TierService::alarms));
         let mut starts = self.alarm_starts.lock();
         let now = self.clock().wall();
         starts.retain(|code, _| alarms.iter().any(|alarm| alarm.code == *code));

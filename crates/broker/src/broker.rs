@@ -40,6 +40,7 @@ use crate::replica_manager::ReplicaManager;
 use crate::replication::fetcher::{FetcherConfig, MoveThrottle, ReplicaFetchers};
 use crate::replication::service::ReplicaService;
 use crate::storage::repair::Repairs;
+use crate::tier::TierService;
 
 pub use start::StartingBroker;
 
@@ -128,6 +129,7 @@ pub struct Broker {
     service: ReplicaService,
     fetchers: ReplicaFetchers,
     pub(crate) repairs: Repairs,
+    tiering: Option<Arc<TierService>>,
     clock: Clock,
     lease: SessionLease,
     isolation: watch::Receiver<Isolation>,
@@ -217,6 +219,12 @@ impl Broker {
         self.is_blocked.clone()
     }
 
+    /// The uploads and deletions in the object store; `None` if the broker has no store.
+    #[must_use]
+    pub fn tier_service(&self) -> Option<&TierService> {
+        self.tiering.as_deref()
+    }
+
     /// Ids for idempotent producers.
     #[must_use]
     pub fn producer_ids(&self) -> &Arc<ProducerIds> {
@@ -292,6 +300,9 @@ impl Broker {
         self.service.stop().await;
         self.fetchers.stop().await;
         self.repairs.stop().await;
+        if let Some(tiering) = &self.tiering {
+            tiering.stop().await;
+        }
         let closed = self.replicas.shut_down().await;
         self.lifecycle.stop().await;
         self.store.close().await;

@@ -1,10 +1,24 @@
 //! Tiered storage on a broker: the object store, and the tasks that write to it.
 
+mod bucket;
+mod deleted_topics;
+mod error;
+mod proposer;
+mod replica_task;
+mod report;
+mod service;
+mod upload;
+mod view;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use klamm_tier::{Remote, Store, TierConfig, TierLimits};
+
+pub use report::TierGauges;
+pub use service::TierService;
 
 /// What the parts of a broker share of tiered storage.
 #[derive(Debug)]
@@ -41,4 +55,14 @@ impl Tier {
         self.remote.set_quota(limits.fetch_bytes_per_second);
         self.limits.store(Arc::new(limits));
     }
+}
+
+fn millis(millis: i64) -> Duration {
+    Duration::from_millis(millis.max(1).unsigned_abs())
+}
+
+fn random() -> u64 {
+    // Each half has a few fixed bits, in different places.
+    let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+    high ^ low
 }

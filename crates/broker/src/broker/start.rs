@@ -34,6 +34,7 @@ use crate::replication::service::ReplicaService;
 use crate::storage::log_dirs::LogDirs;
 use crate::storage::repair::Repairs;
 use crate::supervision::essential;
+use crate::tier::TierService;
 
 /// A broker whose logs are open. It neither follows the metadata nor registers before [`start`](Self::start).
 pub struct StartingBroker {
@@ -158,6 +159,10 @@ impl StartingBroker {
         let Links { identity, clock, controller, metadata, replicas, peer_links } = links;
         let service = ReplicaService::new(identity, Arc::clone(&replicas) as _, options.silence_timeout_ms);
         let repairs = Repairs::start(Arc::clone(&replicas), peers, clock);
+        let tiering = TierService::new(&replicas, &metadata, &store, &controller);
+        if let Some(tiering) = &tiering {
+            tasks.spawn(essential("the uploads to the object store", Arc::clone(tiering).run()));
+        }
         Broker {
             metadata,
             store,
@@ -169,6 +174,7 @@ impl StartingBroker {
             service,
             fetchers,
             repairs,
+            tiering,
             clock,
             lease,
             isolation,

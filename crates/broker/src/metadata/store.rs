@@ -5,11 +5,13 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use klamm_log::fs::{LogFs, replace_file};
 use klamm_metadata::{MetadataImage, MetadataProvenance, position_to_pb};
 use klamm_rpc::{LogLimiter, NodeIdentity};
+use klamm_types::Offset;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -41,6 +43,8 @@ pub(crate) struct ImageStore {
     newest: watch::Sender<Arc<MetadataImage>>,
     /// What the disk has. Held during a write.
     written: Mutex<MetadataProvenance>,
+    /// Its last offset, for readers that must not wait for a write.
+    written_offset: AtomicI64,
     failures: LogLimiter,
 }
 
@@ -53,6 +57,7 @@ impl ImageStore {
             identity,
             newest: watch::Sender::default(),
             written: Mutex::new(MetadataProvenance::EMPTY),
+            written_offset: AtomicI64::new(-1),
             failures: LogLimiter::new(FAILURE_INTERVAL),
         });
         store.in_background(Self::load).await;
@@ -82,6 +87,11 @@ impl ImageStore {
     /// The newest image that this broker has ever applied.
     pub(crate) fn newest(&self) -> Arc<MetadataImage> {
         Arc::clone(&self.newest.borrow())
+    }
+
+    /// The last offset of the image on the disk; -1 before the first write.
+    pub(crate) fn written_offset(&self) -> Offset {
+        Offset(self.written_offset.load(Ordering::Acquire))
     }
 
     /// Keeps `image`, unless it is older than the stored one: after a start the broker replays the whole log.
@@ -134,6 +144,7 @@ impl ImageStore {
             let path = dir.path.join(ImageFile::NAME);
             let Err(error) = replace_file(self.fs.as_ref(), &path, &bytes) else {
                 *written = provenance;
+                self.written_offset.store(provenance.last_offset.0, Ordering::Release);
                 return true;
             };
             if let Some(held_back) = self.failures.take() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use klamm_replica::{DeletionError, DeletionId, DeletionRequest, Event};
-use klamm_types::Offset;
+use klamm_types::{LeaderEpoch, Offset};
 use tokio::sync::oneshot;
 
 use super::effects::StepIo;
@@ -52,6 +52,16 @@ impl PartitionHandle {
         }
         let begun = lock::write(self, move |this, state| begin_deletion(this, state, before, timeout));
         begun.unwrap_or_else(|_| known(Err(DeletionError::LogFailed.into())))
+    }
+
+    /// Raises the log start after remote records have expired, if this replica still leads in `epoch`.
+    pub(crate) fn advance_log_start(&self, epoch: LeaderEpoch, offset: Offset) {
+        self.step(move |this, state| {
+            if state.replica.is_leader() && state.replica.leader_epoch() == epoch {
+                let request = DeletionRequest { id: None, offset, deadline: this.now() };
+                this.run(state, Event::DeletionRequested(request), &mut StepIo::default());
+            }
+        });
     }
 
     /// Updates the replica's log start after retention has removed segments.

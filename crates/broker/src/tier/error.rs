@@ -1,0 +1,35 @@
+//! Why a task of tiered storage failed.
+
+use klamm_log::{ExportError, LogError};
+use klamm_tier::segment::FormatError;
+use klamm_tier::{OwnershipError, RemoteError, StoreError};
+
+use crate::controller::client::ControllerError;
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum BucketError {
+    #[error(transparent)]
+    Ownership(#[from] OwnershipError),
+    #[error("the metadata quorum has no id yet")]
+    NoQuorumId,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TaskError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Bucket(#[from] BucketError),
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    #[error(transparent)]
+    Export(#[from] ExportError),
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error(transparent)]
+    Format(#[from] FormatError),
+    #[error(transparent)]
+    Controller(#[from] ControllerError),
+    #[error("the broker is shutting down")]
+    Stopped,
+}

@@ -1,0 +1,300 @@
+//! What the replicas' tasks report, as gauges and alarms.
+
+use std::collections::BTreeMap;
+
+use klamm_replica::tier::{TierSegment, TierStatus, TierTask, TierView};
+use klamm_tier::TierLimits;
+use klamm_tier::segment::PartitionKey;
+use klamm_types::{Offset, Timestamp, TopicPartition};
+use parking_lot::Mutex;
+
+use super::TierService;
+use crate::alarms::{Alarm, AlarmCode};
+use crate::metrics::Counter;
+
+/// For how many task intervals a replica must fail before the alarm.
+const FAILING_INTERVALS: i64 = 2;
+/// How long an upload may be overdue before the alarm.
+const OVERDUE_MS_MAX: i64 = 15 * 60_000;
+
+/// Of the partitions that a broker leads, as of their last poll.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct TierGauges {
+    /// Those that are tiered or have been.
+    pub partitions: usize,
+    pub stored_bytes: u64,
+    /// An estimate of the committed records that the store lacks.
+    pub pending_bytes: u64,
+    /// How long the oldest of them has waited.
+    pub pending_ms: i64,
+    /// The same beyond the upload interval, without topics that have a copy lag.
+    pub overdue_ms: i64,
+    /// Replicas, also followers, whose last task failed.
+    pub failing_replicas: usize,
+    /// Since the start of the broker.
+    pub uploaded_segments: u64,
+    pub deleted_objects: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Reports {
+    by_replica: Mutex<BTreeMap<PartitionKey, Report>>,
+    pub(super) uploaded_segments: Counter,
+    pub(super) deleted_objects: Counter,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Report {
+    pub(super) partition: TopicPartition,
+    pub(super) backlog: Option<Backlog>,
+    pub(super) failure: Option<Failure>,
+}
+
+/// What a leader has uploaded, and what not.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Backlog {
+    status: TierStatus,
+    stored_bytes: u64,
+    pending_bytes: u64,
+    /// The first offset of an open transaction, if everything before it is uploaded.
+    blocked_at: Option<Offset>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Failure {
+    pub(super) activity: Activity,
+    pub(super) since: Timestamp,
+    pub(super) last: Timestamp,
+    pub(super) reason: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Activity {
+    Upload,
+    Retain,
+    Propose,
+    Collect,
+    Trim,
+}
+
+impl Activity {
+    pub(super) const fn of(task: &TierTask) -> Self {
+        match task {
+            TierTask::Upload(_) => Self::Upload,
+            TierTask::Retain { .. } => Self::Retain,
+            TierTask::Propose(_) => Self::Propose,
+            TierTask::Collect { .. } => Self::Collect,
+        }
+    }
+
+    pub(super) const fn text(self) -> &'static str {
+        match self {
+            Self::Upload => "upload records",
+            Self::Retain => "apply retention to remote records",
+            Self::Propose => "commit a change of remote records",
+            Self::Collect => "delete unused objects",
+            Self::Trim => "apply local retention",
+        }
+    }
+}
+
+impl Failure {
+    /// Whether the task would have been tried again by now, if it were still needed.
+    pub(super) fn is_over(&self, now: Timestamp, limits: &TierLimits) -> bool {
+        let retry_ms = limits.retry_backoff_max_ms.cast_signed().saturating_add(limits.task_interval_ms);
+        now.millis_since(self.last) > retry_ms.saturating_mul(2)
+    }
+}
+
+impl Backlog {
+    pub(super) fn new(view: &TierView<'_>, status: &TierStatus) -> Self {
+        let log = &view.log;
+        let start = view.pending_start();
+        // Within a segment, every offset counts the same.
+        let pending_part = |segment: &TierSegment| {
+            let pending =
+                start.max(segment.base_offset).distance_to(segment.end_offset.min(log.high_watermark));
+            let all = segment.base_offset.distance_to(segment.end_offset).max(1);
+            (u128::from(segment.size) * u128::from(pending) / u128::from(all)) as u64
+        };
+        let is_blocked = log.last_stable_offset <= start && log.last_stable_offset < log.high_watermark;
+        Self {
+            status: status.clone(),
+            stored_bytes: view.pointer.map_or(0, |pointer| pointer.bytes),
+            pending_bytes: status.pending_since.map_or(0, |_| log.segments.iter().map(pending_part).sum()),
+            blocked_at: is_blocked.then_some(log.last_stable_offset),
+        }
+    }
+
+    fn pending_ms(&self, now: Timestamp) -> i64 {
+        self.status.pending_since.map_or(0, |since| now.millis_since(since))
+    }
+
+    fn overdue_ms(&self, now: Timestamp) -> i64 {
+        self.status.due_at.map_or(0, |at| now.millis_since(at).max(0))
+    }
+}
+
+impl Reports {
+    pub(super) fn set(&self, key: PartitionKey, report: Option<Report>) {
+        let mut by_replica = self.by_replica.lock();
+        match report {
+            Some(report) => by_replica.insert(key, report),
+            None => by_replica.remove(&key),
+        };
+    }
+
+    fn gauges(&self, now: Timestamp) -> TierGauges {
+        let mut gauges = TierGauges {
+            uploaded_segments: self.uploaded_segments.get(),
+            deleted_objects: self.deleted_objects.get(),
+            ..TierGauges::default()
+        };
+        for report in self.by_replica.lock().values() {
+            gauges.failing_replicas += usize::from(report.failure.is_some());
+            let Some(backlog) = &report.backlog else { continue };
+            gauges.partitions += 1;
+            gauges.stored_bytes += backlog.stored_bytes;
+            gauges.pending_bytes += backlog.pending_bytes;
+            gauges.pending_ms = gauges.pending_ms.max(backlog.pending_ms(now));
+            gauges.overdue_ms = gauges.overdue_ms.max(backlog.overdue_ms(now));
+        }
+        gauges
+    }
+
+    /// One alarm of each kind names the worst replica: a store that is down affects them all.
+    fn alarms(&self, now: Timestamp, limits: &TierLimits) -> Vec<Alarm> {
+        let by_replica = self.by_replica.lock();
+        let failing_ms_max = limits.task_interval_ms.saturating_mul(FAILING_INTERVALS);
+        let failures =
+            by_replica.values().filter_map(|report| Some((&report.partition, report.failure.as_ref()?)));
+        let failing = failures.filter(|(_, failure)| now.millis_since(failure.since) >= failing_ms_max);
+        let backlogs = by_replica.values().filter_map(|report| Some((report, report.backlog.as_ref()?)));
+        let late = backlogs.clone().filter(|(report, backlog)| {
+            backlog.overdue_ms(now) > OVERDUE_MS_MAX
+                && report.failure.is_none()
+                && backlog.status.gap.is_none()
+        });
+        let mut alarms: Vec<_> =
+            backlogs.filter_map(|(report, backlog)| gap_alarm(&report.partition, backlog)).collect();
+        if let Some((partition, failure)) = failing.clone().min_by_key(|(_, failure)| failure.since) {
+            let message = format!(
+                "has failed to {} of {partition} for {} s{}: {}",
+                failure.activity.text(),
+                now.millis_since(failure.since) / 1_000,
+                others(failing.count()),
+                failure.reason
+            );
+            alarms.push(Alarm { code: AlarmCode::TieringFails, message });
+        }
+        if let Some((report, backlog)) = late.clone().max_by_key(|(_, backlog)| backlog.overdue_ms(now)) {
+            let message = format!(
+                "records of {} have waited {} min for their upload{}: {}",
+                report.partition,
+                backlog.pending_ms(now) / 60_000,
+                others(late.count()),
+                cause_of_delay(backlog, limits)
+            );
+            alarms.push(Alarm { code: AlarmCode::UploadsLate, message });
+        }
+        alarms
+    }
+}
+
+impl TierService {
+    #[must_use]
+    pub fn gauges(&self) -> TierGauges {
+        self.reports.gauges(self.clock.now())
+    }
+
+    pub(crate) fn alarms(&self) -> Vec<Alarm> {
+        self.reports.alarms(self.clock.now(), &self.tier.limits())
+    }
+}
+
+fn gap_alarm(partition: &TopicPartition, backlog: &Backlog) -> Option<Alarm> {
+    let gap = backlog.status.gap.as_ref()?;
+    let message = format!(
+        "offsets {} to {} of {partition} are neither on this leader nor among its remote records, so its uploads have \
+         stopped; elect a replica that has them, or delete the records before offset {}",
+        gap.start,
+        gap.end.0 - 1,
+        gap.end
+    );
+    Some(Alarm { code: AlarmCode::TieredGap, message })
+}
+
+fn cause_of_delay(backlog: &Backlog, limits: &TierLimits) -> String {
+    match (backlog.blocked_at, limits.copy_bytes_per_second) {
+        (Some(offset), _) => format!("a transaction is open since offset {offset}"),
+        (None, Some(rate)) => format!("remote.log.manager.copy.max.bytes.per.second is {rate}"),
+        (None, None) => "the store takes them more slowly than they arrive".to_owned(),
+    }
+}
+
+fn others(count: usize) -> String {
+    match count {
+        0 | 1 => String::new(),
+        2 => " (and 1 other partition)".to_owned(),
+        _ => format!(" (and {} other partitions)", count - 1),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_types::{PartitionId, TopicId, TopicName};
+
+    use super::*;
+
+    fn add(reports: &Reports, number: i32, backlog: Backlog, failure: Option<Failure>) {
+        let partition = TopicPartition::new(TopicName::new("t").unwrap(), PartitionId(number));
+        let key = PartitionKey::new(TopicId([1; 16]), partition.partition);
+        reports.set(key, Some(Report { partition, backlog: Some(backlog), failure }));
+    }
+
+    fn waiting(since: i64) -> Backlog {
+        let pending_since = Some(Timestamp(since));
+        let status = TierStatus { pending_since, due_at: Some(Timestamp(since + 60_000)), gap: None };
+        Backlog { status, pending_bytes: 5, ..Backlog::default() }
+    }
+
+    fn messages(reports: &Reports, now: i64) -> Vec<String> {
+        let alarms = reports.alarms(Timestamp(now), &TierLimits::default());
+        alarms.into_iter().map(|alarm| format!("{}: {}", alarm.code.name(), alarm.message)).collect()
+    }
+
+    #[test]
+    fn late_uploads_are_one_alarm_that_names_the_worst_partition_and_its_cause() {
+        let reports = Reports::default();
+        add(&reports, 0, waiting(1_000), None);
+        add(&reports, 1, Backlog { blocked_at: Some(Offset(7)), ..waiting(0) }, None);
+        assert_eq!(messages(&reports, 16 * 60_000), [""; 0]);
+        assert_eq!(
+            messages(&reports, 20 * 60_000),
+            ["uploads-late: records of t-1 have waited 20 min for their upload (and 1 other partition): a \
+              transaction is open since offset 7"]
+        );
+        let gauges = reports.gauges(Timestamp(100_000));
+        assert_eq!((gauges.pending_ms, gauges.overdue_ms, gauges.pending_bytes), (100_000, 40_000, 10));
+    }
+
+    #[test]
+    fn a_lasting_failure_or_a_gap_is_reported_in_place_of_the_delay_that_it_causes() {
+        let reports = Reports::default();
+        let failure = Failure {
+            activity: Activity::Upload,
+            since: Timestamp(0),
+            last: Timestamp(0),
+            reason: "503".to_owned(),
+        };
+        add(&reports, 0, waiting(0), Some(failure));
+        assert_eq!(messages(&reports, 59_999), [""; 0]);
+        let mut with_gap = waiting(0);
+        with_gap.status.gap = Some(Offset(10)..Offset(15));
+        add(&reports, 1, with_gap, None);
+        let found = messages(&reports, 3_600_000);
+        assert_eq!(found.len(), 2, "{found:?}");
+        assert!(found[0].starts_with("tiered-gap: offsets 10 to 14 of t-1"), "{found:?}");
+        assert_eq!(found[1], "tiering-fails: has failed to upload records of t-0 for 3600 s: 503");
+    }
+}

@@ -1,0 +1,140 @@
+//! Shows a replica to its state machine, and carries out the effects on its log.
+
+use klamm_log::{Freshness, Log, LogError};
+use klamm_metadata::{METADATA_VERSION, TIER_LEVEL, is_always_copied};
+use klamm_replica::tier::{
+    TierEffect, TierLog, TierMode, TierSegment, TierSettings, TierTask, TierView, Tiering,
+};
+use klamm_tier::TierLimits;
+use klamm_types::{Offset, Timestamp};
+
+use super::TierService;
+use super::report::Backlog;
+use crate::partition::PartitionHandle;
+
+/// The result of a poll.
+#[derive(Default)]
+pub(super) struct Polled {
+    pub(super) task: Option<TierTask>,
+    /// `None` unless the replica leads.
+    pub(super) backlog: Option<Backlog>,
+    pub(super) log_error: Option<LogError>,
+}
+
+pub(super) fn mode(partition: &PartitionHandle) -> TierMode {
+    let config = partition.log().config();
+    if is_always_copied(&partition.partition().topic) {
+        return TierMode::Copy;
+    }
+    match (config.remote.storage_enable, config.cleanup_policy.compact) {
+        (false, _) => TierMode::Off,
+        (true, false) => TierMode::Tiered,
+        (true, true) => TierMode::Copy,
+    }
+}
+
+pub(super) fn settings(partition: &PartitionHandle, limits: &TierLimits) -> TierSettings {
+    let config = partition.log().config();
+    let deletes = config.cleanup_policy.delete;
+    let is_internal = is_always_copied(&partition.partition().topic);
+    TierSettings {
+        copy_disable: config.remote.copy_disable && !is_internal,
+        retention_ms: config.retention_ms.filter(|_| deletes),
+        retention_bytes: config.retention_bytes.filter(|_| deletes),
+        copy_lag_ms: config.remote_copy_lag_ms(),
+        copy_lag_bytes: config.remote_copy_lag_bytes(),
+        upload_interval_ms: if is_internal { limits.backup_interval_ms } else { limits.upload_interval_ms },
+        garbage_interval_ms: limits.garbage_interval_ms,
+        delete_delay_ms: config.file_delete_delay_ms,
+        retry_backoff_ms: (limits.retry_backoff_ms.cast_signed(), limits.retry_backoff_max_ms.cast_signed()),
+        ..TierSettings::new(mode(partition))
+    }
+}
+
+/// Polls `machine`, and again if that has moved the log start. May wait for the disk.
+pub(super) fn poll(service: &TierService, partition: &PartitionHandle, machine: &mut Tiering) -> Polled {
+    let mut polled = Polled::default();
+    // Until the cluster is upgraded, the controller would reject the pointers of internal topics.
+    if service.replicas.image().features.level(METADATA_VERSION) < TIER_LEVEL {
+        return polled;
+    }
+    let log = partition.log();
+    let mut effects = Vec::new();
+    for _ in 0..2 {
+        let log_start = log.log_start_offset();
+        match show(service, partition, machine, &mut effects) {
+            Ok(backlog) => polled.backlog = backlog,
+            Err(error) => polled.log_error = Some(error),
+        }
+        for effect in effects.drain(..) {
+            match effect {
+                TierEffect::AdvanceLogStart { leader_epoch, offset } => {
+                    partition.advance_log_start(leader_epoch, offset);
+                }
+                TierEffect::Trim(pointer) => {
+                    polled.log_error = log.trim_local(&pointer, service.clock.wall()).err();
+                }
+                TierEffect::FindBackup => service.bucket.find_backup(),
+                TierEffect::Start(task) => polled.task = Some(task),
+            }
+        }
+        if log.log_start_offset() == log_start {
+            break;
+        }
+    }
+    polled
+}
+
+fn show(
+    service: &TierService,
+    partition: &PartitionHandle,
+    machine: &mut Tiering,
+    effects: &mut Vec<TierEffect>,
+) -> Result<Option<Backlog>, LogError> {
+    let wall = service.clock.wall();
+    let role = partition.role();
+    let log = partition.log();
+    let last_stable_offset = log.last_stable_offset();
+    let high_watermark = log.high_watermark();
+    let segments = segments(log)?;
+    let log = TierLog {
+        // In this order, a log start that moves meanwhile does not look like a gap.
+        local_start_offset: log.local_start_offset(),
+        log_start_offset: log.log_start_offset(),
+        last_stable_offset,
+        high_watermark,
+        compacted_end: if role.is_leader { compacted_end(log, wall)? } else { Offset::ZERO },
+        segments: &segments,
+    };
+    let pointer = partition.tier_pointer();
+    let image = service.replicas.image();
+    let view = TierView {
+        now: service.clock.now(),
+        wall,
+        settings: settings(partition, &service.tier.limits()),
+        leader_epoch: role.is_leader.then_some(role.leader_epoch),
+        log,
+        pointer,
+        metadata_offset: image.provenance.last_offset,
+        stored_metadata_offset: service.image_store.written_offset(),
+        backup_offset: service.bucket.backup_offset(&image),
+    };
+    machine.poll(&view, effects);
+    Ok(role.is_leader.then(|| Backlog::new(&view, machine.status())))
+}
+
+fn segments(log: &Log) -> Result<Vec<TierSegment>, LogError> {
+    let segments = log.local_segments()?.into_iter().map(|segment| TierSegment {
+        base_offset: segment.base_offset,
+        end_offset: segment.end_offset,
+        size: segment.size,
+        max_timestamp: segment.max_timestamp,
+    });
+    Ok(segments.collect())
+}
+
+/// The log knows what it has removed only since its start. Before that, it may have been anything that is cleaned.
+fn compacted_end(log: &Log, wall: Timestamp) -> Result<Offset, LogError> {
+    let cleaned = log.cleanable_range(wall)?.map_or(Offset::ZERO, |range| range.first_dirty_offset);
+    Ok(cleaned.max(Freshness(log).removed_end()))
+}
