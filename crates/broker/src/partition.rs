@@ -68,7 +68,7 @@ pub use lease::SessionLease;
 pub(crate) use lock::{awaits_disk, is_on};
 pub use offsets::{ListedOffset, OffsetQuery};
 pub use ports::{FetchOutcome, FollowerFetches, IsrProposals};
-pub use read::{PartitionRead, ReadFrom, ReadIsolation, ReadRequest};
+pub use read::{PartitionRead, ReadFrom, ReadIsolation, ReadRequest, RecordSlice, RemoteReader};
 pub use reader::{PartitionReader, PartitionTraffic};
 pub(crate) use replication::set_unreachable;
 pub use role::Role;

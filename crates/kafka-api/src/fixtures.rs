@@ -6,4 +6,5 @@ pub(crate) mod groups;
 pub(crate) mod malformed;
 pub(crate) mod share_state;
 pub(crate) mod share_store;
+pub(crate) mod tiered;
 pub(crate) mod transactions;

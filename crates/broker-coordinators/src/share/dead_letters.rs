@@ -31,7 +31,7 @@ use klamm_types::{Backoff, ErrorCode, PartitionId, TopicId, TopicName};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use self::letters::{LetterBatch, PendingLetters};
+use self::letters::{LetterBatch, Originals, PendingLetters};
 use self::target::{TOPIC_ENABLE, Target};
 use super::calls::call_broker;
 use crate::internal_topic::error_of;
@@ -72,6 +72,8 @@ enum DeadLetterError {
     Append { topic: TopicName, partition: PartitionId, reason: String },
     #[error("the records cannot be read: {0}")]
     Read(#[from] ReadError),
+    #[error("the records cannot be read: {0}")]
+    Remote(#[from] klamm_broker::partition::ReadFailure),
     #[error("the records cannot be read: {0}")]
     Damaged(#[from] klamm_record::BatchError),
     #[error("the letters cannot be encoded: {0}")]
@@ -249,11 +251,13 @@ impl DeadLetters {
         pending: &PendingLetters,
         bytes_max: &mut usize,
     ) -> Result<u64, DeadLetterError> {
-        let replica = target.copies_records.then(|| self.0.replicas.partition(key.topic_id, key.partition));
-        let replica = replica.transpose().map_err(|_| DeadLetterError::SourceUnavailable)?;
+        let originals = match target.copies_records {
+            true => Some(Originals::load(&self.0.replicas, key, pending).await?),
+            false => None,
+        };
         let batch = LetterBatch::new(key, source, self.0.clock.wall(), *bytes_max);
         let pending = pending.clone();
-        let building = move || batch.build(&pending, replica.as_ref().map(|replica| &**replica.log()));
+        let building = move || batch.build(&pending, originals.as_ref());
         let built = tokio::task::spawn_blocking(building).await;
         let (batch, count) = built.map_err(|_| DeadLetterError::SourceUnavailable)??;
         let letters = pb::DeadLetters {

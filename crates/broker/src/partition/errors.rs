@@ -2,6 +2,7 @@
 
 use klamm_log::{ProducerError, ReadError};
 use klamm_replica::{AppendError, DeletionError};
+use klamm_tier::RemoteError;
 use klamm_types::{BrokerId, LeaderEpoch, Offset};
 
 /// Why an append was not acknowledged.
@@ -79,6 +80,12 @@ pub enum ReadFailure {
     /// The log could not.
     #[error(transparent)]
     Log(#[from] ReadError),
+    /// The records are on their way from the object store.
+    #[error("the records are being fetched from the object store")]
+    Loading,
+    /// The last attempt to fetch them has failed.
+    #[error(transparent)]
+    Store(#[from] RemoteError),
     /// A new leader does not know yet up to where the partition is committed. Kafka: OFFSET_NOT_AVAILABLE.
     #[error(
         "the latest offset is not known yet: committed is {high_watermark}, the epoch began at {epoch_start}"

@@ -14,11 +14,11 @@ pub enum OffsetQuery {
     Latest,
     /// The record with the largest timestamp (-3, KIP-734).
     MaxTimestamp,
-    /// The first offset on this disk (-4, KIP-405): the log start, as nothing is kept elsewhere.
+    /// The first offset on this disk (-4, KIP-405).
     EarliestLocal,
-    /// The last offset in remote storage (-5, KIP-1005): there is none.
+    /// The last offset in remote storage (-5, KIP-1005).
     LatestTiered,
-    /// The first offset that is not in remote storage yet (-6, KIP-1023): there is none.
+    /// The first offset that is not in remote storage yet (-6, KIP-1023).
     EarliestPendingUpload,
     /// The first record of this time or later.
     At(Timestamp),
@@ -46,8 +46,9 @@ impl PartitionReader {
     /// [`OffsetQuery::At`] and [`OffsetQuery::MaxTimestamp`].
     ///
     /// # Errors
-    /// [`ReadFailure`]; [`ReadFailure::OffsetNotAvailable`] for all queries except the earliest offset, if a new
-    /// leader does not know yet what is committed.
+    /// [`ReadFailure`]; [`ReadFailure::OffsetNotAvailable`] for all queries except the earliest offsets, if a new
+    /// leader does not know yet what is committed. [`ReadError::Remote`](klamm_log::ReadError::Remote) if a
+    /// [`RemoteReader`](super::RemoteReader) must search.
     pub fn list_offset(
         &self,
         query: OffsetQuery,
@@ -58,18 +59,17 @@ impl PartitionReader {
         role.check(leader_epoch, ReadFrom::Leader)?;
         self.check_lease(self.now())?;
         let bounds = self.bounds();
-        let end = match isolation {
-            ReadIsolation::ReadUncommitted => bounds.high_watermark,
-            ReadIsolation::ReadCommitted => bounds.last_stable_offset,
-        };
+        let end = isolation.end_of(&bounds);
         let log = &self.log;
         match query {
-            OffsetQuery::Earliest | OffsetQuery::EarliestLocal => {
-                let offset = bounds.log_start_offset;
-                let epoch = log.leader_epochs().epoch_at(offset).unwrap_or(LeaderEpoch::NONE);
-                return Ok(Some(ListedOffset { timestamp: Timestamp::NONE, offset, leader_epoch: epoch }));
+            OffsetQuery::Earliest => return Ok(Some(self.listed(bounds.log_start_offset))),
+            OffsetQuery::EarliestLocal => {
+                return Ok(Some(self.listed(log.local_start_offset().min(bounds.high_watermark))));
             }
-            OffsetQuery::LatestTiered | OffsetQuery::EarliestPendingUpload => return Ok(None),
+            OffsetQuery::LatestTiered | OffsetQuery::EarliestPendingUpload => {
+                let offset = self.upload_offset(query, bounds.log_start_offset);
+                return Ok(offset.filter(|offset| *offset < end).map(|offset| self.listed(offset)));
+            }
             OffsetQuery::Latest | OffsetQuery::MaxTimestamp | OffsetQuery::At(_) => {}
         }
         let (high_watermark, epoch_start) = (bounds.high_watermark, role.epoch_start_offset);
@@ -85,6 +85,26 @@ impl PartitionReader {
             }
         };
         Ok(found.filter(|found| found.offset < end).map(ListedOffset::from))
+    }
+
+    fn listed(&self, offset: Offset) -> ListedOffset {
+        let leader_epoch = self.log.leader_epochs().epoch_at(offset).unwrap_or(LeaderEpoch::NONE);
+        ListedOffset { timestamp: Timestamp::NONE, offset, leader_epoch }
+    }
+
+    /// The offset before or after the end of the uploads. A compacted topic has neither: clients never read its copy.
+    fn upload_offset(&self, query: OffsetQuery, log_start: Offset) -> Option<Offset> {
+        if !self.log.config().trims_locally() {
+            return None;
+        }
+        // As in Kafka, the end counts even after retention has removed all that was uploaded.
+        let pointer =
+            self.tier_pointer().filter(|pointer| !pointer.is_copy && pointer.last_epoch != LeaderEpoch::NONE);
+        let end = pointer.map(|pointer| pointer.end);
+        match query {
+            OffsetQuery::LatestTiered => end.map(|end| end.plus(-1)),
+            _ => Some(end.map_or(log_start, |end| end.max(log_start))),
+        }
     }
 
     /// The end of `epoch` in this log (OffsetForLeaderEpoch, KIP-101, KIP-279); `None` if unknown.

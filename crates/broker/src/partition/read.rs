@@ -1,9 +1,14 @@
 //! Reading for consumers. No lock is taken.
 
+mod remote;
+mod slice;
+
 use klamm_log::{FetchIsolation, ReadError, ReadOutcome};
 use klamm_types::{EpochEndOffset, LeaderEpoch, Offset};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+pub use self::remote::RemoteReader;
+pub use self::slice::RecordSlice;
 use super::{PartitionReader, ReadFailure};
 
 /// How far a consumer may see.
@@ -56,6 +61,22 @@ impl ReadIsolation {
             Self::ReadCommitted => FetchIsolation::LastStable,
         }
     }
+
+    /// The end of what a consumer may see.
+    pub(super) fn end_of(self, bounds: &ReadOutcome) -> Offset {
+        match self {
+            Self::ReadUncommitted => bounds.high_watermark,
+            Self::ReadCommitted => bounds.last_stable_offset,
+        }
+    }
+}
+
+impl ReadRequest {
+    /// The same read after a gap that ends at `offset`. The consumer's epoch says nothing about the gap.
+    fn continued_at(&self, offset: Offset) -> Self {
+        let last_fetched_epoch = self.last_fetched_epoch.filter(|_| offset == self.offset);
+        Self { offset, last_fetched_epoch, ..*self }
+    }
 }
 
 impl PartitionReader {
@@ -63,7 +84,8 @@ impl PartitionReader {
     ///
     /// # Errors
     /// [`ReadFailure::NotServing`]; [`ReadFailure::Log`], with
-    /// [`ReadError::OutOfRange`](klamm_log::ReadError::OutOfRange) for an offset outside of the log.
+    /// [`ReadError::OutOfRange`](klamm_log::ReadError::OutOfRange) for an offset outside of the log, and with
+    /// [`ReadError::Remote`] for one that a [`RemoteReader`] must read.
     pub fn read(&self, request: &ReadRequest) -> Result<PartitionRead, ReadFailure> {
         let read = self.read_ahead(request)?;
         self.count_bytes_out(read.outcome.slice.as_ref().map_or(0, klamm_log::LogSlice::len));
@@ -86,7 +108,9 @@ impl PartitionReader {
                 .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
         let read = if may_block { tokio::task::block_in_place(read) } else { read() };
         let mut outcome = match read {
-            Err(ReadError::OutOfRange { .. }) if diverging.is_some() => self.bounds(),
+            Err(ReadError::OutOfRange { .. } | ReadError::Remote { .. }) if diverging.is_some() => {
+                self.bounds()
+            }
             outcome => outcome?,
         };
         if diverging.is_some() {
@@ -125,11 +149,17 @@ impl PartitionReader {
         let high_watermark = log.high_watermark().min(log_end_offset);
         ReadOutcome {
             slice: None,
-            log_start_offset: log.log_start_offset().min(high_watermark),
+            log_start_offset: self.log_start_offset().min(high_watermark),
             high_watermark,
             last_stable_offset: log.last_stable_offset().min(high_watermark),
             log_end_offset,
             aborted: Vec::new(),
         }
+    }
+
+    /// The log's start follows the pointer's a moment later. Remote records below the pointer's are gone already.
+    fn log_start_offset(&self) -> Offset {
+        let Some(remote) = self.log.remote_offsets() else { return self.log.log_start_offset() };
+        self.tier_pointer().map_or(remote.start, |pointer| pointer.start.clamp(remote.start, remote.end))
     }
 }

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
+use klamm_broker::partition::RecordSlice;
 use klamm_log::LogSlice;
 use klamm_log::fs::{LogFile, read_up_to_at};
 use klamm_protocol::{External, Payload, Records};
@@ -18,14 +19,16 @@ pub struct FilePayloads(Vec<LogSlice>);
 
 impl FilePayloads {
     /// Adds a slice, and returns the records that refer to it in the response.
-    pub(crate) fn add(&mut self, slice: LogSlice) -> Records {
-        let records = Records::external(self.0.len() as u64, slice.len());
-        self.0.push(slice);
-        records
+    pub(crate) fn add(&mut self, slice: RecordSlice) -> Records {
+        Records::One(self.add_part(slice))
     }
 
     /// Adds a slice, and returns the part of a response's records that refers to it.
-    pub(crate) fn add_part(&mut self, slice: LogSlice) -> Payload {
+    pub(crate) fn add_part(&mut self, slice: RecordSlice) -> Payload {
+        let slice = match slice {
+            RecordSlice::Local(slice) => slice,
+            RecordSlice::Remote(bytes) => return Payload::Bytes(bytes),
+        };
         let external = External { token: self.0.len() as u64, len: slice.len() };
         self.0.push(slice);
         Payload::External(external)

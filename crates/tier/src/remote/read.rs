@@ -32,6 +32,8 @@ const RUNS_MIN: usize = 8192;
 pub struct RemoteRead {
     /// They count against the cache until they are dropped. Empty if the first batch is too large, or there is none.
     pub records: Bytes,
+    /// The size of their chunk, all of which they keep in the cache.
+    pub held_bytes: usize,
     /// The aborted transactions that overlap them, by first offset.
     pub aborted: Vec<AbortedTxn>,
     /// Where the next read begins.
@@ -133,8 +135,10 @@ impl Walk<'_> {
                 ChunkSlice::Batches { bytes, end } => {
                     chunk.pin((end < chunk.end().min(selection.offsets.end)).then_some(pin));
                     let aborted = if bytes.is_empty() { Vec::new() } else { chunk.aborted_in(start..end) };
+                    let held_bytes = if bytes.is_empty() { 0 } else { chunk.weight() };
                     return Ok(RemoteRead {
                         records: chunk.into_bytes(bytes),
+                        held_bytes,
                         aborted,
                         end,
                         last_empty: None,
@@ -152,6 +156,7 @@ impl Walk<'_> {
         }
         Ok(RemoteRead {
             records: Bytes::new(),
+            held_bytes: 0,
             aborted: Vec::new(),
             end: selection.offsets.start,
             last_empty: hidden,

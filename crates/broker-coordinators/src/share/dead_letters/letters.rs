@@ -1,9 +1,13 @@
 //! Builds a record batch of dead letters, in Kafka's format.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
+use bytes::Bytes;
+use klamm_broker::partition::{ReadFailure, RemoteReader};
+use klamm_broker::{PartitionHandle, ReplicaManager};
 use klamm_coordinator::share::{DeadLetterRange, ShareKey};
-use klamm_log::{FetchIsolation, Log, ReadError};
+use klamm_log::{FetchIsolation, ReadError};
 use klamm_record::{BatchBuilder, Batches, Compression, NewRecord, Record, RecordBatch};
 use klamm_types::{Offset, Timestamp, TopicName};
 
@@ -46,6 +50,63 @@ impl PendingLetters {
     }
 }
 
+/// Where the letters get the keys and values of their records.
+pub(super) struct Originals {
+    replica: PartitionHandle,
+    /// All batches of these offsets, from the object store. No thread may wait for the store, so they are read first.
+    remote: Option<(Range<Offset>, Bytes)>,
+}
+
+impl Originals {
+    /// Waits for the object store if it has the record of the first letter.
+    pub(super) async fn load(
+        replicas: &ReplicaManager,
+        key: &ShareKey,
+        pending: &PendingLetters,
+    ) -> Result<Self, DeadLetterError> {
+        let replica = replicas.partition(key.topic_id, key.partition);
+        let replica = replica.map_err(|_| DeadLetterError::SourceUnavailable)?;
+        let mut remote = None;
+        if let Some((first, _)) = pending.iter().next()
+            && let Some(offsets) = replica.log().remote_offsets().filter(|offsets| offsets.contains(&first))
+            && let Some(reader) = replicas.tier().map(RemoteReader::new)
+        {
+            remote = Some(match reader.read(&replica, first..offsets.end, BATCH_BYTES_TARGET).await {
+                Ok(read) => (first..read.end, read.records),
+                Err(ReadFailure::Log(ReadError::OutOfRange { log_start_offset, .. })) => {
+                    (first..log_start_offset, Bytes::new())
+                }
+                Err(failure) => return Err(failure.into()),
+            });
+        }
+        Ok(Self { replica, remote })
+    }
+
+    /// The batch with `offset`, or the first one after it. `None` if the record has been deleted.
+    fn batch<'a>(
+        &'a self,
+        offset: Offset,
+        buffer: &'a mut Vec<u8>,
+    ) -> Result<Option<RecordBatch<'a>>, DeadLetterError> {
+        if let Some((_, batches)) = self.remote.as_ref().filter(|(offsets, _)| offsets.contains(&offset)) {
+            return Ok(Batches::new(batches).flatten().find(|batch| batch.last_offset() >= offset));
+        }
+        let log = self.replica.log();
+        // A new leader's high watermark may be below records that its predecessor has delivered.
+        let slice = match log.read(offset, 1, FetchIsolation::LogEnd) {
+            Ok(outcome) => outcome.slice,
+            Err(ReadError::OutOfRange { .. }) => None,
+            Err(error) => return Err(error.into()),
+        };
+        let Some(slice) = slice else { return Ok(None) };
+        slice.read_into(buffer)?;
+        let checked = Batches::new(buffer)
+            .next()
+            .map(|batch| batch.and_then(|batch| batch.verify_crc().map(|()| batch)));
+        Ok(checked.transpose().inspect_err(|_| log.suspect(offset))?)
+    }
+}
+
 pub(super) struct LetterBatch {
     builder: BatchBuilder,
     key: ShareKey,
@@ -62,22 +123,32 @@ impl LetterBatch {
     }
 
     /// Adds as many of the first pending letters as fit, and at least one. Returns the batch and their number. With
-    /// `log`, the letters have the keys and values of their records, which are read from the disk.
+    /// `originals`, the letters have the keys and values of their records, which may be read from the disk.
     pub(super) fn build(
         mut self,
         pending: &PendingLetters,
-        log: Option<&Log>,
+        originals: Option<&Originals>,
     ) -> Result<(Vec<u8>, u64), DeadLetterError> {
-        self.fill(pending, log)?;
+        self.fill(pending, originals)?;
         let count = self.builder.record_count().unsigned_abs().into();
         Ok((self.builder.build()?, count))
     }
 
-    fn fill(&mut self, pending: &PendingLetters, log: Option<&Log>) -> Result<(), DeadLetterError> {
+    fn fill(
+        &mut self,
+        pending: &PendingLetters,
+        originals: Option<&Originals>,
+    ) -> Result<(), DeadLetterError> {
         let mut letters = pending.iter().peekable();
         let mut buffer = Vec::new();
         while let Some(&(first, _)) = letters.peek() {
-            let batch = log.map(|log| read_batch(log, first, &mut buffer)).transpose()?.flatten();
+            let batch = match originals.map(|originals| originals.batch(first, &mut buffer)).transpose() {
+                // The next batch of letters begins by loading it.
+                Err(DeadLetterError::Read(ReadError::Remote { .. })) if self.builder.record_count() > 0 => {
+                    break;
+                }
+                batch => batch?.flatten(),
+            };
             let end = batch.as_ref().map_or(first, |batch| batch.next_offset()).max(first.next());
             let copied = batch.filter(|batch| !batch.attributes().is_control());
             let mut records = copied.and_then(|batch| batch.records(DECOMPRESSED_BYTES_MAX).ok());
@@ -126,23 +197,4 @@ impl LetterBatch {
         self.builder.append(if size <= self.bytes_max { &letter } else { &bare })?;
         Ok(true)
     }
-}
-
-/// The batch with `offset`, or the first one after it. `None` if the record has been deleted.
-fn read_batch<'a>(
-    log: &Log,
-    offset: Offset,
-    buffer: &'a mut Vec<u8>,
-) -> Result<Option<RecordBatch<'a>>, DeadLetterError> {
-    // A new leader's high watermark may be below records that its predecessor has delivered.
-    let slice = match log.read(offset, 1, FetchIsolation::LogEnd) {
-        Ok(outcome) => outcome.slice,
-        Err(ReadError::OutOfRange { .. }) => None,
-        Err(error) => return Err(error.into()),
-    };
-    let Some(slice) = slice else { return Ok(None) };
-    slice.read_into(buffer)?;
-    let checked =
-        Batches::new(buffer).next().map(|batch| batch.and_then(|batch| batch.verify_crc().map(|()| batch)));
-    Ok(checked.transpose().inspect_err(|_| log.suspect(offset))?)
 }

@@ -182,6 +182,8 @@ impl Pass<'_> {
         match self.read(lack) {
             // The log start has just moved, which the next step notices.
             Err(ReadFailure::Log(ReadError::OutOfRange { .. })) => self.step(None),
+            // All fetches are woken after the load. Passing the turn on now would only make them spin.
+            Err(failure @ (ReadFailure::Loading | ReadFailure::Store(_))) => Err(failure.into()),
             Err(failure) => {
                 // Another fetch may wait for this one to pass its turn on.
                 self.lease.served.readiness.turn.notify_one();
@@ -197,6 +199,7 @@ impl Pass<'_> {
                 let read = |from| Run::read(&self.lease.served, from, bytes_max, isolation);
                 let run = match read(start) {
                     Ok(run) if run.offsets.contains(&offset) => run,
+                    Err(ReadFailure::Loading) => return Err(ReadFailure::Loading),
                     // The log has changed since `start` was noted.
                     _ if start < offset => read(offset)?,
                     outcome => outcome?,

@@ -2,10 +2,13 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use klamm_broker::partition::{ReadFailure, ReadFrom, ReadIsolation, ReadRequest};
+use klamm_broker::partition::{
+    PartitionRead, ReadFailure, ReadFrom, ReadIsolation, ReadRequest, RecordSlice, RemoteReader,
+};
 use klamm_coordinator::share::partition::{DELIVER_AT_HEADER, Delays};
-use klamm_log::{AbortedTxn, LogSlice, ReadError};
+use klamm_log::{AbortedTxn, ReadError};
 use klamm_record::{BatchHeader, Batches, Codec, RecordBatch};
 use klamm_types::{Offset, Timestamp};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -14,7 +17,8 @@ use super::served::ServedPartition;
 
 /// A read at a new place takes one batch. Each read that continues it takes more, between these bounds.
 const READ_AHEAD_BYTES: Range<usize> = 16 << 10..256 << 10;
-/// How long unused batches are kept, in milliseconds. They keep their file open, even if it is deleted.
+/// How long unused batches are kept, in milliseconds. They keep their file open, even if it is deleted, or their
+/// room in the cache of the object store.
 const KEPT_MS: i64 = 1_000;
 /// A search for due times takes no further batch once it has this many records.
 const SEARCHED_RECORDS_MAX: i64 = 20_000;
@@ -37,7 +41,7 @@ pub(super) struct Batch {
 pub(super) struct Run {
     pub(super) offsets: Range<Offset>,
     /// `None` if compaction has removed all batches.
-    slice: Option<LogSlice>,
+    slice: Option<RecordSlice>,
     batches: Vec<Batch>,
     /// The size limit of the read.
     bytes_max: usize,
@@ -76,9 +80,9 @@ impl Run {
             leader_epoch: Some(served.leader_epoch),
             last_fetched_epoch: None,
         };
-        let mut outcome = served.replica.read_ahead(&request)?.outcome;
+        let (PartitionRead { mut outcome, .. }, slice) = read_either_tier(served, &request)?;
         outcome.aborted.sort_unstable_by_key(|txn| (txn.producer_id, txn.first_offset));
-        let headers = outcome.slice.as_ref().map(LogSlice::batch_headers).transpose()?.unwrap_or_default();
+        let headers = slice.as_ref().map(RecordSlice::batch_headers).transpose()?.unwrap_or_default();
         let mut position = 0;
         let batches = headers.iter().map(|header| {
             let start = position;
@@ -101,7 +105,7 @@ impl Run {
             (None, ReadIsolation::ReadCommitted) => outcome.last_stable_offset,
         };
         let start_offset = batches.first().map_or(offset, |batch| batch.first.min(offset));
-        Ok(Self { offsets: start_offset..end_offset, slice: outcome.slice, batches, bytes_max })
+        Ok(Self { offsets: start_offset..end_offset, slice, batches, bytes_max })
     }
 
     /// The batches that end at or after `offset`.
@@ -114,7 +118,7 @@ impl Run {
         self.batches.last().map_or(0, |batch| batch.bytes.end)
     }
 
-    pub(super) fn part(&self, bytes: Range<usize>) -> Option<LogSlice> {
+    pub(super) fn part(&self, bytes: Range<usize>) -> Option<RecordSlice> {
         self.slice.as_ref().map(|slice| slice.part(bytes))
     }
 
@@ -129,8 +133,9 @@ impl Run {
         due_times.offsets = first.first..first.first;
         blocking(|| {
             let slice = self.part(first.bytes.start..last.bytes.end);
-            let bytes = slice.as_ref().map(LogSlice::to_vec).transpose()?.unwrap_or_default();
-            for (batch, known) in Batches::new(&bytes).flatten().zip(wanted) {
+            let mut buffer = Vec::new();
+            let bytes = slice.as_ref().map(|slice| slice.read(&mut buffer)).transpose()?.unwrap_or_default();
+            for (batch, known) in Batches::new(bytes).flatten().zip(wanted) {
                 if known.is_deliverable {
                     add_due_times(&batch, delays, &mut due_times.times);
                 }
@@ -139,6 +144,33 @@ impl Run {
             Ok(due_times)
         })
     }
+}
+
+/// If the records are not in the cache of the object store yet, the waiting fetches are woken when they may be.
+fn read_either_tier(
+    served: &ServedPartition,
+    request: &ReadRequest,
+) -> Result<(PartitionRead, Option<RecordSlice>), ReadFailure> {
+    let remote = match (served.replica.read_ahead(request), served.service.replicas.tier()) {
+        (Err(ReadFailure::Log(ReadError::Remote { .. })), Some(tier)) => RemoteReader::new(tier),
+        (local, _) => {
+            let mut read = local?;
+            let slice = read.outcome.slice.take().map(RecordSlice::Local);
+            return Ok((read, slice));
+        }
+    };
+    let read = remote.try_read(&served.replica, request, true);
+    if matches!(read, Err(ReadFailure::Loading | ReadFailure::Store(_)))
+        && !served.readiness.awaits_store.swap(true, Ordering::AcqRel)
+    {
+        let readiness = Arc::clone(&served.readiness);
+        tokio::spawn(async move {
+            remote.woken().await;
+            readiness.awaits_store.store(false, Ordering::Release);
+            readiness.wake_all();
+        });
+    }
+    read
 }
 
 /// `aborted` is ordered by producer, then by first offset.

@@ -12,6 +12,12 @@ pub enum ShareError {
     NotLeader,
     #[error("the log of the partition cannot be read")]
     Storage,
+    /// Not an error for the member: its fetch waits.
+    #[error("the records are being fetched from the object store")]
+    Loading,
+    /// The member learns of it when its fetch ends, since the next attempt may succeed.
+    #[error("the records cannot be fetched from the object store")]
+    Store,
     #[error(
         "the group has no state for the partition; a member must join the group and be assigned it first"
     )]
@@ -36,7 +42,7 @@ impl ShareError {
     pub fn code(self) -> ErrorCode {
         match self {
             Self::NotLeader | Self::Reset => ErrorCode::NotLeaderOrFollower,
-            Self::Storage => ErrorCode::KafkaStorageError,
+            Self::Storage | Self::Loading | Self::Store => ErrorCode::KafkaStorageError,
             Self::NotInitialized | Self::Failed => ErrorCode::UnknownServerError,
             Self::Unconfirmed => ErrorCode::CoordinatorNotAvailable,
             Self::Refused(error) => error.code(),
@@ -75,6 +81,8 @@ impl From<ReadFailure> for ShareError {
             ReadFailure::NotServing(error) => error.into(),
             ReadFailure::OffsetNotAvailable { .. } => Self::NotLeader,
             ReadFailure::Log(_) => Self::Storage,
+            ReadFailure::Loading => Self::Loading,
+            ReadFailure::Store(_) => Self::Store,
         }
     }
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_all;
+use klamm_broker::partition::RecordSlice;
 use klamm_coordinator::share::partition::{AcquireMode, AcquiredRange};
-use klamm_log::LogSlice;
 use tokio::time::Instant;
 
 use super::acquire::{Room, acquire, available_bytes};
@@ -38,8 +38,8 @@ pub struct FetchedRecords {
 /// Consecutive batches of a response.
 #[derive(Debug)]
 pub enum FetchedBatches {
-    /// Whole batches, in their file.
-    Stored(LogSlice),
+    /// Whole batches, in their file or in the cache of the object store.
+    Stored(RecordSlice),
     /// Copies that have only the acquired records.
     Trimmed(Vec<u8>),
 }
@@ -47,7 +47,7 @@ pub enum FetchedBatches {
 impl FetchedBatches {
     pub(super) fn size(&self) -> usize {
         match self {
-            Self::Stored(slice) => slice.len(),
+            Self::Stored(slice) => slice.size(),
             Self::Trimmed(bytes) => bytes.len(),
         }
     }
@@ -82,7 +82,7 @@ impl ShareFetch {
     /// Acquires records, or returns `None` if the fetch should wait. Its partitions take turns in their order.
     #[must_use]
     pub fn try_now(&self) -> Option<Vec<FetchedPartition>> {
-        match self.look(0, self.limits.bytes_min) {
+        match self.look(0, false) {
             Look::Found(found) => Some(found),
             Look::Nothing | Look::Unfinished => None,
         }
@@ -102,7 +102,7 @@ impl ShareFetch {
             // Register before the look, or a wake-up may be missed.
             let wake_ups: Vec<_> =
                 self.leases().map(|lease| Box::pin(self.wake_up_of(lease).notified())).collect();
-            match self.look(first, if is_last { 0 } else { self.limits.bytes_min }) {
+            match self.look(first, is_last) {
                 Look::Found(found) => return found,
                 Look::Nothing | Look::Unfinished if is_last || wake_ups.is_empty() => return Vec::new(),
                 Look::Unfinished => {
@@ -135,8 +135,9 @@ impl ShareFetch {
         if takes_any { &served.readiness.turn } else { &served.readiness.change }
     }
 
-    /// Acquires from the source with the index `first` on, unless fewer than `bytes_min` are available.
-    fn look(&self, first: usize, bytes_min: usize) -> Look {
+    /// Acquires from the source with the index `first` on, unless too few bytes are available and the wait goes on.
+    fn look(&self, first: usize, is_last: bool) -> Look {
+        let bytes_min = if is_last { 0 } else { self.limits.bytes_min };
         if self.sources.is_empty() {
             return Look::Found(Vec::new());
         }
@@ -157,11 +158,13 @@ impl ShareFetch {
             match outcome.transpose() {
                 // The member's next fetch loads the new state.
                 Some(Err(ShareError::Reset)) => is_reset = true,
+                Some(Err(ShareError::Loading)) | None => {}
                 Some(outcome) => found.push((*partition, outcome)),
-                None => {}
             }
         }
-        if !found.is_empty() || is_reset || self.member.is_closed() {
+        let ends_wait =
+            |(_, outcome): &FetchedPartition| is_last || !matches!(outcome, Err(ShareError::Store));
+        if found.iter().any(ends_wait) || is_reset || self.member.is_closed() {
             Look::Found(found)
         } else if room.has_read_enough() {
             Look::Unfinished

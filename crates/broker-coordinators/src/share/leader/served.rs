@@ -83,6 +83,8 @@ pub(super) struct Readiness {
     pub(super) turn: Notify,
     /// For fetches that might not take a record: they wait for `MinBytes`, or for their ticket.
     pub(super) change: Notify,
+    /// Whether a task will wake all fetches after a load from the object store.
+    pub(super) awaits_store: AtomicBool,
 }
 
 impl Readiness {

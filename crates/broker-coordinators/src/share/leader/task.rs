@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, OptionFuture};
-use klamm_broker::partition::{Interest, OffsetQuery, ReadFailure, ReadIsolation};
+use klamm_broker::partition::{Interest, OffsetQuery, ReadFailure, ReadIsolation, RemoteReader};
 use klamm_config::OffsetReset;
 use klamm_coordinator::share::partition::SharePartition;
 use klamm_coordinator::share::{DeadLetterRange, ShareState, StateError, StateWrite};
+use klamm_log::ReadError;
 use klamm_types::{Backoff, Offset, Timestamp};
 
 use super::ShareError;
@@ -130,7 +131,15 @@ async fn reset_offset(served: &ServedPartition) -> Result<Offset, ShareError> {
         let replica = served.replica.clone();
         let epoch = Some(served.leader_epoch);
         let list = move || replica.list_offset(query, ReadIsolation::ReadUncommitted, epoch);
-        match tokio::task::spawn_blocking(list).await.map_err(|_| ShareError::Failed)? {
+        let mut listed = tokio::task::spawn_blocking(list).await.map_err(|_| ShareError::Failed)?;
+        if let Err(ReadFailure::Log(ReadError::Remote { .. })) = listed
+            && let Some(remote) = served.service.replicas.tier().map(RemoteReader::new)
+        {
+            listed =
+                Box::pin(remote.list_offset(&served.replica, query, ReadIsolation::ReadUncommitted, epoch))
+                    .await;
+        }
+        match listed {
             Ok(Some(listed)) => return Ok(listed.offset),
             Ok(None) if end_offset >= served.replica.role().epoch_start_offset => return Ok(end_offset),
             Ok(None) | Err(ReadFailure::OffsetNotAvailable { .. }) => {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use klamm_broker::partition::RecordSlice;
 use klamm_coordinator::share::partition::AcquiredRange;
-use klamm_log::LogSlice;
 use klamm_record::{BatchFilter, Codec, RecordBatch, RecordOutline, RecordVisitor};
 use klamm_types::Offset;
 
@@ -81,7 +81,7 @@ impl<'a> Trimmer<'a> {
     }
 
     /// Adds the batch in `slice` to `response`: trimmed if possible, otherwise whole. Batches must come in ascending order.
-    pub(super) fn add(&mut self, slice: LogSlice, response: &mut Vec<FetchedBatches>) {
+    pub(super) fn add(&mut self, slice: RecordSlice, response: &mut Vec<FetchedBatches>) {
         match (self.trim(&slice), response.last_mut()) {
             (Some(trimmed), Some(FetchedBatches::Trimmed(before))) => before.extend(trimmed),
             (Some(trimmed), _) => response.push(FetchedBatches::Trimmed(trimmed)),
@@ -89,12 +89,11 @@ impl<'a> Trimmer<'a> {
         }
     }
 
-    fn trim(&mut self, slice: &LogSlice) -> Option<Vec<u8>> {
+    fn trim(&mut self, slice: &RecordSlice) -> Option<Vec<u8>> {
         if *self.room == 0 {
             return None;
         }
-        slice.read_into(&mut self.buffer).ok()?;
-        let batch = RecordBatch::parse(&self.buffer).ok()?;
+        let batch = RecordBatch::parse(slice.read(&mut self.buffer).ok()?).ok()?;
         // The copy gets a new checksum, which would hide damage from the client.
         batch.verify_crc().ok()?;
         // Compaction may have removed the acquired records, and not every client expects an empty batch.

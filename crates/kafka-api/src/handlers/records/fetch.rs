@@ -5,6 +5,9 @@
 //! partitions changes. The response is sent when there is enough data, when a partition has something other than
 //! records to return, such as an error, or when the wait time expires.
 //!
+//! Records that only the object store has are taken from its cache. If they are not there yet, the request starts their
+//! load and is deferred. Other partitions never wait for that.
+//!
 //! A consumer that sends its rack may be redirected to a follower in that rack (`closest_replica.rs`). That response
 //! is sent at once.
 //!
@@ -82,14 +85,14 @@ impl Handler for FetchHandler {
         let deferred = search.len();
         let responder = FetchResponder { plane: Arc::clone(&self.plane), context, session };
         let found = search.look();
-        if found.is_enough() || max_wait.is_zero() {
+        if found.wait_left(max_wait, Duration::ZERO).is_none() {
             return PendingResponse::ready(responder.answer(search, found));
         }
         if deferred <= DEFERRED_FREELY_MAX {
             responder.context.memory.release();
         }
         PendingResponse::later(async move {
-            let found = search.wait(now + max_wait).await;
+            let found = search.wait(now, max_wait).await;
             responder.answer(search, found)
         })
     }

@@ -1,9 +1,15 @@
 //! ListOffsets (2): the first and last offsets of partitions, and offsets by timestamp.
+//!
+//! A lookup by time that has to search the object store holds no thread meanwhile, and has a time limit (KIP-1075).
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use klamm_broker::partition::{ListedOffset, OffsetQuery, ReadFailure, ReadIsolation};
+use futures_util::{StreamExt as _, stream};
+use klamm_broker::PartitionHandle;
+use klamm_broker::partition::{ListedOffset, OffsetQuery, ReadFailure, ReadIsolation, RemoteReader};
+use klamm_log::ReadError;
 use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_protocol::messages::list_offsets_response::{
@@ -12,6 +18,7 @@ use klamm_protocol::messages::list_offsets_response::{
 use klamm_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_types::{LeaderEpoch, Timestamp};
+use tokio::time::{Instant, timeout_at};
 
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
@@ -24,6 +31,8 @@ use crate::server::blocking::spawn_for_client;
 const EPOCHS_SINCE: i16 = 4;
 /// First version whose clients know OFFSET_NOT_AVAILABLE (KIP-207).
 const NOT_AVAILABLE_SINCE: i16 = 5;
+/// How many partitions of a request are searched in the object store at a time.
+const REMOTE_SEARCHES_MAX: usize = 32;
 
 #[derive(Debug)]
 pub(crate) struct ListOffsetsHandler {
@@ -56,13 +65,19 @@ impl Handler for ListOffsetsHandler {
         });
         let lookup = Lookup { plane: Arc::clone(&self.plane), version };
         if !reads_records {
-            return PendingResponse::ready(Response::Message(lookup.answer(request)));
+            return PendingResponse::ready(Response::Message(lookup.answer(request).0));
         }
         // Finding a timestamp reads records from disk and decompresses them, which must not block the connection's
         // task.
         PendingResponse::later(async move {
-            let answer = spawn_for_client(move || lookup.answer(request)).await;
-            answer.map_or(Response::CloseConnection, Response::Message)
+            let started = Instant::now();
+            let timeout_ms = request.timeout_ms;
+            let local = lookup.clone();
+            let Ok((mut response, searches)) = spawn_for_client(move || local.answer(request)).await else {
+                return Response::CloseConnection;
+            };
+            lookup.search_remotely(&mut response, searches, started, timeout_ms).await;
+            Response::Message(response)
         })
     }
 }
@@ -82,13 +97,25 @@ fn query(version: i16, timestamp: i64) -> Option<OffsetQuery> {
     (version >= since).then_some(query)
 }
 
+/// The lookup of one partition.
+struct Search {
+    /// The indexes of its topic and its partition in the response.
+    place: (usize, usize),
+    partition: PartitionHandle,
+    query: OffsetQuery,
+    isolation: ReadIsolation,
+    leader_epoch: Option<LeaderEpoch>,
+}
+
+#[derive(Clone)]
 struct Lookup {
     plane: Arc<DataPlane>,
     version: i16,
 }
 
 impl Lookup {
-    fn answer(&self, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    /// The response has an error for each search that is returned with it.
+    fn answer(&self, request: ListOffsetsRequest) -> (ListOffsetsResponse, Vec<Search>) {
         let image = self.plane.image();
         let duplicates = duplicates(&request);
         let terms = Terms {
@@ -100,30 +127,32 @@ impl Lookup {
             // Brokers use another interface among themselves.
             is_broker: request.replica_id >= 0,
         };
-        let topics = request.topics.into_iter().map(|topic| {
-            let ListOffsetsTopic { name, partitions } = topic;
-            let answer = |asked: &ListOffsetsPartition| {
-                let is_duplicate = duplicates.contains(&(name.clone(), asked.partition_index));
-                let found = if is_duplicate {
+        let mut topics = Vec::with_capacity(request.topics.len());
+        let mut searches = Vec::new();
+        for ListOffsetsTopic { name, partitions } in request.topics {
+            let mut answer = |(index, asked): (usize, &ListOffsetsPartition)| {
+                let found = if duplicates.contains(&(name.clone(), asked.partition_index)) {
                     Err(ErrorCode::InvalidRequest)
                 } else {
-                    self.find(&image, &name, asked, terms)
+                    let search = self.prepare(&image, &name, asked, terms, (topics.len(), index));
+                    search.and_then(|search| self.find(search, &mut searches))
                 };
                 self.describe(asked.partition_index, found)
             };
-            let partitions = partitions.iter().map(answer).collect();
-            ListOffsetsTopicResponse { name, partitions }
-        });
-        ListOffsetsResponse { throttle_time_ms: 0, topics: topics.collect() }
+            let partitions = partitions.iter().enumerate().map(&mut answer).collect();
+            topics.push(ListOffsetsTopicResponse { name, partitions });
+        }
+        (ListOffsetsResponse { throttle_time_ms: 0, topics }, searches)
     }
 
-    fn find(
+    fn prepare(
         &self,
         image: &MetadataImage,
         name: &str,
         asked: &ListOffsetsPartition,
         terms: Terms,
-    ) -> Result<Option<ListedOffset>, ErrorCode> {
+        place: (usize, usize),
+    ) -> Result<Search, ErrorCode> {
         let query = query(self.version, asked.timestamp).ok_or(ErrorCode::UnsupportedVersion)?;
         if terms.is_broker {
             return Err(ErrorCode::ClusterAuthorizationFailed);
@@ -131,13 +160,60 @@ impl Lookup {
         let isolation = terms.isolation?;
         let topic = DataPlane::topic(image, &TopicKey::Name(name.into()))?;
         let partition = self.plane.partition(&topic, asked.partition_index)?;
-        let found = partition.list_offset(query, isolation, known_epoch(asked.current_leader_epoch));
-        found.map_err(|failure| match failure {
+        Ok(Search {
+            place,
+            partition,
+            query,
+            isolation,
+            leader_epoch: known_epoch(asked.current_leader_epoch),
+        })
+    }
+
+    /// Searches the local log. Adds the search to `remote` if that is not enough.
+    fn find(&self, search: Search, remote: &mut Vec<Search>) -> Result<Option<ListedOffset>, ErrorCode> {
+        let found = search.partition.list_offset(search.query, search.isolation, search.leader_epoch);
+        if matches!(found, Err(ReadFailure::Log(ReadError::Remote { .. }))) {
+            remote.push(search);
+        }
+        found.map_err(|failure| self.error_code(&failure))
+    }
+
+    /// Replaces the errors of `searches` by their results. Requests before version 10 have no `timeout_ms`.
+    async fn search_remotely(
+        &self,
+        response: &mut ListOffsetsResponse,
+        searches: Vec<Search>,
+        started: Instant,
+        timeout_ms: i32,
+    ) {
+        let Some(remote) = self.plane.replicas.tier().map(RemoteReader::new) else { return };
+        let timeout_ms = u64::try_from(timeout_ms).ok().filter(|timeout_ms| *timeout_ms > 0);
+        let timeout_ms = timeout_ms.unwrap_or(remote.limits().list_offsets_timeout_ms.min(i32::MAX as u64));
+        let deadline = started + Duration::from_millis(timeout_ms);
+        let remote = &remote;
+        let run = |search: Search| async move {
+            let Search { place, partition, query, isolation, leader_epoch } = search;
+            let listing = Box::pin(remote.list_offset(&partition, query, isolation, leader_epoch));
+            let found = match timeout_at(deadline, listing).await {
+                Ok(found) => found.map_err(|failure| self.error_code(&failure)),
+                Err(_) => Err(ErrorCode::RequestTimedOut),
+            };
+            (place, found)
+        };
+        let mut results = stream::iter(searches).map(run).buffer_unordered(REMOTE_SEARCHES_MAX);
+        while let Some(((topic, partition), found)) = results.next().await {
+            let answer = &mut response.topics[topic].partitions[partition];
+            *answer = self.describe(answer.partition_index, found);
+        }
+    }
+
+    fn error_code(&self, failure: &ReadFailure) -> ErrorCode {
+        match failure {
             ReadFailure::OffsetNotAvailable { .. } if self.version < NOT_AVAILABLE_SINCE => {
                 ErrorCode::LeaderNotAvailable
             }
-            failure => read_code(&failure),
-        })
+            failure => read_code(failure),
+        }
     }
 
     fn describe(

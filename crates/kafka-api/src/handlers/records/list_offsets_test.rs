@@ -1,8 +1,11 @@
 use klamm_broker::partition::{Acks, AppendOptions, AppendOrigin};
 use klamm_record::Codec;
+use klamm_tier::Fault;
+use klamm_types::Offset;
 
 use super::*;
 use crate::fixtures::broker::{TestBroker, compressed, stamped};
+use crate::fixtures::tiered::TieredBroker;
 
 const LATEST: i16 = 11;
 
@@ -125,4 +128,80 @@ async fn partitions_are_refused_one_by_one() {
     let mut fenced = request(&[(0, -1)]);
     fenced.topics[0].partitions[0].current_leader_epoch = 4;
     assert_eq!(code(&ask(&test, LATEST, fenced).await[0]), ErrorCode::UnknownLeaderEpoch);
+}
+
+/// The offset and the timestamp.
+async fn listed(test: &TestBroker, timestamp: i64) -> (i64, i64) {
+    let answer = ask(test, LATEST, request(&[(0, timestamp)])).await.remove(0);
+    assert_eq!((code(&answer), answer.leader_epoch), (ErrorCode::None, answer.offset.min(0) as i32));
+    (answer.offset, answer.timestamp)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_special_offsets_follow_uploads_and_trimming() {
+    let TieredBroker { test, .. } = TieredBroker::new().await;
+    let specials = async || {
+        let mut offsets = Vec::new();
+        for timestamp in [-2, -4, -5, -6] {
+            offsets.push(listed(&test, timestamp).await.0);
+        }
+        offsets
+    };
+    assert_eq!(specials().await, [0, 0, -1, -1]);
+    append(&test, stamped(Timestamp(1000), &["a", "b", "c"])).await;
+    assert_eq!(specials().await, [0, 0, -1, 0]);
+    test.upload(0, false).await;
+    assert_eq!(specials().await, [0, 0, 2, -1]);
+    append(&test, stamped(Timestamp(2000), &["d"])).await;
+    test.upload(0, true).await;
+    append(&test, stamped(Timestamp(3000), &["e", "f"])).await;
+    assert_eq!(specials().await, [0, 4, 3, 4]);
+    test.partition(0).delete_records(Some(Offset(1)), Duration::from_secs(10)).done().await.unwrap();
+    assert_eq!(specials().await, [1, 4, 3, 4]);
+    test.partition(0).delete_records(Some(Offset(5)), Duration::from_secs(10)).done().await.unwrap();
+    assert_eq!(specials().await, [5, 5, 3, 5]);
+    test.set("remote.storage.enable", "false").await;
+    assert_eq!(specials().await, [5, 5, -1, -1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lookups_by_time_search_both_tiers() {
+    let TieredBroker { test, .. } = TieredBroker::new().await;
+    append(&test, stamped(Timestamp(1000), &["a", "b", "c"])).await;
+    append(&test, stamped(Timestamp(5000), &["d", "e"])).await;
+    test.upload(0, true).await;
+    assert_eq!(listed(&test, -3).await, (4, 5001), "the local log is empty");
+    assert_eq!(listed(&test, 1001).await, (1, 1001));
+    append(&test, stamped(Timestamp(5001), &["f"])).await;
+    assert_eq!(listed(&test, -3).await, (4, 5001), "the first of several");
+    append(&test, stamped(Timestamp(7000), &["g"])).await;
+    for (timestamp, expected) in
+        [(-3, (6, 7000)), (0, (0, 1000)), (3000, (3, 5000)), (5002, (6, 7000)), (7001, (-1, -1))]
+    {
+        assert_eq!(listed(&test, timestamp).await, expected, "{timestamp}");
+    }
+    test.partition(0).delete_records(Some(Offset(2)), Duration::from_secs(10)).done().await.unwrap();
+    assert_eq!(listed(&test, 0).await, (2, 1002));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_lookups_that_need_the_store_notice_its_faults() {
+    let TieredBroker { test, memory } = TieredBroker::new().await;
+    for partition in [0, 1] {
+        test.commit(partition, stamped(Timestamp(1000), &["a"])).await;
+        test.upload(partition, true).await;
+        test.commit(partition, stamped(Timestamp(2000), &["b"])).await;
+    }
+    memory.set_fault(Some(Fault::Refused));
+    for timestamp in [-3, 1001] {
+        assert_eq!(listed(&test, timestamp).await, (1, 2000));
+    }
+    let answers =
+        ask(&test, LATEST, ListOffsetsRequest { timeout_ms: 1_000, ..request(&[(0, 0), (1, -2)]) }).await;
+    assert_eq!(answers.iter().map(code).collect::<Vec<_>>(), [ErrorCode::RequestTimedOut, ErrorCode::None]);
+
+    memory.set_fault(None);
+    memory.remove(memory.objects().keys().next_back().unwrap());
+    let answers = ask(&test, 9, request(&[(0, 0), (1, 0)])).await;
+    assert_eq!(answers.iter().map(code).collect::<Vec<_>>(), [ErrorCode::None, ErrorCode::KafkaStorageError]);
 }

@@ -79,6 +79,8 @@ pub(crate) fn read_code(failure: &ReadFailure) -> ErrorCode {
     match failure {
         ReadFailure::NotServing(error) => not_serving_code(error),
         ReadFailure::Log(error) => log_read_code(error),
+        // Never OFFSET_OUT_OF_RANGE, on which a consumer would skip the records.
+        ReadFailure::Loading | ReadFailure::Store(_) => ErrorCode::KafkaStorageError,
         ReadFailure::OffsetNotAvailable { .. } => ErrorCode::OffsetNotAvailable,
     }
 }

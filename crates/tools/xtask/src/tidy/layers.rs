@@ -93,6 +93,7 @@ const TABLE: [Row; 31] = [
             SECURITY,
             COORDINATOR,
             LOG,
+            TIER,
             BROKER,
             BROKER_COORDINATORS,
         ],

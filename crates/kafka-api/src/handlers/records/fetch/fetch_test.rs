@@ -15,6 +15,9 @@ use crate::fixtures::broker::{TestBroker, batch, context, outcome};
 use crate::fixtures::cluster::topic_id;
 use crate::handlers::records::data_plane::DataConfig;
 
+#[path = "tiered_test.rs"]
+mod tiered;
+
 const LATEST: i16 = 18;
 
 /// Appends a batch with these values and waits until it is committed.

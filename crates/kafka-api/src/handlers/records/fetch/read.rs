@@ -1,18 +1,21 @@
 //! Reads the partitions of a fetch request, and waits until there is enough to return.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use klamm_broker::PartitionHandle;
 use klamm_broker::partition::{
-    Interest, PartitionRead, PartitionWakeUp, ReadFrom, ReadIsolation, ReadRequest, Watch,
+    Interest, PartitionRead, PartitionWakeUp, ReadFailure, ReadFrom, ReadIsolation, ReadRequest, RecordSlice,
+    RemoteReader, Watch,
 };
-use klamm_log::{LogSlice, ReadOutcome};
+use klamm_log::{LogSlice, ReadError, ReadOutcome};
 use klamm_metadata::TopicImage;
 use klamm_protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use klamm_protocol::{ErrorCode, Records};
 use klamm_security::Operation;
 use klamm_types::{BrokerId, Offset, TopicId};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep};
 
 use crate::authorization::AccessCheck;
 use crate::handlers::records::data_plane::{DataPlane, known_epoch};
@@ -46,6 +49,8 @@ pub(super) struct Search {
     limits: Limits,
     reader: Reader,
     plane: Arc<DataPlane>,
+    /// `None` without tiered storage.
+    remote: Option<RemoteReader>,
 }
 
 /// The consumer, as far as the choice of its replica depends on it.
@@ -85,14 +90,53 @@ impl Target {
 
 /// The result of reading all partitions once, in the order of the request.
 pub(super) struct Found {
-    pub(super) partitions: Vec<(PartitionData, Option<LogSlice>)>,
-    is_enough: bool,
+    pub(super) partitions: Vec<(PartitionData, Option<RecordSlice>)>,
+    /// The size of all records.
+    bytes: usize,
+    bytes_min: usize,
+    /// Whether a partition has something that is sent at once.
+    is_final: bool,
+    /// Set if a partition waits for the object store.
+    store_wait: Option<StoreWait>,
+}
+
+#[derive(Clone, Copy)]
+struct StoreWait {
+    /// `remote.fetch.max.wait.ms`
+    limit: Duration,
+    /// Whether the last load of a partition has failed.
+    has_failed: bool,
+}
+
+/// What one partition has.
+struct Look {
+    data: PartitionData,
+    records: Option<RecordSlice>,
+    /// Its records are being loaded. If `data` has an error, a repetition of the load may still succeed.
+    awaits_store: bool,
+}
+
+impl Look {
+    fn without_records(data: PartitionData) -> Self {
+        Self { data, records: None, awaits_store: false }
+    }
 }
 
 impl Found {
-    /// Whether the response should be sent without further waiting.
-    pub(super) fn is_enough(&self) -> bool {
-        self.is_enough
+    /// How much longer a request waits for more, which has `waited` of its `max_wait`. `None` if it is answered now.
+    pub(super) fn wait_left(&self, max_wait: Duration, waited: Duration) -> Option<Duration> {
+        let is_enough = self.bytes >= self.bytes_min;
+        let limit = match self.store_wait {
+            _ if self.is_final || (is_enough && self.bytes > 0) => return None,
+            None if is_enough => return None,
+            None => max_wait,
+            Some(StoreWait { limit, has_failed: true }) if self.bytes > 0 => limit.min(max_wait),
+            Some(_) if self.bytes > 0 => max_wait,
+            // Even a consumer that does not want to wait does, or it would ask again and again while the store is slow.
+            Some(StoreWait { limit, has_failed: true }) => limit,
+            Some(StoreWait { limit, has_failed: false }) => limit.max(max_wait),
+        };
+        limit.checked_sub(waited).filter(|left| !left.is_zero())
     }
 }
 
@@ -115,72 +159,85 @@ impl Search {
             }
         };
         let targets = wishes.iter().map(target).collect();
-        Self { wishes, targets, limits, reader, plane: Arc::clone(plane) }
+        let remote = plane.replicas.tier().map(RemoteReader::new);
+        Self { wishes, targets, limits, reader, plane: Arc::clone(plane), remote }
     }
 
     pub(super) fn len(&self) -> usize {
         self.wishes.len()
     }
 
-    /// Reads every partition once. This only locates the records in the log files.
+    /// Reads every partition once. This only locates the records in the log files, or in the cache of remote ones.
     pub(super) fn look(&self) -> Found {
-        let mut partitions = Vec::with_capacity(self.wishes.len());
-        let (mut bytes, mut is_final) = (0, self.targets.iter().all(Target::is_unknown));
+        let mut found = Found {
+            partitions: Vec::with_capacity(self.wishes.len()),
+            bytes: 0,
+            bytes_min: self.limits.bytes_min,
+            is_final: self.targets.iter().all(Target::is_unknown),
+            store_wait: None,
+        };
         for ((key, wish), target) in self.wishes.iter().zip(&self.targets) {
-            let room = Room { bytes_left: self.limits.bytes_max.saturating_sub(bytes), is_first: bytes == 0 };
-            let outcome = match &target.found {
+            let bytes_left = self.limits.bytes_max.saturating_sub(found.bytes);
+            let room = Room { bytes_left, is_first: found.bytes == 0 };
+            let Look { data, records, awaits_store } = match &target.found {
                 Ok(partition) => self.look_at(partition, key.partition, wish, room),
-                Err(code) => (super::rejection(key.partition, *code), None),
+                Err(code) => Look::without_records(super::rejection(key.partition, *code)),
             };
-            let (data, slice) = &outcome;
-            bytes = bytes.saturating_add(slice.as_ref().map_or(0, LogSlice::len));
-            // An unknown partition, for example of a deleted topic, does not end the wait for the others.
-            is_final |= (data.error_code != ErrorCode::None as i16 && !target.is_unknown())
+            found.bytes = found.bytes.saturating_add(records.as_ref().map_or(0, RecordSlice::size));
+            let has_error = data.error_code != ErrorCode::None as i16;
+            if let Some(remote) = self.remote.as_ref().filter(|_| awaits_store) {
+                let limit = || Duration::from_millis(remote.limits().fetch_max_wait_ms);
+                let wait =
+                    found.store_wait.get_or_insert_with(|| StoreWait { limit: limit(), has_failed: false });
+                wait.has_failed |= has_error;
+            }
+            // An unknown partition, for example of a deleted topic, does not end the wait for the others. Remote records
+            // do: a read ends with its chunk, and waiting would add nothing to it.
+            found.is_final |= (has_error && !awaits_store && !target.is_unknown())
+                || matches!(records, Some(RecordSlice::Remote(_)))
                 || data.diverging_epoch != EpochEndOffset::default()
                 || data.preferred_read_replica >= 0;
-            partitions.push(outcome);
+            found.partitions.push((data, records));
         }
-        Found { partitions, is_enough: is_final || bytes >= self.limits.bytes_min }
+        found
     }
 
     /// Reads the partitions again whenever one changes, until there is enough or the wait time expires.
-    pub(super) async fn wait(&self, deadline: Instant) -> Found {
+    pub(super) async fn wait(&self, started: Instant, max_wait: Duration) -> Found {
         let wake_up = PartitionWakeUp::new();
         let partitions = self.targets.iter().filter_map(|target| target.found.as_ref().ok());
         let _watches: Vec<Watch> =
             partitions.map(|partition| partition.watch(Interest::Committed, &wake_up)).collect();
         loop {
             let found = self.look();
-            if found.is_enough() {
-                return found;
-            }
-            if timeout_at(deadline, wake_up.woken()).await.is_err() {
-                return self.look();
+            let Some(left) = found.wait_left(max_wait, started.elapsed()) else { return found };
+            let loads = self.remote.as_ref().filter(|_| found.store_wait.is_some());
+            drop(found);
+            tokio::select! {
+                biased;
+                () = wake_up.woken() => {}
+                Some(()) = OptionFuture::from(loads.map(RemoteReader::woken)) => {}
+                () = sleep(left) => {}
             }
         }
     }
 
-    fn look_at(
-        &self,
-        partition: &PartitionHandle,
-        index: i32,
-        wish: &PartitionFetch,
-        room: Room,
-    ) -> (PartitionData, Option<LogSlice>) {
+    fn look_at(&self, partition: &PartitionHandle, index: i32, wish: &PartitionFetch, room: Room) -> Look {
         let epoch = known_epoch(wish.current_leader_epoch);
         let closer = self.closer_replica(partition, Offset(wish.fetch_offset));
         let is_full = room.bytes_left == 0 && !room.is_first;
+        let offsets_only =
+            || self.describe(index, &PartitionRead { outcome: partition.bounds(), diverging: None });
         if closer.is_some() || (is_full && is_within(&partition.bounds(), wish.fetch_offset)) {
             // The consumer should use another replica, or the response is full: return the partition's offsets, but
             // no records.
-            return match partition.check_serving(epoch, self.limits.from) {
-                Ok(()) => {
-                    let read = PartitionRead { outcome: partition.bounds(), diverging: None };
-                    let preferred_read_replica = closer.map_or(-1, |broker| broker.0);
-                    (PartitionData { preferred_read_replica, ..self.describe(index, &read) }, None)
-                }
-                Err(error) => (super::rejection(index, not_serving_code(&error)), None),
-            };
+            return Look::without_records(match partition.check_serving(epoch, self.limits.from) {
+                Ok(()) => PartitionData {
+                    preferred_read_replica: closer.map_or(-1, |broker| broker.0),
+                    ..offsets_only()
+                },
+                Err(error) => super::rejection(index, not_serving_code(&error)),
+            });
         }
         let wanted = usize::try_from(wish.bytes_max).unwrap_or(0);
         let request = ReadRequest {
@@ -191,17 +248,40 @@ impl Search {
             leader_epoch: epoch,
             last_fetched_epoch: known_epoch(wish.last_fetched_epoch),
         };
-        match partition.read(&request) {
-            Ok(mut read) => {
-                // Only the first batch of a response may exceed the limit.
-                let fits = |slice: &LogSlice| room.is_first || slice.len() <= request.bytes_max;
-                let slice = read.outcome.slice.take().filter(fits);
-                if slice.is_none() {
+        match self.read(partition, &request, room.is_first) {
+            Ok((mut read, records)) => {
+                if records.is_none() {
                     read.outcome.aborted.clear();
                 }
-                (self.describe(index, &read), slice)
+                Look { data: self.describe(index, &read), records, awaits_store: false }
             }
-            Err(error) => (super::rejection(index, read_code(&error)), None),
+            Err(ReadFailure::Loading) => Look { data: offsets_only(), records: None, awaits_store: true },
+            Err(error) => {
+                let data = super::rejection(index, read_code(&error));
+                Look { data, records: None, awaits_store: matches!(error, ReadFailure::Store(_)) }
+            }
+        }
+    }
+
+    /// Reads from the tier that has the offset. Only the first batch of a response may exceed the limit.
+    fn read(
+        &self,
+        partition: &PartitionHandle,
+        request: &ReadRequest,
+        is_first: bool,
+    ) -> Result<(PartitionRead, Option<RecordSlice>), ReadFailure> {
+        match (partition.read(request), &self.remote) {
+            (Err(ReadFailure::Log(ReadError::Remote { .. })), Some(remote)) => {
+                let (read, records) = remote.try_read(partition, request, is_first)?;
+                partition.count_bytes_out(records.as_ref().map_or(0, RecordSlice::size));
+                Ok((read, records))
+            }
+            (local, _) => {
+                let mut read = local?;
+                let fits = |slice: &LogSlice| is_first || slice.len() <= request.bytes_max;
+                let records = read.outcome.slice.take().filter(fits).map(RecordSlice::Local);
+                Ok((read, records))
+            }
         }
     }
 

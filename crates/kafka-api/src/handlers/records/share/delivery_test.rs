@@ -1,10 +1,10 @@
 //! Which records a fetch gets, and when.
 
-use klamm_record::{BatchBuilder, Codec, Compression, EndTxnMarker, NewRecord, TransactionResult};
-use klamm_types::{CoordinatorEpoch, LeaderEpoch, ProducerEpoch, ProducerId};
+use klamm_record::{BatchBuilder, Codec, Compression, NewRecord, TransactionResult};
 
 use super::*;
-use crate::fixtures::broker::{append, stamped, wall};
+use crate::fixtures::broker::{stamped, wall};
+use crate::fixtures::tiered::{marker, transactional};
 
 #[tokio::test]
 async fn a_response_has_only_the_batches_with_acquired_records() {
@@ -115,17 +115,6 @@ async fn an_expired_lock_wakes_a_fetch() {
 async fn read_committed_delivers_nothing_aborted_or_undecided() {
     let queue = Queue::new().await;
     queue.set("share.isolation.level", "read_committed").await;
-    let transactional = |producer, sequence| {
-        let builder =
-            BatchBuilder::new(Compression::NONE).producer(ProducerId(producer), ProducerEpoch(0), sequence);
-        let mut builder = builder.transactional();
-        append(&mut builder, wall(), &["v"]);
-        Bytes::from(builder.build().unwrap())
-    };
-    let marker = |producer, result| {
-        let marker = EndTxnMarker { result, coordinator_epoch: CoordinatorEpoch(0) };
-        Bytes::from(marker.batch(ProducerId(producer), ProducerEpoch(0), wall(), LeaderEpoch(0)).unwrap())
-    };
     for records in [
         transactional(1, 0),
         transactional(2, 0),

@@ -26,6 +26,8 @@ mod delivery;
 mod session_rules;
 #[path = "state_test.rs"]
 mod state;
+#[path = "tiered_test.rs"]
+mod tiered;
 
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
@@ -50,7 +52,10 @@ impl Queue {
     }
 
     async fn started_with(settings: &[(&str, &str)]) -> Self {
-        let test = TestBroker::started_with(settings).await;
+        Self::on(TestBroker::started_with(settings).await).await
+    }
+
+    async fn on(test: TestBroker) -> Self {
         let level =
             MetadataRecord::FeatureLevelSet { name: SHARE_VERSION.to_owned(), level: DEAD_LETTERS_LEVEL };
         test.learn(&[level]).await;

@@ -1,0 +1,55 @@
+//! The batches of a read, from either tier.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use klamm_log::{LogSlice, ReadError};
+use klamm_record::{BatchHeader, Batches};
+
+/// Consecutive batches.
+#[derive(Clone, Debug)]
+pub enum RecordSlice {
+    /// In a file of the log.
+    Local(LogSlice),
+    /// Whole and checked, in the cache of the object store. They keep their room there until they are dropped.
+    Remote(Bytes),
+}
+
+impl RecordSlice {
+    /// The size in bytes.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Local(slice) => slice.len(),
+            Self::Remote(bytes) => bytes.len(),
+        }
+    }
+
+    /// As [`LogSlice::part`].
+    #[must_use]
+    pub fn part(&self, range: Range<usize>) -> Self {
+        match self {
+            Self::Local(slice) => Self::Local(slice.part(range)),
+            Self::Remote(bytes) => {
+                let end = range.end.min(bytes.len());
+                Self::Remote(bytes.slice(range.start.min(end)..end))
+            }
+        }
+    }
+
+    /// As [`LogSlice::batch_headers`].
+    pub fn batch_headers(&self) -> Result<Vec<BatchHeader>, ReadError> {
+        match self {
+            Self::Local(slice) => slice.batch_headers(),
+            Self::Remote(bytes) => Ok(Batches::new(bytes).flatten().map(|batch| *batch.header()).collect()),
+        }
+    }
+
+    /// The bytes, which are read into `buffer` if they are in a file.
+    pub fn read<'a>(&'a self, buffer: &'a mut Vec<u8>) -> Result<&'a [u8], ReadError> {
+        match self {
+            Self::Local(slice) => slice.read_into(buffer).map(|()| buffer.as_slice()),
+            Self::Remote(bytes) => Ok(bytes),
+        }
+    }
+}
