@@ -18,6 +18,7 @@ mod partition;
 mod perf;
 mod quota;
 mod schema;
+mod tier;
 pub(crate) mod topic;
 mod txn;
 mod user;
@@ -44,6 +45,9 @@ pub enum AdminCommand {
     /// Look up offsets, also by time.
     #[command(subcommand)]
     Offset(offset::OffsetCommand),
+    /// Show what tiered topics have in the object store, and check it.
+    #[command(subcommand)]
+    Tier(tier::TierCommand),
     /// Show and change settings of topics, brokers and groups.
     #[command(subcommand)]
     Config(config::ConfigCommand),
@@ -86,6 +90,7 @@ pub fn run(command: AdminCommand) -> Exit {
         AdminCommand::Txn(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Partition(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Offset(command) => conclude(command.run(&mut stdout)),
+        AdminCommand::Tier(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Config(command) => conclude(command.run(&mut stdout)),
         AdminCommand::User(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Acl(command) => conclude(command.run(&mut stdout)),

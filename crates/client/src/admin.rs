@@ -25,6 +25,7 @@ mod quorum;
 mod quotas;
 mod replicas;
 mod security;
+mod tiers;
 mod topics;
 mod transactions;
 
@@ -42,6 +43,7 @@ pub use planner::{PlannerAdmin, WishChange};
 pub use quorum::{QuorumDescription, QuorumNode, QuorumReplica};
 pub use replicas::{FollowerLag, FollowerLags};
 pub use security::{SecurityAdmin, UserDescription};
+pub use tiers::{PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
 pub use topics::{CreatedTopic, NewTopic, PartitionDescription, TopicDescription, TopicSummary};
 pub use transactions::{PartitionProducer, TransactionDescription, TransactionSummary};
 

@@ -40,6 +40,7 @@ pub use admin::{
 };
 pub use admin::{DeadLetterTopic, ShareGroup, ShareRecords, StreamsMember, StreamsStatus};
 pub use admin::{FeatureDescription, LifecycleAdmin, PlannerAdmin, WishChange};
+pub use admin::{PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
 pub use cluster::Cluster;
 pub use connection::{Connection, PendingResponse};
 pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, Position, Reset, ShareConsumer, Stall};

@@ -81,6 +81,7 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
     let features = ClusterFeatures::new(cluster.clone(), supported_features);
     let plane = data.plane.clone();
     let describe_configs = DescribeConfigsHandler::new(cluster.clone(), log_levels, alarms)
+        .with_data_plane(plane.clone())
         .with_share_partitions(data.share_partitions.clone());
     let of_transactions = TransactionDependencies {
         cluster: cluster.clone(),

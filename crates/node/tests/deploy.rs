@@ -69,7 +69,9 @@ fn the_env_file_gives_the_nodes_the_bucket_of_the_profile_s3() {
     let store = |is_tiered: bool| {
         let mut variables = variables_below("x-settings: &settings");
         variables.extend(variables_below("klamm-1:"));
-        for (name, reference) in COMPOSE.lines().filter_map(|line| line.trim().strip_suffix(":-}")?.split_once(": ${")) {
+        for (name, reference) in
+            COMPOSE.lines().filter_map(|line| line.trim().strip_suffix(":-}")?.split_once(": ${"))
+        {
             if is_tiered && name.starts_with("KAFKA_") {
                 variables.insert(name.to_owned(), of_file[reference].to_owned());
             }

@@ -14,7 +14,7 @@ use klamm_security::Operation;
 use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, message, remove_denied,
 };
-use crate::handlers::configs::{alarms, plan, share_records};
+use crate::handlers::configs::{alarms, plan, share_records, tiers};
 
 /// Kafka's numbers of resource types in these requests.
 const TOPIC: i8 = 2;
@@ -38,6 +38,12 @@ fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) 
         {
             access.cluster(Operation::Describe)
         }
+        // It tells little more than ListOffsets.
+        tiers::STATUS_RESOURCE_TYPE if operation == Operation::DescribeConfigs => {
+            access.topic(Operation::Describe, name)
+        }
+        // It reads from the object store, past all quotas.
+        tiers::VERIFY_RESOURCE_TYPE => access.cluster(Operation::Alter),
         // The same permission as for reassignments and for changes of the voters.
         plan::RESOURCE_TYPE => access.cluster(Operation::Alter),
         _ => access.cluster(operation),
@@ -47,7 +53,7 @@ fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) 
 /// The error for a denied resource of this type.
 fn code_of(kind: i8) -> i16 {
     match kind {
-        TOPIC => TOPIC_DENIED,
+        TOPIC | tiers::STATUS_RESOURCE_TYPE => TOPIC_DENIED,
         GROUP => GROUP_DENIED,
         _ => CLUSTER_DENIED,
     }

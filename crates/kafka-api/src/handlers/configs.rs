@@ -10,4 +10,5 @@ pub(crate) mod log_levels;
 pub(crate) mod plan;
 pub(crate) mod resource;
 pub(crate) mod share_records;
+pub(crate) mod tiers;
 pub(crate) mod view;

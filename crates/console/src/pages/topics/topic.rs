@@ -1,5 +1,6 @@
 //! One topic: its partitions, the groups that read it, and its deletion.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,8 +9,8 @@ use axum::Form;
 use axum::extract::{Path, Query};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use klamm_client::status::PartitionState;
-use klamm_client::{ApiError, Operation};
-use klamm_types::{PartitionId, TopicName, TopicPartition};
+use klamm_client::{ApiError, Operation, PartitionTiers, TierAdmin};
+use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
@@ -17,7 +18,7 @@ use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::picture::Picture;
-use crate::html::text::count;
+use crate::html::text::{bytes, count};
 use crate::html::token::Token;
 use crate::state::bounds::{Bounds, RecordCount, partitions_of};
 use crate::state::cached::{Aged, Freshness};
@@ -25,6 +26,9 @@ use crate::state::health::{StateText as _, broker_list};
 use crate::state::loader::SLICE_PARTITIONS;
 use crate::state::readers::Readers;
 use crate::state::topic::Topic;
+
+/// Leaders describe their tiers from memory. The page is shown without those that take longer.
+const TIERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The head of all pages of a topic.
 #[derive(Clone, Debug)]
@@ -86,6 +90,31 @@ struct PartitionRow {
     in_sync: String,
     state: PartitionState,
     range: Option<(String, String, String)>,
+    tiers: Option<TierCells>,
+}
+
+/// The offsets and the size of each tier, and the number of offsets that are not uploaded.
+struct TierCells {
+    remote: (String, String),
+    local: (String, String),
+    pending: String,
+}
+
+impl TierCells {
+    fn new(tiers: &PartitionTiers) -> Self {
+        let offsets = |start: Offset, end: Offset| match start < end {
+            true => format!("{}–{}", count(start.0), count(end.0 - 1)),
+            false => "none".to_owned(),
+        };
+        Self {
+            remote: (
+                offsets(tiers.remote.start.max(tiers.offsets.start), tiers.remote.end),
+                bytes(tiers.remote_bytes),
+            ),
+            local: (offsets(tiers.local_start, tiers.offsets.end), bytes(tiers.local_bytes)),
+            pending: count(tiers.pending()),
+        }
+    }
 }
 
 #[derive(Template)]
@@ -96,6 +125,7 @@ struct PartitionsPage {
     token: Token,
     pagination: Pagination,
     rows: Vec<PartitionRow>,
+    is_tiered: bool,
     rate: Option<Picture>,
 }
 
@@ -111,7 +141,12 @@ pub(crate) async fn partitions(
     let mut views = topic.partitions.iter().collect::<Vec<_>>();
     let pagination = Pagination::of(&mut views, query.page);
     let asked: Vec<_> = views.iter().filter(|one| !one.is_offline()).map(|one| at(one.partition)).collect();
-    let found = Bounds::of(app.cluster(), &asked).await.found;
+    let leaders = views.iter().filter_map(|one| Some((one.leader?, BTreeSet::from([name.clone()]))));
+    let leaders: BTreeMap<_, _> = leaders.collect();
+    let admin = TierAdmin::new(app.admin().clone());
+    let (bounds, tiers) =
+        tokio::join!(Bounds::of(app.cluster(), &asked), admin.status(&leaders, TIERS_TIMEOUT));
+    let found = bounds.found;
     let rows = views.iter().map(|one| PartitionRow {
         number: one.partition.0,
         leader: one.leader.map(|id| id.0),
@@ -121,6 +156,7 @@ pub(crate) async fn partitions(
         range: found
             .get(&at(one.partition))
             .map(|(start, end)| (count(start.0), count(end.0), count(start.distance_to(*end)))),
+        tiers: tiers.partitions.get(&at(one.partition)).map(TierCells::new),
     });
     Ok(page::show(&PartitionsPage {
         frame: app.frame(Section::Topics),
@@ -128,6 +164,7 @@ pub(crate) async fn partitions(
         token: app.token(),
         pagination,
         rows: rows.collect(),
+        is_tiered: !tiers.partitions.is_empty(),
         rate: app.sampler().topic_rate(&topic),
     }))
 }

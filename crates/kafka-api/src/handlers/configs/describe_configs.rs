@@ -1,7 +1,7 @@
 //! DescribeConfigs (32): the settings of topics, brokers, broker loggers, groups and metrics subscriptions (KIP-133,
 //! KIP-226, KIP-569, KIP-714, KIP-848).
 //!
-//! A broker's own settings, loggers, [alarms] and [share partitions](share_records) are known only to that broker, so
+//! A broker's own settings, loggers, [alarms], [tiers] and [share partitions](share_records) are known only to that broker, so
 //! clients send such a request to it.
 
 use std::collections::HashSet;
@@ -26,7 +26,9 @@ use crate::handlers::configs::log_levels::LogLevels;
 use crate::handlers::configs::plan;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
 use crate::handlers::configs::share_records;
+use crate::handlers::configs::tiers;
 use crate::handlers::configs::view::{ConfigView, Detail, log_level};
+use crate::handlers::records::data_plane::DataPlane;
 
 /// The approximate memory limit of a response; the settings of some 20,000 topics fit. It is not configurable, since
 /// no client in use requests that much.
@@ -37,17 +39,22 @@ pub(crate) struct DescribeConfigsHandler {
     loggers: Arc<dyn LogLevels>,
     alarms: Arc<dyn Alarms>,
     share_partitions: Option<SharePartitions>,
+    plane: Option<Arc<DataPlane>>,
 }
 
 type Entries = Vec<DescribeConfigsResourceResult>;
 
 impl DescribeConfigsHandler {
     pub(crate) fn new(cluster: Arc<Cluster>, loggers: Arc<dyn LogLevels>, alarms: Arc<dyn Alarms>) -> Self {
-        Self { cluster, loggers, alarms, share_partitions: None }
+        Self { cluster, loggers, alarms, share_partitions: None, plane: None }
     }
 
     pub(crate) fn with_share_partitions(self, partitions: SharePartitions) -> Self {
         Self { share_partitions: Some(partitions), ..self }
+    }
+
+    pub(crate) fn with_data_plane(self, plane: Arc<DataPlane>) -> Self {
+        Self { plane: Some(plane), ..self }
     }
 
     fn entries(&self, view: &ConfigView, kind: i8, name: &str, detail: Detail) -> Result<Entries, ApiError> {
@@ -85,7 +92,10 @@ impl DescribeConfigsHandler {
             None if kind == alarms::RESOURCE_TYPE && name == self.cluster.broker.to_string() => {
                 Ok(alarms::entries(&*self.alarms))
             }
-            None => invalid(format!("Unsupported resource type: {kind}")),
+            None => match &self.plane {
+                Some(plane) if kind == tiers::STATUS_RESOURCE_TYPE => tiers::status(plane, name),
+                _ => invalid(format!("Unsupported resource type: {kind}")),
+            },
         }
     }
 
@@ -172,7 +182,7 @@ impl Handler for DescribeConfigsHandler {
             documentation: request.include_documentation && context.version >= 3,
         };
         let mut resources = request.resources;
-        // A plan takes long to make, so it must be requested alone.
+        // A plan and a check of remote objects take long, so they must be requested alone.
         let is_alone = resources.len() == 1;
         if let Some(resource) =
             resources.pop_if(|resource| is_alone && resource.resource_type == plan::RESOURCE_TYPE)
@@ -180,6 +190,15 @@ impl Handler for DescribeConfigsHandler {
             let cluster = Arc::clone(&self.cluster);
             return PendingResponse::later(async move {
                 let results = vec![plan::describe(&cluster, resource).await];
+                Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results })
+            });
+        }
+        if let Some(plane) = self.plane.clone()
+            && let Some(resource) =
+                resources.pop_if(|resource| is_alone && resource.resource_type == tiers::VERIFY_RESOURCE_TYPE)
+        {
+            return PendingResponse::later(async move {
+                let results = vec![tiers::verify(&plane, resource).await];
                 Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results })
             });
         }

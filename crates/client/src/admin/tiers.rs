@@ -1,0 +1,200 @@
+//! The tiers of partitions, and the check of their remote objects. This is Klamm's own use of DescribeConfigs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::str::FromStr;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
+use klamm_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use klamm_types::{BrokerId, Offset, PartitionId, TopicName, TopicPartition};
+use tokio::time::timeout;
+
+use super::Admin;
+use crate::error::{ApiError, ClientError};
+
+const STATUS_RESOURCE: i8 = 110;
+const VERIFY_RESOURCE: i8 = 111;
+
+/// A tiered partition, as its leader sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionTiers {
+    /// `on`; `paused` with `remote.log.copy.disable`; or `copy` for a compacted topic, which stays whole on the disks.
+    pub mode: String,
+    /// From the log start to the high watermark.
+    pub offsets: Range<Offset>,
+    /// The first offset on the leader's disk.
+    pub local_start: Offset,
+    pub local_bytes: u64,
+    /// What the object store has. It may be empty.
+    pub remote: Range<Offset>,
+    pub remote_bytes: u64,
+}
+
+impl PartitionTiers {
+    /// The number of committed offsets that are not uploaded yet.
+    #[must_use]
+    pub fn pending(&self) -> u64 {
+        self.remote.end.max(self.offsets.start).distance_to(self.offsets.end)
+    }
+}
+
+/// The responses of the brokers.
+#[derive(Debug, Default)]
+pub struct TierStatus {
+    pub partitions: BTreeMap<TopicPartition, PartitionTiers>,
+    /// The partitions that these brokers lead are missing.
+    pub failures: Vec<(BrokerId, ClientError)>,
+}
+
+/// The result of checking a part of a partition's objects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VerifiedPart {
+    /// Where the next part begins.
+    pub next: Offset,
+    /// The end of what is uploaded.
+    pub end: Offset,
+    /// Of intact batches.
+    pub bytes: u64,
+    /// Offsets that cannot be read, and why.
+    pub damage: Vec<(Range<Offset>, String)>,
+}
+
+#[derive(Clone, Debug)]
+pub struct TierAdmin(Admin);
+
+impl TierAdmin {
+    #[must_use]
+    pub fn new(admin: Admin) -> Self {
+        Self(admin)
+    }
+
+    /// Asks each broker, in parallel and for at most `limit`, for the tiered partitions that it leads of its topics.
+    /// Apache Kafka's brokers and older ones of Klamm report none.
+    pub async fn status(&self, topics: &BTreeMap<BrokerId, BTreeSet<String>>, limit: Duration) -> TierStatus {
+        let ask = async |(broker, topics): (&BrokerId, &BTreeSet<String>)| {
+            let timed_out = ApiError { code: ErrorCode::RequestTimedOut, message: None };
+            (*broker, timeout(limit, self.ask_broker(*broker, topics)).await.unwrap_or(Err(timed_out.into())))
+        };
+        let mut asked = Vec::new();
+        for one in topics {
+            asked.push(ask(one));
+        }
+        let mut status = TierStatus::default();
+        for (broker, result) in join_all(asked).await {
+            match result {
+                Ok(partitions) => status.partitions.extend(partitions),
+                Err(error) => status.failures.push((broker, error)),
+            }
+        }
+        status
+    }
+
+    async fn ask_broker(
+        &self,
+        broker: BrokerId,
+        topics: &BTreeSet<String>,
+    ) -> Result<Vec<(TopicPartition, PartitionTiers)>, ClientError> {
+        let resource = |topic: &String| DescribeConfigsResource {
+            resource_type: STATUS_RESOURCE,
+            resource_name: topic.clone(),
+            configuration_keys: None,
+        };
+        let resources = topics.iter().map(resource).collect();
+        let request = DescribeConfigsRequest { resources, ..Default::default() };
+        Ok(partitions(self.0.cluster.broker(broker).await?.call(&request).await?)?)
+    }
+
+    /// Has a broker read the next objects of a partition from `start` on, and compare them with their checksums.
+    pub async fn verify(&self, at: &TopicPartition, start: Offset) -> Result<VerifiedPart, ClientError> {
+        let resource = DescribeConfigsResource {
+            resource_type: VERIFY_RESOURCE,
+            resource_name: at.topic.to_string(),
+            configuration_keys: Some(vec![at.partition.to_string(), start.to_string()]),
+        };
+        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        self.0.look_up(&request, |response| Ok(verified(&response)?)).await
+    }
+}
+
+fn partitions(response: DescribeConfigsResponse) -> Result<Vec<(TopicPartition, PartitionTiers)>, ApiError> {
+    // A broker that does not know the resource type, and a topic that has just been deleted.
+    let is_absent = |code| {
+        [ErrorCode::InvalidRequest, ErrorCode::UnknownTopicOrPartition].map(ErrorCode::code).contains(&code)
+    };
+    let mut partitions = Vec::new();
+    for result in response.results.iter().filter(|result| !is_absent(result.error_code)) {
+        ApiError::check(result.error_code, result.error_message.as_deref())?;
+        let topic = TopicName::new(&result.resource_name).map_err(|_| malformed())?;
+        for entry in &result.configs {
+            let number = PartitionId(entry.name.parse().map_err(|_| malformed())?);
+            let offset = |name| field(entry, name).map(Offset);
+            let tiers = PartitionTiers {
+                mode: field(entry, "mode")?,
+                offsets: offset("log_start")?..offset("end")?,
+                local_start: offset("local_start")?,
+                local_bytes: field(entry, "local_bytes")?,
+                remote: offset("remote_start")?..offset("remote_end")?,
+                remote_bytes: field(entry, "remote_bytes")?,
+            };
+            partitions.push((TopicPartition::new(topic.clone(), number), tiers));
+        }
+    }
+    Ok(partitions)
+}
+
+fn verified(response: &DescribeConfigsResponse) -> Result<VerifiedPart, ApiError> {
+    let result = response.results.first().ok_or_else(malformed)?;
+    ApiError::check(result.error_code, result.error_message.as_deref())?;
+    let checked = result.configs.iter().find(|entry| entry.name == "checked").ok_or_else(malformed)?;
+    let damage = result.configs.iter().filter(|entry| entry.name == "damage").map(|entry| {
+        let offsets = Offset(field(entry, "start")?)..Offset(field(entry, "end")?);
+        Ok((offsets, entry.documentation.clone().unwrap_or_default()))
+    });
+    Ok(VerifiedPart {
+        next: Offset(field(checked, "next")?),
+        end: Offset(field(checked, "end")?),
+        bytes: field(checked, "bytes")?,
+        damage: damage.collect::<Result<_, ApiError>>()?,
+    })
+}
+
+/// One of an entry's `NAME=VALUE` pairs. A newer broker may send more of them.
+fn field<T: FromStr>(entry: &Entry, name: &str) -> Result<T, ApiError> {
+    let mut pairs =
+        entry.value.iter().flat_map(|value| value.split(' ')).filter_map(|pair| pair.split_once('='));
+    pairs.find(|pair| pair.0 == name).and_then(|pair| pair.1.parse().ok()).ok_or_else(malformed)
+}
+
+fn malformed() -> ApiError {
+    let message = Some("the description of a partition's tiers cannot be decoded".to_owned());
+    ApiError { code: ErrorCode::UnknownServerError, message }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_protocol::messages::describe_configs_response::DescribeConfigsResult;
+
+    use super::*;
+
+    fn response(code: ErrorCode, value: &str) -> DescribeConfigsResponse {
+        let configs = vec![Entry { name: "0".to_owned(), value: Some(value.to_owned()), ..Entry::default() }];
+        let resource_name = "t".to_owned();
+        let result =
+            DescribeConfigsResult { error_code: code.code(), resource_name, configs, ..Default::default() };
+        DescribeConfigsResponse { throttle_time_ms: 0, results: vec![result] }
+    }
+
+    #[test]
+    fn unknown_fields_and_resource_types_are_no_error_but_missing_fields_are() {
+        let value = "mode=on log_start=5 local_start=7 end=12 local_bytes=1 remote_start=0 remote_end=9 remote_bytes=2";
+        let found = partitions(response(ErrorCode::None, &format!("later=x {value}"))).unwrap();
+        assert_eq!((found[0].1.local_start, found[0].1.pending()), (Offset(7), 3));
+        assert_eq!(partitions(response(ErrorCode::InvalidRequest, "")), Ok(Vec::new()));
+        assert_eq!(partitions(response(ErrorCode::None, "mode=on")), Err(malformed()));
+        assert!(partitions(response(ErrorCode::TopicAuthorizationFailed, value)).is_err());
+    }
+}
