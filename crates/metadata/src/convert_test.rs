@@ -487,3 +487,33 @@ fn encoded_timelines_and_restored_images_stay_as_they_are() {
         &MetadataRecord::ImageRestored(Box::new(image)),
     );
 }
+
+#[test]
+fn encoded_tier_pointers_and_tombstones_stay_as_they_are() {
+    use klamm_types::{SegmentName, SegmentRef, TierPointer, Timestamp};
+    let topic = TopicId([1; 16]);
+    let name = SegmentName { sequence: 2, leader_epoch: LeaderEpoch(3), nonce: 4 };
+    let pointer = TierPointer {
+        sequence: 7,
+        newest: Some(SegmentRef { name, batches_len: 5, trailer_len: 6 }),
+        start: Offset(8),
+        end: Offset(9),
+        last_epoch: LeaderEpoch(10),
+        bytes: 11,
+        oldest_timestamp: Timestamp(12),
+        max_timestamp: Timestamp(13),
+        is_copy: true,
+        discarded_end: Offset(14),
+    };
+    assert_bytes(
+        "08151001 1a3b 0a1001010101010101010101010101010101 1001 1a25 0807 1211 0802 1003 190400000000000000 2005 2806 \
+         1808 2009 280a 300b 380c 400d 4801 500e",
+        &MetadataRecord::PartitionTiered { topic, partition: PartitionId(1), pointer },
+    );
+    assert_bytes(
+        "08161001 1a14 0a1001010101010101010101010101010101 1001",
+        &MetadataRecord::TierTombstone { topic, exists: true },
+    );
+    let inverted = TierPointer { start: Offset(10), ..pointer };
+    assert!(crate::pointer_from_pb(&crate::pointer_to_pb(&inverted)).is_err());
+}

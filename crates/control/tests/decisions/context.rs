@@ -25,6 +25,7 @@ impl ConfigSchema for Schema {
             UNCLEAN_LEADER_ELECTION_ENABLE if ["true", "false"].contains(&value) => Ok(()),
             UNCLEAN_LEADER_ELECTION_ENABLE => bad("true or false"),
             "cleanup.policy" | "retention.ms" | WRITE_CACHING | DEFAULT_WRITE_CACHING => Ok(()),
+            REMOTE_STORAGE_ENABLE | "remote.log.delete.on.disable" => Ok(()),
             _ => Err(ConfigValueError::Unknown { key: key() }),
         }
     }

@@ -14,4 +14,5 @@ mod offline;
 mod placement;
 mod reassignments;
 mod restore;
+mod tiers;
 mod topics;

@@ -272,3 +272,24 @@ fn a_delayed_registration_of_a_broker_that_was_heard_keeps_its_epoch() {
     assert!(!cluster.heartbeat(4).fenced);
     assert_eq!(cluster.register(&request), epoch);
 }
+
+#[test]
+fn the_newest_tier_pointers_and_the_tombstones_return() {
+    let mut cluster = cluster();
+    let kept = cluster.topic("kept", 1, &[&[1]]);
+    let gone = cluster.topic("gone", 1, &[&[1]]);
+    let partition = PartitionId(0);
+    let tiered = |topic, pointer| MetadataRecord::PartitionTiered { topic, partition, pointer };
+    let first = TierPointer::EMPTY.next();
+    cluster.commit(ControlResult::atomic(vec![tiered(kept, first), tiered(gone, first)], ()));
+    let copy = cluster.image.clone();
+    let second = first.emptied_at(Offset(5));
+    cluster.commit(ControlResult::atomic(
+        vec![tiered(kept, second), MetadataRecord::TopicDeleted { id: gone }],
+        (),
+    ));
+    let lost = restore(&mut cluster, &copy);
+    offer(&mut cluster, &lost).unwrap();
+    assert_eq!(cluster.image.tiers.pointers().collect::<Vec<_>>(), [(kept, partition, &second)]);
+    assert_eq!(cluster.image.tiers.tombstones().collect::<Vec<_>>(), [gone]);
+}

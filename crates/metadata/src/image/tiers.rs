@@ -45,7 +45,7 @@ impl TiersImage {
         self.tombstones.contains_key(&topic)
     }
 
-    /// Enforces `tier-manifest` as far as pointers show it: the sequence rises, and the start never falls.
+    /// Enforces TIER-2 as far as pointers show it: the sequence rises, and the start never falls.
     pub(crate) fn set(
         &mut self,
         topic: TopicId,
