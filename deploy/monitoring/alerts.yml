@@ -150,3 +150,16 @@ groups:
         annotations:
           summary: "{{ $value }} Streams groups have no tasks: topics are missing or have the wrong number of partitions"
           runbook: "docs/operate/findings.md#group-not-ready"
+      - alert: KlammUploadsOverdue
+        expr: klamm_remote_upload_overdue_seconds > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Records on {{ $labels.instance }} are {{ $value }} seconds late for the object store"
+          runbook: "docs/operate/monitoring.md#klammuploadsoverdue"
+      - alert: KlammBackupOld
+        expr: min(klamm_remote_backup_age_seconds) > 1800
+        labels: {severity: warning}
+        annotations:
+          summary: "The metadata has changed {{ $value }} seconds ago, and has no backup since"
+          runbook: "docs/operate/monitoring.md#klammbackupold"

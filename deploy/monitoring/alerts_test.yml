@@ -140,3 +140,23 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations: {runbook: "docs/operate/findings.md#group-not-ready", summary: "1 Streams groups have no tasks: topics are missing or have the wrong number of partitions"}
+  - name: an object store that gets neither records nor backups
+    interval: 1m
+    input_series:
+      - {series: 'klamm_remote_upload_overdue_seconds{instance="one"}', values: "0+60x40"}
+      - {series: 'klamm_remote_upload_overdue_seconds{instance="two"}', values: "30x40"}
+      - {series: 'klamm_remote_backup_age_seconds{instance="one"}', values: "0+60x40"}
+      - {series: 'klamm_remote_backup_age_seconds{instance="two"}', values: "300+60x40"}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: KlammUploadsOverdue}
+      - eval_time: 16m
+        alertname: KlammUploadsOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: one}
+            exp_annotations: {runbook: "docs/operate/monitoring.md#klammuploadsoverdue", summary: "Records on one are 960 seconds late for the object store"}
+      - {eval_time: 30m, alertname: KlammBackupOld}
+      - eval_time: 31m
+        alertname: KlammBackupOld
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {runbook: "docs/operate/monitoring.md#klammbackupold", summary: "The metadata has changed 1860 seconds ago, and has no backup since"}

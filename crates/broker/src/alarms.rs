@@ -121,6 +121,8 @@ impl Broker {
         alarms.extend(self.replicas().log_cleaner().alarms());
         alarms.extend(self.link_alarms());
         alarms.extend(self.tier_service().into_iter().flat_map(TierService::alarms));
+        alarms.extend(self.backup_alarm());
+        alarms.extend(missing_store(self.replicas()));
         let mut starts = self.alarm_starts.lock();
         let now = self.clock().wall();
         starts.retain(|code, _| alarms.iter().any(|alarm| alarm.code == *code));
@@ -145,6 +147,20 @@ fn missing_only_copies(replicas: &ReplicaManager) -> impl Iterator<Item = Alarm>
             ),
         })
     })
+}
+
+fn missing_store(replicas: &ReplicaManager) -> Option<Alarm> {
+    if replicas.tier().is_some() {
+        return None;
+    }
+    let tiered =
+        replicas.partitions().into_iter().filter(|replica| replica.log().config().remote.storage_enable);
+    let partition = tiered.map(|replica| replica.partition().clone()).min()?;
+    let message = format!(
+        "has a replica of the tiered partition {partition} and no object store; set klamm.remote.url as on the other \
+         brokers, and restart it"
+    );
+    Some(Alarm { code: AlarmCode::TieringFails, message })
 }
 
 fn halted_follower(replica: &PartitionHandle) -> Option<Alarm> {

@@ -47,7 +47,7 @@ pub struct ReplicaManager {
     tier: Option<Arc<Tier>>,
     timers: PartitionTimers,
     hosted: RwLock<HashMap<Key, Hosted, foldhash::fast::FixedState>>,
-    removed: RemovedLogs,
+    pub(crate) removed: RemovedLogs,
     pub(crate) moves: DirMoves,
     pub(crate) requested_scrubs: RequestedScrubs,
     image: ArcSwap<MetadataImage>,
@@ -219,10 +219,6 @@ impl ReplicaManager {
     /// The image that was last applied.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.image.load_full()
-    }
-
-    pub(crate) fn removed_logs(&self) -> &RemovedLogs {
-        &self.removed
     }
 
     pub fn node_id(&self) -> BrokerId {

@@ -1,5 +1,6 @@
 //! Tiered storage on a broker: the object store, and the tasks that write to it.
 
+mod backup_age;
 mod bucket;
 mod deleted_topics;
 mod error;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use klamm_client::NodeAddress;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::share_member::ShareMember;
+use klamm_tests::stores::TestStore;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -38,7 +39,9 @@ struct Metric {
 
 #[tokio::test]
 async fn the_reference_of_metrics_is_up_to_date() {
-    let spec = ClusterSpec::default().with_registry().with("offsets.topic.num.partitions", "1");
+    let store = TestStore::directory().unwrap();
+    let spec =
+        store.configure(ClusterSpec::default()).with_registry().with("offsets.topic.num.partitions", "1");
     let spec = spec.with("share.coordinator.state.topic.num.partitions", "1");
     let mut cluster = Cluster::start(&spec.with("log.cleaner.backoff.ms", "100")).await.unwrap();
     let shell = Shell::new(&cluster.endpoint(1).to_string());

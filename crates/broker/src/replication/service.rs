@@ -104,7 +104,7 @@ impl HostedPartitions for ReplicaManager {
     }
 
     fn removed(&self, topic: TopicId, partition: PartitionId) -> Option<Arc<Log>> {
-        self.removed_logs().get((topic, partition))
+        self.removed.get((topic, partition))
     }
 
     fn request_scrub(&self, topic: TopicId, partition: PartitionId, epoch: LeaderEpoch) -> bool {

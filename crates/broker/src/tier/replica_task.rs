@@ -61,7 +61,10 @@ impl ReplicaTask {
         }
         let now = self.service.clock.now();
         if self.running.is_none() {
-            self.failure.take_if(|failure| failure.is_over(now, &self.service.tier.limits()));
+            let is_deposed =
+                |failure: &Failure| polled.backlog.is_none() && failure.activity != Activity::Trim;
+            self.failure
+                .take_if(|failure| is_deposed(failure) || failure.is_over(now, &self.service.tier.limits()));
         }
         let is_notable = polled.backlog.is_some() || self.failure.is_some();
         let report = is_notable.then(|| Report {

@@ -8,6 +8,7 @@ mod registry;
 mod samples;
 mod share_partitions;
 mod share_state;
+mod tier;
 mod transactions;
 
 use std::fmt;
@@ -250,6 +251,7 @@ impl Collector for NodeCollector {
             host::write_moves(&broker, &mut samples)?;
             host::write_flushes(&broker, &mut samples)?;
             partitions::write_partitions(&broker, &mut samples)?;
+            tier::write_tier(&broker, &mut samples)?;
             groups::write_groups(&coordinators.groups, &mut samples)?;
             share_partitions::write_share_partitions(&coordinators.share_partitions, &mut samples)?;
             let coordinator = &coordinators.transactions.coordinator;

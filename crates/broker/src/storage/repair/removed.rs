@@ -12,7 +12,7 @@ use super::{Shared, TICK};
 use crate::replica_manager::delete_removed_log;
 
 pub(super) async fn delete_removed_logs(shared: Arc<Shared>) {
-    let removed = shared.replicas.removed_logs();
+    let removed = &shared.replicas.removed;
     let rounds = async {
         loop {
             let _ = tokio::time::timeout(TICK, removed.added()).await;

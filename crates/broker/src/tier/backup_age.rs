@@ -1,0 +1,34 @@
+//! The age of what no backup of the metadata has, as a gauge and an alarm.
+
+use klamm_tier::OwnershipError;
+
+use crate::alarms::{Alarm, AlarmCode};
+use crate::backup::BackupFailure;
+use crate::broker::Broker;
+
+/// For how many intervals backups must fail before the alarm.
+const LATE_INTERVALS: i64 = 2;
+
+impl Broker {
+    /// How long a change of the metadata has been without a backup; 0 if there is none, or no object store.
+    #[must_use]
+    pub fn backup_age_ms(&self) -> i64 {
+        let since = self.backup_status().and_then(|status| status.pending_since);
+        since.map_or(0, |since| self.clock().wall().millis_since(since).max(0))
+    }
+
+    /// Without a failure there is no alarm: each broker makes the backup itself if the others do not.
+    pub(crate) fn backup_alarm(&self) -> Option<Alarm> {
+        let failure = self.backup_status()?.failure?;
+        let interval_ms = self.replicas().tier()?.limits().backup_interval_ms;
+        let age_ms = self.backup_age_ms();
+        let is_lasting = matches!(failure, BackupFailure::Ownership(OwnershipError::Foreign { .. }));
+        (is_lasting || age_ms >= interval_ms.saturating_mul(LATE_INTERVALS)).then(|| Alarm {
+            code: AlarmCode::BackupLate,
+            message: format!(
+                "changes of the metadata have had no backup for {} s: {failure}",
+                age_ms / 1_000
+            ),
+        })
+    }
+}
