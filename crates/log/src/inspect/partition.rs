@@ -18,7 +18,8 @@ use crate::damage::{Fingerprint, SegmentFiles};
 use crate::disk::checkpoint::{self, LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, expects_segment_list};
 use crate::disk::fs::{DirEntry, LogFs, OpenMode};
 use crate::disk::names::{FileKind, segment_file_name};
-use crate::error::Describe as _;
+use crate::error::{Describe as _, LogError};
+use crate::tiered::local_start::LocalStart;
 
 /// Files that Kafka keeps in the directory of its metadata log, in formats of its own.
 const FOREIGN_FILES: [&str; 1] = ["quorum-state"];
@@ -58,6 +59,8 @@ struct Files {
     segments: BTreeMap<Offset, BTreeSet<FileKind>>,
     lengths: BTreeMap<Offset, u64>,
     snapshots: Vec<Offset>,
+    /// The offset and the length of each `.local-start` file.
+    local_starts: BTreeMap<Offset, u64>,
     metadata_snapshots: Vec<String>,
     names: BTreeSet<String>,
 }
@@ -79,7 +82,8 @@ pub(super) fn check(fs: &dyn LogFs, dir: &Path, checkpointed: &Checkpointed, rep
     let mut list = report.segment_list(fs, dir);
     let foreign = foreign_segments(fs, dir, &files, checkpointed, &mut list);
     let expected = ExpectedSegments { list: list.as_ref(), lengths: &files.lengths };
-    let log_start = checkpointed.log_start_offset.unwrap_or(Offset::ZERO);
+    let trimmed_end = trimmed_end(fs, dir, &files, list.as_ref(), report);
+    let log_start = checkpointed.log_start_offset.unwrap_or(Offset::ZERO).max(trimmed_end);
     let mut reached = Offset::ZERO;
     for segment in &segments {
         expected.check_gap(dir, reached.max(log_start)..segment.base_offset, report);
@@ -105,6 +109,26 @@ pub(super) fn check(fs: &dyn LogFs, dir: &Path, checkpointed: &Checkpointed, rep
         check_metadata_snapshot(fs, &dir.join(name), report);
     }
     check_offsets(dir, checkpointed, log_end_offset, report);
+}
+
+/// The end of the segments that were left to the object store. Reports a damaged record of it.
+fn trimmed_end(
+    fs: &dyn LogFs,
+    dir: &Path,
+    files: &Files,
+    list: Option<&SegmentList>,
+    report: &mut VerifyReport,
+) -> Offset {
+    for (offset, len) in &files.local_starts {
+        let path = dir.join(LocalStart::file_name(*offset));
+        // A full disk leaves an empty one.
+        if *len > 0 && matches!(report.watch(&path, LocalStart::read(fs, dir, *offset)), Some(None)) {
+            let reason = "its checksum or its offset is wrong".to_owned();
+            report.unreadable(&path, InspectError::Damaged(LogError::Damaged { path: path.clone(), reason }));
+        }
+    }
+    let named = files.local_starts.keys().copied();
+    named.chain(list.map(|list| list.trimmed_end)).max().unwrap_or(Offset::ZERO)
 }
 
 /// The segments that a partition should have, and the lengths of those that it has.
@@ -182,6 +206,8 @@ fn classify(dir: &Path, entries: &[DirEntry], report: &mut VerifyReport) -> File
             if kind == FileKind::Log {
                 files.lengths.insert(offset, entry.stat.len);
             }
+        } else if let Some(offset) = LocalStart::parse_name(name) {
+            files.local_starts.insert(offset, entry.stat.len);
         } else if ContentKind::of_name(name) == Some(ContentKind::MetadataSnapshot) {
             files.metadata_snapshots.push(name.to_owned());
         } else if ContentKind::of_name(name).is_none()

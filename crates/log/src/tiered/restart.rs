@@ -1,15 +1,30 @@
 //! Continues a log after records that only the object store has.
 
-use klamm_types::{Offset, Timestamp};
+use klamm_types::{Offset, TierPointer, Timestamp};
 
 use super::CutState;
 use crate::error::LogError;
 use crate::log::Log;
 use crate::read::offsets::Offsets;
-use crate::segment::Segment;
+use crate::segment::{Segment, floor_segment};
 use crate::write::writer::LogWriter;
 
 impl Log {
+    /// The offsets at which a follower that asks for `offset` may restart with this log's state, the better one first.
+    /// One is the local start, if the offset is remote. With `tiered`, the other is the last roll that the store has
+    /// reached (KIP-1023). Reads nothing.
+    #[must_use]
+    pub fn follower_starts(&self, offset: Offset, tiered: Option<&TierPointer>) -> [Option<Offset>; 2] {
+        let local_start = self.remote_offsets().map(|remote| remote.end);
+        let last_roll = tiered.filter(|_| self.config().trims_locally()).map(|tiered| {
+            let segments = self.segments();
+            segments[floor_segment(&segments, self.trim_bound(tiered))].base_offset()
+        });
+        // Without remote offsets the first segment may begin below the log start.
+        let is_ahead = |start: &Offset| *start > offset.max(self.log_start_offset());
+        [last_roll.filter(is_ahead), local_start.filter(is_ahead)]
+    }
+
     /// Removes all records, and continues at the offset of `state` with its epochs and producers. The offsets from
     /// `log_start` up to there count as remote and as committed. Durable on return.
     ///

@@ -147,7 +147,7 @@ impl Log {
     }
 
     /// The end of the offsets that may be trimmed (`trim-needs-agreement`).
-    fn trim_bound(&self, tiered: &TierPointer) -> Offset {
+    pub(super) fn trim_bound(&self, tiered: &TierPointer) -> Offset {
         // Offsets below the tiered start are deleted; the log start must say so first.
         let is_covered =
             tiered.newest.is_some() && !tiered.is_copy && tiered.start <= self.log_start_offset();

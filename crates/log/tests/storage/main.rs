@@ -14,5 +14,6 @@ mod oracle;
 mod plain_log;
 mod repair;
 mod rot;
+mod tiered;
 mod timeline;
 mod workload;

@@ -2,7 +2,7 @@
 
 mod absences;
 mod gaps;
-mod replicas;
+pub(crate) mod replicas;
 mod restored;
 
 use std::collections::BTreeMap;

@@ -15,21 +15,21 @@ use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, SplitMix64, Timest
 use crate::batches::{DataBatch, Writer, marker};
 use crate::node::partition;
 
-pub(super) const NOW: Timestamp = Timestamp(1_000_000);
-pub(super) const DIR: &str = "/data/orders-3";
+pub(crate) const NOW: Timestamp = Timestamp(1_000_000);
+pub(crate) const DIR: &str = "/data/orders-3";
 
 /// The key and the value of each record, by offset.
-pub(super) type Records = BTreeMap<i64, (Vec<u8>, Option<Vec<u8>>)>;
+pub(crate) type Records = BTreeMap<i64, (Vec<u8>, Option<Vec<u8>>)>;
 
-pub(super) struct Replica {
-    pub(super) fs: MemoryFs,
-    pub(super) log: Arc<Log>,
+pub(crate) struct Replica {
+    pub(crate) fs: MemoryFs,
+    pub(crate) log: Arc<Log>,
     config: LogConfig,
     manager: LogManager,
 }
 
 impl Replica {
-    pub(super) fn open(fs: MemoryFs, config: &LogConfig) -> Self {
+    pub(crate) fn open(fs: MemoryFs, config: &LogConfig) -> Self {
         let mut options = ManagerOptions::new(vec!["/data".into()], BrokerId(1), "cluster");
         options.flush_threads_per_dir = 1;
         options.recovery_threads_per_dir = 1;
@@ -41,7 +41,7 @@ impl Replica {
     }
 
     /// A replica with these batches, all committed.
-    pub(super) fn with_batches(batches: &[Vec<u8>], config: &LogConfig) -> Self {
+    pub(crate) fn with_batches(batches: &[Vec<u8>], config: &LogConfig) -> Self {
         let replica = Self::open(MemoryFs::new(), config);
         for batch in batches {
             replica.log.append_as_follower(batch, NOW).unwrap();
@@ -51,19 +51,19 @@ impl Replica {
         replica
     }
 
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.manager.close(BrokerEpoch(1)).unwrap();
     }
 
     /// Another process on a copy of the disk, which `change` has worked on.
-    pub(super) fn restarted(&self, change: impl FnOnce(&MemoryFs)) -> Self {
+    pub(crate) fn restarted(&self, change: impl FnOnce(&MemoryFs)) -> Self {
         let fs = self.fs.crash_point().process_kill();
         change(&fs);
         Self::open(fs, &self.config)
     }
 
     /// Repairs what is known or suspected.
-    pub(super) fn repair(&self, peers: &mut Peers<'_>) -> Result<Repaired, RepairError> {
+    pub(crate) fn repair(&self, peers: &mut Peers<'_>) -> Result<Repaired, RepairError> {
         let mut done = Repaired::default();
         self.log.examine_suspects()?;
         if self.log.needs_repair() {
@@ -72,7 +72,7 @@ impl Replica {
         Ok(done)
     }
 
-    pub(super) fn scrub(&self) {
+    pub(crate) fn scrub(&self) {
         let mut next = Some(Offset::ZERO);
         while let Some(from) = next {
             next = self.log.scrub(from, Timestamp(i64::MAX), &mut ()).unwrap();
@@ -81,14 +81,14 @@ impl Replica {
 }
 
 #[derive(Default)]
-pub(super) struct Peers<'a> {
+pub(crate) struct Peers<'a> {
     /// `None` for one that does not respond.
-    pub(super) logs: Vec<Option<&'a Log>>,
-    pub(super) accepted: Option<DamagedRange>,
+    pub(crate) logs: Vec<Option<&'a Log>>,
+    pub(crate) accepted: Option<DamagedRange>,
 }
 
 impl<'a> Peers<'a> {
-    pub(super) fn new(replicas: impl IntoIterator<Item = &'a Replica>) -> Self {
+    pub(crate) fn new(replicas: impl IntoIterator<Item = &'a Replica>) -> Self {
         Self { logs: replicas.into_iter().map(|replica| Some(&*replica.log)).collect(), accepted: None }
     }
 }
@@ -116,12 +116,12 @@ impl RepairSource for Peers<'_> {
     }
 }
 
-pub(super) fn config(segment_bytes: u32) -> LogConfig {
+pub(crate) fn config(segment_bytes: u32) -> LogConfig {
     LogConfig { segment_bytes, index_interval_bytes: 300, retention_ms: None, ..LogConfig::default() }
 }
 
 /// The batches of a leader: several epochs, an idempotent producer, and two whose transactions overlap.
-pub(super) fn history(random: &mut SplitMix64) -> Vec<Vec<u8>> {
+pub(crate) fn history(random: &mut SplitMix64) -> Vec<Vec<u8>> {
     let leader = Replica::open(MemoryFs::new(), &config(1 << 20));
     let mut writers = [0, 1, 2].map(|id| Writer { id, epoch: 0, sequence: 0, transactional: id > 0 });
     let mut open = BTreeSet::new();
@@ -147,7 +147,7 @@ pub(super) fn history(random: &mut SplitMix64) -> Vec<Vec<u8>> {
 }
 
 /// Reads like a `read_committed` consumer that checks no checksum, from `next` to the last stable offset.
-pub(super) fn consume(log: &Log, next: &mut i64, records: &mut Records) -> Result<(), ReadError> {
+pub(crate) fn consume(log: &Log, next: &mut i64, records: &mut Records) -> Result<(), ReadError> {
     loop {
         let read = log.read(Offset(*next), 700, FetchIsolation::LastStable)?;
         let Some(slice) = read.slice else { return Ok(()) };
@@ -171,23 +171,23 @@ pub(super) fn consume(log: &Log, next: &mut i64, records: &mut Records) -> Resul
     }
 }
 
-pub(super) fn all_records(log: &Log) -> Result<Records, ReadError> {
+pub(crate) fn all_records(log: &Log) -> Result<Records, ReadError> {
     let mut records = Records::new();
     consume(log, &mut { log.log_start_offset().0 }, &mut records)?;
     Ok(records)
 }
 
 /// The files with batches, oldest first.
-pub(super) fn segments(fs: &MemoryFs) -> Vec<PathBuf> {
+pub(crate) fn segments(fs: &MemoryFs) -> Vec<PathBuf> {
     files(fs, DIR).into_iter().filter(|path| path.extension().is_some_and(|ending| ending == "log")).collect()
 }
 
-pub(super) fn base_of(segment: &Path) -> Offset {
+pub(crate) fn base_of(segment: &Path) -> Offset {
     FileKind::parse_path(segment).unwrap().0
 }
 
 /// The files in `dir` that are not empty, except those with an identity, whose damage needs an operator.
-pub(super) fn files(fs: &MemoryFs, dir: &str) -> Vec<PathBuf> {
+pub(crate) fn files(fs: &MemoryFs, dir: &str) -> Vec<PathBuf> {
     let entries = fs.list(Path::new(dir)).unwrap().into_iter();
     let is_identity =
         |name: &str| ["partition.metadata", "meta.properties", ".kafka_cleanshutdown"].contains(&name);
@@ -196,14 +196,14 @@ pub(super) fn files(fs: &MemoryFs, dir: &str) -> Vec<PathBuf> {
 }
 
 /// Removes what a version without segment lists has not written.
-pub(super) fn as_older_version(fs: &MemoryFs) {
+pub(crate) fn as_older_version(fs: &MemoryFs) {
     fs.remove_file(&Path::new(DIR).join("segment-list")).unwrap();
     let text = format!("version: 0\ntopic_id: {}", TopicId([7; 16]));
     write_file(fs, &Path::new(DIR).join("partition.metadata"), text.as_bytes()).unwrap();
 }
 
 /// Damages a file in a random way, which it returns.
-pub(super) fn damage(fs: &MemoryFs, path: &Path, random: &mut SplitMix64) -> String {
+pub(crate) fn damage(fs: &MemoryFs, path: &Path, random: &mut SplitMix64) -> String {
     let Ok(file) = fs.open(path, OpenMode::Write) else { return String::new() };
     let len = file.len().unwrap();
     let at = random.below(len.max(1));
