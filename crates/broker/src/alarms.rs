@@ -25,6 +25,8 @@ pub enum AlarmCode {
     DiskDemoted,
     /// A follower on this broker has committed records that its leader lacks.
     LeaderLacksRecords,
+    /// An elected replica on this broker lacks tiered records, and cannot get them from the object store.
+    LeaderAwaitsStore,
     /// A log on this broker has damaged offsets that await repair.
     LogDamaged,
     /// No replica can read some offsets of a log.
@@ -57,6 +59,7 @@ impl AlarmCode {
         Self::DiskHung,
         Self::DiskDemoted,
         Self::LeaderLacksRecords,
+        Self::LeaderAwaitsStore,
         Self::LogDamaged,
         Self::NoSoundCopy,
         Self::OnlyCopyMissing,
@@ -78,6 +81,7 @@ impl AlarmCode {
             Self::DiskHung => "disk-hung",
             Self::DiskDemoted => "disk-demoted",
             Self::LeaderLacksRecords => "leader-lacks-records",
+            Self::LeaderAwaitsStore => "leader-awaits-store",
             Self::LogDamaged => "log-damaged",
             Self::NoSoundCopy => "no-sound-copy",
             Self::OnlyCopyMissing => "only-copy-missing",

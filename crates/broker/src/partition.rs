@@ -31,6 +31,7 @@ mod read;
 mod reader;
 mod replication;
 mod role;
+mod takeover;
 mod timers;
 mod waiters;
 
@@ -72,6 +73,7 @@ pub use read::{PartitionRead, ReadFrom, ReadIsolation, ReadRequest, RecordSlice,
 pub use reader::{PartitionReader, PartitionTraffic};
 pub(crate) use replication::set_unreachable;
 pub use role::Role;
+pub(crate) use takeover::{Progress, Takeover};
 pub(crate) use timers::PartitionTimers;
 pub use waiters::{Interest, PartitionWakeUp, WakeTarget, Watch};
 
@@ -241,7 +243,7 @@ impl PartitionHandle {
             let config = (state.config != config).then_some(config);
             state.config = config.unwrap_or(state.config);
             let event = Event::RegistrationChanged { config, registration, brokers };
-            this.run(state, event, &mut StepIo::default());
+            takeover::apply_registration(this, state, event);
             this.shared.log.set_retention(state.replica.is_leader());
             this.adopt_log_start(state);
         });

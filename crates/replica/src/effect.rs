@@ -90,6 +90,15 @@ pub enum Effect {
         /// The new log start and end.
         offset: Offset,
     },
+    /// Drop everything, and continue with the epochs and producers of this fetch response. Report `Truncated`: at the
+    /// offset of the response, or at the log start if a full disk has left the log empty there. If the log is unchanged,
+    /// report `FollowerAppendDropped`.
+    RestartWithState {
+        /// The fetch that returned the state.
+        fetch: FetchId,
+        /// The new log start. The offsets from here to the state's are remote.
+        log_start_offset: Offset,
+    },
     /// Record in the log's epoch history that an epoch began, although it has no records yet (KAFKA-7415).
     RecordEpochStart(EpochEntry),
     /// Flush at least up to the token, then report `Flushed` with it. A newer token covers older ones.

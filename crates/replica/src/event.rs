@@ -8,6 +8,7 @@ use klamm_types::{
 };
 
 use crate::errors::FetchError;
+use crate::log_position::LogPosition;
 use crate::registration::{BrokerStates, Registration, ReplicaConfig};
 
 macro_rules! correlation {
@@ -141,6 +142,26 @@ impl Hash for FetchedRecords {
     }
 }
 
+/// Where a follower's log continues if it leaves the records before that to the object store.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TieredStart {
+    /// The leader's first offset.
+    pub log_start_offset: Offset,
+    /// The first offset to copy. Everything below is committed.
+    pub offset: Offset,
+    /// The leader's epochs below that offset.
+    pub epochs: LeaderEpochCache,
+}
+
+impl Hash for TieredStart {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.log_start_offset, self.offset).hash(state);
+        for start in self.epochs.entries() {
+            (start.epoch, start.start_offset).hash(state);
+        }
+    }
+}
+
 /// The result of a follower's fetch.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum FetchResponse {
@@ -151,6 +172,8 @@ pub enum FetchResponse {
         /// The leader's first offset.
         log_start_offset: Offset,
     },
+    /// The requested records are in the object store. The leader has sent its epochs and producers at a later offset.
+    Tiered(TieredStart),
     /// The leader returned an error.
     Rejected(FetchError),
     /// No response: the connection was lost, or the request timed out.
@@ -200,8 +223,9 @@ pub enum IsrResponse {
 ///
 /// **Order.** The caller completes each log-writing effect ([`Append`](crate::Effect::Append),
 /// [`AppendAsFollower`](crate::Effect::AppendAsFollower), [`TruncateTo`](crate::Effect::TruncateTo),
-/// [`TruncateFullyAndStartAt`](crate::Effect::TruncateFullyAndStartAt)) and reports its result (`Appended`,
-/// `AppendDropped`, `AppendedAsFollower`, `FollowerAppendDropped`, `Truncated` or `LogFailed`) before any other
+/// [`TruncateFullyAndStartAt`](crate::Effect::TruncateFullyAndStartAt),
+/// [`RestartWithState`](crate::Effect::RestartWithState)) and reports its result (`Appended`, `AppendDropped`,
+/// `AppendedAsFollower`, `FollowerAppendDropped`, `Truncated` or `LogFailed`) before any other
 /// event. Flushes, fetches and proposals may complete at any time, or never.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
@@ -245,6 +269,13 @@ pub enum Event {
     },
     /// The log's stored leader epochs were wrong, and it has taken these from its batches.
     EpochsRebuilt(LeaderEpochCache),
+    /// Whether the log continues the partition's records in the object store; true until the first such event. Send it
+    /// before each registration that may elect this replica. An elected replica whose log does not continue them
+    /// [waits](crate::Replica::awaits_tiered_records) until this is true.
+    TieredCompared { continues: bool },
+    /// The caller has changed the log of a replica that waits for tiered records. It may have appended in the epoch in
+    /// which the replica is elected.
+    LogReplaced(LogPosition),
     /// Everything that the token covers is on disk.
     Flushed(FlushToken),
     /// A follower sent a fetch request.

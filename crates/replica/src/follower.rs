@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   Ready ──Fetch──▶ Outstanding ──Records──▶ (append, start a flush) ──▶ Ready
-//!     ▲                  │ Diverging, out of range, outdated ──▶ (truncate) ──▶ Ready
+//!     ▲                  │ Diverging, out of range, outdated, tiered ──▶ (truncate) ──▶ Ready
 //!     │                  │ Unreachable, NotLeader, Unknown…, Log… ──▶ BackingOff ──time or metadata──▶ Ready
 //!     │                  │ Fenced ──▶ AwaitingMetadata
 //!     │                  └ would drop committed records ──▶ Halted
@@ -11,11 +11,11 @@
 
 use std::hash::{Hash, Hasher};
 
-use klamm_types::{BrokerId, EpochEndOffset, LeaderEpoch, Offset, Timestamp, mutant};
+use klamm_types::{BrokerId, EpochEndOffset, EpochEntry, LeaderEpoch, Offset, Timestamp, mutant};
 
 use crate::effect::Effect;
 use crate::errors::{Alarm, FetchError};
-use crate::event::{FetchId, FetchResponse, FetchedRecords, FollowerFetch};
+use crate::event::{FetchId, FetchResponse, FetchedRecords, FollowerFetch, TieredStart};
 use crate::partition::{LogOperation, Partition, Step, backoff_ms};
 use crate::registration::{Durability, Registration};
 use crate::truncation::truncation_target;
@@ -212,6 +212,7 @@ impl Follower {
                 partition.operation = Some(LogOperation::Discard(offset));
                 step.push(Effect::TruncateFullyAndStartAt { offset });
             }
+            FetchResponse::Tiered(start) => self.on_tiered(id, start, partition, step),
             FetchResponse::Rejected(rejection) => self.on_rejected(rejection, partition, step),
             FetchResponse::Unreachable => self.back_off(step),
         }
@@ -239,6 +240,27 @@ impl Follower {
             self.failures = 0;
             self.adopt_bounds(&records, partition, step);
         }
+    }
+
+    /// Skips the records that are in the object store. Those in this log are there too, so nothing is lost.
+    fn on_tiered(
+        &mut self,
+        id: FetchId,
+        mut start: TieredStart,
+        partition: &mut Partition,
+        step: &mut Step<'_>,
+    ) {
+        let log = &partition.log;
+        let is_known = |latest: EpochEntry| latest.epoch <= self.epoch && latest.start_offset < start.offset;
+        let is_plausible = start.offset > log.log_end_offset
+            && start.log_start_offset <= start.offset
+            && start.epochs.latest().is_none_or(is_known);
+        if !is_plausible {
+            return self.on_invalid_response(partition, step);
+        }
+        start.log_start_offset.advance_to(log.log_start_offset);
+        step.push(Effect::RestartWithState { fetch: id, log_start_offset: start.log_start_offset });
+        partition.operation = Some(LogOperation::RestartWithState(start));
     }
 
     /// Whether the records continue this log, and their epochs only increase up to the leader's.

@@ -40,7 +40,9 @@ impl Leader {
         partition: &mut Partition,
         step: &mut Step<'_>,
     ) -> Self {
-        let epoch_start_offset = partition.log.log_end_offset;
+        // A replica that has waited for tiered records may have written markers in this epoch.
+        let begun = partition.log.epochs.latest().filter(|latest| latest.epoch == registration.leader_epoch);
+        let epoch_start_offset = begun.map_or(partition.log.log_end_offset, |begun| begun.start_offset);
         let entry = EpochEntry { epoch: registration.leader_epoch, start_offset: epoch_start_offset };
         // KAFKA-7415: record the epoch even if it never writes, or later leaders would compare logs at the wrong
         // epoch.

@@ -43,6 +43,7 @@ pub use errors::{Alarm, AppendError, DeletionError, FetchError, ReadDenied};
 pub use event::{
     Acks, AppendId, AppendRequest, DeletionId, DeletionRequest, Event, FetchId, FetchResponse,
     FetchedRecords, FlushToken, FollowerFetch, FollowerFetchId, IsrError, IsrResponse, ProposalId,
+    TieredStart,
 };
 pub use isr::{Delivery, IsrChange, IsrState, PendingIsr};
 pub use leader::{CONFIRMED_LEASE_MS, Confirmation, Fetched, FollowerProgress, Witnesses};

@@ -4,6 +4,7 @@ use std::hash::{Hash, Hasher};
 
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset, mutant};
 
+use crate::event::TieredStart;
 use crate::registration::Durability;
 
 /// The offsets of one replica's log.
@@ -180,6 +181,15 @@ impl LogPosition {
         self.high_watermark = offset;
         self.epochs.clear();
         self.generation += 1;
+    }
+
+    /// Records that the log is empty at the offset of `start`, and that the records before it are remote.
+    pub(crate) fn restart_with_state(&mut self, start: TieredStart) {
+        self.restart_at(start.offset);
+        self.log_start_offset = start.log_start_offset;
+        self.epochs = start.epochs;
+        self.epochs.truncate_from_start(start.log_start_offset);
+        self.epochs.truncate_from_end(start.offset);
     }
 
     pub(crate) fn advance_log_start(&mut self, to: Offset) -> bool {

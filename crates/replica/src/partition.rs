@@ -6,7 +6,7 @@ use std::hash::{Hash, Hasher};
 use klamm_types::{Backoff, BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
 
 use crate::effect::{Effect, Effects, FetchBounds};
-use crate::event::{AppendRequest, FetchedRecords, FlushToken};
+use crate::event::{AppendRequest, FetchedRecords, FlushToken, TieredStart};
 use crate::log_position::LogPosition;
 use crate::registration::{BrokerStates, Durability, LeaderRecovery, Registration, ReplicaConfig};
 
@@ -41,6 +41,8 @@ pub(crate) enum LogOperation {
     Restart(Offset),
     /// A restart that drops an outdated log, with its committed records.
     Discard(Offset),
+    /// A restart after records that are in the object store.
+    RestartWithState(TieredStart),
 }
 
 /// Generates ids for fetches and proposals. The number itself does not affect behaviour, so it is not hashed.
@@ -65,6 +67,10 @@ pub(crate) struct Partition {
     pub(crate) operation: Option<LogOperation>,
     /// The `min.insync.replicas` of an accepted proposal, until the metadata of its partition epoch arrives.
     pub(crate) accepted_minimum: Option<(PartitionEpoch, usize)>,
+    /// Whether the log continues the records in the object store.
+    pub(crate) continues_tiered: bool,
+    /// The leader epoch in which this replica was elected although its log does not.
+    pub(crate) awaited_epoch: Option<LeaderEpoch>,
     pub(crate) sequence: Sequence,
 }
 

@@ -1,5 +1,6 @@
 //! One replica of one partition: its role, and the dispatch of events.
 
+mod tiered;
 mod view;
 
 use std::collections::BTreeSet;
@@ -72,6 +73,8 @@ impl Replica {
             unreachable: BTreeSet::new(),
             operation: None,
             accepted_minimum: None,
+            continues_tiered: true,
+            awaited_epoch: None,
             sequence: Sequence::default(),
         };
         Self { partition, role: Role::Unassigned }
@@ -84,10 +87,7 @@ impl Replica {
     /// If an invariant of the protocol is violated, or the caller violates the order that [`Event`] requires.
     /// Continuing could lose acknowledged records.
     pub fn step(&mut self, now: Timestamp, event: Event, effects: &mut Effects) {
-        let high_watermark_min = match self.partition.operation {
-            Some(LogOperation::Discard(offset)) => offset.min(self.partition.log.high_watermark),
-            _ => self.partition.log.high_watermark,
-        };
+        let high_watermark_min = self.high_watermark_min(&event);
         let step = &mut Step { now, effects };
         match event {
             Event::RegistrationChanged { config, registration, brokers } => {
@@ -113,6 +113,8 @@ impl Replica {
             Event::FollowerAppendDropped => self.on_follower_append_dropped(step),
             Event::Truncated { log_end_offset } => self.on_truncated(log_end_offset, step),
             Event::EpochsRebuilt(epochs) => self.on_epochs_rebuilt(epochs, step),
+            Event::TieredCompared { continues } => self.on_tiered_compared(continues, step),
+            Event::LogReplaced(log) => self.on_log_replaced(log),
             Event::Flushed(token) => self.on_flushed(token, step),
             Event::FollowerFetched { id, fetch } => self.on_follower_fetched(id, &fetch, step),
             Event::FollowerFlushed(fetch) => self.on_follower_flushed(&fetch, step),
@@ -135,6 +137,17 @@ impl Replica {
             Event::LogFailed => self.on_log_failed(step),
         }
         self.check_invariants(high_watermark_min);
+    }
+
+    /// How far the high watermark may fall in a step without an unclean election: only if the log is replaced.
+    fn high_watermark_min(&self, event: &Event) -> Offset {
+        let high_watermark = self.partition.log.high_watermark;
+        match (&self.partition.operation, event) {
+            (Some(LogOperation::Discard(offset)), _) => high_watermark.min(*offset),
+            (Some(LogOperation::RestartWithState(start)), _) => high_watermark.min(start.log_start_offset),
+            (_, Event::LogReplaced(log)) => high_watermark.min(log.high_watermark),
+            _ => high_watermark,
+        }
     }
 
     fn on_epochs_rebuilt(&mut self, mut epochs: LeaderEpochCache, step: &mut Step<'_>) {
@@ -210,23 +223,30 @@ impl Replica {
 
     fn take_role(&mut self, registration: &Registration, step: &mut Step<'_>) {
         let me = self.partition.broker;
-        if self.may_lead(registration, step) {
-            let previous = match std::mem::replace(&mut self.role, Role::Unassigned) {
-                Role::Leader(leader) => Some(*leader),
-                Role::Follower(follower) => {
-                    follower.stop(step);
-                    None
-                }
-                Role::Unassigned | Role::Failed => None,
-            };
-            let leader = Leader::elected(registration, previous, &mut self.partition, step);
-            self.role = Role::Leader(Box::new(leader));
+        let is_elected = self.may_lead(registration, step);
+        let must_wait = is_elected && !self.partition.continues_tiered;
+        self.partition.awaited_epoch = must_wait.then_some(registration.leader_epoch);
+        if is_elected && !must_wait {
+            self.lead(registration, step);
         } else {
             self.leave_role(Role::Unassigned, step);
             let leader = registration.leader.filter(|&leader| leader != me);
             let follower = Follower::following(leader, registration, &mut self.partition, step);
             self.role = Role::Follower(follower);
         }
+    }
+
+    fn lead(&mut self, registration: &Registration, step: &mut Step<'_>) {
+        let previous = match std::mem::replace(&mut self.role, Role::Unassigned) {
+            Role::Leader(leader) => Some(*leader),
+            Role::Follower(follower) => {
+                follower.stop(step);
+                None
+            }
+            Role::Unassigned | Role::Failed => None,
+        };
+        let leader = Leader::elected(registration, previous, &mut self.partition, step);
+        self.role = Role::Leader(Box::new(leader));
     }
 
     /// Whether the metadata elects this process. An image from before its registration may still name the broker as
@@ -326,8 +346,10 @@ impl Replica {
 
     fn on_follower_append_dropped(&mut self, step: &mut Step<'_>) {
         let operation = self.partition.operation.take();
-        let (Some(LogOperation::AppendAsFollower(_)), Role::Follower(follower)) =
-            (&operation, &mut self.role)
+        let (
+            Some(LogOperation::AppendAsFollower(_) | LogOperation::RestartWithState(_)),
+            Role::Follower(follower),
+        ) = (&operation, &mut self.role)
         else {
             panic!("a follower's append is dropped while {operation:?} is under way");
         };
@@ -345,6 +367,16 @@ impl Replica {
             Some(LogOperation::Restart(offset) | LogOperation::Discard(offset)) => {
                 assert_eq!(log_end_offset, offset, "the log restarts at another offset");
                 log.restart_at(offset);
+            }
+            Some(LogOperation::RestartWithState(start)) if log_end_offset == start.offset => {
+                log.restart_with_state(start);
+            }
+            Some(LogOperation::RestartWithState(start)) => {
+                assert_eq!(log_end_offset, start.log_start_offset, "the log restarts at another offset");
+                log.restart_at(log_end_offset);
+                if let Role::Follower(follower) = &mut self.role {
+                    follower.back_off(step);
+                }
             }
             other => panic!("a truncation ends while {other:?} is under way"),
         }

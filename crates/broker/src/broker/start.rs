@@ -284,6 +284,8 @@ fn fetchers(
     controller: &ControllerClient,
 ) -> ReplicaFetchers {
     let peers = MetadataPeers::new(Arc::clone(metadata), &options.inter_broker_listener, controller.clone());
+    let tier = options.config.tier.as_ref();
+    let peers = peers.skipping_tiered(tier.is_some_and(|tier| tier.limits.follower_starts_at_tiered_end));
     let identity = controller.identity().clone();
     ReplicaFetchers::new(identity, options.fetchers.clone(), options.channels.clone(), Arc::new(peers))
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use klamm_log::{
-    AppendError as LogAppendError, AppendInfo, AppendOrigin, Freshness, LogError, PreparedAppend,
+    AppendError as LogAppendError, AppendInfo, AppendOrigin, CutState, Freshness, LogError, PreparedAppend,
 };
 use klamm_replica::{
     Acknowledged, Acks, Alarm, AppendError, AppendId, DeletionError, DeletionId, Effect, Event, FetchBounds,
@@ -38,6 +38,8 @@ pub(super) struct StepIo {
     fetched_base: Option<Offset>,
     /// The end of the removed tombstones and markers, which the log takes over with these records.
     removed_end: Offset,
+    /// The state in the fetch response, if it has one in place of records.
+    pub(super) state: Option<CutState>,
     /// The response to a follower's fetch.
     pub(super) follower: Option<Result<FetchBounds, FetchError>>,
 }
@@ -63,6 +65,10 @@ impl StepIo {
         Self { deletion: Some(id), ..Self::default() }
     }
 
+    pub(super) fn restarting(state: CutState) -> Self {
+        Self { state: Some(state), ..Self::default() }
+    }
+
     /// Records of a leader, and where the first batch of them starts.
     pub(super) fn following(fetched: Bytes, fetched_base: Option<Offset>, removed_end: Offset) -> Self {
         Self { fetched, fetched_base, removed_end, ..Self::default() }
@@ -82,6 +88,7 @@ impl PartitionHandle {
                     Event::RegistrationChanged { .. }
                         | Event::IsrProposalCompleted { .. }
                         | Event::EpochsRebuilt(_)
+                        | Event::TieredCompared { .. }
                         | Event::LogFailed
                 );
                 let isr_before = may_change_role.then(|| IsrBefore::of(&state.replica)).flatten();
@@ -113,6 +120,9 @@ impl PartitionHandle {
             Effect::AppendAsFollower { .. } => return Some(self.append_as_follower(io)),
             Effect::TruncateTo { offset } => return Some(self.truncate_to(offset)),
             Effect::TruncateFullyAndStartAt { offset } => return Some(self.restart_at(offset)),
+            Effect::RestartWithState { log_start_offset, .. } => {
+                return Some(self.restart_with_state(log_start_offset, io));
+            }
             Effect::RecordEpochStart(entry) => {
                 self.shared.log.assign_epoch_start(entry.epoch);
             }
@@ -262,7 +272,7 @@ impl PartitionHandle {
         }
     }
 
-    fn fail(&self, verb: &str, error: &LogError) -> Event {
+    pub(super) fn fail(&self, verb: &str, error: &LogError) -> Event {
         tracing::error!(partition = %self.partition, %error, "cannot {verb}");
         Event::LogFailed
     }

@@ -51,6 +51,13 @@ pub enum FetchOutcome {
         /// The end of the last tombstone or marker that the leader had removed when it had read the records.
         removed_end: Offset,
     },
+    /// The requested records are in the object store.
+    Tiered {
+        /// A [`CutState`](klamm_log::CutState): where the follower continues, with which epochs and producers.
+        state: Bytes,
+        /// The leader's first offset.
+        log_start_offset: Offset,
+    },
     /// The leader returned an error.
     Rejected(FetchError),
     /// No response: the connection was lost, it did not arrive in time, or it is invalid.

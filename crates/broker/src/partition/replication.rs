@@ -88,6 +88,9 @@ impl PartitionHandle {
             FetchOutcome::Rejected(rejection) => {
                 return (FetchResponse::Rejected(rejection), StepIo::default());
             }
+            FetchOutcome::Tiered { state, log_start_offset } => {
+                return self.tiered_answer(&state, log_start_offset);
+            }
             FetchOutcome::Unreachable => return (FetchResponse::Unreachable, StepIo::default()),
             FetchOutcome::Records {
                 records,

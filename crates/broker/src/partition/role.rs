@@ -22,6 +22,8 @@ pub struct Role {
     pub is_failed: bool,
     /// Whether it refuses to follow a leader that lacks committed records.
     pub is_halted: bool,
+    /// Whether it is elected, but must first take over the records in the object store. `leader` is `None` meanwhile.
+    pub awaits_tiered_records: bool,
     /// Whether this broker has a replica at all.
     pub is_assigned: bool,
     /// How many replicas there are.
@@ -46,6 +48,7 @@ impl Role {
             epoch_start_offset: Offset::ZERO,
             is_failed: false,
             is_halted: false,
+            awaits_tiered_records: false,
             is_assigned: false,
             replicas: 0,
             in_sync_replicas: Vec::new(),
@@ -61,13 +64,14 @@ impl Role {
         };
         let in_sync = replica.isr().map_or(&registration.in_sync_replicas, IsrState::committed);
         Self {
-            leader: registration.leader,
+            leader: registration.leader.filter(|_| !replica.awaits_tiered_records()),
             leader_epoch: registration.leader_epoch,
             partition_epoch: registration.partition_epoch,
             is_leader: replica.is_leader(),
             epoch_start_offset: epoch_start(replica, registration),
             is_failed: replica.is_failed(),
             is_halted: replica.is_halted(),
+            awaits_tiered_records: replica.awaits_tiered_records(),
             is_assigned: registration.replicas.contains(&node),
             replicas: registration.replicas.len(),
             in_sync_replicas: in_sync.iter().copied().collect(),

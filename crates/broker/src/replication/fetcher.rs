@@ -60,6 +60,11 @@ pub trait Peers: Send + Sync + fmt::Debug {
         None
     }
 
+    /// `follower.fetch.last.tiered.offset.enable`: whether an empty replica copies only what the object store lacks.
+    fn skips_tiered(&self) -> bool {
+        false
+    }
+
     /// Whether a move adds this broker's replica of `partition`.
     fn is_added_here(&self, _partition: &PartitionHandle) -> bool {
         false

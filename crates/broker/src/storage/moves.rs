@@ -162,7 +162,7 @@ impl DirMoves {
             files: Mutex::new(None),
             progress: Mutex::new(MoveProgress {
                 size_bytes: 0,
-                end_offset: partition.log().log_start_offset(),
+                end_offset: partition.log().local_start_offset(),
             }),
         });
         let mut files = added.files.lock();

@@ -1,4 +1,4 @@
-//! Repairs damaged logs from the other replicas, and looks for damage that no read has found.
+//! Repairs damaged logs from the other replicas or the object store, and looks for damage that no read has found.
 //!
 //! Each log directory has a task for either, so that a hung disk delays no other. A damaged replica keeps its role:
 //! reads of the damaged offsets get a retriable error until they are repaired (ADR 19).
@@ -8,6 +8,8 @@ mod removed;
 mod requested;
 mod scrub;
 mod settings;
+mod store;
+mod takeover;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,6 +34,8 @@ pub(crate) use peers::{check_logs, read_range};
 pub(crate) use requested::RequestedScrubs;
 use scrub::Scrubber;
 pub(crate) use settings::RepairSettings;
+use store::Sources;
+use takeover::Takeovers;
 
 /// How often logs are looked at, and the first pause after a failed repair.
 const TICK: Duration = Duration::from_secs(1);
@@ -53,6 +57,7 @@ struct Shared {
     stop: CancellationToken,
     /// The replicas whose last repair has failed.
     failures: Mutex<BTreeMap<(TopicId, PartitionId), Failure>>,
+    takeovers: Takeovers,
 }
 
 #[derive(Debug)]
@@ -69,7 +74,14 @@ impl Repairs {
     pub(crate) fn start(replicas: Arc<ReplicaManager>, peers: BrokerPeers, clock: Clock) -> Self {
         let stop = CancellationToken::new();
         let calls = ReplicaCalls::new(peers, stop.clone());
-        let shared = Arc::new(Shared { replicas, calls, clock, stop, failures: Mutex::default() });
+        let shared = Arc::new(Shared {
+            replicas,
+            calls,
+            clock,
+            stop,
+            failures: Mutex::default(),
+            takeovers: Takeovers::default(),
+        });
         let mut tasks = JoinSet::new();
         for (dir, _) in shared.replicas.log_dirs().manager.directories() {
             tasks.spawn(essential("the repair of logs", Arc::clone(&shared).run_repairs(Arc::clone(dir))));
@@ -81,6 +93,7 @@ impl Repairs {
             "the deletion of removed logs",
             removed::delete_removed_logs(Arc::clone(&shared)),
         ));
+        tasks.spawn(essential("the takeover of tiered records", takeover::run(Arc::clone(&shared))));
         Self { shared, tasks: Mutex::new(tasks) }
     }
 
@@ -91,7 +104,7 @@ impl Repairs {
         while tasks.join_next().await.is_some() {}
     }
 
-    /// One alarm for each damaged replica.
+    /// One alarm for each damaged replica, and for each elected one that cannot get its tiered records.
     pub(crate) fn alarms(&self) -> Vec<Alarm> {
         let partitions = self.shared.replicas.partitions();
         let failures = self.shared.failures.lock();
@@ -100,7 +113,9 @@ impl Repairs {
             let error = failures.get(&key(partition)).map(|failure| &failure.error);
             (!damage.is_empty()).then(|| alarm(partition, &damage, error))
         });
-        alarms.collect()
+        alarms
+            .chain(partitions.iter().filter_map(|partition| self.shared.takeovers.alarm(partition)))
+            .collect()
     }
 }
 
@@ -174,9 +189,16 @@ impl Shared {
                 "log is damaged; copying these offsets from another replica"
             );
         }
-        let mut peers = PeerReplicas::new(&self.calls, partition, &self.settings());
+        let peers = PeerReplicas::new(&self.calls, partition, &self.settings());
+        let remote = self.replicas.tier().map(|tier| tier.remote());
+        let mut sources = Sources::new(peers, partition, remote, &self.stop);
+        if let Some((lost, tiered)) = sources.trimmed_elsewhere()
+            && log.trim_lost_start(&tiered, self.clock.wall()).is_ok_and(|is_trimmed| is_trimmed)
+        {
+            tracing::info!(partition = %name, offsets = %lost, "repaired log: the lost offsets stay in the object store");
+        }
         let mut done = Repaired::default();
-        let result = log.repair(&mut peers, &mut done, self.clock.wall());
+        let result = log.repair(&mut sources, &mut done, self.clock.wall());
         metrics.repaired_segments.add(done.segments as u64);
         metrics.repair_bytes_in.add(done.fetched_bytes);
         for range in &done.lost {

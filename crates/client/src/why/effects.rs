@@ -11,7 +11,7 @@ use crate::{BlockedPartition, PartitionView};
 /// How many partitions one line names.
 const NAMED_MAX: usize = 3;
 /// The codes of faults that keep replicas out of sync.
-const REPLICA_FAULTS: [&str; 12] = [
+const REPLICA_FAULTS: [&str; 13] = [
     "broker-down",
     "broker-fenced",
     "broker-unreachable",
@@ -21,6 +21,7 @@ const REPLICA_FAULTS: [&str; 12] = [
     "disk-demoted",
     "replica-offline",
     "leader-lacks-records",
+    "leader-awaits-store",
     "log-damaged",
     "peer-unreachable",
     "fetch-failing",

@@ -54,6 +54,7 @@ impl Cluster {
                 self.node_mut(id).log.restart(index(offset));
                 self.feed(id, Event::Truncated { log_end_offset: offset });
             }
+            Effect::RestartWithState { .. } => unreachable!("the model has no object store"),
             Effect::Flush(token) => self.begin_flush(id, token),
             Effect::AdvanceLogStart(offset) => self.node_mut(id).log.advance_start(index(offset)),
             Effect::Fetch { id: fetch_id, leader, fetch } => {

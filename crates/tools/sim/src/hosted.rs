@@ -178,6 +178,7 @@ impl Hosted {
                 let restarted = self.log.truncate_fully_and_start_at(offset, now).map(|()| offset);
                 self.truncated(now, restarted, out);
             }
+            Effect::RestartWithState { .. } => unreachable!("no simulated leader sends a state"),
             Effect::RecordEpochStart(epoch) => {
                 self.log.assign_epoch_start(epoch.epoch);
             }

@@ -199,12 +199,24 @@ impl<P> InFlightFetches<P> {
         Some(fetch)
     }
 
-    /// Adds the bytes of a part of a response.
+    /// Adds the bytes of a part of a response with records.
     pub(crate) fn receive(
         &mut self,
         wire_id: u64,
         batches: Bytes,
         continues: bool,
+    ) -> Result<Received<P>, WireError> {
+        let size = batch_size(&batches);
+        self.receive_sized(wire_id, batches, continues, size)
+    }
+
+    /// Adds the bytes of a part of a response. `size` is that of all parts, and counts only in the first one.
+    pub(crate) fn receive_sized(
+        &mut self,
+        wire_id: u64,
+        batches: Bytes,
+        continues: bool,
+        size: Option<usize>,
     ) -> Result<Received<P>, WireError> {
         let Some(fetch) = self.by_wire_id.get_mut(&wire_id) else { return Ok(Received::Unwanted) };
         if !continues && fetch.parts.is_none() {
@@ -214,7 +226,7 @@ impl<P> InFlightFetches<P> {
         let parts = match &mut fetch.parts {
             Some(parts) => parts,
             parts @ None => {
-                let size_max = batch_size(&batches).ok_or(WireError::PartTooSmall { fetch_id: wire_id })?;
+                let size_max = size.ok_or(WireError::PartTooSmall { fetch_id: wire_id })?;
                 parts.insert(PartialBatch { bytes: BytesMut::new(), size_max })
             }
         };
@@ -423,7 +435,7 @@ mod tests {
         fetches.add(key(1), (), FetchId(1), fetch(20), Admission::Held);
         assert!(fetches.take_request().is_none() && fetches.has_held());
         assert!(!fetches.cancel(key(1), FetchId(1)));
-        assert!(!fetches.release_held(|_| false) && fetches.release_held(|_| true));
+        assert!(!fetches.release_held(|()| Admission::Held) && fetches.release_held(|()| Admission::Free));
         assert_eq!(sent(&mut fetches), [(1, 10)]);
         assert!(!fetches.has_held());
     }

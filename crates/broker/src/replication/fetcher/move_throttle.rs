@@ -91,7 +91,7 @@ impl MoveThrottle {
         let grown =
             before.zip(leader_end).map_or(0, |(before, end)| (end.0 - before.0).max(0).unsigned_abs());
         let log = partition.log();
-        let offsets = log.log_start_offset().distance_to(log.log_end_offset());
+        let offsets = log.local_start_offset().distance_to(log.log_end_offset());
         let produced =
             (u128::from(log.size_bytes()) * u128::from(grown)).checked_div(offsets.into()).unwrap_or(0);
         let backlog = bytes.saturating_sub(usize::try_from(produced).unwrap_or(usize::MAX));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_metadata::ConfigResource;
 use klamm_pb::controller::v1::{DeathEvidence, ReportDeathRequest};
 use klamm_rpc::NodeAddress;
 use klamm_types::{BrokerEpoch, BrokerId};
@@ -15,6 +16,7 @@ use crate::partition::PartitionHandle;
 
 /// How long to try to report a dead broker. After that, its session with the controller has expired anyway.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+const SKIPS_TIERED: &str = "follower.fetch.last.tiered.offset.enable";
 
 /// Finds other brokers in the newest metadata, and reports to the active controller if one may be dead.
 #[derive(Debug)]
@@ -24,13 +26,27 @@ pub struct MetadataPeers {
     listener: String,
     controller: ControllerClient,
     runtime: Handle,
+    /// `follower.fetch.last.tiered.offset.enable` in the broker's own settings.
+    skips_tiered: bool,
 }
 
 impl MetadataPeers {
     /// Connects to the other brokers at their listener with the name `listener`. Must be called within a tokio runtime.
     #[must_use]
     pub fn new(metadata: Arc<MetadataCache>, listener: &str, controller: ControllerClient) -> Self {
-        Self { metadata, listener: listener.to_owned(), controller, runtime: Handle::current() }
+        Self {
+            metadata,
+            listener: listener.to_owned(),
+            controller,
+            runtime: Handle::current(),
+            skips_tiered: false,
+        }
+    }
+
+    /// Sets the value of `follower.fetch.last.tiered.offset.enable` that applies unless the metadata has one.
+    #[must_use]
+    pub fn skipping_tiered(self, skips_tiered: bool) -> Self {
+        Self { skips_tiered, ..self }
     }
 }
 
@@ -63,6 +79,14 @@ impl Peers for MetadataPeers {
         let image = self.metadata.image();
         let known = image.topics.partition(partition.topic_id(), partition.partition().partition);
         known.is_some_and(|known| known.adding.contains(&self.controller.identity().node_id()))
+    }
+
+    fn skips_tiered(&self) -> bool {
+        let image = self.metadata.image();
+        let own =
+            [ConfigResource::Broker(self.controller.identity().node_id()), ConfigResource::BrokerDefault];
+        let set = own.iter().find_map(|resource| image.configs.resource(resource)?.get(SKIPS_TIERED));
+        set.map_or(self.skips_tiered, |value| value.trim().eq_ignore_ascii_case("true"))
     }
 
     fn follower_rate(&self) -> Option<u64> {

@@ -19,10 +19,10 @@ use tonic::{Status, Streaming};
 
 use crate::partition::{FetchOutcome, PartitionHandle};
 
-use super::Context;
 use super::in_flight::{InFlightFetch, InFlightFetches, Received};
 use super::throttle::Admission;
 use super::wire::{PartitionKey, WireError, fetch_error_from_pb};
+use super::{Context, Peers};
 
 /// How long a leader may take to open a stream.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -126,13 +126,13 @@ impl Session {
     }
 
     /// Starts a stream that sends all pending fetches, and ends the previous one.
-    fn begin_stream(self: &Arc<Self>, opening: pb::FetchSessionOpening) -> Requests {
+    fn begin_stream(self: &Arc<Self>, opening: pb::FetchSessionOpening, peers: Arc<dyn Peers>) -> Requests {
         let mut state = self.state();
         state.stream += 1;
         state.fetches.on_stream_lost();
         let number = state.stream;
         wake(state);
-        Requests { session: Arc::clone(self), number, opening: Some(opening) }
+        Requests { session: Arc::clone(self), peers, number, opening: Some(opening) }
     }
 
     /// Ends the stream, so that the transport lets go of it.
@@ -157,6 +157,7 @@ fn wake(mut state: MutexGuard<'_, State>) {
 #[derive(Debug)]
 struct Requests {
     session: Arc<Session>,
+    peers: Arc<dyn Peers>,
     number: u64,
     opening: Option<pb::FetchSessionOpening>,
 }
@@ -172,7 +173,14 @@ impl Stream for Requests {
         }
         let opening = requests.opening.take();
         match (state.fetches.take_request(), opening) {
-            (Some(request), opening) => Poll::Ready(Some(pb::FetchRequest { opening, ..request })),
+            (Some(mut request), opening) => {
+                drop(state);
+                for empty in request.fetches.iter_mut().filter(|fetch| fetch.offset == fetch.log_start_offset)
+                {
+                    empty.skips_tiered = requests.peers.skips_tiered();
+                }
+                Poll::Ready(Some(pb::FetchRequest { opening, ..request }))
+            }
             (None, Some(opening)) => {
                 Poll::Ready(Some(pb::FetchRequest { opening: Some(opening), ..Default::default() }))
             }
@@ -339,12 +347,13 @@ impl SessionTask {
         let mut client = ReplicationClient::new(channels.channel(&address, TrafficClass::Bulk)?)
             .max_decoding_message_size(limit)
             .max_encoding_message_size(limit);
-        let requests = self.session.begin_stream(pb::FetchSessionOpening {
+        let opening = pb::FetchSessionOpening {
             cluster_id: identity.cluster_id().to_owned(),
             from_broker: identity.node_id().0,
             to_broker: leader.0,
             partition_bytes_max: config.partition_bytes_max,
-        });
+        };
+        let requests = self.session.begin_stream(opening, Arc::clone(peers));
         match tokio::time::timeout(OPENING_TIMEOUT, client.fetch(requests)).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(StreamError::NotOpened(RpcError::from(status))),
@@ -386,12 +395,25 @@ impl SessionTask {
         let fetch_id = answer.fetch_id;
         match answer.outcome.ok_or(WireError::NoOutcome { fetch_id })? {
             Outcome::Records(records) => self.on_records(fetch_id, records)?,
+            Outcome::Tiered(tiered) => self.on_tiered(fetch_id, tiered)?,
             Outcome::Refusal(rejection) => {
                 let fetch = self.session.state().fetches.take(fetch_id);
                 if let Some(fetch) = fetch {
                     reject(fetch, fetch_error_from_pb(&rejection));
                 }
             }
+        }
+        Ok(())
+    }
+
+    fn on_tiered(&self, fetch_id: u64, tiered: pb::TieredState) -> Result<(), WireError> {
+        let pb::TieredState { state, state_len, continues, log_start_offset } = tiered;
+        let size = Some(state_len as usize);
+        let received = self.session.state().fetches.receive_sized(fetch_id, state, continues, size)?;
+        if let Received::Whole(InFlightFetch { partition, id, .. }, state) = received {
+            let outcome = FetchOutcome::Tiered { state, log_start_offset: Offset(log_start_offset) };
+            // Emptying the log waits for the disk. Its result is a new fetch.
+            drop(tokio::task::spawn_blocking(move || partition.on_fetch_answer(id, outcome)));
         }
         Ok(())
     }

@@ -35,7 +35,9 @@ pub(crate) enum WireError {
     TopicId { len: usize },
     #[error("the response to fetch {fetch_id} has neither records nor an error")]
     NoOutcome { fetch_id: u64 },
-    #[error("the response to fetch {fetch_id} has more than the {size_max} bytes of one batch")]
+    #[error(
+        "the response to fetch {fetch_id} has more than the {size_max} bytes that its first part announced"
+    )]
     PartsTooLarge { fetch_id: u64, size_max: usize },
     #[error("the first part of the response to fetch {fetch_id} has no complete batch header")]
     PartTooSmall { fetch_id: u64 },
@@ -56,6 +58,7 @@ pub(crate) fn fetch_to_pb(fetch_id: u64, key: PartitionKey, fetch: &FollowerFetc
         log_start_offset: fetch.log_start_offset.0,
         high_watermark: fetch.high_watermark.0,
         bytes_max: None,
+        skips_tiered: false,
     }
 }
 

@@ -22,6 +22,35 @@ pub(super) struct BatchReader {
     given: VecDeque<Bytes>,
 }
 
+/// The state from which a follower continues, if it is not to copy the records at its offset: because only the object
+/// store has them, or because it `skips_tiered`.
+pub(super) fn read_state(
+    partition: &PartitionHandle,
+    fetch: &FollowerFetch,
+    skips_tiered: bool,
+) -> Result<Option<(FetchBounds, Bytes)>, FetchError> {
+    let log = partition.log();
+    let tiered = partition.tier_pointer().filter(|_| skips_tiered);
+    let mut starts = log.follower_starts(fetch.offset, tiered.as_ref()).into_iter().flatten().peekable();
+    if starts.peek().is_none() {
+        return Ok(None);
+    }
+    let bounds = partition.check_follower_fetch(fetch)?;
+    let state = starts.find_map(|offset| {
+        let state = log.state_at(offset);
+        let name = partition.partition();
+        state.inspect_err(|error| tracing::debug!(partition = %name, %error, "no state for a follower")).ok()
+    });
+    // A leader does not truncate. If it still leads in this epoch, then it did during the read.
+    partition.check_follower_fetch(fetch)?;
+    match state {
+        Some(state) => Ok(Some((bounds, state.to_bytes()))),
+        // The log was trimmed meanwhile, or is being repaired. The follower asks again.
+        None if fetch.offset < log.local_start_offset() => Err(FetchError::LogFailed),
+        None => Ok(None),
+    }
+}
+
 impl BatchReader {
     /// Reads whole batches for a fetch. The bounds are those from before the read. `None` if there is nothing to read
     /// after all.
@@ -41,7 +70,7 @@ impl BatchReader {
                 let batches = batches.filter(|batches| !batches.is_empty());
                 Ok(batches.map(|batches| (bounds, batches)))
             }
-            Err(ReadError::OutOfRange { .. }) => Ok(None),
+            Err(ReadError::OutOfRange { .. } | ReadError::Remote { .. }) => Ok(None),
             // The repair reports these once.
             Err(ReadError::Damaged { .. } | ReadError::Corrupt { .. }) => Err(FetchError::LogFailed),
             Err(error) => {

@@ -23,7 +23,7 @@ use crate::partition::{Interest, PartitionHandle, WakeTarget, Watch};
 use crate::replication::fetcher::wire::{PartitionKey, fetch_error_to_pb, fetch_from_pb};
 
 use super::Context;
-use super::reader::BatchReader;
+use super::reader::{BatchReader, read_state};
 
 /// A message is sent when its batches have this many bytes. A batch that is larger is sent in parts of this size.
 const MESSAGE_BYTES: usize = 1 << 20;
@@ -80,6 +80,7 @@ struct PendingFetch {
     id: u64,
     fetch: FollowerFetch,
     bytes_max: usize,
+    skips_tiered: bool,
 }
 
 /// What a response to a fetch could contain now.
@@ -91,13 +92,19 @@ enum FetchReadiness {
     Nothing,
 }
 
-/// The rest of a batch that is sent in parts.
+/// The rest of a response that is sent in parts.
 #[derive(Debug)]
-struct RemainingBatch {
+struct Remaining {
     fetch_id: u64,
-    batch: Bytes,
+    bytes: Bytes,
     bounds: FetchBounds,
-    removed_end: Offset,
+    content: Content,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Content {
+    Batch { removed_end: Offset },
+    State { len: u32 },
 }
 
 /// One stream of one follower.
@@ -117,7 +124,7 @@ pub(super) struct FollowerSession {
     /// Partitions with new bounds to send, and how long that may wait.
     lingering: Vec<PartitionKey>,
     linger_until: Option<Instant>,
-    rest: Option<RemainingBatch>,
+    rest: Option<Remaining>,
     reader: BatchReader,
 }
 
@@ -227,7 +234,11 @@ impl FollowerSession {
         for fetch in &request.fetches {
             let (key, follower_fetch) = decode(fetch)?;
             let bytes_max = self.partition_bytes_max.min(fetch.bytes_max.unwrap_or(u32::MAX) as usize);
-            self.on_fetch(key, PendingFetch { id: fetch.fetch_id, fetch: follower_fetch, bytes_max });
+            let skips_tiered = fetch.skips_tiered;
+            self.on_fetch(
+                key,
+                PendingFetch { id: fetch.fetch_id, fetch: follower_fetch, bytes_max, skips_tiered },
+            );
         }
         Ok(())
     }
@@ -354,7 +365,7 @@ impl FollowerSession {
     fn next_response(&mut self) -> pb::FetchResponse {
         let mut bytes = 0;
         if let Some(rest) = self.rest.take() {
-            bytes = rest.batch.len().min(MESSAGE_BYTES);
+            bytes = rest.bytes.len().min(MESSAGE_BYTES);
             let part = self.next_part(rest);
             self.answers.push_back(part);
         }
@@ -370,7 +381,10 @@ impl FollowerSession {
     fn read(&mut self, key: PartitionKey, room: usize) -> usize {
         let Some(followed) = self.followed.get_mut(&key) else { return 0 };
         followed.queued = false;
-        let Some(PendingFetch { id, fetch, bytes_max }) = followed.fetch else { return 0 };
+        let Some(PendingFetch { id, fetch, bytes_max, skips_tiered }) = followed.fetch else { return 0 };
+        if let Some(read) = read_state(&followed.partition, &fetch, skips_tiered).transpose() {
+            return self.send_state(key, id, read);
+        }
         // A partition gets one response per round trip, so a long link needs responses beyond the usual message.
         let room = if self.partition_bytes_max > MESSAGE_BYTES { PARTITION_BYTES_MAX } else { room };
         let read = self.reader.read(&followed.partition, &fetch, bytes_max.min(room));
@@ -384,7 +398,8 @@ impl FollowerSession {
                 }
                 let answer = match batches.len() > MESSAGE_BYTES && Batches::new(&batches).nth(1).is_none() {
                     true => {
-                        self.next_part(RemainingBatch { fetch_id: id, batch: batches, bounds, removed_end })
+                        let content = Content::Batch { removed_end };
+                        self.next_part(Remaining { fetch_id: id, bytes: batches, bounds, content })
                     }
                     false => records(id, batches, &bounds, removed_end, false),
                 };
@@ -403,11 +418,43 @@ impl FollowerSession {
         }
     }
 
-    /// One part of a batch that is too large for a message; the rest is kept for the next.
-    fn next_part(&mut self, mut rest: RemainingBatch) -> pb::PartitionResponse {
-        let part = rest.batch.split_to(MESSAGE_BYTES.min(rest.batch.len()));
-        let continues = !rest.batch.is_empty();
-        let answer = records(rest.fetch_id, part, &rest.bounds, rest.removed_end, continues);
+    /// Responds with the state from which the follower continues. Returns the number of its bytes.
+    fn send_state(
+        &mut self,
+        key: PartitionKey,
+        fetch_id: u64,
+        read: Result<(FetchBounds, Bytes), FetchError>,
+    ) -> usize {
+        match read {
+            Ok((bounds, bytes)) => {
+                let len = bytes.len();
+                let content = Content::State { len: u32::try_from(len).unwrap_or(u32::MAX) };
+                let answer = self.next_part(Remaining { fetch_id, bytes, bounds, content });
+                self.finish(key, answer);
+                len
+            }
+            Err(rejection) => {
+                self.on_checked(key, Err(rejection));
+                0
+            }
+        }
+    }
+
+    /// One part of a response that may be too large for a message; the rest is kept for the next.
+    fn next_part(&mut self, mut rest: Remaining) -> pb::PartitionResponse {
+        let part = rest.bytes.split_to(MESSAGE_BYTES.min(rest.bytes.len()));
+        let continues = !rest.bytes.is_empty();
+        let answer = match rest.content {
+            Content::Batch { removed_end } => {
+                records(rest.fetch_id, part, &rest.bounds, removed_end, continues)
+            }
+            Content::State { len } => {
+                let log_start_offset = rest.bounds.log_start_offset.0;
+                let tiered = pb::TieredState { state: part, state_len: len, continues, log_start_offset };
+                let outcome = Some(pb::partition_response::Outcome::Tiered(tiered));
+                pb::PartitionResponse { fetch_id: rest.fetch_id, outcome }
+            }
+        };
         if continues {
             self.rest = Some(rest);
         }

@@ -1,0 +1,223 @@
+//! Tiered is final: gives an elected replica what the object store has and its log lacks, so that it can lead.
+//!
+//! This follows an unclean election, the loss of all disks of a partition, and `klamm restore`. The same task restores
+//! the leader epochs of remote offsets if a replica has lost them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_log::{Agreement, CutState, CutStateError, Log, LogError, ReadError, TakeoverError};
+use klamm_tier::segment::{PartitionKey, Selection};
+use klamm_tier::{Remote, RemoteError, RemoteRead};
+use klamm_types::{PartitionId, TierPointer, Timestamp, TopicId};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::task::{JoinError, JoinSet, spawn_blocking};
+use tokio::time::Instant;
+
+use super::{RETRY_PAUSE_MAX, Shared, TICK, key};
+use crate::alarms::{Alarm, AlarmCode};
+use crate::partition::{PartitionHandle, Progress, Takeover};
+
+/// How many partitions read from the store at once.
+const RUNNING_MAX: usize = 32;
+/// The size of one read of a compacted topic's copy.
+const COPY_READ_BYTES: usize = 2 << 20;
+/// A replica serves without the epochs of its remote offsets, so there is no hurry.
+const EPOCHS_PAUSE: Duration = Duration::from_secs(60);
+
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("this broker has no object store: set klamm.remote.url")]
+    NoStore,
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    #[error(transparent)]
+    State(#[from] CutStateError),
+    #[error("its own log cannot be compared: {0}")]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Takeover(#[from] TakeoverError),
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error(transparent)]
+    Panicked(#[from] JoinError),
+    /// The election or the pointer has changed, or the disk hangs.
+    #[error("the partition has changed meanwhile")]
+    Changed,
+}
+
+/// The replicas that need the store, and are not served by it yet.
+#[derive(Debug, Default)]
+pub(super) struct Takeovers {
+    running: Mutex<BTreeSet<(TopicId, PartitionId)>>,
+    retries: Mutex<BTreeMap<(TopicId, PartitionId), Retry>>,
+}
+
+#[derive(Debug)]
+struct Retry {
+    at: Instant,
+    pause: Duration,
+    /// Why the last attempt has failed.
+    error: Option<String>,
+}
+
+impl Takeovers {
+    /// The alarm of an elected replica whose last attempt has failed.
+    pub(super) fn alarm(&self, partition: &PartitionHandle) -> Option<Alarm> {
+        partition.takeover()?;
+        let error = self.retries.lock().get(&key(partition))?.error.clone()?;
+        let name = partition.partition();
+        let message = format!("{name} has no leader until it gets its tiered records: {error}");
+        Some(Alarm { code: AlarmCode::LeaderAwaitsStore, message })
+    }
+
+    fn try_begin(&self, partition: &PartitionHandle) -> bool {
+        let is_rested =
+            self.retries.lock().get(&key(partition)).is_none_or(|retry| retry.at <= Instant::now());
+        is_rested && self.running.lock().insert(key(partition))
+    }
+
+    fn end(&self, partition: &PartitionHandle, pause: Option<Duration>, error: Option<Error>) {
+        let mut retries = self.retries.lock();
+        let before = retries.remove(&key(partition));
+        let error = error.filter(|error| !matches!(error, Error::Changed)).map(|error| error.to_string());
+        if let Some(error) = &error
+            && before.as_ref().is_none_or(|before| before.error.is_none())
+        {
+            tracing::warn!(partition = %partition.partition(), error, "cannot get tiered records; trying again");
+        }
+        if error.is_some() || pause.is_some() {
+            let pause =
+                pause.unwrap_or(before.map_or(TICK, |before| (before.pause * 2).min(RETRY_PAUSE_MAX)));
+            retries.insert(key(partition), Retry { at: Instant::now() + pause, pause, error });
+        }
+        self.running.lock().remove(&key(partition));
+    }
+}
+
+pub(super) async fn run(shared: Arc<Shared>) {
+    let permits = Arc::new(Semaphore::new(RUNNING_MAX));
+    let mut tasks = JoinSet::new();
+    while shared.tick().await {
+        while tasks.try_join_next().is_some() {}
+        let mut partitions = match shared.replicas.image().tiers.pointers().next() {
+            Some(_) => shared.replicas.partitions(),
+            None => Vec::new(),
+        };
+        partitions
+            .retain(|partition| partition.takeover().is_some() || partition.log().lacks_remote_epochs());
+        let keys: BTreeSet<_> = partitions.iter().map(key).collect();
+        shared.takeovers.retries.lock().retain(|key, _| keys.contains(key));
+        for partition in partitions.into_iter().filter(|partition| shared.takeovers.try_begin(partition)) {
+            let shared = Arc::clone(&shared);
+            let permits = Arc::clone(&permits);
+            tasks.spawn(async move {
+                let _permit = permits.acquire().await;
+                shared.stop.run_until_cancelled(attempt(&shared, &partition)).await;
+            });
+        }
+    }
+    while tasks.join_next().await.is_some() {}
+}
+
+async fn attempt(shared: &Shared, partition: &PartitionHandle) {
+    let remote = shared.replicas.tier().map(|tier| tier.remote().clone());
+    let (pause, result) = match partition.takeover() {
+        Some(takeover) => (None, Attempt { partition, takeover, remote }.run().await),
+        None => (Some(EPOCHS_PAUSE), restore_epochs(partition, remote).await),
+    };
+    shared.takeovers.end(partition, pause, result.err());
+}
+
+pub(super) fn remote_key(partition: &PartitionHandle) -> PartitionKey {
+    PartitionKey::new(partition.topic_id(), partition.partition().partition)
+}
+
+async fn restore_epochs(partition: &PartitionHandle, remote: Option<Remote>) -> Result<(), Error> {
+    let Some(newest) = partition.tier_pointer().and_then(|tiered| tiered.newest) else { return Ok(()) };
+    let trailer = remote.ok_or(Error::NoStore)?.trailer(remote_key(partition), newest).await?;
+    let state = CutState::from_bytes(&trailer.state)?;
+    let log = Arc::clone(partition.log());
+    Ok(spawn_blocking(move || log.restore_remote_epochs(state.epochs())).await??)
+}
+
+struct Attempt<'a> {
+    partition: &'a PartitionHandle,
+    takeover: Takeover,
+    remote: Option<Remote>,
+}
+
+impl Attempt<'_> {
+    async fn run(&self) -> Result<(), Error> {
+        let Takeover { epoch, tiered } = self.takeover;
+        let log = Arc::clone(self.partition.log());
+        let own_end = log.log_end_offset();
+        let agreement = spawn_blocking(move || log.confirmed_agreement(&tiered)).await??;
+        // Before the log is touched: it may be the only other copy.
+        let stored = match tiered.newest {
+            Some(newest) => {
+                let trailer = self.remote()?.trailer(remote_key(self.partition), newest).await?;
+                Some((CutState::from_bytes(&trailer.state)?, trailer.index.aborted))
+            }
+            None => None,
+        };
+        let is_copied = agreement != Agreement::Agrees && tiered.is_copy && stored.is_some();
+        if is_copied {
+            self.download(tiered).await?;
+        }
+        self.change(move |log, now| {
+            if agreement != Agreement::Agrees && !is_copied {
+                log.restart_after_tiered(&tiered, stored.as_ref().map(|(state, _)| state), now)?;
+            }
+            if let Some((state, aborted)) = &stored {
+                log.end_tiered_transactions(&tiered, state, aborted, epoch, now)?;
+            }
+            Ok(Progress::Complete)
+        })
+        .await?;
+        tracing::info!(
+            partition = %self.partition.partition(), ?agreement, %own_end, tiered_end = %tiered.end,
+            "leading after the records in the object store"
+        );
+        Ok(())
+    }
+
+    /// Replaces the log by the store's copy of a compacted topic.
+    async fn download(&self, tiered: TierPointer) -> Result<(), Error> {
+        let mut next = tiered.start;
+        loop {
+            let selection = Selection::all(next..tiered.end, COPY_READ_BYTES);
+            let read = self.remote()?.read(remote_key(self.partition), &tiered, selection).await?;
+            let RemoteRead { records, end, .. } = read;
+            self.change(move |log, now| {
+                if next == tiered.start {
+                    log.begin_copy(&tiered, &records, now)?;
+                }
+                log.append_copy(&tiered, &records, end, now).map(|()| Progress::Partial)
+            })
+            .await?;
+            if end >= tiered.end {
+                return Ok(());
+            }
+            next = end;
+        }
+    }
+
+    async fn change(
+        &self,
+        change: impl FnOnce(&Log, Timestamp) -> Result<Progress, TakeoverError> + Send + 'static,
+    ) -> Result<(), Error> {
+        let partition = self.partition.clone();
+        let takeover = self.takeover;
+        match spawn_blocking(move || partition.take_over(takeover, change)).await?? {
+            true => Ok(()),
+            false => Err(Error::Changed),
+        }
+    }
+
+    fn remote(&self) -> Result<&Remote, Error> {
+        self.remote.as_ref().ok_or(Error::NoStore)
+    }
+}

@@ -1,0 +1,40 @@
+//! Tiered is final: an elected replica leads only with a log that continues the records in the object store.
+//!
+//! Until then it is a follower without a leader, so it neither serves nor fetches, and the caller may change its log.
+
+use super::{Replica, Role};
+use crate::log_position::LogPosition;
+use crate::partition::Step;
+
+impl Replica {
+    /// Whether this replica is elected, and its log must first be brought in line with the object store.
+    #[must_use]
+    pub fn awaits_tiered_records(&self) -> bool {
+        matches!(self.role, Role::Follower(_)) && self.partition.awaited_epoch == Some(self.leader_epoch())
+    }
+
+    /// The value of the last [`Event::TieredCompared`](crate::Event::TieredCompared).
+    #[must_use]
+    pub fn continues_tiered(&self) -> bool {
+        self.partition.continues_tiered
+    }
+
+    pub(super) fn on_tiered_compared(&mut self, continues: bool, step: &mut Step<'_>) {
+        self.expect_no_operation();
+        self.partition.continues_tiered = continues;
+        if !continues || !self.awaits_tiered_records() {
+            return;
+        }
+        let Some(registration) = self.partition.registration.clone() else { return };
+        self.partition.awaited_epoch = None;
+        self.lead(&registration, step);
+        self.partition.request_flush(step);
+    }
+
+    pub(super) fn on_log_replaced(&mut self, log: LogPosition) {
+        self.expect_no_operation();
+        assert!(self.awaits_tiered_records(), "one-fetch-in-flight: a log in use was replaced");
+        let generation = self.partition.log.generation + 1;
+        self.partition.log = LogPosition { generation, ..log };
+    }
+}
