@@ -17,6 +17,7 @@ use klamm_types::{EpochEntry, LeaderEpochCache, Offset};
 
 use super::CutState;
 use crate::disk::fs::{LogFs, OpenMode, put_file, read_file};
+use crate::disk::log_dir::OffsetKind;
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError, StorageError};
 use crate::producers::Producers;
@@ -67,7 +68,8 @@ impl LocalStart {
         offset: Offset,
         producers: &mut Producers,
     ) -> Result<bool, StorageError> {
-        if offset == Offset::ZERO {
+        // Compaction may have removed the marker of a transaction that is open there.
+        if offset == Offset::ZERO || dir.log_dir().offset_in(OffsetKind::Cleaned, &dir.partition) > offset {
             return Ok(false);
         }
         let found = Self::read(dir.fs(), &dir.path(), offset)?.filter(|found| found.state.offset() == offset);

@@ -24,7 +24,7 @@ impl Log {
         if self.dir.is_deleted() || !config.trims_locally() {
             return Ok(0);
         }
-        self.roll_if_locally_expired(&config, now)?;
+        unless_full(self.roll_if_locally_expired(&config, now))?;
         let truncations = self.truncations();
         match self.trimmable_end(tiered, &config, now)? {
             Some(end) => self.trim_to(end, truncations, now),
@@ -57,7 +57,8 @@ impl Log {
     /// Removes the segments before the one at `end`, unless the log has been truncated since it was chosen.
     fn trim_to(&self, end: Offset, truncations: u64, now: Timestamp) -> Result<usize, LogError> {
         // The name of the remaining segment must be durable before the others are removed.
-        self.flush()?;
+        let flushed = self.flush().map(drop);
+        if self.flushed_end_offset() > end { unless_full(flushed) } else { flushed }?;
         let state = self.state_if_known(end)?;
         let mut writer = self.writer();
         let segments = self.segments();
@@ -115,7 +116,9 @@ impl Log {
         let state = if self.remote_offsets().is_some() { self.state_if_known(end)? } else { None };
         let _writer = self.writer();
         match self.remote_offsets() {
-            Some(remote) if remote.end == end => self.record_local_start(end, remote.start, state).map(drop),
+            Some(remote) if remote.end == end => {
+                unless_full(self.record_local_start(end, remote.start, state).map(drop))
+            }
             Some(_) => Ok(()),
             None => self.remove_local_start(),
         }
@@ -224,6 +227,14 @@ impl LogReader {
             self.dir.sync()?;
         }
         Ok(())
+    }
+}
+
+/// Trimming frees space, so it must not need any.
+fn unless_full(result: Result<(), LogError>) -> Result<(), LogError> {
+    match result {
+        Err(LogError::Storage(error)) if error.is_full() => Ok(()),
+        result => result,
     }
 }
 

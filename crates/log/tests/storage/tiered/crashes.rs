@@ -193,11 +193,7 @@ fn a_full_disk_is_trimmed() {
         fs.set_capacity(Some(1));
         fs.record();
         let local_start = roll(log, 2);
-        // Not so late that the active segment is rolled.
-        let remote =
-            klamm_log::RemoteConfig { local_retention_ms: -1, local_retention_bytes: 0, ..config().remote };
-        log.set_config(klamm_log::LogConfig { remote, ..config() }.into());
-        assert_eq!(log.trim_local(&pointer(log, local_start), NOW).unwrap(), 2);
+        assert_eq!(log.trim_local(&pointer(log, local_start), LATER).unwrap(), 2);
         log.remove_deleted(LATER.plus_millis(1_000_000)).unwrap();
         assert!(fs.space_used() < used);
         fs.set_capacity(None);

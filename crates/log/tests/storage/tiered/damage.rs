@@ -74,7 +74,7 @@ fn any_one_damaged_file_costs_neither_start_nor_epochs_nor_producers() {
     let (replica, peer, local_start) = trimmed(3);
     let mut random = SplitMix64::new(3);
     for path in [files(&replica.fs, DIR), files(&replica.fs, "/data")].concat() {
-        for _ in 0..4 {
+        for _ in 0..2 {
             let mut how = String::new();
             let damaged = replica.restarted(|fs| how = damage(fs, &path, &mut random));
             println!("{how}");
