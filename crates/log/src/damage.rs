@@ -31,7 +31,7 @@ pub use copy::{RangeRead, RepairSource};
 pub(crate) use fingerprint::{Fingerprint, FirstBatch, SegmentFiles, set_aside};
 pub(crate) use gaps::{GapCheck, GapIndex};
 pub use markers::StableOffsets;
-pub(crate) use opening::{FoundList, restore_first_segment};
+pub(crate) use opening::{FoundList, StoredStarts, restore_first_segment};
 pub use outdated::Freshness;
 pub use repair::{RepairError, Repaired};
 pub use scrub::{SCRUB_POSITION_FILE, ScrubPosition};

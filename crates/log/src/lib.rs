@@ -12,7 +12,7 @@
 //! # Invariants
 //! - `offsets-in-order`: log start <= high watermark <= log end; flushed end <= log end; recovery point <= flushed end.
 //! - `epoch-history-in-order`: the leader epochs are strictly increasing, and agree with those of the batches.
-//! - A crash loses nothing below [`Log::flushed_end_offset`].
+//! - A crash loses nothing below [`LogOffsets::flushed_end_offset`].
 //! - A directory with a failed write or sync accepts no more writes.
 //! - Damage below the flush point is reported, never truncated. It raises no log start and is not served; see
 //!   [`Log::repair`].
@@ -60,12 +60,12 @@ pub use manager::{
     ManagerOptions, MoveError, MoveProgress, MoveStep, StartReport, make_log_dir,
 };
 pub use producers::{BatchMetadata, ProducerEntry, TransactionGuard};
-pub use read::offsets::DamagedRange;
+pub use read::offsets::{DamagedRange, Offsets as LogOffsets};
 pub use read::reader::LogReader;
 pub use read::{FetchIsolation, LogSlice, ReadOutcome, TimestampedOffset};
 pub use recovery::{FlushPoint, OpenOptions, RecoveryReport};
 pub use segment::index::{AbortedTxn, OffsetEntry, TimeEntry};
 pub use tiered::{
-    Agreement, CutState, CutStateError, Export, ExportError, Exported, LocalSegment, TakeoverError,
+    Agreement, CutState, CutStateError, Export, ExportError, Exported, LocalSegment, TakeoverError, Tiered,
 };
 pub use write::append::{AppendInfo, AppendOrigin, Duplicate, PreparedAppend};

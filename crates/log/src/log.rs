@@ -35,7 +35,7 @@ use crate::write::writer::{LogWriter, WriterState};
 /// - [`append_as_leader`](Self::append_as_leader), [`append_as_follower`](Self::append_as_follower): the records are
 ///   readable up to the log end. Nothing is durable yet.
 /// - [`flush`](Self::flush): everything appended before the call is durable, and
-///   [`flushed_end_offset`](Self::flushed_end_offset) covers it.
+///   [`flushed_end_offset`](crate::LogOffsets::flushed_end_offset) covers it.
 /// - [`truncate_to`](Self::truncate_to): the records are removed durably.
 ///
 /// One lock serialises appends, truncations and other changes. Readers never take it, so that reads and writes do not

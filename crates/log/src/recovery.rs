@@ -24,7 +24,9 @@ use klamm_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 use crate::config::LogConfig;
 use crate::damage::segment_list::{SegmentList, StoredList};
-use crate::damage::{FoundList, Freshness, Repairer, SegmentFiles, restore_first_segment, set_aside};
+use crate::damage::{
+    FoundList, Freshness, Repairer, SegmentFiles, StoredStarts, restore_first_segment, set_aside,
+};
 use crate::disk::checkpoint::{
     LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, check_partition, expects_segment_list, read_topic_id,
     render_topic_id, write_epochs,
@@ -39,6 +41,7 @@ use crate::read::offsets::{DamagedRange, Offsets};
 use crate::read::reader::LogReader;
 use crate::segment::scan::BatchScanner;
 use crate::segment::{MaxTimestamp, Segment};
+use crate::tiered::Tiered;
 use crate::tiered::local_start::FoundStart;
 use crate::write::active_segment::ActiveSegment;
 
@@ -177,7 +180,7 @@ impl Log {
         Offsets::store(&log.offsets.sparse_end, tail.sparse_end);
         finish_opening(&log, list, replayed_from, is_new)?;
         if !start.is_recorded_in(&listing.local_starts) {
-            log.rewrite_local_start()?;
+            Tiered(&log).rewrite_local_start()?;
         }
         // A last batch that is newer than the stored epochs was reported as damage.
         if let Some(offset) = tail.foreign_batch.or(report.damage.last().map(|range| range.start)) {
@@ -265,8 +268,8 @@ fn list_files(
         (FoundList::Lost, FlushPoint::Lost, Some(first)) => first,
         _ => listing.flushed_end,
     };
-    let restored =
-        restore_first_segment(dir, &list, first, (options.log_start_offset, found.trimmed_end), flushed_end)?;
+    let starts = StoredStarts { log_start: options.log_start_offset, trimmed_end: found.trimmed_end };
+    let restored = restore_first_segment(dir, &list, first, starts, flushed_end)?;
     if let Some(base_offset) = restored {
         listing.segments.insert(0, ListedSegment { base_offset, size: 0, indexed: true });
     }

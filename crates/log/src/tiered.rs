@@ -12,7 +12,7 @@
 //!
 //! # Invariants
 //! - `trim-keeps-log-start`: trimming never raises the log start, also not after a crash.
-//! - `trimmed-is-recorded`: a segment is absent on purpose only if [`local_start`] said so before it was removed. Every
+//! - `trimmed-is-recorded`: a segment is absent on purpose only if [a file](local_start) said so before it was removed. Every
 //!   other missing segment is damage.
 //! - `trim-needs-agreement`: a log trims only offsets at which it has the history of the store.
 
@@ -30,11 +30,12 @@ pub(crate) use state::OpenTransaction;
 pub use state::{CutState, CutStateError};
 pub use takeover::TakeoverError;
 
-use std::ops::Range;
+use std::ops::{Deref, Range};
 
 use klamm_types::{Offset, Timestamp};
 
 use crate::error::ReadError;
+use crate::log::Log;
 use crate::read::offsets::Offsets;
 use crate::read::reader::LogReader;
 
@@ -50,7 +51,19 @@ pub struct LocalSegment {
     pub is_sealed: bool,
 }
 
-impl LogReader {
+/// What a log does for tiered storage.
+#[derive(Clone, Copy, Debug)]
+pub struct Tiered<'a>(pub &'a Log);
+
+impl Deref for Tiered<'_> {
+    type Target = Log;
+
+    fn deref(&self) -> &Log {
+        self.0
+    }
+}
+
+impl Offsets {
     /// The first offset on the local disk. It is above the log start only if the records in between are in the object
     /// store.
     #[must_use]
@@ -64,6 +77,21 @@ impl LogReader {
         Some(self.log_start_offset()..self.trimmed_end()).filter(|offsets| !offsets.is_empty())
     }
 
+    pub(crate) fn trimmed_end(&self) -> Offset {
+        Self::load(&self.trimmed_end)
+    }
+
+    /// Fails if `offset` is only in the object store. A reader must get its segments *before* this check: trimming
+    /// raises the local start first, so the segments then have the offset.
+    pub(crate) fn check_local(&self, offset: Offset) -> Result<(), ReadError> {
+        match self.remote_offsets().filter(|remote| offset < remote.end) {
+            Some(remote) => Err(ReadError::Remote { offset, local_start_offset: remote.end }),
+            None => Ok(()),
+        }
+    }
+}
+
+impl LogReader {
     /// The segments on the local disk, oldest first. May read the time index of a segment once.
     pub fn local_segments(&self) -> Result<Vec<LocalSegment>, ReadError> {
         let log_end = self.log_end_offset();
@@ -80,18 +108,5 @@ impl LogReader {
             });
         }
         Ok(described)
-    }
-
-    pub(crate) fn trimmed_end(&self) -> Offset {
-        Offsets::load(&self.offsets.trimmed_end)
-    }
-
-    /// Fails if `offset` is only in the object store. A reader must get its segments *before* this check: trimming
-    /// raises the local start first, so the segments then have the offset.
-    pub(crate) fn check_local(&self, offset: Offset) -> Result<(), ReadError> {
-        match self.remote_offsets().filter(|remote| offset < remote.end) {
-            Some(remote) => Err(ReadError::Remote { offset, local_start_offset: remote.end }),
-            None => Ok(()),
-        }
     }
 }

@@ -11,7 +11,7 @@ use klamm_replica::{
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::isr_log::IsrBefore;
-use super::{Interest, PartitionHandle, State, WaitingAppends};
+use super::{Interest, PartitionHandle, State, WaitingAppends, takeover};
 
 /// The input of a step, and its immediate results for the caller.
 #[derive(Debug, Default)]
@@ -121,7 +121,7 @@ impl PartitionHandle {
             Effect::TruncateTo { offset } => return Some(self.truncate_to(offset)),
             Effect::TruncateFullyAndStartAt { offset } => return Some(self.restart_at(offset)),
             Effect::RestartWithState { log_start_offset, .. } => {
-                return Some(self.restart_with_state(log_start_offset, io));
+                return Some(takeover::restart_with_state(self, log_start_offset, io));
             }
             Effect::RecordEpochStart(entry) => {
                 self.shared.log.assign_epoch_start(entry.epoch);

@@ -12,7 +12,7 @@ use klamm_types::{BrokerId, EpochEntry, Offset};
 
 use super::effects::StepIo;
 use super::lock::{self, News};
-use super::{FetchOutcome, PartitionHandle};
+use super::{FetchOutcome, PartitionHandle, takeover};
 
 impl PartitionHandle {
     /// Handles a follower's fetch: records its position, and returns the bounds for
@@ -89,7 +89,7 @@ impl PartitionHandle {
                 return (FetchResponse::Rejected(rejection), StepIo::default());
             }
             FetchOutcome::Tiered { state, log_start_offset } => {
-                return self.tiered_answer(&state, log_start_offset);
+                return takeover::tiered_answer(self, &state, log_start_offset);
             }
             FetchOutcome::Unreachable => return (FetchResponse::Unreachable, StepIo::default()),
             FetchOutcome::Records {

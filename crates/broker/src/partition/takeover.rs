@@ -1,7 +1,7 @@
 //! Replaces a log by what the object store has: that of a follower with its leader's state, and that of an elected
 //! replica which lacks tiered records.
 
-use klamm_log::{CutState, Log, LogError, TakeoverError};
+use klamm_log::{CutState, Log, LogError, TakeoverError, Tiered};
 use klamm_replica::{Event, FetchResponse, TieredStart};
 use klamm_types::{LeaderEpoch, Offset, TierPointer, Timestamp};
 
@@ -22,23 +22,23 @@ pub(crate) enum Progress {
     Complete,
 }
 
-impl PartitionHandle {
-    /// `None` unless this replica is elected and waits for tiered records.
-    pub(crate) fn takeover(&self) -> Option<Takeover> {
-        let role = self.role.load();
-        let tiered = self.tier_pointer().filter(|_| role.awaits_tiered_records)?;
-        Some(Takeover { epoch: role.leader_epoch, tiered })
+impl Takeover {
+    /// `None` unless the replica is elected and waits for tiered records.
+    pub(crate) fn of(partition: &PartitionHandle) -> Option<Self> {
+        let role = partition.role.load();
+        let tiered = partition.tier_pointer().filter(|_| role.awaits_tiered_records)?;
+        Some(Self { epoch: role.leader_epoch, tiered })
     }
 
-    /// Runs `change` on the log, under the partition's lock. Returns false, without running it, if `takeover` is no
-    /// longer the current one. Waits for the disk.
-    pub(crate) fn take_over(
-        &self,
-        takeover: Takeover,
+    /// Runs `change` on the log, under the partition's lock. Returns false, without running it, if the election
+    /// or the pointer has changed. Waits for the disk.
+    pub(crate) fn change_log(
+        self,
+        partition: &PartitionHandle,
         change: impl FnOnce(&Log, Timestamp) -> Result<Progress, TakeoverError> + Send + 'static,
     ) -> Result<bool, TakeoverError> {
-        let changed = lock::write(self, move |this, state| {
-            if !state.replica.awaits_tiered_records() || this.takeover() != Some(takeover) {
+        let changed = lock::write(partition, move |this, state| {
+            if !state.replica.awaits_tiered_records() || Self::of(this) != Some(self) {
                 return Ok(false);
             }
             let log = &this.shared.log;
@@ -57,47 +57,51 @@ impl PartitionHandle {
         });
         changed.unwrap_or(Ok(false))
     }
+}
 
-    /// Checks a leader's state before the lock is taken. A damaged one counts as a missing response.
-    pub(super) fn tiered_answer(&self, state: &[u8], log_start_offset: Offset) -> (FetchResponse, StepIo) {
-        match CutState::from_bytes(state) {
-            Ok(state) => {
-                let start =
-                    TieredStart { log_start_offset, offset: state.offset(), epochs: state.epochs().clone() };
-                (FetchResponse::Tiered(start), StepIo::restarting(state))
-            }
-            Err(error) => {
-                self.context.metrics.alarms.add(1);
-                tracing::warn!(partition = %self.partition, %error, "leader sent a corrupt state");
-                (FetchResponse::Unreachable, StepIo::default())
-            }
+/// Checks a leader's state before the lock is taken. A damaged one counts as a missing response.
+pub(super) fn tiered_answer(
+    partition: &PartitionHandle,
+    state: &[u8],
+    log_start_offset: Offset,
+) -> (FetchResponse, StepIo) {
+    match CutState::from_bytes(state) {
+        Ok(state) => {
+            let start =
+                TieredStart { log_start_offset, offset: state.offset(), epochs: state.epochs().clone() };
+            (FetchResponse::Tiered(start), StepIo::restarting(state))
+        }
+        Err(error) => {
+            partition.context.metrics.alarms.add(1);
+            tracing::warn!(partition = %partition.partition, %error, "leader sent a corrupt state");
+            (FetchResponse::Unreachable, StepIo::default())
         }
     }
+}
 
-    pub(super) fn restart_with_state(&self, log_start: Offset, io: &mut StepIo) -> Event {
-        let Some(state) = io.state.take() else { return Event::FollowerAppendDropped };
-        let log = &self.shared.log;
-        let before = (log.log_start_offset(), log.log_end_offset());
-        match log.restart_with_state(log_start, &state, self.wall()) {
-            Ok(()) => {
-                tracing::info!(
-                    partition = %self.partition, offset = %state.offset(), %log_start,
-                    "log restarts after records that are in the object store"
-                );
-                Event::Truncated { log_end_offset: state.offset() }
-            }
-            Err(LogError::Storage(error)) if error.is_full() && log.log_dir().check().is_ok() => {
-                if !self.lack_room() {
-                    tracing::warn!(partition = %self.partition, %error, "cannot store the leader's state");
-                }
-                let after = (log.log_start_offset(), log.log_end_offset());
-                match after == before && after != (log_start, log_start) {
-                    true => Event::FollowerAppendDropped,
-                    false => Event::Truncated { log_end_offset: log_start },
-                }
-            }
-            Err(error) => self.fail("restart the log with the leader's state", &error),
+pub(super) fn restart_with_state(partition: &PartitionHandle, log_start: Offset, io: &mut StepIo) -> Event {
+    let Some(state) = io.state.take() else { return Event::FollowerAppendDropped };
+    let log = &partition.shared.log;
+    let before = (log.log_start_offset(), log.log_end_offset());
+    match Tiered(log).restart_with_state(log_start, &state, partition.wall()) {
+        Ok(()) => {
+            tracing::info!(
+                partition = %partition.partition, offset = %state.offset(), %log_start,
+                "log restarts after records that are in the object store"
+            );
+            Event::Truncated { log_end_offset: state.offset() }
         }
+        Err(LogError::Storage(error)) if error.is_full() && log.log_dir().check().is_ok() => {
+            if !partition.lack_room() {
+                tracing::warn!(partition = %partition.partition, %error, "cannot store the leader's state");
+            }
+            let after = (log.log_start_offset(), log.log_end_offset());
+            match after == before && after != (log_start, log_start) {
+                true => Event::FollowerAppendDropped,
+                false => Event::Truncated { log_end_offset: log_start },
+            }
+        }
+        Err(error) => partition.fail("restart the log with the leader's state", &error),
     }
 }
 
@@ -109,8 +113,9 @@ pub(super) fn apply_registration(partition: &PartitionHandle, state: &mut State,
     let may_elect = matches!(&event, Event::RegistrationChanged { registration, .. }
         if registration.leader == Some(partition.context.node)
             && (!replica.is_leader() || registration.leader_epoch > replica.leader_epoch()));
-    let continues =
-        || partition.tier_pointer().is_none_or(|tiered| partition.shared.log.continues_tiered(&tiered));
+    let continues = || {
+        partition.tier_pointer().is_none_or(|tiered| Tiered(&partition.shared.log).continues_tiered(&tiered))
+    };
     let Some(continues) =
         may_elect.then(continues).filter(|continues| *continues != replica.continues_tiered())
     else {

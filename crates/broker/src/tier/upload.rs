@@ -99,7 +99,7 @@ impl Source {
         writer: SegmentWriter,
         previous: Option<(TierPointer, Arc<Manifest>)>,
     ) -> Result<Box<Self>, TaskError> {
-        let export = log.export(upload.offsets.clone())?;
+        let export = Export::begin(log, upload.offsets.clone())?;
         // The export notices later removals itself.
         if upload
             .previous

@@ -1,6 +1,6 @@
 //! Shows a replica to its state machine, and carries out the effects on its log.
 
-use klamm_log::{Freshness, Log, LogError};
+use klamm_log::{Freshness, Log, LogError, Tiered};
 use klamm_metadata::{METADATA_VERSION, TIER_LEVEL, is_always_copied};
 use klamm_replica::tier::{
     TierEffect, TierLog, TierMode, TierSegment, TierSettings, TierTask, TierView, Tiering,
@@ -72,7 +72,7 @@ pub(super) fn poll(service: &TierService, partition: &PartitionHandle, machine: 
                     partition.advance_log_start(leader_epoch, offset);
                 }
                 TierEffect::Trim(pointer) => {
-                    polled.log_error = log.trim_local(&pointer, service.clock.wall()).err();
+                    polled.log_error = Tiered(log).trim_local(&pointer, service.clock.wall()).err();
                 }
                 TierEffect::FindBackup => service.bucket.find_backup(),
                 TierEffect::Start(task) => polled.task = Some(task),

@@ -10,6 +10,7 @@ use crate::error::{AppendError, LogError};
 use crate::log::Log;
 use crate::read::offsets::Offsets;
 use crate::segment::Segment;
+use crate::tiered::local_start::LocalStart;
 use crate::write::writer::LogWriter;
 
 impl Log {
@@ -100,7 +101,7 @@ impl LogWriter<'_> {
         self.forget_bound_position();
         self.retire(gone, now)?;
         if was_trimmed {
-            self.remove_local_start()?;
+            LocalStart::remove_all(&self.dir)?;
         }
         self.forget_epochs_below(kept[0].base_offset());
         self.check_invariants();

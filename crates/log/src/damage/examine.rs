@@ -19,6 +19,7 @@ use crate::read::offsets::DamagedRange;
 use crate::segment::index::{OffsetEntry, TimeEntry};
 use crate::segment::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
 use crate::segment::{MaxTimestamp, Segment, floor_segment, is_out_of_reach};
+use crate::tiered::local_start::LocalStart;
 
 /// The unit in which a disk fails to read.
 const PAGE: u64 = 4096;
@@ -53,15 +54,15 @@ impl Log {
         Repairer(self).examine_all_suspects(false)?;
         Ok(Repairer(self).store_segment_list()?)
     }
+}
 
+impl Repairer<'_> {
     /// Has the next flush write the leader epochs, and the replica take them over.
     pub(crate) fn note_rebuilt_epochs(&self) {
         self.has_rebuilt_epochs.store(true, Ordering::Release);
         self.flush.lock().epochs_changed = true;
     }
-}
 
-impl Repairer<'_> {
     pub(super) fn examine_all_suspects(&self, must_reach_end: bool) -> Result<(), CleaningError> {
         for segment in self.segments().iter() {
             if segment.condition.is_suspect.swap(false, Ordering::AcqRel) {
@@ -169,7 +170,7 @@ impl Repairer<'_> {
         for entry in entries {
             epochs.assign(entry.epoch, entry.start_offset);
         }
-        if let Some(stored) = self.stored_local_start()? {
+        if let Some(stored) = LocalStart::current(self)? {
             epochs = stored.continued_by(&epochs);
         }
         *self.epochs.write() = epochs;

@@ -21,17 +21,25 @@ pub(crate) enum FoundList {
     Absent,
 }
 
+/// Where a log starts according to its other files.
+#[derive(Clone, Copy)]
+pub(crate) struct StoredStarts {
+    pub(crate) log_start: Offset,
+    /// Segments below it were left to the object store.
+    pub(crate) trimmed_end: Offset,
+}
+
 /// Creates an empty first segment if the real one is lost, so that the log start stays where it was
-/// (`lost-file-keeps-log-start`). Returns its base offset. `first` is the oldest segment on the disk; `stored` are the
-/// log start and the end of what was trimmed; everything below `flushed_end` had been flushed.
+/// (`lost-file-keeps-log-start`). Returns its base offset. `first` is the oldest segment on the disk; everything below
+/// `flushed_end` had been flushed.
 pub(crate) fn restore_first_segment(
     dir: &Arc<PartitionDir>,
     list: &FoundList,
     first: Option<Offset>,
-    stored: (Offset, Offset),
+    starts: StoredStarts,
     flushed_end: Offset,
 ) -> Result<Option<Offset>, LogError> {
-    let (log_start, trimmed_end) = stored;
+    let StoredStarts { log_start, trimmed_end } = starts;
     let base = match (list, first) {
         (FoundList::Sound(list), _) => {
             let with_start = list.sealed.iter().map(|sealed| sealed.end).take_while(|end| *end <= log_start);

@@ -142,7 +142,7 @@ impl Drop for Flusher {
 
 impl FlushQueue {
     /// Requests a flush of `log` that covers everything appended before this call, without waiting. The log's
-    /// listener and [`Log::flushed_end_offset`] report its completion. Repeated requests before it starts have no
+    /// listener and the flushed end offset report its completion. Repeated requests before it starts have no
     /// effect.
     pub fn request(&self, log: &Arc<Log>) {
         if log.flush.request() {

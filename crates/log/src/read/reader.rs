@@ -1,7 +1,8 @@
 //! The read-only view of a log. No reader ever takes the writer's lock.
 
+use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 
 use klamm_types::{EpochEndOffset, LeaderEpoch, LeaderEpochCache, Offset, TopicId, TopicPartition};
 use parking_lot::{Mutex, RwLock};
@@ -13,7 +14,8 @@ use crate::error::{LogError, ReadError};
 use crate::read::offsets::{DamagedRange, Offsets};
 use crate::segment::Segment;
 
-/// The published state of a [`Log`](crate::Log), for any number of readers beside its writer.
+/// The published state of a [`Log`](crate::Log), for any number of readers beside its writer. It dereferences
+/// to its offsets.
 #[derive(Debug)]
 pub struct LogReader {
     pub(crate) dir: Arc<PartitionDir>,
@@ -29,6 +31,14 @@ pub struct LogReader {
     pub(crate) damage: RwLock<Vec<DamagedRange>>,
     /// The producer state and the transaction indexes after this offset were replayed across damage.
     pub(crate) incomplete_from: Mutex<Option<Offset>>,
+}
+
+impl Deref for LogReader {
+    type Target = Offsets;
+
+    fn deref(&self) -> &Offsets {
+        &self.offsets
+    }
 }
 
 /// Cached file positions of the offsets that limit reads. Many readers have the same limit.
@@ -74,48 +84,6 @@ impl LogReader {
         Arc::clone(&self.config.read())
     }
 
-    /// The first offset that is still there, on the disk or in the object store.
-    #[must_use]
-    pub fn log_start_offset(&self) -> Offset {
-        Offsets::load(&self.offsets.log_start)
-    }
-
-    /// The high watermark as last set by [`Log::advance_high_watermark`](crate::Log::advance_high_watermark): every in-sync
-    /// replica has everything below it.
-    #[must_use]
-    pub fn high_watermark(&self) -> Offset {
-        Offsets::load(&self.offsets.high_watermark)
-    }
-
-    /// The end of what a `read_committed` consumer may read: the high watermark, or the start of the first
-    /// transaction below it whose result is not final.
-    #[must_use]
-    pub fn last_stable_offset(&self) -> Offset {
-        // Read the high watermark first: a transaction that begins meanwhile starts at or after it.
-        let high_watermark = self.high_watermark();
-        let stable = Offsets::load(&self.offsets.first_unstable).min(high_watermark);
-        // The start of an open transaction may have been deleted.
-        stable.max(self.log_start_offset().min(high_watermark))
-    }
-
-    /// The offset that the next record gets.
-    #[must_use]
-    pub fn log_end_offset(&self) -> Offset {
-        Offsets::load(&self.offsets.log_end)
-    }
-
-    /// The end of what survives a power cut. Acknowledge nothing past it.
-    #[must_use]
-    pub fn flushed_end_offset(&self) -> Offset {
-        Offsets::load(&self.offsets.flushed_end)
-    }
-
-    /// The offset from which a recovery would look for damage.
-    #[must_use]
-    pub fn recovery_point(&self) -> Offset {
-        Offsets::load(&self.offsets.recovery_point)
-    }
-
     /// Bytes of all segments.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
@@ -152,11 +120,6 @@ impl LogReader {
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<EpochEndOffset> {
         let epochs = self.epochs.read();
         epochs.end_offset_for(epoch, self.log_end_offset())
-    }
-
-    /// The number of truncations so far.
-    pub(crate) fn truncations(&self) -> u64 {
-        self.offsets.truncations.load(Ordering::Acquire)
     }
 
     pub(crate) fn segments(&self) -> Arc<[Arc<Segment>]> {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use klamm_record::Batches;
 use klamm_types::Offset;
 
-use super::CutState;
+use super::{CutState, Tiered};
 use crate::damage::Freshness;
 use crate::error::{LogError, ReadError};
 use crate::log::Log;
@@ -52,25 +52,23 @@ pub struct Exported {
     pub state: CutState,
 }
 
-impl Log {
+impl Export {
     /// Starts to read `offsets`. They must be local and end where a batch ends, at most at the last stable offset. The
     /// end need not be that of a segment. If the start is inside a batch, all of that batch is read.
-    pub fn export(self: &Arc<Self>, offsets: Range<Offset>) -> Result<Export, ExportError> {
-        let truncations = self.truncations();
-        let removed_end = Freshness(self).removed_end();
-        let last_stable_offset = self.last_stable_offset();
+    pub fn begin(log: &Arc<Log>, offsets: Range<Offset>) -> Result<Self, ExportError> {
+        let truncations = log.truncations();
+        let removed_end = Freshness(log).removed_end();
+        let last_stable_offset = log.last_stable_offset();
         if offsets.end > last_stable_offset {
             return Err(ExportError::NotStable { offset: offsets.end, last_stable_offset });
         }
-        self.check_transactions(offsets.start)?;
+        log.check_transactions(offsets.start)?;
         // Before the batches: compaction removes an aborted transaction from the index together with its records.
-        let aborted = self.aborted_between(offsets.start, offsets.end)?;
+        let aborted = log.aborted_between(offsets.start, offsets.end)?;
         let start = offsets.start;
-        Ok(Export { log: Arc::clone(self), unread: offsets, start, aborted, truncations, removed_end })
+        Ok(Self { log: Arc::clone(log), unread: offsets, start, aborted, truncations, removed_end })
     }
-}
 
-impl Export {
     /// The next whole batches, with checked checksums, offsets and epochs: at least one, and otherwise at most
     /// `bytes_max` bytes. Fewer at the end of a local segment. `None` at the end of the range.
     pub fn next_batches(&mut self, bytes_max: usize) -> Result<Option<Bytes>, ExportError> {
@@ -114,7 +112,7 @@ impl Export {
     /// Ends the export at [`position`](Self::position), which is the end of the range once all batches are read.
     pub fn finish(mut self) -> Result<Exported, ExportError> {
         let end = self.position();
-        let state = self.log.state_at(end)?;
+        let state = Tiered(&self.log).state_at(end)?;
         self.check_unchanged()?;
         self.aborted.retain(|txn| txn.first_offset < end);
         Ok(Exported { aborted: self.aborted, state })

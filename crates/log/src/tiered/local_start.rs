@@ -16,6 +16,7 @@ use bytes::{Buf as _, BufMut as _};
 use klamm_types::{EpochEntry, LeaderEpochCache, Offset};
 
 use super::CutState;
+use crate::damage::segment_list::SegmentList;
 use crate::disk::fs::{LogFs, OpenMode, put_file, read_file};
 use crate::disk::log_dir::OffsetKind;
 use crate::disk::partition_dir::PartitionDir;
@@ -39,6 +40,19 @@ pub(crate) struct LocalStart {
 }
 
 impl LocalStart {
+    pub(super) fn new(log: &LogReader, log_start: Offset, state: CutState) -> Self {
+        let owner = SegmentList::owner_of(log.topic_id, log.partition().partition).unwrap_or(0);
+        Self { owner, log_start, state }
+    }
+
+    /// The content of the file for the current local start of `log`, if it is sound.
+    pub(crate) fn current(log: &LogReader) -> Result<Option<Self>, StorageError> {
+        match log.remote_offsets() {
+            Some(remote) => Self::read(log.dir.fs(), &log.dir.path(), remote.end),
+            None => Ok(None),
+        }
+    }
+
     pub(crate) fn file_name(offset: Offset) -> String {
         format!("{:020}{SUFFIX}", offset.0)
     }
@@ -126,6 +140,15 @@ impl LocalStart {
         Ok(!others.is_empty())
     }
 
+    /// Durably removes the record of trimming, once the log has no remote offsets.
+    pub(crate) fn remove_all(dir: &PartitionDir) -> Result<(), LogError> {
+        let removed = Self::remove_others(dir, Offset(-1)).map_err(LogError::from);
+        if dir.log_dir().fail_on_disk_error(removed)? {
+            dir.sync()?;
+        }
+        Ok(())
+    }
+
     fn list(dir: &PartitionDir) -> Result<Vec<Offset>, StorageError> {
         let path = dir.path();
         let entries = dir.fs().list(&path).describe("list", &path)?;
@@ -188,16 +211,6 @@ impl FoundStart {
             return checkpointed.max(first);
         }
         checkpointed.max(self.stored.as_ref().map_or(Offset::ZERO, |stored| stored.log_start))
-    }
-}
-
-impl LogReader {
-    /// The content of the file for the current local start, if it is sound.
-    pub(crate) fn stored_local_start(&self) -> Result<Option<LocalStart>, StorageError> {
-        match self.remote_offsets() {
-            Some(remote) => LocalStart::read(self.dir.fs(), &self.dir.path(), remote.end),
-            None => Ok(None),
-        }
     }
 }
 

@@ -2,14 +2,14 @@
 
 use klamm_types::{Offset, TierPointer, Timestamp};
 
-use super::CutState;
+use super::local_start::LocalStart;
+use super::{CutState, Tiered};
 use crate::error::LogError;
-use crate::log::Log;
 use crate::read::offsets::Offsets;
 use crate::segment::{Segment, floor_segment};
 use crate::write::writer::LogWriter;
 
-impl Log {
+impl Tiered<'_> {
     /// The offsets at which a follower that asks for `offset` may restart with this log's state, the better one first.
     /// One is the local start, if the offset is remote. With `tiered`, the other is the last roll that the store has
     /// reached (KIP-1023). Reads nothing.
@@ -48,7 +48,7 @@ impl Log {
         if state.offset() == Offset::ZERO {
             return Ok(());
         }
-        let written = self.local_start_file(log_start, state.clone()).write(&self.dir);
+        let written = LocalStart::new(self, log_start, state.clone()).write(&self.dir);
         if let Err(error) = written {
             return Err(if error.is_full() { error } else { self.dir.log_dir().fail(error) }.into());
         }

@@ -1,15 +1,14 @@
 //! Tiered is final: brings the log of an elected replica in line with the object store, before it leads.
 //!
-//! Each step may be interrupted by a crash. The log then does not [continue](Log::continues_tiered) the tiered records,
+//! Each step may be interrupted by a crash. The log then does not [continue](Tiered::continues_tiered) the tiered records,
 //! and the next election begins again.
 
 use klamm_record::{BatchError, BatchHeader, BuildError, EndTxnMarker, TransactionResult};
 use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, TierPointer, Timestamp};
 
-use super::{CutState, OpenTransaction};
+use super::{CutState, OpenTransaction, Tiered};
 use crate::damage::{Freshness, empty_batch};
 use crate::error::{AppendError, LogError};
-use crate::log::Log;
 use crate::producers::Producers;
 use crate::segment::index::AbortedTxn;
 use crate::write::append::AppendOrigin;
@@ -29,7 +28,7 @@ pub enum TakeoverError {
     Marker(#[from] BuildError),
 }
 
-impl Log {
+impl Tiered<'_> {
     /// Removes all records, and continues at the tiered end. `state` is that of the newest remote segment; `None` if
     /// retention has left none.
     pub fn restart_after_tiered(

@@ -3,19 +3,17 @@
 use klamm_types::{LeaderEpochCache, Offset, TierPointer, Timestamp};
 
 use super::local_start::LocalStart;
-use super::{Agreement, CutState, ExportError};
+use super::{Agreement, CutState, ExportError, Tiered};
 use crate::cleanup::retention::into_log_error;
 use crate::config::LogConfig;
-use crate::damage::segment_list::SegmentList;
+use crate::damage::Repairer;
 use crate::error::LogError;
-use crate::log::Log;
 use crate::read::offsets::{DamagedRange, Offsets};
-use crate::read::reader::LogReader;
 use crate::segment::Segment;
 
-impl Log {
+impl Tiered<'_> {
     /// Removes the segments that `local.retention.ms` and `local.retention.bytes` no longer keep, as far as `tiered`
-    /// has them and this log [agrees](LogReader::agreement) with it. The log start stays. An active segment that has
+    /// has them and this log [agrees](crate::LogReader::agreement) with it. The log start stays. An active segment that has
     /// expired is rolled, also if it has not been uploaded, so call this with an empty pointer too. Returns the number
     /// of removed segments.
     pub fn trim_local(&self, tiered: &TierPointer, now: Timestamp) -> Result<usize, LogError> {
@@ -104,7 +102,7 @@ impl Log {
             return Ok(());
         }
         *self.epochs.write() = epochs;
-        self.note_rebuilt_epochs();
+        Repairer(self).note_rebuilt_epochs();
         drop(writer);
         self.rewrite_local_start()?;
         self.flush().map(drop)
@@ -120,7 +118,7 @@ impl Log {
                 unless_full(self.record_local_start(end, remote.start, state).map(drop))
             }
             Some(_) => Ok(()),
-            None => self.remove_local_start(),
+            None => LocalStart::remove_all(&self.dir),
         }
     }
 
@@ -188,11 +186,9 @@ impl Log {
         }
         Ok(end.filter(|end| *end > self.log_start_offset()))
     }
-}
 
-/// The caller of these holds the writer's lock.
-impl LogReader {
     /// Durably records that the segments below `offset` may be absent. Returns whether the log start is recorded too.
+    /// The caller holds the writer's lock.
     fn record_local_start(
         &self,
         offset: Offset,
@@ -200,7 +196,7 @@ impl LogReader {
         state: Option<CutState>,
     ) -> Result<bool, LogError> {
         let log_dir = self.dir.log_dir();
-        let written = state.map(|state| self.local_start_file(log_start, state).write(&self.dir));
+        let written = state.map(|state| LocalStart::new(self, log_start, state).write(&self.dir));
         let is_complete = match written {
             Some(Ok(())) => true,
             Some(Err(error)) if !error.is_full() => return Err(log_dir.fail(error).into()),
@@ -213,20 +209,6 @@ impl LogReader {
         self.dir.sync()?;
         log_dir.fail_on_disk_error(LocalStart::remove_others(&self.dir, offset).map_err(LogError::from))?;
         Ok(is_complete)
-    }
-
-    pub(super) fn local_start_file(&self, log_start: Offset, state: CutState) -> LocalStart {
-        let owner = SegmentList::owner_of(self.topic_id, self.partition().partition).unwrap_or(0);
-        LocalStart { owner, log_start, state }
-    }
-
-    /// Durably removes the record of trimming, once the log has no remote offsets.
-    pub(crate) fn remove_local_start(&self) -> Result<(), LogError> {
-        let removed = LocalStart::remove_others(&self.dir, Offset(-1)).map_err(LogError::from);
-        if self.dir.log_dir().fail_on_disk_error(removed)? {
-            self.dir.sync()?;
-        }
-        Ok(())
     }
 }
 

@@ -16,6 +16,7 @@ use crate::read::offsets::Offsets;
 use crate::recovery::names::snapshots;
 use crate::segment::indexing::truncate_indexes;
 use crate::segment::{Place, Segment, floor_segment};
+use crate::tiered::local_start::LocalStart;
 use crate::write::active_segment::ActiveSegment;
 use crate::write::writer::LogWriter;
 
@@ -150,7 +151,7 @@ impl<'a> LogWriter<'a> {
         self.remove_snapshots(|_| true)?;
         // Only now: the old segments without this file would raise the log start.
         if was_trimmed {
-            self.remove_local_start()?;
+            LocalStart::remove_all(&self.dir)?;
         }
         let mut unflushed = self.flush.lock();
         unflushed.sealed.clear();

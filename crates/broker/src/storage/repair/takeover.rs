@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_log::{Agreement, CutState, CutStateError, Log, LogError, ReadError, TakeoverError};
+use klamm_log::{Agreement, CutState, CutStateError, Log, LogError, ReadError, TakeoverError, Tiered};
 use klamm_tier::segment::{PartitionKey, Selection};
 use klamm_tier::{Remote, RemoteError, RemoteRead};
 use klamm_types::{PartitionId, TierPointer, Timestamp, TopicId};
@@ -66,7 +66,7 @@ struct Retry {
 impl Takeovers {
     /// The alarm of an elected replica whose last attempt has failed.
     pub(super) fn alarm(&self, partition: &PartitionHandle) -> Option<Alarm> {
-        partition.takeover()?;
+        Takeover::of(partition)?;
         let error = self.retries.lock().get(&key(partition))?.error.clone()?;
         let name = partition.partition();
         let message = format!("{name} has no leader until it gets its tiered records: {error}");
@@ -106,8 +106,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
             Some(_) => shared.replicas.partitions(),
             None => Vec::new(),
         };
-        partitions
-            .retain(|partition| partition.takeover().is_some() || partition.log().lacks_remote_epochs());
+        partitions.retain(|partition| {
+            Takeover::of(partition).is_some() || Tiered(partition.log()).lacks_remote_epochs()
+        });
         let keys: BTreeSet<_> = partitions.iter().map(key).collect();
         shared.takeovers.retries.lock().retain(|key, _| keys.contains(key));
         for partition in partitions.into_iter().filter(|partition| shared.takeovers.try_begin(partition)) {
@@ -124,7 +125,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 async fn attempt(shared: &Shared, partition: &PartitionHandle) {
     let remote = shared.replicas.tier().map(|tier| tier.remote().clone());
-    let (pause, result) = match partition.takeover() {
+    let (pause, result) = match Takeover::of(partition) {
         Some(takeover) => (None, Attempt { partition, takeover, remote }.run().await),
         None => (Some(EPOCHS_PAUSE), restore_epochs(partition, remote).await),
     };
@@ -140,7 +141,7 @@ async fn restore_epochs(partition: &PartitionHandle, remote: Option<Remote>) -> 
     let trailer = remote.ok_or(Error::NoStore)?.trailer(remote_key(partition), newest).await?;
     let state = CutState::from_bytes(&trailer.state)?;
     let log = Arc::clone(partition.log());
-    Ok(spawn_blocking(move || log.restore_remote_epochs(state.epochs())).await??)
+    Ok(spawn_blocking(move || Tiered(&log).restore_remote_epochs(state.epochs())).await??)
 }
 
 struct Attempt<'a> {
@@ -169,10 +170,10 @@ impl Attempt<'_> {
         }
         self.change(move |log, now| {
             if agreement != Agreement::Agrees && !is_copied {
-                log.restart_after_tiered(&tiered, stored.as_ref().map(|(state, _)| state), now)?;
+                Tiered(log).restart_after_tiered(&tiered, stored.as_ref().map(|(state, _)| state), now)?;
             }
             if let Some((state, aborted)) = &stored {
-                log.end_tiered_transactions(&tiered, state, aborted, epoch, now)?;
+                Tiered(log).end_tiered_transactions(&tiered, state, aborted, epoch, now)?;
             }
             Ok(Progress::Complete)
         })
@@ -193,9 +194,9 @@ impl Attempt<'_> {
             let RemoteRead { records, end, .. } = read;
             self.change(move |log, now| {
                 if next == tiered.start {
-                    log.begin_copy(&tiered, &records, now)?;
+                    Tiered(log).begin_copy(&tiered, &records, now)?;
                 }
-                log.append_copy(&tiered, &records, end, now).map(|()| Progress::Partial)
+                Tiered(log).append_copy(&tiered, &records, end, now).map(|()| Progress::Partial)
             })
             .await?;
             if end >= tiered.end {
@@ -211,7 +212,7 @@ impl Attempt<'_> {
     ) -> Result<(), Error> {
         let partition = self.partition.clone();
         let takeover = self.takeover;
-        match spawn_blocking(move || partition.take_over(takeover, change)).await?? {
+        match spawn_blocking(move || takeover.change_log(&partition, change)).await?? {
             true => Ok(()),
             false => Err(Error::Changed),
         }
