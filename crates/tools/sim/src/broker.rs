@@ -194,6 +194,8 @@ impl Broker {
                         continue;
                     };
                     let known = (registration_of(registration), brokers_of(image, registration));
+                    hosted.tiered.pointer = image.tiers.pointer(topic.id, partition).copied();
+                    hosted.may_lose_records = scenario.has_unclean_elections();
                     hosted.on_image(now, config, known, out);
                     hosted.respond_to_held(now, out);
                 } else if let Some(mut hosted) = process.replicas.remove(&partition) {

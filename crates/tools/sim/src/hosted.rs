@@ -1,5 +1,7 @@
 //! Runs one replica: the real log, driven by the real `Replica` state machine.
 
+mod tiered;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -60,17 +62,24 @@ pub(crate) struct Hosted {
     ticked_at: Timestamp,
     pub(crate) disk_health: DiskHealth,
     fetch_gate: FetchGate,
+    pub(crate) tiered: tiered::TierState,
+    /// Whether the topic allows unclean elections.
+    pub(crate) may_lose_records: bool,
 }
 
 /// The state machine of a replica with this log.
 pub(crate) fn new_replica(broker: BrokerId, epoch: BrokerEpoch, log: &Log, config: ReplicaConfig) -> Replica {
+    Replica::new(broker, epoch, config, position_of(log))
+}
+
+fn position_of(log: &Log) -> LogPosition {
     let position = LogPosition::recovered(
         log.log_start_offset(),
         log.high_watermark(),
         log.log_end_offset(),
         log.leader_epochs(),
     );
-    Replica::new(broker, epoch, config, position.expect("a recovered log is consistent"))
+    position.expect("a recovered log is consistent")
 }
 
 /// A batch from a producer.
@@ -112,6 +121,8 @@ impl Hosted {
             ticked_at: Timestamp(0),
             disk_health: DiskHealth::default(),
             fetch_gate: FetchGate::default(),
+            tiered: tiered::TierState::default(),
+            may_lose_records: false,
         }
     }
 
@@ -125,7 +136,14 @@ impl Hosted {
     ) {
         let config = (self.config != config).then_some(config);
         self.config = config.unwrap_or(self.config);
-        self.feed(now, Event::RegistrationChanged { config, registration, brokers }, out);
+        let compared = self.comparison(&registration);
+        let mut events: Vec<_> = compared.into_iter().collect();
+        events.push(Event::RegistrationChanged { config, registration, brokers });
+        // A replica that waits must not begin to lead in an epoch that this registration ends.
+        if self.replica.awaits_tiered_records() {
+            events.reverse();
+        }
+        events.into_iter().for_each(|event| self.feed(now, event, out));
     }
 
     /// Gives the replica an event, and carries out what follows.
@@ -178,7 +196,9 @@ impl Hosted {
                 let restarted = self.log.truncate_fully_and_start_at(offset, now).map(|()| offset);
                 self.truncated(now, restarted, out);
             }
-            Effect::RestartWithState { .. } => unreachable!("no simulated leader sends a state"),
+            Effect::RestartWithState { log_start_offset, .. } => {
+                self.restart_with_state(now, log_start_offset, out)
+            }
             Effect::RecordEpochStart(epoch) => {
                 self.log.assign_epoch_start(epoch.epoch);
             }
@@ -193,7 +213,9 @@ impl Hosted {
                 self.log.advance_high_watermark(offset);
                 self.respond_to_held(now, out);
             }
-            Effect::LowerHighWatermark(to) => panic!("{} lowers its high watermark to {to}", self.name()),
+            Effect::LowerHighWatermark(to) => {
+                assert!(self.may_lose_records, "{} lowers its high watermark to {to}", self.name())
+            }
             Effect::CompleteAppend { id, outcome } => {
                 let epoch = self.replica.registration().map_or(LeaderEpoch::NONE, |known| known.leader_epoch);
                 let outcome = outcome.map_or(ProduceOutcome::Retriable, |acknowledged| {
@@ -286,7 +308,7 @@ impl Hosted {
             Err(error) => {
                 let out_of_order =
                     matches!(error, AppendError::Producer(ProducerError::OutOfOrderSequence { .. }));
-                assert!(out_of_order, "{} rejects a batch: {error}", self.name());
+                assert!(out_of_order || self.may_lose_records, "{} rejects a batch: {error}", self.name());
                 self.answer_append(id, ProduceOutcome::OutOfOrder(epoch), out);
                 self.feed(now, Event::AppendDropped { id }, out);
             }
@@ -372,6 +394,9 @@ impl Hosted {
         bounds: FetchBounds,
         out: &mut Vec<Request>,
     ) {
+        if self.answer_with_state(id, bounds, out) {
+            return;
+        }
         let Some(held) = self.held.get(&id) else { return };
         let news = bounds.offset < bounds.log_end_offset
             || bounds.high_watermark.min(held.fetch.flushed_offset) > held.fetch.high_watermark

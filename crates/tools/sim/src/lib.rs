@@ -6,13 +6,14 @@
 //!
 //! **Not for:** sockets, Raft and async runtimes, which have their own tests.
 //!
-//! **Called by:** its own binary and the test command. **Calls:** `replica`, `control`, `metadata`, `log`, `record`.
+//! **Called by:** its own binary and the test command. **Calls:** `replica`, `control`, `metadata`, `log`, `record`, `tier`.
 //!
 //! A run depends only on its seed: the same seed gives the same trace, byte for byte. In the first phase faults
 //! happen (safety). In the second there are none, and within two minutes of virtual time all replicas must be in sync
 //! and equal (liveness).
 
 mod broker;
+mod bucket;
 mod chance;
 mod disk;
 mod hosted;

@@ -82,11 +82,11 @@ impl Oracle {
         }
     }
 
-    /// Judges a partition once everything has healed.
-    pub(crate) fn check_log(&self, partition: PartitionId, log: &[(Offset, Value)]) {
+    /// Judges a partition from `start` on, once everything has healed.
+    pub(crate) fn check_log(&self, partition: PartitionId, start: Offset, log: &[(Offset, Value)]) {
         let by_offset: BTreeMap<Offset, Value> = log.iter().copied().collect();
         let here = |places: &BTreeMap<(PartitionId, Offset), Value>| {
-            let range = places.range((partition, Offset::ZERO)..=(partition, Offset(i64::MAX)));
+            let range = places.range((partition, start)..=(partition, Offset(i64::MAX)));
             range.map(|((_, offset), value)| (*offset, *value)).collect::<Vec<_>>()
         };
         for (offset, value) in here(&self.acknowledged) {

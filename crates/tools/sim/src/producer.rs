@@ -19,7 +19,7 @@ pub(crate) struct Producer {
     /// The epoch of the newest leader that has acknowledged a batch. Clients do not return to an older leader
     /// (KIP-320).
     pub(crate) acknowledged_by: LeaderEpoch,
-    /// Its transactions, if the topic is compacted.
+    /// Its transactions, if the topic has any.
     pub(crate) transactions: Option<Transactions>,
 }
 
@@ -39,7 +39,7 @@ impl Producer {
             attempt: 0,
             in_flight: None,
             acknowledged_by: LeaderEpoch::NONE,
-            transactions: scenario.is_compacted.then(Transactions::default),
+            transactions: scenario.has_transactions().then(Transactions::default),
         }
     }
 

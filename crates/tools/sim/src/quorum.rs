@@ -5,14 +5,17 @@ mod restore;
 
 use klamm_control::LogReports;
 use klamm_control::{
-    AlterPartitionRequest, AlterResource, ClusterControl, ConfigOperation, ConfigSchema, ConfigValueError,
-    ConfigurationControl, ControlConfig, ControlResult, ElectionKind, Evidence, FeatureControl,
-    HeartbeatRequest, HeartbeatResponse, IsrError, IsrResponse, LeaderBalancer, Liveness,
+    AlterPartitionRequest, AlterResource, ClusterControl, CommitTiersRequest, ConfigOperation, ConfigSchema,
+    ConfigValueError, ConfigurationControl, ControlConfig, ControlResult, ElectionKind, Evidence,
+    FeatureControl, HeartbeatRequest, HeartbeatResponse, IsrError, IsrResponse, LeaderBalancer, Liveness,
     MIN_INSYNC_REPLICAS, NewTopic, OfflineReport, Reassignment, RegisterRequest, ReplicationControl,
-    Suspicion, check_image,
+    Suspicion, TierControl, UNCLEAN_LEADER_ELECTION_ENABLE, check_image,
 };
-use klamm_metadata::{ConfigResource, MetadataDelta, MetadataImage, MetadataProvenance, MetadataRecord};
+use klamm_metadata::{
+    ConfigResource, MetadataDelta, MetadataImage, MetadataProvenance, MetadataRecord, REMOTE_STORAGE_ENABLE,
+};
 use klamm_replica as replica;
+use klamm_replica::tier::TierOutcome;
 use klamm_types::{
     BrokerEpoch, BrokerId, Offset, PartitionId, QuorumId, SplitMix64, Timestamp, TopicName, TopicPartition,
 };
@@ -241,6 +244,15 @@ impl Quorum {
         }
     }
 
+    /// Decides on one tier pointer.
+    pub(crate) fn commit_tiers(&mut self, request: &CommitTiersRequest) -> TierOutcome {
+        match TierControl::new(&self.latest()).commit(request).map(|result| self.append(result)) {
+            Ok(outcomes) if outcomes.iter().all(Result::is_ok) => TierOutcome::Accepted,
+            Ok(_) => TierOutcome::Rejected,
+            Err(_) => TierOutcome::Failed,
+        }
+    }
+
     /// Takes the replicas of a demoted disk out of their in-sync sets. A report of an earlier process is ignored.
     pub(crate) fn on_report(&mut self, report: &OfflineReport) {
         let image = self.latest();
@@ -291,12 +303,20 @@ impl Quorum {
 
     pub(crate) fn create_topic(&mut self, scenario: &Scenario, chance: &mut Chance) {
         let image = self.latest();
+        let configs = [
+            (REMOTE_STORAGE_ENABLE, scenario.tiering.is_some()),
+            (UNCLEAN_LEADER_ELECTION_ENABLE, scenario.has_unclean_elections()),
+        ]
+        .into_iter();
         let wanted = NewTopic {
             name: TOPIC.to_owned(),
             partitions: Some(scenario.partitions),
             replication_factor: Some(scenario.replication_factor),
             assignments: Vec::new(),
-            configs: Vec::new(),
+            configs: configs
+                .filter(|(_, is_on)| *is_on)
+                .map(|(key, _)| (key.to_owned(), "true".to_owned()))
+                .collect(),
         };
         let control = ReplicationControl::new(&image, &self.config);
         let created = self.append_created(control.create_topics(&[wanted], &AnySetting, chance.source()));

@@ -1,7 +1,7 @@
 //! The parameters of the simulation for a seed. Each run has its own mix of faults ("swarm testing", Groce et al.
 //! 2012), because a run with all faults at once rarely reaches deep states.
 
-use klamm_log::{CleanupPolicy, LogConfig};
+use klamm_log::{CleanupPolicy, LogConfig, RemoteConfig};
 
 use crate::chance::Chance;
 
@@ -28,8 +28,21 @@ pub(crate) struct Scenario {
     pub(crate) replica_lag_time_max_ms: i64,
     /// Whether the topic is compacted, and written in transactions.
     pub(crate) is_compacted: bool,
+    /// `Some` if the topic is tiered.
+    pub(crate) tiering: Option<Tiering>,
     /// Weights of the faults; 0 turns one off.
     pub(crate) weights: FaultWeights,
+}
+
+/// The settings of a tiered topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Tiering {
+    pub(crate) retention_ms: Option<i64>,
+    pub(crate) retention_bytes: Option<u64>,
+    local_retention_ms: i64,
+    has_transactions: bool,
+    /// Only with transactions, whose producers can begin anew after a loss.
+    has_unclean_elections: bool,
 }
 
 /// How often each fault is chosen, against the others.
@@ -77,6 +90,7 @@ impl Scenario {
             duplication: if lossy_net { chance.range(0, 50) as u32 } else { 0 },
             replica_lag_time_max_ms: chance.range(500, 10_000) as i64,
             is_compacted: false,
+            tiering: None,
             weights: FaultWeights::draw(chance),
         }
     }
@@ -87,8 +101,34 @@ impl Scenario {
         Self { is_compacted: true, weights: FaultWeights { reassign: 0, ..self.weights }, ..self }
     }
 
+    /// The same with a tiered topic. Its quorum is never restored: backups have no lineage here.
+    pub(crate) fn tiered(self, chance: &mut Chance) -> Self {
+        let has_transactions = chance.per_mille(700);
+        let tiering = Tiering {
+            retention_ms: chance.per_mille(400).then(|| chance.range(1_000, 8_000).cast_signed()),
+            retention_bytes: chance.per_mille(200).then(|| chance.range(2_000, 30_000)),
+            local_retention_ms: chance.range(50, 1_000).cast_signed(),
+            has_transactions,
+            has_unclean_elections: has_transactions && chance.per_mille(500),
+        };
+        let weights = FaultWeights { controller_restore: 0, ..self.weights };
+        Self { tiering: Some(tiering), weights, ..self }
+    }
+
+    pub(crate) fn has_transactions(&self) -> bool {
+        self.is_compacted || self.tiering.is_some_and(|tiering| tiering.has_transactions)
+    }
+
+    pub(crate) fn has_unclean_elections(&self) -> bool {
+        self.tiering.is_some_and(|tiering| tiering.has_unclean_elections)
+    }
+
     /// The settings of the topic's logs. If they are compacted, most faults last much longer than tombstones are retained.
     pub(crate) fn log_config(&self) -> LogConfig {
+        if let Some(Tiering { local_retention_ms, .. }) = self.tiering {
+            let remote = RemoteConfig { storage_enable: true, local_retention_ms, ..RemoteConfig::default() };
+            return LogConfig { remote, segment_bytes: 1_000, ..LogConfig::default() };
+        }
         if !self.is_compacted {
             return LogConfig::default();
         }

@@ -1,12 +1,13 @@
-//! Transactions in a compacted topic: what a producer writes, and what `read_committed` consumers must find.
+//! Transactions in a compacted or tiered topic: what a producer writes, and what `read_committed` consumers must find.
 //!
 //! A producer is its own coordinator. It takes a new epoch with each transaction (KIP-890), and sends the marker when all
 //! batches are acknowledged. So the result of a transaction is known before any replica can serve it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
-use klamm_log::{FetchIsolation, Log, ReadError};
+use klamm_log::{AbortedTxn, FetchIsolation, Log, ReadError};
 use klamm_record::{
     BatchBuilder, Batches, Compression, ControlRecord, EndTxnMarker, NewRecord, TransactionResult,
 };
@@ -83,9 +84,15 @@ impl Transactions {
         }
         (Bytes::from(batch.expect("a marker fits")), written)
     }
+
+    /// Drops the batch in flight. Returns the marker that aborts whatever a log has open of this producer.
+    pub(crate) fn abandon(&mut self, producer: usize, now: Timestamp) -> Bytes {
+        self.sent.clear();
+        self.end(producer, TransactionResult::Abort, now).0
+    }
 }
 
-fn id_of(producer: usize) -> ProducerId {
+pub(crate) fn id_of(producer: usize) -> ProducerId {
     ProducerId(producer as i64 + 1)
 }
 
@@ -103,6 +110,10 @@ impl Committed {
             assert_eq!(self.records.insert(offset, write), None, "two records are acknowledged at {offset}");
             self.newest.insert(write.key, offset);
         }
+    }
+
+    pub(crate) fn within(&self, offsets: Range<Offset>) -> Vec<(Offset, Write)> {
+        self.records.range(offsets).map(|(offset, write)| (*offset, *write)).collect()
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -128,36 +139,44 @@ impl Committed {
     }
 }
 
-/// Reads a whole log as Kafka's consumer does: it skips a producer's batches from the first offset of an aborted transaction
-/// to the next abort marker.
 fn read_committed(log: &Log) -> Result<Vec<(Offset, Write)>, ReadError> {
-    let number = |bytes: &[u8]| u64::from_be_bytes(bytes.try_into().expect("a key or value has eight bytes"));
     let mut found = Vec::new();
     let mut next = log.log_start_offset();
     loop {
-        let mut read = log.read_for_consumer(next, 1 << 20, FetchIsolation::LastStable)?;
-        let Some(slice) = read.slice.take() else { return Ok(found) };
-        let bytes = slice.to_vec()?;
-        let from = next;
-        let mut aborting = BTreeSet::new();
-        for batch in Batches::new(&bytes).map_while(Result::ok) {
-            let begun = read.aborted.extract_if(.., |txn| txn.first_offset <= batch.last_offset());
-            aborting.extend(begun.map(|txn| txn.producer_id));
-            let mut records = batch.records(1 << 20).expect("a served batch is sound");
-            while let Some(record) = records.next_record().expect("a served batch is sound") {
-                if batch.attributes().is_control() {
-                    if let Ok(ControlRecord::EndTxn(marker)) = ControlRecord::parse(&record)
-                        && marker.result == TransactionResult::Abort
-                    {
-                        aborting.remove(&batch.producer_id());
-                    }
-                } else if !aborting.contains(&batch.producer_id()) {
-                    let key = number(record.key.expect("a compacted topic has keys"));
-                    found.push((record.offset, Write { key, value: record.value.map(number) }));
-                }
-            }
-            next = batch.next_offset();
-        }
-        assert!(next > from, "a read at {from} makes no progress");
+        let read = log.read_for_consumer(next, 1 << 20, FetchIsolation::LastStable)?;
+        let Some(slice) = read.slice else { return Ok(found) };
+        let end = add_committed(&slice.to_vec()?, read.aborted, &mut found);
+        next = end.filter(|end| *end > next).unwrap_or_else(|| panic!("a read at {next} makes no progress"));
     }
+}
+
+/// Reads a response as Kafka's consumer does: it skips a producer's batches from the first offset of an aborted transaction
+/// to the next abort marker. Returns the end of the last batch.
+pub(crate) fn add_committed(
+    bytes: &[u8],
+    mut aborted: Vec<AbortedTxn>,
+    found: &mut Vec<(Offset, Write)>,
+) -> Option<Offset> {
+    let number = |bytes: &[u8]| u64::from_be_bytes(bytes.try_into().expect("a key or value has eight bytes"));
+    let mut end = None;
+    let mut aborting = BTreeSet::new();
+    for batch in Batches::new(bytes).map_while(Result::ok) {
+        let begun = aborted.extract_if(.., |txn| txn.first_offset <= batch.last_offset());
+        aborting.extend(begun.map(|txn| txn.producer_id));
+        let mut records = batch.records(1 << 20).expect("a served batch is sound");
+        while let Some(record) = records.next_record().expect("a served batch is sound") {
+            if batch.attributes().is_control() {
+                if let Ok(ControlRecord::EndTxn(marker)) = ControlRecord::parse(&record)
+                    && marker.result == TransactionResult::Abort
+                {
+                    aborting.remove(&batch.producer_id());
+                }
+            } else if !aborting.contains(&batch.producer_id()) {
+                let key = number(record.key.expect("a transaction writes keys"));
+                found.push((record.offset, Write { key, value: record.value.map(number) }));
+            }
+        }
+        end = Some(batch.next_offset());
+    }
+    end
 }

@@ -10,6 +10,7 @@ mod peers;
 mod restore;
 mod slow_disks;
 mod tails;
+mod tiers;
 
 use std::fmt::Write as _;
 
@@ -31,8 +32,6 @@ use crate::scheduler::Scheduler;
 
 pub(crate) use slow_disks::Syncs;
 
-/// One seed in so many has a compacted topic.
-const COMPACTED_EVERY: u64 = 10;
 const HEARTBEAT_US: u64 = 200_000;
 const CONTROL_TICK_US: u64 = 100_000;
 
@@ -54,6 +53,7 @@ pub(crate) enum Happening {
     ControlTick,
     DamageTick,
     CompactionTick,
+    Tier(Box<tiers::Step>),
     SampleDisks,
     Demoted(OfflineReport),
     Produce { producer: usize, attempt: u64 },
@@ -77,6 +77,7 @@ pub(crate) struct World {
     damage: damage::Damage,
     compaction: compaction::Compaction,
     tails: tails::Tails,
+    tiers: tiers::Tiers,
     /// No more faults, no new batches.
     healing: bool,
     steps: u64,
@@ -97,8 +98,12 @@ impl World {
     pub(crate) fn new(seed: u64, with_trace: bool) -> Self {
         let mut chance = Chance::new(seed);
         let scenario = Scenario::draw(&mut chance);
-        let scenario = if seed.is_multiple_of(COMPACTED_EVERY) { scenario.compacted() } else { scenario };
         let damage = damage::Damage::from_seed(seed, scenario.brokers);
+        let (scenario, damage) = match seed % 10 {
+            0 => (scenario.compacted(), damage),
+            5 => (scenario.tiered(&mut chance), damage::Damage::none()),
+            _ => (scenario, damage),
+        };
         Self::from_scenario(scenario, damage, chance, with_trace)
     }
 
@@ -119,6 +124,7 @@ impl World {
             damage,
             compaction: compaction::Compaction::new(),
             tails: tails::Tails::new(&chance),
+            tiers: tiers::Tiers::default(),
             scenario,
             chance,
             scheduler,
@@ -214,6 +220,7 @@ impl World {
             Happening::Produce { producer, attempt } => self.produce(producer, attempt),
             Happening::DamageTick => damage::tick(self),
             Happening::CompactionTick => compaction::tick(self),
+            Happening::Tier(step) => tiers::happen(self, *step),
             Happening::Read => self.read(),
             Happening::Fault => self.fault(),
         }

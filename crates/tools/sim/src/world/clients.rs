@@ -4,11 +4,13 @@ use klamm_log::FetchIsolation;
 use klamm_record::TransactionResult;
 use klamm_types::{BrokerId, PartitionId};
 
+use super::damage::running_log;
 use super::{Happening, World};
 use crate::hosted::ProducedBatch;
 use crate::message::{Address, Message, ProduceOutcome};
 use crate::oracle::values;
 use crate::producer::InFlight;
+use crate::transactions::id_of;
 
 const PRODUCE_TIMEOUT_US: u64 = 2_000_000;
 
@@ -18,7 +20,13 @@ impl World {
         let now = self.scheduler.now();
         let count = self.chance.range(1, 4);
         let producer = &self.producers[number];
-        if producer.attempt != attempt || (self.healing && producer.is_idle()) {
+        if producer.attempt != attempt {
+            return;
+        }
+        if self.healing && producer.is_idle() && !has_lost_its_marker(self, number) {
+            if self.scenario.has_unclean_elections() {
+                self.scheduler.after(PRODUCE_TIMEOUT_US, Happening::Produce { producer: number, attempt });
+            }
             return;
         }
         continue_transaction(self, number);
@@ -75,6 +83,14 @@ impl World {
             ProduceOutcome::OutOfOrder(epoch) if epoch < producer.acknowledged_by => {
                 self.chance.range(10_000, 150_000)
             }
+            // An unclean election has lost a part of its transaction, or the marker of an earlier one.
+            ProduceOutcome::OutOfOrder(_) if self.scenario.has_unclean_elections() => {
+                let now = self.scheduler.now();
+                let marker =
+                    producer.transactions.as_mut().map(|transactions| transactions.abandon(number, now));
+                producer.in_flight = marker.map(|batch| InFlight { values: Vec::new(), batch });
+                self.chance.range(10_000, 150_000)
+            }
             ProduceOutcome::OutOfOrder(_) => {
                 panic!(
                     "producer {number} got the error that its batches do not continue the acknowledged ones"
@@ -98,6 +114,12 @@ impl World {
         let Some(process) = &self.brokers[Self::index(id)].process else { return };
         let Some(hosted) = process.replicas.get(&partition) else { return };
         let Ok(bounds) = hosted.replica.read_bounds(now, lease_until) else { return };
+        if self.scenario.tiering.is_some() {
+            if self.chance.per_mille(200) {
+                super::tiers::check_reader(self, id, partition, &hosted.log);
+            }
+            return;
+        }
         if self.scenario.is_compacted {
             if self.chance.per_mille(500) {
                 // A damaged log or a failing disk may refuse the read.
@@ -123,16 +145,31 @@ impl World {
     }
 }
 
+/// Whether a replica has an open transaction of a producer that has ended it.
+fn has_lost_its_marker(world: &World, number: usize) -> bool {
+    let partition = world.producers[number].partition;
+    let mut logs =
+        world.quorum.replicas(partition).into_iter().filter_map(|id| running_log(world, id, partition));
+    world.scenario.has_unclean_elections()
+        && logs.any(|log| {
+            log.producers().iter().any(|(id, entry)| *id == id_of(number) && entry.txn_first_offset.is_some())
+        })
+}
+
 /// Gives a transactional producer its next batch or marker, unless one is in flight.
 fn continue_transaction(world: &mut World, number: usize) {
     let now = world.scheduler.now();
     let producer = &mut world.producers[number];
     let (Some(transactions), None) = (&mut producer.transactions, &producer.in_flight) else { return };
-    let batch = if transactions.is_open() && (world.healing || world.chance.per_mille(400)) {
+    let batch = if world.healing && !transactions.is_open() {
+        transactions.abandon(number, now)
+    } else if transactions.is_open() && (world.healing || world.chance.per_mille(400)) {
         let is_aborted = world.chance.per_mille(300);
         let result = if is_aborted { TransactionResult::Abort } else { TransactionResult::Commit };
         let (marker, committed) = transactions.end(number, result, now);
-        world.oracle.committed.entry(producer.partition).or_default().add(committed);
+        if !world.scenario.has_unclean_elections() {
+            world.oracle.committed.entry(producer.partition).or_default().add(committed);
+        }
         marker
     } else {
         transactions.write(number, now, &mut world.chance)

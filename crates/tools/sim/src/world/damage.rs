@@ -29,7 +29,6 @@ impl Damage {
         Self { chance, victim, is_outstanding: false }
     }
 
-    #[cfg(test)]
     pub(super) fn none() -> Self {
         Self { chance: Chance::new(0), victim: None, is_outstanding: false }
     }

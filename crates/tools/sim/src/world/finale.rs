@@ -37,6 +37,7 @@ impl World {
         self.scheduler.after(10_000, Happening::Read);
         super::damage::tick(self);
         super::compaction::tick(self);
+        super::tiers::tick(self);
         self.scheduler.after(self.scenario.fault_interval_us, Happening::Fault);
     }
 
@@ -94,6 +95,7 @@ impl World {
             && !self.damage.is_outstanding
             && logs_are_alike(self)
             && super::compaction::is_settled(self)
+            && super::tiers::is_settled(self)
     }
 }
 
@@ -120,6 +122,10 @@ fn logs_are_alike(world: &World) -> bool {
 
 fn check_logs(world: &mut World) {
     for partition in (0..world.scenario.partitions).map(PartitionId) {
+        if world.scenario.tiering.is_some() {
+            super::tiers::check_end(world, partition);
+            continue;
+        }
         if world.scenario.is_compacted {
             check_compacted_logs(world, partition);
             continue;
@@ -132,7 +138,7 @@ fn check_logs(world: &mut World) {
             .collect();
         let Some(first) = logs.first() else { continue };
         assert!(logs.iter().all(|log| log == first), "replicas of {partition} differ after healing");
-        world.oracle.check_log(partition, &values(first));
+        world.oracle.check_log(partition, Offset::ZERO, &values(first));
     }
 }
 
@@ -150,11 +156,12 @@ fn describe(world: &World) -> String {
     let is_damaged = world.damage.is_outstanding;
     let are_alike = logs_are_alike(world);
     let are_stable = super::compaction::is_settled(world);
+    let is_tiered = super::tiers::is_settled(world);
     let image = world.quorum.image(world.quorum.committed());
     let partitions: Vec<_> = image.topics.partitions().map(|(_, id, p)| (id, p.clone())).collect();
     let up: Vec<_> = world.brokers.iter().map(|b| (b.id, b.process.is_some())).collect();
     let waiting = world.producers.iter().filter(|producer| producer.in_flight.is_some()).count();
     format!(
-        "partitions {partitions:?}, up {up:?}, {waiting} producers wait, damage is left: {is_damaged}, logs are alike: {are_alike}, stable: {are_stable}"
+        "partitions {partitions:?}, up {up:?}, {waiting} producers wait, damage is left: {is_damaged}, logs are alike: {are_alike}, stable: {are_stable}, tiered: {is_tiered}"
     )
 }
