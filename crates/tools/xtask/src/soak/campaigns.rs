@@ -236,6 +236,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["cluster"], &["an_hour_of_healthy_load"]),
     },
     Campaign {
+        name: "tiering",
+        what: "200 faults of nodes and of the object store under load",
+        minutes: 15,
+        work: with_nodes(&["tier"], &["two_hundred_faults"]),
+    },
+    Campaign {
         name: "mutants",
         what: "every known bug is caught",
         minutes: 10,

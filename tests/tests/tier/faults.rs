@@ -1,0 +1,140 @@
+//! Faults of nodes and of the store under load: no record is lost, and no object is left over.
+
+use std::fs;
+use std::time::Duration;
+
+use klamm_client::{OffsetSpec, ProducerOptions};
+use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::stores::{StoreFault, TestStore};
+use klamm_tests::workload::{Writers, verify};
+use klamm_types::SplitMix64;
+use tokio::time::sleep;
+
+use crate::topic::Topic;
+use crate::{PATIENCE, nodes};
+
+const TOPICS: [&str; 3] = ["orders", "payments", "refunds"];
+/// Segments roll and leave the local disks all the time.
+const SETTINGS: [(&str, &str); 4] = [
+    ("remote.storage.enable", "true"),
+    ("local.retention.ms", "200"),
+    ("segment.ms", "1000"),
+    ("min.insync.replicas", "2"),
+];
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Kill,
+    Stop,
+    Pause,
+    Wipe,
+    SlowStore,
+    Store(StoreFault),
+}
+
+const KINDS: [Fault; 8] = [
+    Fault::Kill,
+    Fault::Stop,
+    Fault::Pause,
+    Fault::Wipe,
+    Fault::SlowStore,
+    Fault::Store(StoreFault::Unavailable),
+    Fault::Store(StoreFault::Gone),
+    Fault::Store(StoreFault::Hangs),
+];
+
+#[ignore = "a long campaign"]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_hundred_faults_lose_no_record_and_leave_no_object() {
+    campaign(200, Duration::from_secs(120)).await;
+}
+
+#[ignore = "takes a minute"]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_kind_of_fault_loses_no_record_and_leaves_no_object() {
+    campaign(KINDS.len(), Duration::from_secs(5)).await;
+}
+
+/// A fault of the store lasts until the next node has failed and returned. In the middle, the store is gone for `outage`.
+async fn campaign(count: usize, outage: Duration) {
+    let Some(store) = TestStore::minio("tiered_storage_among_faults").unwrap() else { return };
+    let mut cluster = Cluster::start(&nodes(3, &store)).await.unwrap();
+    let mut topics = Vec::new();
+    for name in TOPICS {
+        topics.push(Topic::create(&cluster, &store, name, &SETTINGS).await);
+    }
+    let partitions: Vec<_> = topics.iter().map(|topic| topic.at().clone()).collect();
+    let writers = Writers::start(
+        &cluster.client(),
+        &ProducerOptions::default(),
+        &partitions,
+        Duration::from_millis(10),
+    );
+    let mut chance = SplitMix64::new(count as u64);
+    let faults = chance.shuffled(KINDS.into_iter().cycle().take(count).collect());
+    for (number, fault) in faults.into_iter().enumerate() {
+        let victim = 1 + chance.below(3) as u16;
+        println!("fault {number}: {fault:?}, node {victim}");
+        if number == count / 2 {
+            store.proxy().set_fault(Some(StoreFault::Gone));
+            sleep(outage).await;
+        }
+        inject(&mut cluster, &store, fault, victim).await;
+        sleep(chance.duration_below(Duration::from_secs(2))).await;
+    }
+    heal(&store);
+    let ledger = writers.stop().await;
+    for topic in &topics {
+        let end = topic.offset(OffsetSpec::Latest).await;
+        topic.until_offset(OffsetSpec::EarliestLocal, end).await;
+        topic.until_only_live_objects(&cluster, 0..end).await;
+    }
+    let found = verify(&cluster.client(), &ledger).await.unwrap();
+    println!("{} acknowledged records were read from the store", found.acknowledged);
+    assert!(found.findings.is_empty() && found.acknowledged > 0, "{found:?}");
+}
+
+async fn inject(cluster: &mut Cluster, store: &TestStore, fault: Fault, victim: u16) {
+    let node = cluster.node(victim);
+    match fault {
+        Fault::SlowStore => return store.proxy().set_delay(Duration::from_secs(2)),
+        Fault::Store(fault) => return store.proxy().set_fault(Some(fault)),
+        Fault::Pause => {
+            node.pause().unwrap();
+            sleep(Duration::from_millis(1_500)).await;
+            node.resume().unwrap();
+        }
+        Fault::Stop => node.terminate(PATIENCE).await.unwrap(),
+        Fault::Kill => node.kill().unwrap(),
+        Fault::Wipe => {
+            node.kill().unwrap();
+            let data = node.home().join("data");
+            fs::remove_dir_all(&data).unwrap();
+            fs::create_dir(data).unwrap();
+        }
+    }
+    if !matches!(fault, Fault::Pause) {
+        node.restart().unwrap();
+    }
+    // Replicas return without the store.
+    cluster.wait_ready().await.unwrap();
+    until_all_are_in_sync(cluster).await;
+    heal(store);
+}
+
+fn heal(store: &TestStore) {
+    store.proxy().set_fault(None);
+    store.proxy().set_delay(Duration::ZERO);
+}
+
+async fn until_all_are_in_sync(cluster: &Cluster) {
+    let admin = cluster.admin();
+    for name in TOPICS {
+        let in_sync = wait_for("three replicas in sync", PATIENCE, async || {
+            let topic = admin.wait_for_leaders(name).await.map_err(|error| error.to_string())?;
+            let lacking = topic.partitions.iter().find(|partition| partition.in_sync_replicas.len() < 3);
+            lacking.map_or(Ok(()), |partition| Err(format!("{partition:?}")))
+        });
+        in_sync.await.unwrap();
+    }
+}
