@@ -17,6 +17,7 @@ mod records;
 mod secured;
 mod tail;
 mod telemetry;
+mod tiered;
 mod transactions;
 mod verify;
 mod work;

@@ -12,6 +12,7 @@ mod queues;
 mod registry;
 mod scale;
 mod schemas;
+mod tiers;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod faults;
+mod kafka;
+mod reads;
 mod settings;
 mod topic;
 mod uploads;

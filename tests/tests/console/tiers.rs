@@ -1,0 +1,31 @@
+//! The pages of a tiered topic.
+
+use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::stores::TestStore;
+use klamm_types::TopicPartition;
+
+use super::browser::Browser;
+use super::produce;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tiered_topic_shows_both_tiers_and_its_remote_records() {
+    let store = TestStore::directory().unwrap();
+    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }.with("log.retention.ms", "-1");
+    let cluster = Cluster::start(&store.configure(spec)).await.unwrap();
+    let browser = Browser::open(cluster.bootstrap()).await;
+    for (name, settings) in [("plain", ""), ("orders", "remote.storage.enable=true\nlocal.retention.ms=1")] {
+        let topic = [("name", name), ("partitions", "1"), ("settings", settings)];
+        assert_eq!(browser.post("/new-topic", &topic).await.status, 303);
+    }
+    let at = TopicPartition::parse_dir_name("orders-0").unwrap();
+    for timestamp in 1..=3 {
+        produce(&cluster.admin(), &at, timestamp, "key", b"from the store").await;
+    }
+    browser.see("/topics/orders/partitions", ">0–2</td>").await;
+    let page = browser
+        .see("/topics/orders/partitions", ">none</td><td class=\"number\">0 B</td><td class=\"number\">0<")
+        .await;
+    assert!(page.contains("<h2>Tiers</h2>"), "{page}");
+    browser.see("/topics/orders/record?p=0&o=0", "from the store").await;
+    assert!(!browser.get("/topics/plain/partitions").await.body.contains("Tiers"));
+}
