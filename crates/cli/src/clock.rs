@@ -51,7 +51,7 @@ pub(crate) fn duration_ms(text: &str) -> Option<i64> {
 }
 
 /// A timestamp for people, in UTC; a hyphen for none.
-pub(crate) fn shown(timestamp: Option<Timestamp>) -> String {
+pub fn shown(timestamp: Option<Timestamp>) -> String {
     let time = timestamp.and_then(|timestamp| DateTime::from_timestamp_millis(timestamp.0));
     time.map_or_else(|| "-".to_owned(), |time| time.to_rfc3339_opts(SecondsFormat::Millis, true))
 }

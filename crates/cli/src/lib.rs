@@ -22,8 +22,11 @@ mod reassignment;
 mod records;
 mod session;
 
+pub use clock::shown as shown_time;
 pub use commands::{AdminCommand, run};
 pub use exit::Exit;
+pub use input::ask::ConfirmArgs;
 pub use kafka::KafkaTool;
+pub use output::columns::{Columns, size as shown_size};
 pub use session::ClusterArgs;
 pub use session::registry::RegistryArgs;

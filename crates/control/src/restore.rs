@@ -5,6 +5,7 @@
 //! partition gets its leader by comparing the logs (`election`).
 
 mod election;
+mod from_backup;
 mod merge;
 
 use klamm_metadata::{HISTORY_LEVEL, METADATA_VERSION, MetadataImage, MetadataRecord, Timeline};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use klamm_control::RestoreControl;
 use klamm_log::LogDir;
-use klamm_metadata::{MetadataDelta, MetadataImage, decode_batch};
+use klamm_metadata::{MetadataDelta, MetadataImage, MetadataProvenance, decode_batch};
 use klamm_rpc::NodeAddress;
-use klamm_types::{BrokerId, Offset};
+use klamm_types::{BrokerId, QuorumId};
 use openraft::RaftLogReader as _;
 use openraft::storage::RaftLogStorage as _;
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
@@ -74,11 +74,27 @@ fn voters_of(membership: &Membership) -> impl Iterator<Item = Voter> {
 /// # Errors
 /// If a broker in `lost` could not follow it.
 pub fn recovered_image(lost: &MetadataImage) -> Result<MetadataImage, klamm_control::RestoreError> {
-    let offset = Offset(lost.provenance.last_offset.0 + OFFSET_JUMP);
-    let image = RestoreControl::new(lost, offset).recover(&mut SystemRandomness)?;
+    let provenance = jumped(lost);
+    let image = RestoreControl::new(lost, provenance.last_offset).recover(&mut SystemRandomness)?;
+    Ok(MetadataImage { provenance, ..image })
+}
+
+/// The first image of `quorum`, for a cluster that is [rebuilt from `backup`](RestoreControl::found_from_backup).
+#[must_use]
+pub fn restored_image(
+    backup: &MetadataImage,
+    quorum: QuorumId,
+    brokers: &BTreeSet<BrokerId>,
+) -> MetadataImage {
+    let provenance = jumped(backup);
+    let control = RestoreControl::new(backup, provenance.last_offset);
+    MetadataImage { provenance, ..control.found_from_backup(quorum, brokers, &mut SystemRandomness) }
+}
+
+fn jumped(lost: &MetadataImage) -> MetadataProvenance {
+    let index = (lost.provenance.last_offset.0 + OFFSET_JUMP).cast_unsigned();
     let term = u64::try_from(lost.provenance.last_epoch).unwrap_or(0) + TERM_JUMP;
-    let last = LogId { leader_id: CommittedLeaderId::new(term), index: offset.0.cast_unsigned() };
-    Ok(MetadataImage { provenance: provenance_of(last), ..image })
+    provenance_of(LogId { leader_id: CommittedLeaderId::new(term), index })
 }
 
 /// Creates the log of the voter `this` in `log_dir`, which must have none. It starts with a snapshot of `image`. The

@@ -36,6 +36,8 @@ pub(crate) enum Command {
     /// Replace a metadata quorum that has lost its majority.
     #[command(subcommand)]
     Quorum(crate::recovery::QuorumCommand),
+    /// Rebuild a lost cluster from its object store, on a stopped controller with empty directories.
+    Restore(crate::restore::RestoreArgs),
     /// Print completions for a shell: klamm completion bash > /etc/bash_completion.d/klamm.
     Completion(CompletionArgs),
     /// Print the manual page, or write the pages of all commands into a directory.

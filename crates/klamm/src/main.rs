@@ -14,6 +14,7 @@ mod recovery;
 #[cfg(test)]
 mod reference_test;
 mod registry;
+mod restore;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         Command::Admin(command) => klamm_cli::run(command).into(),
         Command::Metadata(command) => recovery::metadata(command),
         Command::Quorum(command) => recovery::quorum(command),
+        Command::Restore(args) => restore::run(args),
         Command::Completion(args) => manual::complete(&args),
         Command::Man(args) => manual::write(&args),
     }

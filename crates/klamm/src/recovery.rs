@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use klamm_node::{MetadataReport, MetadataToolError, Sources};
+use klamm_node::{MetadataReport, MetadataToolError, NodeError, Sources};
 
 use crate::{EXIT_CONFIGURATION, EXIT_FAILED, complain};
 
@@ -47,6 +47,13 @@ pub(crate) struct NodeArgs {
     overrides: Vec<String>,
 }
 
+impl NodeArgs {
+    pub(crate) fn into_sources(self) -> Result<Sources, NodeError> {
+        let variables = klamm_node::environment()?;
+        Ok(Sources { file: self.config, fallback: None, variables, overrides: self.overrides })
+    }
+}
+
 pub(crate) fn metadata(MetadataCommand::Backup { node, backup }: MetadataCommand) -> ExitCode {
     run(node, |sources| {
         let report = klamm_node::back_up_metadata(sources, &backup)?;
@@ -69,14 +76,7 @@ pub(crate) fn quorum(QuorumCommand::Recover { mut node, from, voters }: QuorumCo
 }
 
 fn run(node: NodeArgs, work: impl FnOnce(&Sources) -> Result<String, MetadataToolError>) -> ExitCode {
-    let variables = match klamm_node::environment() {
-        Ok(variables) => variables,
-        Err(error) => {
-            complain(&error.to_string());
-            return ExitCode::from(EXIT_CONFIGURATION);
-        }
-    };
-    match work(&Sources { file: node.config, fallback: None, variables, overrides: node.overrides }) {
+    match node.into_sources().map_err(MetadataToolError::from).and_then(|sources| work(&sources)) {
         Ok(text) => {
             // If stdout is closed, the exit code still shows the result.
             let _ = writeln!(io::stdout().lock(), "{text}");

@@ -6,13 +6,18 @@ use crate::exit::Failure;
 
 /// Lets a command continue without asking for confirmation.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub(crate) struct ConfirmArgs {
+pub struct ConfirmArgs {
     /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
 }
 
 impl ConfirmArgs {
+    /// For the commands of other crates. The error is the line to print.
+    pub fn ask(self, question: &str) -> Result<(), String> {
+        self.confirm(question, "").map_err(|failure| format!("{failure}; confirm with --yes"))
+    }
+
     /// Asks for confirmation on the terminal.
     ///
     /// # Errors

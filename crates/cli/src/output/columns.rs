@@ -4,13 +4,13 @@ use std::io::{self, Write};
 
 /// A table; the last column is not padded.
 #[derive(Debug)]
-pub(crate) struct Columns<const N: usize> {
+pub struct Columns<const N: usize> {
     rows: Vec<[String; N]>,
     is_shown: [bool; N],
 }
 
 impl<const N: usize> Columns<N> {
-    pub(crate) fn new(head: [&str; N]) -> Self {
+    pub fn new(head: [&str; N]) -> Self {
         Self { rows: vec![head.map(str::to_owned)], is_shown: [true; N] }
     }
 
@@ -22,11 +22,11 @@ impl<const N: usize> Columns<N> {
         self
     }
 
-    pub(crate) fn row(&mut self, row: [String; N]) {
+    pub fn row(&mut self, row: [String; N]) {
         self.rows.push(row);
     }
 
-    pub(crate) fn print(&self, out: &mut impl Write) -> io::Result<()> {
+    pub fn print(&self, out: &mut impl Write) -> io::Result<()> {
         let width = |column: usize| {
             let cells = self.rows.iter().filter_map(|row| row.get(column));
             cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
@@ -54,7 +54,7 @@ pub(crate) fn ids<T: ToString>(ids: &[T]) -> String {
 }
 
 /// A number of bytes for people, such as `1.5 GiB`.
-pub(crate) fn size(bytes: u64) -> String {
+pub fn size(bytes: u64) -> String {
     let Some(power) = (1..=4).rev().find(|power| bytes >> (10 * power) > 0) else {
         return format!("{bytes} B");
     };

@@ -293,3 +293,42 @@ fn the_newest_tier_pointers_and_the_tombstones_return() {
     assert_eq!(cluster.image.tiers.pointers().collect::<Vec<_>>(), [(kept, partition, &second)]);
     assert_eq!(cluster.image.tiers.tombstones().collect::<Vec<_>>(), [gone]);
 }
+
+fn founded(cluster: &mut Cluster, brokers: &[i32]) -> MetadataImage {
+    let brokers = ids(brokers).into_iter().collect();
+    let control = RestoreControl::new(&cluster.image, Offset(1_000_000));
+    control.found_from_backup(QuorumId([7; 16]), &brokers, &mut cluster.chance)
+}
+
+#[test]
+fn a_quorum_from_a_backup_has_no_lineage_and_nothing_of_the_lost_machines() {
+    let mut cluster = cluster();
+    let topic = ConfigResource::Topic(name("t"));
+    cluster.set_config(topic.clone(), "retention.ms", "5").unwrap();
+    cluster.set_config(ConfigResource::Broker(b(1)), "retention.ms", "6").unwrap();
+    let lost = cluster.partition("t", 0);
+    let image = founded(&mut cluster, &[]);
+    assert_eq!((image.quorum_id, image.history.replaced_quorums()), (Some(QuorumId([7; 16])), Vec::new()));
+    assert!(!image.history.includes(cluster.image.history.position()));
+    assert_eq!(
+        (image.cluster.broker_count(), image.configs.resource(&ConfigResource::Broker(b(1)))),
+        (0, None)
+    );
+    assert_eq!(image.configs.value(&topic, "retention.ms"), Some("5"));
+    assert!(image.producer_ids.end().0 >= cluster.image.producer_ids.end().0 + 1_000_000_000);
+    cluster.image = image;
+    let restored = cluster.partition("t", 0);
+    assert!(restored.is_restored_without_leader() && restored.replicas == lost.replicas);
+    assert!(restored.leader_epoch.0 >= lost.leader_epoch.0 + 1_000);
+}
+
+#[test]
+fn a_restore_spreads_replicas_over_other_brokers_and_narrows_what_does_not_fit() {
+    let mut cluster = cluster();
+    cluster.topic("single", 1, &[&[1], &[1], &[1], &[1]]);
+    cluster.image = founded(&mut cluster, &[8, 9]);
+    let mut replicas = cluster.partition("t", 0).replicas;
+    replicas.sort_unstable();
+    assert_eq!(replicas, ids(&[8, 9]));
+    assert_eq!([8, 9].map(|id| cluster.image.topics.load(b(id)).replicas), [3, 3]);
+}

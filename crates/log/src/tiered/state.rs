@@ -62,6 +62,12 @@ impl CutState {
         Self { offset, epochs, producers: snapshot::encode(producers).into() }
     }
 
+    /// The state after further batches up to `end`, in the last epoch and without a producer id.
+    #[must_use]
+    pub fn continued_to(self, end: Offset) -> Self {
+        Self { offset: end.max(self.offset), ..self }
+    }
+
     /// The end of the records that it describes.
     #[must_use]
     pub fn offset(&self) -> Offset {

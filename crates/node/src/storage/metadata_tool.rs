@@ -25,7 +25,7 @@ use crate::settings::sources::Sources;
 use crate::storage::{controller_dir, directories, format_directories, keep_to_owner};
 
 /// The directory of the metadata log, in the controller's directory.
-const LOG: &str = "__cluster_metadata-0";
+pub(crate) const LOG: &str = "__cluster_metadata-0";
 /// How long a voter may take to accept a connection.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -196,7 +196,7 @@ impl Found {
 }
 
 /// Fails if a majority of `voters` runs: there would be two quorums.
-fn check_lost(voters: &[Voter]) -> Result<(), MetadataToolError> {
+pub(crate) fn check_lost(voters: &[Voter]) -> Result<(), MetadataToolError> {
     let accepts = |voter: &&Voter| {
         let mut addresses =
             (voter.address.host.as_str(), voter.address.port).to_socket_addrs().into_iter().flatten();
@@ -211,7 +211,7 @@ fn check_lost(voters: &[Voter]) -> Result<(), MetadataToolError> {
 }
 
 /// Builds the new log aside, so that a failure leaves the former one in place.
-fn replace_log(config: &NodeConfig, dir: &Path, image: MetadataImage) -> io::Result<()> {
+pub(crate) fn replace_log(config: &NodeConfig, dir: &Path, image: MetadataImage) -> io::Result<()> {
     let unique = uuid::Uuid::new_v4().simple();
     let aside = dir.join(format!("{LOG}.{unique}-new"));
     fs::create_dir_all(&aside)?;
@@ -241,7 +241,7 @@ fn write_privately(file: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// An unreadable file is reported when the directories are formatted.
-fn properties(dir: &Path) -> Option<MetaProperties> {
+pub(crate) fn properties(dir: &Path) -> Option<MetaProperties> {
     MetaProperties::read(&RealFs, dir).ok().flatten()
 }
 
@@ -258,7 +258,7 @@ fn block_on<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 
-fn failed(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> MetadataToolError {
+pub(crate) fn failed(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> MetadataToolError {
     let path = path.to_owned();
     move |source| MetadataToolError::File { verb, path, source }
 }

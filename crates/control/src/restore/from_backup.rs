@@ -1,0 +1,74 @@
+//! The first image of a cluster that is rebuilt from a backup in the object store, on empty disks.
+
+use std::collections::BTreeSet;
+
+use klamm_metadata::{
+    BrokerLoad, ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, Timeline,
+    snapshot_records,
+};
+use klamm_types::{BrokerId, QuorumId};
+
+use super::merge::Merge;
+use super::{RestoreControl, next_timeline};
+use crate::Randomness;
+use crate::decision::draft::Draft;
+use crate::partitions::placement::{ReplicaPlacer, UsableBroker};
+
+/// Settings that name replicas or offsets of the lost cluster.
+const STALE_SETTINGS: [&str; 3] = [
+    "follower.replication.throttled.replicas",
+    "leader.replication.throttled.replicas",
+    "klamm.log.accepted.losses",
+];
+
+impl RestoreControl<'_> {
+    /// The first image of the new quorum `quorum`, from this backup.
+    ///
+    /// It has no lineage, so it accepts no broker with a disk of the lost cluster, and it knows no broker until one
+    /// registers. Partitions have no leader, and their epochs and the producer ids are far ahead. Replicas stay where
+    /// they were if `brokers` is empty; otherwise they are spread over these, at most one on each.
+    pub fn found_from_backup(
+        &self,
+        quorum: QuorumId,
+        brokers: &BTreeSet<BrokerId>,
+        randomness: &mut dyn Randomness,
+    ) -> MetadataImage {
+        let usable = brokers.iter().map(|id| UsableBroker {
+            id: *id,
+            rack: self.image.cluster.broker(*id).and_then(|known| known.rack.clone()),
+            active: true,
+            load: BrokerLoad::default(),
+        });
+        let mut placer = ReplicaPlacer::new(usable.collect(), randomness);
+        let mut draft = Draft::new(&MetadataImage::empty());
+        for mut record in snapshot_records(self.image).filter(outlives_the_disks) {
+            if let MetadataRecord::PartitionCreated { registration, .. } = &mut record {
+                let replicas = registration.target_replicas();
+                let placed = placer.place(replicas.len().min(brokers.len()));
+                let replicas = placed.map_or(replicas, |placement| placement.replicas);
+                *registration = PartitionRegistration {
+                    leader_epoch: registration.leader_epoch,
+                    partition_epoch: registration.partition_epoch,
+                    ..PartitionRegistration::new(replicas.clone(), replicas)
+                };
+            }
+            draft.push(record);
+        }
+        let timeline = Timeline { restored_at: Some(self.next_offset), ..next_timeline(&[], randomness) };
+        let image = Merge::new(draft.image(), draft.image()).image(timeline, randomness);
+        MetadataImage { quorum_id: Some(quorum), ..image }
+    }
+}
+
+fn outlives_the_disks(record: &MetadataRecord) -> bool {
+    use MetadataRecord as R;
+    match record {
+        R::QuorumFounded { .. } | R::BrokerRegistered(_) | R::ReplicasOffline(_) | R::TimelineStarted(_) => {
+            false
+        }
+        // Those of one broker name its files and directories.
+        R::ConfigChanged { resource: ConfigResource::Broker(_) | ConfigResource::Planner, .. } => false,
+        R::ConfigChanged { key, .. } => !STALE_SETTINGS.contains(&key.as_str()),
+        _ => true,
+    }
+}
