@@ -15,7 +15,7 @@ mod proxy;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use klamm_tier::{Location, Store};
 use tempfile::TempDir;
@@ -101,7 +101,7 @@ impl TestStore {
 
     /// A place for files such as keys, outside the store.
     pub fn file(&self, name: &str) -> PathBuf {
-        Path::join(self.home.path(), name)
+        self.home.path().join(name)
     }
 }
 
@@ -121,8 +121,9 @@ fn s3_settings(port: u16) -> Vec<(String, String)> {
 }
 
 /// The store that these settings of a node name, without TLS.
-pub fn open(settings: &[(String, String)]) -> Result<Store, HarnessError> {
-    let properties: BTreeMap<_, _> = settings.iter().cloned().collect();
+pub fn open(settings: &[(impl ToString, impl ToString)]) -> Result<Store, HarnessError> {
+    let properties: BTreeMap<_, _> =
+        settings.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
     let opened = match Location::from_properties(&properties) {
         Ok(Some(location)) => Store::open(&location, None).map_err(std::io::Error::other),
         Ok(None) => Err(std::io::Error::other("klamm.remote.url is not set")),

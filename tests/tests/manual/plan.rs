@@ -45,6 +45,8 @@ const NOT_RUN: &[&str] = &[
     // They run until they are stopped, on fixed ports. The tests of the crate `klamm` start them.
     "klamm dev",
     "klamm server server.properties --override",
+    // It needs a lost cluster. `tier/restore.rs` runs it.
+    "klamm restore ",
     // They need a damaged log. `cluster/damage.rs` reads them from the page and runs them.
     "klamm log verify data",
     "klamm partition accept-loss ",

@@ -2,10 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod backups;
 mod faults;
 mod kafka;
 mod reads;
+mod restore;
 mod settings;
+mod stores;
 mod topic;
 mod uploads;
 
