@@ -232,7 +232,7 @@ async fn a_compacted_topic_stays_local_and_its_copy_loses_deleted_values() {
     let store = TestStore::directory().unwrap();
     let cluster = Cluster::start(&nodes(1, &store).with("log.cleaner.backoff.ms", "100")).await.unwrap();
     let compacted =
-        [("cleanup.policy", "compact"), ("segment.ms", "500"), ("min.cleanable.dirty.ratio", "0")];
+        [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "500"), ("min.cleanable.dirty.ratio", "0")];
     let topic = Topic::create(&cluster, &store, "state", &[&compacted[..], &TRIMMED[..]].concat()).await;
     topic.produce(0..15).await;
     topic.until_only_live_objects(&cluster, 0..15).await;
