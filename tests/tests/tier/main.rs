@@ -6,6 +6,7 @@ mod backups;
 mod faults;
 mod kafka;
 mod reads;
+mod replicas;
 mod restore;
 mod settings;
 mod stores;
