@@ -200,7 +200,8 @@ impl Steps {
     }
 
     async fn until(&self, timestamp: i64, offset: i64) {
-        let reached = wait_for(&format!("offset {offset} for {timestamp}"), PATIENCE, async || {
+        let what = format!("offset {offset} for {timestamp}");
+        let reached = wait_for(&what, PATIENCE, async || {
             let listed = self.list(timestamp).await;
             if listed.1 == offset { Ok(()) } else { Err(format!("{listed:?}")) }
         });
