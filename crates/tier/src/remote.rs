@@ -175,7 +175,7 @@ impl Remote {
                     Ok(is_dead) => break is_dead,
                     // Keys sort by sequence, so an earlier page is not needed again.
                     Err(PageNeeded(page)) => {
-                        pages = [(page.name, self.manifest(partition, page).await?)].into()
+                        pages = [(page.name, self.manifest(partition, page).await?)].into();
                     }
                 }
             };

@@ -193,7 +193,7 @@ impl RemoteReader {
         let local = loop {
             match search_log(partition, move |log| log.max_timestamp_offset_from(start)).await {
                 Err(ReadFailure::Log(ReadError::Remote { local_start_offset, .. })) => {
-                    start = local_start_offset
+                    start = local_start_offset;
                 }
                 local => break local?,
             }

@@ -255,9 +255,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     },
     Campaign {
         name: "kafka",
-        what: "the recorded output of Kafka's tools, and the console, against Apache Kafka",
+        what: "the recordings of Kafka's tools and tiered topics, and the console, against Apache Kafka",
         minutes: 10,
-        work: with_nodes(&["kafka_tools", "console"], &["the_recording_is", "apache_kafka_is_seen"]),
+        work: with_nodes(
+            &["kafka_tools", "console", "tier"],
+            &["the_recording_is", "apache_kafka_is_seen", "kafka_answers_as_recorded"],
+        ),
     },
     Campaign {
         name: "share-tools",
