@@ -9,13 +9,14 @@ use klamm_client::{
     PartitionView, Position,
 };
 use klamm_log::FileKind;
+use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::replicas::compare;
 use klamm_tests::stores::{StoreFault, TestStore};
 use klamm_tests::transactional::{Generation, TransactionalProducer};
-use klamm_types::BrokerId;
+use klamm_types::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
-use crate::topic::{Topic, metric, until};
+use crate::topic::{Topic, metric, until, wall};
 use crate::{PATIENCE, nodes};
 
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
@@ -155,6 +156,40 @@ async fn a_new_replica_copies_only_the_local_records_and_can_lead() {
     assert_eq!(Some(segments(&cluster, 3, &topic)[0].0), last_tiered_roll.filter(|base| *base > 15));
     topic.produce(39..40).await;
     topic.assert_has(0..40).await;
+}
+
+#[tokio::test]
+async fn a_new_replica_gets_more_producers_than_fit_into_one_message() {
+    const PRODUCERS: i64 = 25_000;
+    let store = TestStore::directory().unwrap();
+    let mut cluster = Cluster::start(&spec(3, &store, &[ONLY_AT_ROLLS])).await.unwrap();
+    let topic = create(&cluster, &store, "events", &[1], &[]).await;
+    topic.produce(0..1).await;
+    // Recovery finds these batches much sooner than clients could send them.
+    cluster.node(1).kill().unwrap();
+    let path = segments(&cluster, 1, &topic).remove(0).1;
+    let mut bytes = fs::read(&path).unwrap();
+    for offset in 1..=PRODUCERS {
+        let mut batch = BatchBuilder::new(Compression::NONE)
+            .base_offset(Offset(offset))
+            .leader_epoch(LeaderEpoch(0))
+            .producer(ProducerId(1_000_000 + offset), ProducerEpoch(0), 0);
+        batch.append(&NewRecord::new(wall(), None, None)).unwrap();
+        bytes.extend(batch.build().unwrap());
+    }
+    fs::write(&path, bytes).unwrap();
+    cluster.node(1).restart().unwrap();
+    cluster.wait_ready().await.unwrap();
+    topic.set(&[TRIMMED]).await;
+    topic.until_offset(OffsetSpec::EarliestLocal, PRODUCERS + 1).await;
+
+    reassign(&cluster, &topic, &[2]).await;
+    assert_eq!(segments(&cluster, 2, &topic)[0].0, PRODUCERS + 1);
+    until("all producers on the new leader", async || {
+        let known = cluster.admin().describe_producers(topic.at()).await;
+        known.is_ok_and(|known| known.len() >= usize::try_from(PRODUCERS).unwrap())
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -210,6 +210,6 @@ fn value(offset: i64) -> Bytes {
 }
 
 #[expect(clippy::disallowed_methods, reason = "retention compares timestamps with the brokers' clock")]
-fn wall() -> Timestamp {
+pub(crate) fn wall() -> Timestamp {
     Timestamp(i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap())
 }
