@@ -206,7 +206,7 @@ async fn a_cluster_comes_back_from_s3_after_all_its_disks_are_wiped() {
     start_all(&mut cluster).await;
 
     let admin = cluster.admin();
-    let of = |offsets: &[(&str, i64)]| {
+    let of = |offsets: &[(&str, i64)]| -> BTreeMap<String, i64> {
         offsets.iter().map(|(topic, offset)| ((*topic).to_owned(), *offset)).collect()
     };
     assert_eq!(
