@@ -14,11 +14,11 @@ use crate::topic::Topic;
 use crate::{PATIENCE, nodes};
 
 const TOPICS: [&str; 3] = ["orders", "payments", "refunds"];
-/// Segments roll and leave the local disks all the time.
+/// The writers' timestamps are old, so segments roll and leave the local disks all the time.
 const SETTINGS: [(&str, &str); 4] = [
     ("remote.storage.enable", "true"),
     ("local.retention.ms", "200"),
-    ("segment.ms", "1000"),
+    ("retention.ms", "-1"),
     ("min.insync.replicas", "2"),
 ];
 

@@ -71,7 +71,10 @@ pub(super) fn lease_of(world: &mut World, id: BrokerId, partition: PartitionId) 
     let Some(at) = witnesses.and_then(|witnesses| witnesses.confirmed_at(now, answer_of)) else {
         return Some(process.lease_until);
     };
-    world.oracle.check_confirmed(partition, (id, replica.leader_epoch()), at);
+    // An unclean election may choose a replica that the leader does not ask.
+    if !world.scenario.has_unclean_elections() {
+        world.oracle.check_confirmed(partition, (id, replica.leader_epoch()), at);
+    }
     let until = at.plus_millis(CONFIRMED_LEASE_MS);
     world.served_without_session += u64::from(now < until);
     Some(until)

@@ -177,6 +177,9 @@ fn disturb(world: &mut World) {
         return;
     };
     let offset = Offset(world.chance.range(0, log.high_watermark().0.unsigned_abs()).cast_signed());
+    // Only where a batch begins: simulated followers cannot start within one.
+    let tiered = world.tiers.batches.range((partition, offset)..(partition, log.high_watermark())).next();
+    let offset = tiered.map_or(log.high_watermark(), |((_, base), _)| *base);
     world.tiers.deleted_below.entry(partition).or_insert(Offset::ZERO).advance_to(offset);
     world.with_replica(broker, None, partition, |hosted, now, out| {
         if hosted.replica.is_leader() {
@@ -256,7 +259,7 @@ mod tests {
     /// TIER-7, and then TIER-6.
     #[test]
     fn records_are_acknowledged_while_the_store_is_gone() {
-        for mut world in tiered_worlds().take(3) {
+        for mut world in tiered_worlds().filter(|world| !world.scenario.has_unclean_elections()).take(3) {
             world.scenario.fault_interval_us = u64::from(u32::MAX);
             world.begin();
             let end_us = world.scheduler.now_us() + 5_000_000;

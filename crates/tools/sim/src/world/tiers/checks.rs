@@ -34,7 +34,7 @@ impl Content {
         let batches = Batches::new(bytes).map_while(Result::ok);
         let wanted =
             batches.filter(|batch| batch.next_offset() > offsets.start && batch.base_offset() < offsets.end);
-        let bytes = wanted.map(|batch| batch.as_bytes().to_vec()).collect::<Vec<_>>().concat();
+        let bytes = wanted.map(|batch| batch.bytes().to_vec()).collect::<Vec<_>>().concat();
         if world.scenario.has_transactions() {
             add_committed(&bytes, aborted, &mut self.committed);
             self.committed.retain(|(offset, _)| offsets.contains(offset));
@@ -122,10 +122,7 @@ fn check_pointer(world: &mut World, partition: PartitionId, old: &TierPointer, n
     for batch in Batches::new(&content.batches).map_while(Result::ok) {
         assert!((batch.base_offset()..batch.next_offset()).contains(&next), "TIER-2: {new:?} skips {next}");
         next = batch.next_offset();
-        world
-            .tiers
-            .batches
-            .insert((partition, batch.base_offset()), Bytes::copy_from_slice(batch.as_bytes()));
+        world.tiers.batches.insert((partition, batch.base_offset()), Bytes::copy_from_slice(batch.bytes()));
     }
     assert_eq!(next, new.end, "TIER-2: {new:?} lacks its last records");
     check_records(world, partition, &added, &content);
