@@ -76,6 +76,8 @@ impl Tiered<'_> {
         self.advance_high_watermark(end);
         self.advance_log_start(tiered.start.min(self.high_watermark()))?;
         if end >= tiered.end {
+            // The flush of a checkpoint would call the listener, which takes the lock that the caller holds.
+            self.flusher().flush()?;
             self.checkpoint()?;
         }
         Ok(())

@@ -129,6 +129,8 @@ fn the_copy_of_a_compacted_log_replaces_an_older_one() {
     let tiered = TierPointer { is_copy: true, ..pointer(&leader.log, end) };
     let elected = Replica::open(MemoryFs::new(), &compacted);
     append_from(&elected.log, &batches[..20], Offset::ZERO);
+    let under_lock = |_| panic!("the listener would wait for the lock of the partition");
+    elected.log.set_flush_listener(klamm_log::FlushListener(std::sync::Arc::new(under_lock)));
     let mut copy = Export::begin(&leader.log, Offset::ZERO..end).unwrap();
     let mut bytes = 0;
     while let Some(batches) = copy.next_batches(200).unwrap() {
