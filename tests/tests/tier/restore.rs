@@ -199,13 +199,14 @@ async fn a_cluster_comes_back_from_s3_after_all_its_disks_are_wiped() {
 
     wipe(&mut cluster);
     let (code, text) = restore(&cluster, &["--yes"]);
-    eprintln!("{text}");
     assert!(
-        code == Some(0) && text.contains("not in the store: untiered\n") && text.contains("lowered: 2\n")
+        code == Some(0) && text.contains("not in the store: untiered\n") && text.contains("lowered: 2\n"),
+        "{text}"
     );
     start_all(&mut cluster).await;
 
     let admin = cluster.admin();
+    admin.wait_for_leaders("__consumer_offsets").await.unwrap();
     let of = |offsets: &[(&str, i64)]| -> BTreeMap<String, i64> {
         offsets.iter().map(|(topic, offset)| ((*topic).to_owned(), *offset)).collect()
     };
