@@ -1,6 +1,6 @@
 //! Klamm answers the same steps as Apache Kafka does with its `LocalTieredStorage`, or the difference is listed here.
 //!
-//! Kafka's answers are a recording. `-- --ignored kafka` runs the steps against Kafka again.
+//! Kafka's answers are a recording. `-- --ignored kafka_answers` runs the steps against Kafka again.
 
 mod steps;
 
@@ -20,7 +20,14 @@ use crate::nodes;
 const RECORDING: &str = include_str!("kafka/kafka-4.4.0.txt");
 
 /// The step and Klamm's answer. `docs/reference/differences.md` has the reasons.
-const DIFFERENCES: &[(&str, &str)] = &[];
+const DIFFERENCES: &[(&str, &str)] = &[
+    ("all remote, ListOffsets -3", "offset 6, time 99000, epoch 0"),
+    ("both tiers, ListOffsets -3", "offset 6, time 99000, epoch 0"),
+    ("lost, ListOffsets 0", "KafkaStorageError"),
+    ("lost, Fetch at 0", "KafkaStorageError"),
+    ("create with cleanup.policy=compact", "None"),
+    ("create with cleanup.policy=compact,delete", "None"),
+];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn klamm_answers_as_kafka_does() {

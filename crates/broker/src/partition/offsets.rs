@@ -68,7 +68,14 @@ impl PartitionReader {
             }
             OffsetQuery::LatestTiered | OffsetQuery::EarliestPendingUpload => {
                 let offset = self.upload_offset(query, bounds.log_start_offset);
-                return Ok(offset.filter(|offset| *offset < end).map(|offset| self.listed(offset)));
+                let mut listed = offset.filter(|offset| *offset < end).map(|offset| self.listed(offset));
+                // As in Kafka, a deleted offset has no epoch.
+                if let Some(deleted) =
+                    listed.as_mut().filter(|listed| listed.offset < bounds.log_start_offset)
+                {
+                    deleted.leader_epoch = LeaderEpoch::NONE;
+                }
+                return Ok(listed);
             }
             OffsetQuery::Latest | OffsetQuery::MaxTimestamp | OffsetQuery::At(_) => {}
         }

@@ -52,6 +52,8 @@ impl Steps {
     }
 
     async fn fill_and_trim(&mut self) {
+        // Kafka names a new leader before that one serves.
+        self.until(-1, 0).await;
         self.offsets("empty", &[]).await;
         self.produce(0..10).await;
         self.offsets("not uploaded", &[-3]).await;

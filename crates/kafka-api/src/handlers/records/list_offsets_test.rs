@@ -133,7 +133,8 @@ async fn partitions_are_refused_one_by_one() {
 /// The offset and the timestamp.
 async fn listed(test: &TestBroker, timestamp: i64) -> (i64, i64) {
     let answer = ask(test, LATEST, request(&[(0, timestamp)])).await.remove(0);
-    assert_eq!((code(&answer), answer.leader_epoch), (ErrorCode::None, answer.offset.min(0) as i32));
+    let is_kept = answer.offset >= test.partition(0).bounds().log_start_offset.0;
+    assert_eq!((code(&answer), answer.leader_epoch), (ErrorCode::None, if is_kept { 0 } else { -1 }));
     (answer.offset, answer.timestamp)
 }
 
