@@ -135,6 +135,7 @@ pub(super) fn tick(world: &mut World) {
     checks::check_commits(world);
     if !world.healing {
         disturb(world);
+        provoke_unclean_election(world);
     }
     back_up(world);
     for broker in (1..=world.scenario.brokers).map(BrokerId) {
@@ -186,6 +187,26 @@ fn disturb(world: &mut World) {
             hosted.delete_records(now, offset, out);
         }
     });
+}
+
+/// Kills the in-sync set of a partition while another replica lacks tiered records. By chance that is rare.
+fn provoke_unclean_election(world: &mut World) {
+    if !world.scenario.has_unclean_elections() || !world.chance.per_mille(200) {
+        return;
+    }
+    let image = world.quorum.image(world.quorum.committed());
+    for (topic, partition, known) in image.topics.partitions() {
+        let tiered_end = image.tiers.pointer(topic.id, partition).map_or(Offset::ZERO, |pointer| pointer.end);
+        let is_behind = |id: &BrokerId| {
+            let log = running_log(world, *id, partition);
+            !known.isr.contains(id) && log.is_none_or(|log| log.log_end_offset() < tiered_end)
+        };
+        if known.replicas.iter().any(is_behind) && world.chance.per_mille(300) {
+            known.isr.iter().for_each(|id| world.kill(*id, false));
+        } else if known.isr.len() == known.replicas.len() && world.chance.per_mille(200) {
+            world.kill(known.replicas[known.replicas.len() - 1], false);
+        }
+    }
 }
 
 fn back_up(world: &mut World) {
