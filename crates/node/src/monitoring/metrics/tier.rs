@@ -22,15 +22,19 @@ pub(super) fn write_tier(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt:
             "Partitions that this broker leads and that are or were tiered",
             as_gauge(gauges.partitions),
         ),
-        ("remote_stored_bytes", "The size of their records in the object store", signed(gauges.stored_bytes)),
+        (
+            "remote_stored_bytes",
+            "The size of the remote records of the partitions that this broker leads",
+            signed(gauges.stored_bytes),
+        ),
         (
             "remote_pending_bytes",
-            "An estimate of the size of their committed records that are not uploaded",
+            "An estimate of the size of the committed records that are not uploaded",
             signed(gauges.pending_bytes),
         ),
         (
             "remote_pending_age_seconds",
-            "How long the oldest of those records has waited",
+            "How long the oldest committed record has waited for its upload",
             gauges.pending_ms / 1_000,
         ),
         (
