@@ -95,7 +95,7 @@ impl Bucket {
                     Ok(offset) => *self.backup.lock() = offset.map(|offset| (lineage(&image), offset)),
                     // The task that makes backups reports the same failure.
                     Err(error) => {
-                        tracing::debug!(%error, "cannot find the newest backup; no objects are deleted")
+                        tracing::debug!(%error, "cannot find the newest backup; no objects are deleted");
                     }
                 }
             }
