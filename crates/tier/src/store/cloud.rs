@@ -108,12 +108,24 @@ impl Backend for CloudBackend {
     }
 
     async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
+        let path = self.path(key);
+        let end = range.as_ref().map_or(0, |range| range.end);
         let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
-        let read = async { self.objects.get_opts(&self.path(key), options).await?.bytes().await };
-        read.await.or_else(|error| match cause(&error) {
-            Some(Failure::Refused { status: StatusCode::RANGE_NOT_SATISFIABLE, .. }) => Ok(Bytes::new()),
-            _ => Err(self.classify(key, &error)),
-        })
+        let error = match async { self.objects.get_opts(&path, options).await?.bytes().await }.await {
+            Ok(bytes) => return Ok(bytes),
+            Err(error) => error,
+        };
+        let is_past_end = match cause(&error) {
+            Some(Failure::Refused { status, .. }) => *status == StatusCode::RANGE_NOT_SATISFIABLE,
+            // Some servers answer such a range with success and impossible bounds.
+            None if cause::<NoCredentials>(&error).is_none() => {
+                let head =
+                    self.objects.get_opts(&path, GetOptions { head: true, ..GetOptions::default() }).await;
+                head.is_ok_and(|found| found.meta.size < end)
+            }
+            _ => false,
+        };
+        if is_past_end { Ok(Bytes::new()) } else { Err(self.classify(key, &error)) }
     }
 
     async fn list(&self, dir: &str) -> Result<Vec<Object>, StoreError> {

@@ -95,8 +95,8 @@ async fn only_the_stores_own_code_means_that_an_object_is_missing() {
 
 #[tokio::test]
 async fn a_server_that_ignores_the_range_gives_an_error() {
-    let mock = Mock::start(vec![("GET", 200, "ab".to_owned())]).await;
-    let result = mock.store(&format!("url=s3://b {KEYS}")).get("k", 5..7).await;
+    let mock = Mock::start(vec![("", 200, "ab".to_owned())]).await;
+    let result = mock.store(&format!("url=s3://b {KEYS}")).get("k", 1..2).await;
     assert!(matches!(result, Err(StoreError::Failed { .. })), "{result:?}");
 }
 
