@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use klamm_node::{CheckedSettings, Sources};
 
@@ -97,12 +97,7 @@ impl Layout {
         for (id, (controller_port, admin_port)) in (1..).zip(places) {
             client_port = ports.free_from(client_port)?;
             let node_dir = layout.dir.join(format!("node-{id}"));
-            // The settings may contain passwords.
-            fs::DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(&node_dir)
-                .map_err(failed("make", &node_dir))?;
+            make_private(&node_dir)?;
             layout.nodes.push(NodePlan {
                 id,
                 client_port,
@@ -116,12 +111,7 @@ impl Layout {
         }
         layout.choose_registry_ports(&mut ports)?;
         if let Some(store) = layout.store() {
-            // Its backups have the credentials of users.
-            fs::DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(&store)
-                .map_err(failed("make", &store))?;
+            make_private(&store)?;
         }
         for node in &layout.nodes {
             let text = layout.properties(node);
@@ -242,6 +232,11 @@ impl Layout {
     }
 }
 
+/// Settings may contain passwords, and backups have the credentials of users.
+fn make_private(dir: &Path) -> Result<(), LayoutError> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed("make", dir))
+}
+
 fn name_of(setting: &str) -> &str {
     setting.split('=').next().unwrap_or_default().trim()
 }
@@ -253,8 +248,6 @@ fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use std::net::{Ipv4Addr, TcpListener};
 
     use super::*;
@@ -262,6 +255,19 @@ mod tests {
 
     fn args(data: &Path, brokers: Option<u16>, port: u16) -> DevArgs {
         DevArgs { brokers, data: data.to_owned(), port, set: Vec::new() }
+    }
+
+    #[test]
+    fn a_directory_is_the_object_store_unless_the_user_decides() {
+        for (setting, has_store) in
+            [("num.partitions=2", true), ("remote.log.storage.system.enable=false", false)]
+        {
+            let dir = tempfile::tempdir().unwrap();
+            let args = DevArgs { set: vec![setting.to_owned()], ..args(dir.path(), Some(1), 28_700) };
+            let layout = Layout::plan(&args).unwrap();
+            assert_eq!(layout.properties(&layout.nodes[0]).contains("klamm.remote.url=file:///"), has_store);
+            assert_eq!(dir.path().join("store").is_dir(), has_store);
+        }
     }
 
     #[test]
