@@ -97,10 +97,15 @@ fn query(version: i16, timestamp: i64) -> Option<OffsetQuery> {
     (version >= since).then_some(query)
 }
 
+/// The indexes of a topic and of its partition in the response.
+struct Place {
+    topic: usize,
+    partition: usize,
+}
+
 /// The lookup of one partition.
 struct Search {
-    /// The indexes of its topic and its partition in the response.
-    place: (usize, usize),
+    place: Place,
     partition: PartitionHandle,
     query: OffsetQuery,
     isolation: ReadIsolation,
@@ -134,7 +139,8 @@ impl Lookup {
                 let found = if duplicates.contains(&(name.clone(), asked.partition_index)) {
                     Err(ErrorCode::InvalidRequest)
                 } else {
-                    let search = self.prepare(&image, &name, asked, terms, (topics.len(), index));
+                    let place = Place { topic: topics.len(), partition: index };
+                    let search = self.prepare(&image, &name, asked, terms, place);
                     search.and_then(|search| self.find(search, &mut searches))
                 };
                 self.describe(asked.partition_index, found)
@@ -151,7 +157,7 @@ impl Lookup {
         name: &str,
         asked: &ListOffsetsPartition,
         terms: Terms,
-        place: (usize, usize),
+        place: Place,
     ) -> Result<Search, ErrorCode> {
         let query = query(self.version, asked.timestamp).ok_or(ErrorCode::UnsupportedVersion)?;
         if terms.is_broker {
@@ -201,7 +207,7 @@ impl Lookup {
             (place, found)
         };
         let mut results = stream::iter(searches).map(run).buffer_unordered(REMOTE_SEARCHES_MAX);
-        while let Some(((topic, partition), found)) = results.next().await {
+        while let Some((Place { topic, partition }, found)) = results.next().await {
             let answer = &mut response.topics[topic].partitions[partition];
             *answer = self.describe(answer.partition_index, found);
         }
