@@ -169,7 +169,9 @@ async fn a_directory_serves_consumers_and_a_share_group_with_dead_letters() {
     let mut member = ShareMember::join(&cluster.client(), "workers", "first", "orders").await.unwrap();
     let committed = read(&cluster, &at, Isolation::ReadCommitted).await;
     let mut ranges = Vec::new();
-    while ranges.last().is_none_or(|(_, last, _)| *last < 16) {
+    // It comes before or after the marker of the other transaction.
+    let last_record = committed.last().unwrap().offset.0;
+    while ranges.last().is_none_or(|(_, last, _)| *last < last_record) {
         ranges.extend(member.acquire().await.unwrap());
     }
     let delivered: Vec<_> = ranges.iter().flat_map(|(first, last, _)| *first..=*last).collect();
