@@ -110,7 +110,7 @@ fn a_wrong_file_of_epochs_does_not_make_a_log_diverge() {
     replica.close();
     let text = format!("0\n2\n0 0\n{} {}\n", last.epoch, last.start_offset);
     let damaged = replica.restarted(|fs| {
-        write_file(fs, &Path::new(DIR).join("leader-epoch-checkpoint"), text.as_bytes()).unwrap()
+        write_file(fs, &Path::new(DIR).join("leader-epoch-checkpoint"), text.as_bytes()).unwrap();
     });
     assert_eq!(damaged.log.agreement(&tiered), Agreement::Diverged);
     assert!(damaged.log.confirmed_agreement(&tiered).is_err());
