@@ -208,8 +208,10 @@ impl Lookup {
         };
         let mut results = stream::iter(searches).map(run).buffer_unordered(REMOTE_SEARCHES_MAX);
         while let Some((Place { topic, partition }, found)) = results.next().await {
-            let answer = &mut response.topics[topic].partitions[partition];
-            *answer = self.describe(answer.partition_index, found);
+            let answer = response.topics.get_mut(topic).and_then(|topic| topic.partitions.get_mut(partition));
+            if let Some(answer) = answer {
+                *answer = self.describe(answer.partition_index, found);
+            }
         }
     }
 
