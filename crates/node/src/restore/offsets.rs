@@ -113,10 +113,10 @@ impl StaleState {
                 };
             }
             GroupRecord::Share { group, record: ShareRecord::Topics(Some(_)) } => {
-                _ = self.share_groups.insert(group)
+                _ = self.share_groups.insert(group);
             }
             GroupRecord::Share { group, record: ShareRecord::Topics(None) } => {
-                _ = self.share_groups.remove(&group)
+                _ = self.share_groups.remove(&group);
             }
             _ => {}
         }

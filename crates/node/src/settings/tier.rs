@@ -65,7 +65,7 @@ pub(crate) async fn log_probe(store: Store) {
     match store.probe().await {
         Ok(()) => tracing::info!(%store, "the object store works"),
         Err(error) => {
-            tracing::error!(%error, "cannot use the object store; records stay on local disks until it works")
+            tracing::error!(%error, "cannot use the object store; records stay on local disks until it works");
         }
     }
 }
