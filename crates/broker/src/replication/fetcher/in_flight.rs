@@ -423,7 +423,7 @@ mod tests {
         fetches.add(key(1), (), FetchId(1), fetch(20), Admission::Held);
         assert!(fetches.take_request().is_none() && fetches.has_held());
         assert!(!fetches.cancel(key(1), FetchId(1)));
-        assert!(!fetches.release_held(|_| false) && fetches.release_held(|_| true));
+        assert!(!fetches.release_held(|()| Admission::Held) && fetches.release_held(|()| Admission::Free));
         assert_eq!(sent(&mut fetches), [(1, 10)]);
         assert!(!fetches.has_held());
     }
