@@ -16,6 +16,7 @@ use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::workload::{Writers, verify};
 use klamm_tests::{disk, skip};
 use klamm_types::Offset;
+use rustix::fs::FallocateFlags;
 
 use crate::admin::lag::metric;
 use crate::admin::verbs::Verbs;
@@ -25,23 +26,25 @@ use crate::{SECOND, broker, create, create_with, follower, three};
 /// How much room records leave on a disk of the harness: a twentieth of a gigabyte.
 const RESERVE: u64 = (1 << 30) / 20;
 
-/// Writes until only so much is left.
+/// Allocates a file until only so much is left. Writing it would stall the node's syncs, and a disk that is demoted
+/// for that stays out for a minute.
 fn fill_but(path: &Path, left: u64) {
-    let mut file = File::create(path).unwrap();
+    let file = File::create(path).unwrap();
     let available = || {
         let found = rustix::fs::statvfs(path).unwrap();
         found.f_bavail * found.f_frsize
     };
+    let mut len = 0;
     while available() > left {
-        file.write_all(&[0; 1 << 20]).unwrap();
-        // Sync the file, so that its space is really allocated.
-        file.sync_all().unwrap();
+        rustix::fs::fallocate(&file, FallocateFlags::empty(), len, 1 << 20).unwrap();
+        len += 1 << 20;
     }
 }
 
 /// Writes until nothing more fits.
 fn fill(path: &Path) {
-    let mut file = File::create(path).unwrap();
+    fill_but(path, 8 << 20);
+    let mut file = File::options().append(true).open(path).unwrap();
     for len in [1 << 20, 1 << 12, 1] {
         let block = vec![0; len];
         let rejected = loop {
