@@ -1,7 +1,7 @@
 //! How fast moves may copy: as fast as they can without slowing producers down.
 //!
 //! Every broker reports how long its Produce requests take. While nothing is copied, that is its *baseline*. During
-//! moves, one rate applies to every target. It falls when the requests of one broker, or of all together, are much slower
+//! moves, one rate applies to every target. It falls while the requests of one broker, or of all together, are much slower
 //! than their baseline, and rises otherwise.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -11,8 +11,8 @@ use klamm_types::{BrokerId, Timestamp};
 use super::{Latencies, LoadReport};
 
 /// The rate in bytes a second at which moves begin, and the lowest one.
-const RATE_FIRST: u64 = 4 << 20;
-const RATE_MIN: u64 = 1 << 20;
+const RATE_FIRST: u64 = 8 << 20;
+const RATE_MIN: u64 = 4 << 20;
 /// The rate changes at most once in this time, so that each change shows in the reports before the next one.
 const CHANGE_GAP_MS: i64 = 1_500;
 /// After this long without copying, the moves are over.
@@ -33,6 +33,8 @@ pub(super) struct Pace {
     /// What the reports since the last change have shown.
     strains: BTreeMap<BrokerId, Strain>,
     is_rate_used: bool,
+    /// Whether they were high before the last change. Once can be a hiccup of a disk.
+    was_strained: bool,
     baselines: BTreeMap<BrokerId, Baseline>,
 }
 
@@ -45,6 +47,7 @@ impl Default for Pace {
             has_backed_off: false,
             strains: BTreeMap::new(),
             is_rate_used: false,
+            was_strained: false,
             baselines: BTreeMap::new(),
         }
     }
@@ -82,12 +85,14 @@ impl Pace {
     fn change(&mut self, now: Timestamp) {
         let strains = std::mem::take(&mut self.strains);
         let total = strains.values().fold(Strain::default(), |total, strain| total.plus(strain));
-        if total.is_high() || strains.values().any(Strain::is_high) {
+        let is_strained = total.is_high() || strains.values().any(Strain::is_high);
+        if is_strained && self.was_strained {
             self.rate = (self.rate / 3 * 2).max(RATE_MIN);
             self.has_backed_off = true;
-        } else if self.is_rate_used {
+        } else if !is_strained && self.is_rate_used {
             self.rate = self.rate.saturating_add(if self.has_backed_off { self.rate / 8 } else { self.rate });
         }
+        self.was_strained = is_strained;
         self.changed_at = now;
         self.is_rate_used = false;
     }
@@ -230,6 +235,16 @@ mod tests {
         run(&mut pace, 5..6, false, |_| 50_000);
         let rates = run(&mut pace, 6..10, true, |_| 9_000);
         assert!(rates.last() < Some(&RATE_FIRST), "{rates:?}");
+    }
+
+    #[test]
+    fn a_hiccup_during_the_moves_does_not_lower_the_rate() {
+        let mut pace = Pace::default();
+        run(&mut pace, 0..5, false, |_| 1_000);
+        let mut rates = run(&mut pace, 5..10, true, |_| 1_000);
+        rates.extend(run(&mut pace, 10..11, true, |_| 50_000));
+        rates.extend(run(&mut pace, 11..16, true, |_| 1_000));
+        assert!(rates.is_sorted(), "{rates:?}");
     }
 
     /// Five brokers with 60 requests a second each, of which 4 % are slower and 0.7 % slow by chance.
