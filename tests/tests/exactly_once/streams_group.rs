@@ -78,6 +78,8 @@ async fn a_streams_group_counts_each_order_once_while_instances_and_nodes_are_ki
 impl Run {
     async fn start(program: JavaProgram) -> Self {
         let spec = three()
+            // The records have fixed timestamps, years ago.
+            .with("log.retention.ms", "-1")
             .with("group.streams.num.standby.replicas", "1")
             .with("group.streams.min.session.timeout.ms", "10000")
             .with("group.streams.session.timeout.ms", "10000")
