@@ -125,6 +125,8 @@ async fn grows_and_shrinks(deployment: &Deployment) {
         let is_at_rest = status["moves_under_way"] == 0 && status["moves_queued"] == 0;
         if counts.len() == nodes && is_even && is_at_rest { Ok(()) } else { Err(status.to_string()) }
     };
+    // The faults have placed their topic by hand, so it would stay where it is.
+    klamm("cluster balance --all --no-wait").unwrap();
     deployment.compose(&["--profile", "five", "up", "-d"]).unwrap();
     wait_for("the new brokers fill", 3 * PATIENCE, async || is_spread_over(5)).await.unwrap();
     klamm("node remove 4 5 --yes").unwrap();
