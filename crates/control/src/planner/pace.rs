@@ -33,7 +33,7 @@ pub(super) struct Pace {
     /// What the reports since the last change have shown.
     strains: BTreeMap<BrokerId, Strain>,
     is_rate_used: bool,
-    /// Whether they were high before the last change. Once can be a hiccup of a disk.
+    /// Whether the strain was high at the last change. A single time can be a hiccup of a disk.
     was_strained: bool,
     baselines: BTreeMap<BrokerId, Baseline>,
 }
