@@ -8,6 +8,7 @@ use std::sync::Arc;
 use klamm_rpc::{ChannelPool, NodeAddress, NodeIdentity};
 use klamm_types::{BrokerEpoch, BrokerId};
 
+use crate::idle::Idleness;
 use crate::metadata::MetadataCache;
 
 pub use links::PeerLinks;
@@ -21,6 +22,7 @@ pub struct BrokerPeers {
     /// `inter.broker.listener.name`.
     pub(crate) listener: Arc<str>,
     pub links: PeerLinks,
+    pub(crate) idleness: Idleness,
 }
 
 impl BrokerPeers {

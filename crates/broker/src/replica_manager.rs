@@ -20,6 +20,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use crate::config::BrokerConfig;
+use crate::idle::Idleness;
 use crate::metrics::{BrokerMetrics, PartitionGauges};
 use crate::partition::{PartitionContext, PartitionHandle, PartitionTimers};
 use crate::storage::cleaner::LogCleaner;
@@ -31,6 +32,7 @@ use crate::tier::Tier;
 pub(crate) use apply::delete_removed_log;
 pub(crate) use demotion::{is_applying, leave_in_sync_sets};
 pub use lags::{LaggingReplica, ReplicaLags, catching_up};
+pub(crate) use maintenance::rest_before_scan;
 pub(crate) use offline::UnreportedReplica;
 use removed::RemovedLogs;
 
@@ -47,6 +49,7 @@ pub struct ReplicaManager {
     tier: Option<Arc<Tier>>,
     timers: PartitionTimers,
     hosted: RwLock<HashMap<Key, Hosted, foldhash::fast::FixedState>>,
+    pub(crate) idleness: Idleness,
     pub(crate) removed: RemovedLogs,
     pub(crate) moves: DirMoves,
     pub(crate) requested_scrubs: RequestedScrubs,
@@ -98,6 +101,7 @@ impl ReplicaManager {
     pub fn new(config: BrokerConfig, dirs: Arc<LogDirs>, context: PartitionContext) -> Arc<Self> {
         Arc::new(Self {
             timers: PartitionTimers::new(context.clock),
+            idleness: Idleness::new(Arc::clone(&context.metrics)),
             cleaner: Arc::new(LogCleaner::new(
                 Arc::clone(&dirs.manager),
                 context.clock,

@@ -22,6 +22,7 @@ mod appender;
 mod controller;
 mod deferred_responses;
 mod handle;
+mod idle_brokers;
 mod leadership;
 mod quorum;
 mod sessions;

@@ -24,8 +24,9 @@ pub(crate) use error::DevError;
 use layout::Layout;
 use node::{Ended, RunningNode};
 
-/// How often the nodes are polled.
+/// How often the nodes are polled while they start or stop, and in between.
 const TICK: Duration = Duration::from_millis(50);
+const RUNNING_TICK: Duration = Duration::from_millis(500);
 /// A killed node is restarted after this time, which is long enough to watch the others take over.
 const REVIVE_AFTER: Duration = Duration::from_secs(5);
 /// How long nodes may take to become ready before this prints repeatedly what they wait for.
@@ -86,7 +87,7 @@ impl DevCluster {
             }
         };
         print_text(&suggestions::ready(layout, &nodes, console, now().duration_since(started)))?;
-        while !self.stop_wanted(TICK) {
+        while !self.stop_wanted(RUNNING_TICK) {
             self.revive()?;
         }
         Ok(())

@@ -49,7 +49,11 @@ impl TrafficClass {
                 keep_alive_timeout: Duration::from_millis(2_600),
                 ..Self::Raft.limits()
             },
-            Self::Raft | Self::Ping => TrafficLimits {
+            // Pings have their own timeout, and come more often than this also in an idle cluster.
+            Self::Ping => {
+                TrafficLimits { keep_alive_interval: Duration::from_secs(2), ..Self::Raft.limits() }
+            }
+            Self::Raft => TrafficLimits {
                 message_bytes_max: 64 * MIB as usize,
                 stream_window_bytes: 4 * MIB,
                 connection_window_bytes: 8 * MIB,

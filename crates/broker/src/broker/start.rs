@@ -223,6 +223,7 @@ impl Links {
             metadata: Arc::clone(&self.metadata),
             listener: options.inter_broker_listener.as_str().into(),
             links: self.peer_links.clone(),
+            idleness: self.replicas.idleness.clone(),
         }
     }
 
@@ -240,6 +241,7 @@ impl Links {
             incarnations: Box::new(Arc::clone(&self.replicas)),
             clock: self.clock,
             lease,
+            idleness: self.replicas.idleness.clone(),
         })
     }
 

@@ -65,6 +65,7 @@ impl Broker {
             incarnations: Box::new(begun.clone()),
             clock,
             lease: lease.clone(),
+            idleness: Idleness::new(Arc::default()),
         });
         Self { lifecycle, lease, clock, cache, begun }
     }

@@ -14,11 +14,14 @@ use tokio::time::Instant;
 
 use crate::ReplicaManager;
 use crate::broker::Broker;
+use crate::idle::Activity;
 
 /// The time between two complete reports.
 const COMPLETE_INTERVAL: Duration = Duration::from_secs(10);
 /// The time between two reports while replicas move.
 const MOVING_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between two searches of all replicas for alarms, in an idle cluster.
+const IDLE_ALARMS_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout of a report, including the search for a controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -43,6 +46,7 @@ pub async fn report_loads(
     };
     let mut last = totals();
     let mut complete_due = Instant::now();
+    let mut alarms_due = Instant::now();
     loop {
         let is_complete = Instant::now() >= complete_due;
         let replicas = Arc::clone(broker.replicas());
@@ -56,6 +60,10 @@ pub async fn report_loads(
         last = now;
         if is_complete {
             complete_due = last.at + COMPLETE_INTERVAL;
+        }
+        let is_resting = broker.replicas().idleness.activity() == Activity::Idle && last.at < alarms_due;
+        if is_complete && !is_resting {
+            alarms_due = last.at + IDLE_ALARMS_INTERVAL;
             // This records when each alarm began, even if no client asks for alarms.
             broker.alarms();
         }

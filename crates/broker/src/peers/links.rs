@@ -14,7 +14,7 @@ use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{ResponseTimes, RpcError, TrafficClass};
 use klamm_types::{BrokerEpoch, BrokerId, Timestamp};
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use crate::alarms::{Alarm, AlarmCode};
 use crate::partition::{SessionLease, set_unreachable};
@@ -23,6 +23,8 @@ use crate::{Clock, ReplicaManager};
 
 /// The time between two pings of a broker.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
+/// The same in an idle cluster.
+const IDLE_PING_INTERVAL: Duration = Duration::from_millis(1_800);
 /// How long a ping may take on a short link without losses.
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// A link is dead when its pings have failed for this long.
@@ -134,6 +136,7 @@ impl LinkMonitor {
         let mut pings = FuturesUnordered::new();
         let mut ticks = tokio::time::interval(PING_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut last_round = Instant::now();
         loop {
             let applied = self.brokers.metadata.applied_offset();
             let active = self.brokers.other_active();
@@ -152,7 +155,8 @@ impl LinkMonitor {
                     links.values_mut().for_each(|link| link.on_time(self.clock.now()));
                 }
                 _ = self.brokers.metadata.applied_past(applied), if active.is_empty() => {}
-                _ = ticks.tick(), if !active.is_empty() => {
+                () = self.next_round(&mut ticks, last_round), if !active.is_empty() => {
+                    last_round = Instant::now();
                     for &peer in &active {
                         let link = links.entry(peer).or_default();
                         if !std::mem::replace(&mut link.is_ping_pending, true) {
@@ -162,6 +166,11 @@ impl LinkMonitor {
                 }
             }
         }
+    }
+
+    async fn next_round(&self, ticks: &mut Interval, last_round: Instant) {
+        self.brokers.idleness.rest_until(last_round + IDLE_PING_INTERVAL).await;
+        ticks.tick().await;
     }
 
     /// Returns when the ping was sent, and how long it took. There is no result if this process was paused meanwhile.
@@ -193,6 +202,7 @@ impl LinkMonitor {
         match result {
             Some(Ok(took)) => link.on_response(took),
             Some(Err(error)) => {
+                self.brokers.idleness.wake();
                 let address = self.brokers.address(broker).map(|at| format!(" at {at}")).unwrap_or_default();
                 link.on_failure(
                     sent,
@@ -243,13 +253,12 @@ impl LinkMonitor {
     }
 }
 
-/// Pings `broker`, and returns its silence timeout.
 pub(crate) async fn ping(
     brokers: &BrokerPeers,
     broker: BrokerId,
     hedge_interval: Duration,
     timeout: Duration,
-) -> Result<u32, RpcError> {
+) -> Result<pb::PingResponse, RpcError> {
     let BrokerPeers { identity, channels, listener, .. } = brokers;
     let no_listener = || RpcError::Unreachable { reason: format!("it has no listener {listener}") };
     let address = brokers.address(broker).ok_or_else(no_listener)?;
@@ -263,7 +272,7 @@ pub(crate) async fn ping(
         channels.forget(&address, TrafficClass::Ping);
         return Err(RpcError::TimedOut);
     };
-    Ok(response?.silence_timeout_ms)
+    response
 }
 
 #[cfg(test)]

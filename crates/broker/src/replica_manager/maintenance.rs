@@ -45,6 +45,11 @@ impl ReplicaManager {
                 partition.run_maintenance();
                 lacks_room |= partition.lacks_room();
                 is_leaderless |= partition.role().leader.is_none();
+                let log = partition.log();
+                // The flush for `flush.ms` must not wait for the end of a rest.
+                if log.flushed_end_offset() < log.log_end_offset() && log.config().flush_ms < i64::MAX {
+                    self.idleness.wake();
+                }
             }
             if is_leaderless {
                 self.leaderless_changed.notify_one();
@@ -132,8 +137,16 @@ async fn repeat_blocking(
     }
 }
 
+/// Waits while the cluster is idle, until the replicas are to be scanned. Returns whether it was idle until then.
+pub(crate) async fn rest_before_scan(manager: &ReplicaManager) -> bool {
+    let replicas = manager.hosted.read().len();
+    manager.idleness.rest_before_scan(replicas).await
+}
+
 async fn next_turn(manager: &ReplicaManager, ticks: &mut Interval) {
-    ticks.tick().await;
+    if !rest_before_scan(manager).await {
+        ticks.tick().await;
+    }
     // Before the first image a log may have other settings than its topic's: retention must not act on them.
     while !manager.has_settings.load(Ordering::Acquire) {
         ticks.tick().await;

@@ -26,7 +26,7 @@ use crate::alarms::{Alarm, AlarmCode};
 use crate::clock::Clock;
 use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
-use crate::replica_manager::ReplicaManager;
+use crate::replica_manager::{ReplicaManager, rest_before_scan};
 use crate::supervision::essential;
 
 use peers::{PeerReplicas, ReplicaCalls};
@@ -133,7 +133,12 @@ impl Shared {
 
     /// Waits for the next tick; false if the broker stops.
     async fn tick(&self) -> bool {
-        self.stop.run_until_cancelled(tokio::time::sleep(TICK)).await.is_some()
+        let pause = async {
+            if !rest_before_scan(&self.replicas).await {
+                tokio::time::sleep(TICK).await;
+            }
+        };
+        self.stop.run_until_cancelled(pause).await.is_some()
     }
 
     /// The replicas in `dir` that have their topic's settings.

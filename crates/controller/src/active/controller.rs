@@ -1,5 +1,6 @@
 //! The task of the active controller: follows the leadership, handles requests, runs timers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_control::Evidence;
@@ -7,7 +8,7 @@ use klamm_metadata::MetadataImage;
 use klamm_rpc::{ControllerLocation, NodeAddress};
 use klamm_types::{BrokerEpoch, BrokerId, Timestamp};
 use tokio::sync::{oneshot, watch};
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::appender::Appender;
@@ -19,11 +20,13 @@ use super::settings::ActiveSettings;
 use crate::ControllerError;
 use crate::clock::{Clock, wall_clock};
 use crate::controller::status::ControllerStatus;
-use crate::detection::{Probe, is_acknowledged_within, probe_dying};
+use crate::detection::{IdleQuorum, Probe, is_acknowledged_within, probe_dying};
 use crate::raft::{LogId, Raft, ServerMetrics, WatchReceiver as _};
 
 /// How often expired sessions are checked; `klamm-control` requires at least every 200 ms.
 const TICK: Duration = Duration::from_millis(50);
+/// The same in an idle cluster.
+const IDLE_TICK: Duration = Duration::from_millis(150);
 /// Pause before a broker is probed again if its last probes were not refused.
 const PROBE_AGAIN: Duration = Duration::from_millis(250);
 /// Limit for a change of voters, which blocks all other requests.
@@ -36,6 +39,7 @@ pub(crate) struct ActiveController {
     pub(crate) handle: ControllerHandle,
     pub(crate) committed: watch::Receiver<MetadataImage>,
     pub(crate) status: watch::Sender<ControllerStatus>,
+    pub(crate) idle: Arc<IdleQuorum>,
     pub(crate) leading: Option<Leadership>,
 }
 
@@ -44,9 +48,10 @@ impl ActiveController {
     pub(crate) async fn run(mut self, mut mailboxes: Mailboxes, shutdown: CancellationToken) {
         let mut leadership = self.raft.server_metrics();
         let mut committed = self.committed.clone();
-        let mut tick = tokio::time::interval(TICK);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut next_tick = Instant::now();
         loop {
+            // A change of the leadership wakes a follower.
+            let ticks = self.leading.is_some() || led_term(&leadership.borrow_watched()).is_some();
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => break,
@@ -63,7 +68,10 @@ impl ActiveController {
                     }
                     self.follow_leadership().await;
                 }
-                _ = tick.tick() => self.on_tick().await,
+                () = sleep_until(next_tick), if ticks => {
+                    self.on_tick().await;
+                    next_tick = Instant::now() + if self.idle.is_leading() { IDLE_TICK } else { TICK };
+                }
                 Some(command) = mailboxes.lifecycle.recv() => self.on_command(command).await,
                 Some(command) = mailboxes.changes.recv() => self.on_command(command).await,
             }
@@ -132,6 +140,7 @@ impl ActiveController {
         if let Some(mut leading) = self.leading.take() {
             tracing::info!(term = leading.term, "no longer the active controller");
             leading.deferred.fail(&ControllerError::Interrupted);
+            self.idle.set_leading(false);
             self.status.send_modify(|status| status.is_active = false);
         }
     }
@@ -154,15 +163,19 @@ impl ActiveController {
         }
         let now = self.now();
         let Some(leading) = &mut self.leading else { return };
+        let is_idle = leading.is_cluster_idle(&self.settings.control, now);
+        self.idle.set_leading(is_idle && is_acknowledged_within(&self.raft, self.settings.idle_lease));
         leading.caught_up.observe(&self.raft.metrics().borrow_watched(), wall_clock());
         let outcome = leading.tick(&self.settings, now).await;
         self.keep_step(outcome);
-        self.plan().await;
+        self.plan(is_idle).await;
     }
 
-    async fn plan(&mut self) {
+    async fn plan(&mut self, is_idle: bool) {
         let now = self.now();
-        let Some(leading) = self.leading.as_mut().filter(|leading| leading.is_plan_due(now)) else { return };
+        let Some(leading) = self.leading.as_mut().filter(|leading| leading.is_plan_due(now, is_idle)) else {
+            return;
+        };
         let quorum = view(&self.raft.metrics().borrow_watched(), &leading.caught_up, wall_clock());
         let outcome = leading.plan(&self.settings.control, &quorum, now).await;
         if let Some(Some(voter)) = self.keep_step(outcome) {
@@ -235,9 +248,9 @@ impl ActiveController {
         let lasts = Duration::from_millis(u64::from(self.settings.control.session_timeout_ms));
         tokio::spawn(async move {
             tokio::time::sleep(Duration::from_millis(wait)).await;
-            let end = tokio::time::Instant::now() + lasts;
+            let end = Instant::now() + lasts;
             let mut found = probe_dying(&order.addresses).await;
-            while found != Probe::Refused && tokio::time::Instant::now() < end {
+            while found != Probe::Refused && Instant::now() < end {
                 tracing::debug!(broker = %order.broker, ?found, "probing broker again");
                 if found == Probe::Silent {
                     let _ = handle.evidence(order.broker, order.epoch, Evidence::ProbeUnanswered);

@@ -14,6 +14,7 @@ use klamm_types::{BrokerEpoch, BrokerId, Offset, QuorumId, Timestamp};
 use super::appender::{Appender, NotAppended};
 use super::deferred_responses::DeferredResponses;
 use super::handle::{DecisionContext, PreparedEntries, Request};
+use super::idle_brokers::IdleBrokers;
 use super::quorum::{CaughtUp, QuorumView};
 use super::sessions::{LastHeard, Sessions};
 use super::settings::ActiveSettings;
@@ -28,6 +29,7 @@ pub(crate) struct Leadership {
     pub(crate) sessions: Sessions,
     pub(crate) liveness: Liveness,
     pub(crate) heard: LastHeard,
+    idle_brokers: IdleBrokers,
     log_reports: LogReports,
     pub(crate) caught_up: CaughtUp,
     balancer: LeaderBalancer,
@@ -38,7 +40,11 @@ pub(crate) struct Leadership {
     /// When the last step of the planner ran, if it wanted to remove a voter.
     removal_due_at: Option<Timestamp>,
     last_balanced: Timestamp,
+    /// The last offset of an image in which every partition has its preferred leader.
+    balanced_offset: Option<Offset>,
     last_elected: Timestamp,
+    /// The last offset of an image in which no partition without a leader can get one.
+    elected_offset: Option<Offset>,
     randomness: SystemRandomness,
     has_timeline: bool,
 }
@@ -54,6 +60,8 @@ const BRAKED_MS: i64 = 1_000;
 /// The time between two steps of the planner: while it has work or the metadata changes, and otherwise.
 const PLAN_BUSY_MS: i64 = 500;
 const PLAN_IDLE_MS: i64 = 2_000;
+/// A step looks at all partitions. In an idle cluster, the time to the next one is a millisecond for this many.
+const PLAN_PARTITIONS_PER_MS: usize = 5;
 
 /// A broker to probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -74,6 +82,7 @@ impl Leadership {
             sessions: Sessions::default(),
             liveness,
             heard: LastHeard::default(),
+            idle_brokers: IdleBrokers::default(),
             log_reports: LogReports::default(),
             caught_up: CaughtUp::default(),
             balancer: LeaderBalancer::new(),
@@ -82,7 +91,9 @@ impl Leadership {
             last_planned: (now, Offset(-1), false),
             removal_due_at: None,
             last_balanced: now,
+            balanced_offset: None,
             last_elected: now,
+            elected_offset: None,
             randomness: SystemRandomness,
             has_timeline: false,
         }
@@ -156,6 +167,7 @@ impl Leadership {
             schema: settings.schema.as_ref(),
             liveness: &mut self.liveness,
             heard: &mut self.heard,
+            idle_brokers: &mut self.idle_brokers,
             log_reports: &mut self.log_reports,
             planner: &mut self.planner,
             stops: &mut self.stops,
@@ -210,17 +222,24 @@ impl Leadership {
         for broker in self.carry_out(silent).await?.into_iter().flatten() {
             tracing::warn!(%broker, "broker fenced: no heartbeat within its session timeout");
         }
+        let offset = Some(self.appender.last_offset());
         if settings.leader_rebalance_enabled
             && passed(&mut self.last_balanced, now, settings.leader_rebalance_interval)
+            && self.balanced_offset != offset
         {
+            self.balanced_offset = offset.filter(|_| has_preferred_leaders(self.appender.latest()));
             let replication = ReplicationControl::new(self.appender.latest(), control);
             let moved = self.balancer.tick(&replication, control, now);
             if let Some(count @ 1..) = self.carry_out(moved).await? {
                 tracing::info!(count, "moved partition leadership to preferred replicas");
             }
         }
-        if passed(&mut self.last_elected, now, settings.leaderless_election_interval) {
+        let offset = Some(self.appender.last_offset());
+        if passed(&mut self.last_elected, now, settings.leaderless_election_interval)
+            && self.elected_offset != offset
+        {
             let elected = ReplicationControl::new(self.appender.latest(), control).elect_leaderless();
+            self.elected_offset = offset.filter(|_| elected.records.is_empty());
             if let Some(count @ 1..) = self.carry_out(elected).await? {
                 tracing::info!(count, "elected leaders for partitions without one");
             }
@@ -228,10 +247,16 @@ impl Leadership {
         Ok(())
     }
 
-    pub(crate) fn is_plan_due(&self, now: Timestamp) -> bool {
+    pub(crate) fn is_cluster_idle(&self, control: &ControlConfig, now: Timestamp) -> bool {
+        self.idle_brokers.is_cluster_idle(self.appender.latest(), control, now)
+    }
+
+    pub(crate) fn is_plan_due(&self, now: Timestamp, is_cluster_idle: bool) -> bool {
         let (at, offset, was_busy) = self.last_planned;
         let is_busy = was_busy || offset != self.appender.last_offset();
-        now.millis_since(at) >= if is_busy { PLAN_BUSY_MS } else { PLAN_IDLE_MS }
+        let partitions = if is_cluster_idle { self.appender.latest().topics.partition_count() } else { 0 };
+        let rest_ms = i64::try_from(partitions / PLAN_PARTITIONS_PER_MS).unwrap_or(i64::MAX);
+        now.millis_since(at) >= if is_busy { PLAN_BUSY_MS } else { rest_ms.max(PLAN_IDLE_MS) }
     }
 
     /// Runs one step of the planner. Returns the voter that is to be removed.
@@ -318,6 +343,10 @@ impl Leadership {
         let brokers = self.appender.latest().cluster.brokers().filter(|broker| !broker.fenced);
         brokers.map(|broker| (broker.id, broker.epoch)).collect()
     }
+}
+
+fn has_preferred_leaders(image: &MetadataImage) -> bool {
+    image.topics.partitions().all(|(_, _, partition)| partition.leader == partition.preferred_leader())
 }
 
 fn log_step(image: &MetadataImage, step: &Step) {

@@ -1,0 +1,65 @@
+//! Decides whether the cluster is idle, from the heartbeats of the brokers.
+
+use std::collections::BTreeMap;
+
+use klamm_control::ControlConfig;
+use klamm_metadata::MetadataImage;
+use klamm_types::{BrokerId, Timestamp};
+
+/// How late a heartbeat may be, beyond a whole interval.
+const SLACK_MS: i64 = 100;
+/// Only sessions detect a silent broker in an idle cluster. If they are longer, the silence timeout must stay in force.
+const SESSION_TIMEOUT_MS_MAX: u32 = 3_000;
+
+/// The brokers whose last heartbeat said that they are idle, and when it arrived. Those of older versions never do.
+#[derive(Debug, Default)]
+pub(crate) struct IdleBrokers(BTreeMap<BrokerId, Timestamp>);
+
+impl IdleBrokers {
+    pub(crate) fn on_heartbeat(&mut self, broker: BrokerId, is_idle: bool, now: Timestamp) {
+        match is_idle {
+            true => self.0.insert(broker, now),
+            false => self.0.remove(&broker),
+        };
+    }
+
+    /// Whether there are unfenced brokers, and all of them are idle and send their heartbeats.
+    pub(crate) fn is_cluster_idle(
+        &self,
+        image: &MetadataImage,
+        config: &ControlConfig,
+        now: Timestamp,
+    ) -> bool {
+        let unfenced = image.cluster.brokers().filter(|broker| !broker.fenced);
+        let may_rest =
+            config.silence_timeout_ms.is_none() || config.session_timeout_ms <= SESSION_TIMEOUT_MS_MAX;
+        may_rest && self.are_idle(unfenced.map(|broker| broker.id), config.heartbeat_interval_ms, now)
+    }
+
+    fn are_idle(&self, brokers: impl Iterator<Item = BrokerId>, interval_ms: u32, now: Timestamp) -> bool {
+        let is_recent = |at: &Timestamp| now.millis_since(*at) <= 2 * i64::from(interval_ms) + SLACK_MS;
+        let mut brokers = brokers.peekable();
+        brokers.peek().is_some() && brokers.all(|broker| self.0.get(&broker).is_some_and(is_recent))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_is_idle_while_all_its_brokers_say_so() {
+        let brokers = [BrokerId(1), BrokerId(2)];
+        let is_idle = |idle: &IdleBrokers, at| idle.are_idle(brokers.into_iter(), 500, Timestamp(at));
+        let mut idle = IdleBrokers::default();
+        assert!(!idle.are_idle(std::iter::empty(), 500, Timestamp(0)), "there is no broker");
+        idle.on_heartbeat(brokers[0], true, Timestamp(0));
+        assert!(!is_idle(&idle, 0), "one has not said so");
+        idle.on_heartbeat(brokers[1], true, Timestamp(400));
+        assert!(is_idle(&idle, 1_100));
+        assert!(!is_idle(&idle, 1_101), "one is silent");
+        idle.on_heartbeat(brokers[0], true, Timestamp(1_200));
+        idle.on_heartbeat(brokers[1], false, Timestamp(1_200));
+        assert!(!is_idle(&idle, 1_200), "one has work");
+    }
+}
