@@ -114,8 +114,8 @@ impl Idleness {
         self.activity() == Activity::Idle && tokio::time::timeout_at(end, self.until_awake()).await.is_err()
     }
 
-    /// Like [`rest_until`](Self::rest_until), until the next multiple of `period`.
-    pub(crate) async fn rest(&self, period: Duration) -> bool {
+    /// Waits while the cluster is idle, at most until the next multiple of `period`. Returns whether it was idle until then.
+    pub async fn rest(&self, period: Duration) -> bool {
         let periods = self.0.origin.elapsed().as_millis() / period.as_millis().max(1) + 1;
         self.rest_until(self.0.origin + period * u32::try_from(periods).unwrap_or(u32::MAX)).await
     }

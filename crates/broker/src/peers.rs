@@ -22,7 +22,7 @@ pub struct BrokerPeers {
     /// `inter.broker.listener.name`.
     pub(crate) listener: Arc<str>,
     pub links: PeerLinks,
-    pub(crate) idleness: Idleness,
+    pub idleness: Idleness,
 }
 
 impl BrokerPeers {

@@ -10,8 +10,10 @@ pub enum TrafficClass {
     Raft,
     /// Heartbeats, metadata, requests to the active controller.
     Control,
-    /// Replication of partitions.
+    /// Other calls with large messages.
     Bulk,
+    /// Replication of partitions.
+    Replication,
     /// Pings between brokers. They share no connection, and so no task, with calls that client load could delay.
     Ping,
 }
@@ -36,10 +38,13 @@ pub struct TrafficLimits {
 const MIB: u32 = 1 << 20;
 /// The keep-alive interval of connections that clients wait for. Only sent bytes reveal that a connection is dead.
 const PROBE_INTERVAL: Duration = Duration::from_millis(400);
+/// That of connections whose users send something themselves, unless the cluster is idle. It is just below the server's,
+/// so that only one side pings.
+const QUIET_INTERVAL: Duration = Duration::from_millis(1_900);
 
 impl TrafficClass {
     /// All traffic classes.
-    pub const ALL: [Self; 4] = [Self::Raft, Self::Control, Self::Bulk, Self::Ping];
+    pub const ALL: [Self; 5] = [Self::Raft, Self::Control, Self::Bulk, Self::Replication, Self::Ping];
 
     #[must_use]
     pub const fn limits(self) -> TrafficLimits {
@@ -49,16 +54,17 @@ impl TrafficClass {
                 keep_alive_timeout: Duration::from_millis(2_600),
                 ..Self::Raft.limits()
             },
-            // Pings have their own timeout, and come more often than this also in an idle cluster.
-            Self::Ping => {
-                TrafficLimits { keep_alive_interval: Duration::from_secs(2), ..Self::Raft.limits() }
-            }
-            Self::Raft => TrafficLimits {
+            Self::Raft | Self::Ping => TrafficLimits {
                 message_bytes_max: 64 * MIB as usize,
                 stream_window_bytes: 4 * MIB,
                 connection_window_bytes: 8 * MIB,
-                keep_alive_interval: Duration::from_secs(1),
+                keep_alive_interval: QUIET_INTERVAL,
                 keep_alive_timeout: Duration::from_secs(2),
+            },
+            Self::Replication => TrafficLimits {
+                keep_alive_interval: QUIET_INTERVAL,
+                keep_alive_timeout: Duration::from_millis(3_500),
+                ..Self::Bulk.limits()
             },
             Self::Bulk => TrafficLimits {
                 // A fetch response contains at least one batch, and topics may allow very large batches.

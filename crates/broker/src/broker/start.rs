@@ -84,6 +84,8 @@ impl StartingBroker {
         let shutdown = CancellationToken::new();
         let mut tasks = JoinSet::new();
         tasks.spawn(essential("the maintenance of replicas", Arc::clone(&replicas).run()));
+        let probing = fetchers.clone().probe_streams(replicas.idleness.clone());
+        tasks.spawn(essential("the probes of replication streams", probing));
         let proposing = proposer.run(controller.clone(), shutdown.clone().cancelled_owned());
         tasks.spawn_on(essential("the ISR proposer", proposing), &options.control);
         let loader = MetadataLoader::new(controller.clone(), Arc::clone(&metadata))

@@ -169,8 +169,18 @@ impl LinkMonitor {
     }
 
     async fn next_round(&self, ticks: &mut Interval, last_round: Instant) {
-        self.brokers.idleness.rest_until(last_round + IDLE_PING_INTERVAL).await;
+        if self.brokers.idleness.rest_until(last_round + IDLE_PING_INTERVAL).await {
+            self.close_unused_connections();
+        }
         ticks.tick().await;
+    }
+
+    /// Their keep-alives would be most of an idle broker's work. Calls in progress go on, and the next one connects again.
+    fn close_unused_connections(&self) {
+        for address in self.brokers.other_active().iter().filter_map(|peer| self.brokers.address(peer.0)) {
+            self.brokers.channels.forget(&address, TrafficClass::Control);
+            self.brokers.channels.forget(&address, TrafficClass::Bulk);
+        }
     }
 
     /// Returns when the ping was sent, and how long it took. There is no result if this process was paused meanwhile.

@@ -24,6 +24,7 @@ pub(crate) mod wire;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use foldhash::{HashMap, HashMapExt as _};
 use klamm_replica::{FetchId, FollowerFetch};
@@ -36,6 +37,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::alarms::{Alarm, AlarmCode};
+use crate::idle::Idleness;
 use crate::partition::{FollowerFetches, PartitionHandle};
 use crate::supervision::essential;
 
@@ -44,6 +46,9 @@ pub use peers::MetadataPeers;
 use session::{Session, SessionTask};
 use throttle::{Admission, Throttle};
 use wire::PartitionKey;
+
+/// The longest time for which a stream sends nothing.
+const PROBE_INTERVAL: Duration = Duration::from_millis(400);
 
 /// Information about other brokers for the fetchers, and reports of broken streams.
 pub trait Peers: Send + Sync + fmt::Debug {
@@ -189,6 +194,18 @@ impl ReplicaFetchers {
             tasks.join_all().await;
         }
         self.shared.sessions().by_stream.clear();
+    }
+
+    /// Probes the connections of all streams, unless the cluster is idle. Never completes.
+    pub(crate) async fn probe_streams(self, idleness: Idleness) {
+        loop {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+            idleness.until_awake().await;
+            let sessions: Vec<_> = self.shared.sessions().by_stream.values().cloned().collect();
+            for session in sessions {
+                session.probe();
+            }
+        }
     }
 
     /// An alarm for each leader to which no stream can be opened.

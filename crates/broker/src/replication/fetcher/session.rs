@@ -50,11 +50,19 @@ struct State {
     waker: Option<Waker>,
     /// Since when there has been no stream although fetches wait, and the last reason.
     failure: Option<(Instant, String)>,
+    /// Whether a request is to be sent even if it is empty.
+    wants_probe: bool,
 }
 
 impl Session {
     pub(crate) fn new(leader: BrokerId) -> Self {
-        let state = State { fetches: InFlightFetches::new(), stream: 0, waker: None, failure: None };
+        let state = State {
+            fetches: InFlightFetches::new(),
+            stream: 0,
+            waker: None,
+            failure: None,
+            wants_probe: false,
+        };
         Self { leader, state: Mutex::new(state), has_fetches: Notify::new() }
     }
 
@@ -97,6 +105,13 @@ impl Session {
         if let Some(waker) = waker {
             waker.wake();
         }
+    }
+
+    /// Sends a request, because only sent bytes reveal that a connection is dead.
+    pub(crate) fn probe(&self) {
+        let mut state = self.state();
+        state.wants_probe = true;
+        wake(state);
     }
 
     fn has_held(&self) -> bool {
@@ -172,6 +187,7 @@ impl Stream for Requests {
             return Poll::Ready(None);
         }
         let opening = requests.opening.take();
+        let wants_probe = std::mem::take(&mut state.wants_probe);
         match (state.fetches.take_request(), opening) {
             (Some(mut request), opening) => {
                 drop(state);
@@ -184,6 +200,7 @@ impl Stream for Requests {
             (None, Some(opening)) => {
                 Poll::Ready(Some(pb::FetchRequest { opening: Some(opening), ..Default::default() }))
             }
+            (None, None) if wants_probe => Poll::Ready(Some(pb::FetchRequest::default())),
             (None, None) => {
                 state.waker = Some(task.waker().clone());
                 Poll::Pending
@@ -343,8 +360,8 @@ impl SessionTask {
         let Context { identity, config, channels, peers, .. } = &*self.context;
         let leader = self.session.leader;
         let address = peers.replication_address(leader).ok_or(StreamError::NoAddress)?;
-        let limit = TrafficClass::Bulk.limits().message_bytes_max;
-        let mut client = ReplicationClient::new(channels.channel(&address, TrafficClass::Bulk)?)
+        let limit = TrafficClass::Replication.limits().message_bytes_max;
+        let mut client = ReplicationClient::new(channels.channel(&address, TrafficClass::Replication)?)
             .max_decoding_message_size(limit)
             .max_encoding_message_size(limit);
         let opening = pb::FetchSessionOpening {
@@ -359,7 +376,7 @@ impl SessionTask {
             Ok(Err(status)) => Err(StreamError::NotOpened(RpcError::from(status))),
             Err(_) => {
                 // The connection may lead nowhere.
-                channels.forget(&address, TrafficClass::Bulk);
+                channels.forget(&address, TrafficClass::Replication);
                 Err(StreamError::OpeningTimedOut)
             }
         }
