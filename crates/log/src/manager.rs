@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use klamm_types::{BrokerEpoch, BrokerId, DurationCounts, Offset, Timestamp, TopicId, TopicPartition};
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -113,6 +114,8 @@ struct ManagedDir {
     flusher: Flusher,
     journal: Arc<Journal>,
     schedule: Mutex<Schedule>,
+    /// How many logs it has. Counting them for each new log would make the creation of many quadratic.
+    log_count: AtomicUsize,
     /// Partitions that have a directory here and no open log. Their files and their checkpoint entries are left
     /// unchanged.
     unopened: BTreeSet<TopicPartition>,
@@ -240,6 +243,7 @@ impl LogManager {
             let _ = deletion::remove_dir_all(self.fs.as_ref(), &path);
         })?;
         log.use_journal(&managed.journal);
+        managed.log_count.fetch_add(1, Ordering::Relaxed);
         let mut logs = self.logs.write();
         logs.insert(partition.clone(), Arc::clone(&log));
         Ok(log)
@@ -282,17 +286,18 @@ impl LogManager {
     }
 
     fn dir_for_new(&self) -> Result<&ManagedDir, ManagerError> {
-        let logs = self.logs.read();
-        let used = |managed: &&ManagedDir| {
-            logs.values().filter(|log| Arc::ptr_eq(log.log_dir(), &managed.dir)).count()
+        let in_service = self.dirs.iter().filter(|managed| managed.dir.check().is_ok());
+        let rank = |ManagedDir { dir, log_count, .. }: &&ManagedDir| {
+            (dir.is_avoided(), dir.is_cordoned(), log_count.load(Ordering::Relaxed))
         };
-        let mut in_service = self.dirs.iter().filter(|managed| managed.dir.check().is_ok());
-        let managed = match self.dirs.len() {
-            1 => in_service.next(),
-            _ => in_service
-                .min_by_key(|managed| (managed.dir.is_avoided(), managed.dir.is_cordoned(), used(managed))),
-        };
-        managed.ok_or(ManagerError::NoDirectory)
+        in_service.min_by_key(rank).ok_or(ManagerError::NoDirectory)
+    }
+
+    /// Called when `log` leaves its directory.
+    fn count_out(&self, log: &Log) {
+        if let Some(managed) = self.managed(log.log_dir()) {
+            managed.log_count.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 
     /// Flushes and closes all logs, and writes a clean-shutdown marker with `broker_epoch` to each directory without

@@ -67,6 +67,7 @@ impl LogManager {
         dir.check().map_err(LogError::Offline)?;
         let path = log.mark_deleted(&name_out_of_the_way(partition, ending)).map_err(LogError::Storage)?;
         self.logs.write().remove(partition);
+        self.count_out(&log);
         taken(&log, path);
         // The directory's checkpoints still have the partition until the next tick. That is safe: a start ignores
         // partitions with a renamed directory, and the entries are removed before a partition of the same name is created.

@@ -98,6 +98,8 @@ impl LogManager {
     fn adopt_copy(&self, log: &Log, target: &ManagedDir) {
         let all: Vec<_> = self.dirs.iter().map(|managed| Arc::clone(&managed.dir)).collect();
         let index = all.iter().take_while(|dir| !Arc::ptr_eq(dir, &target.dir)).count();
+        self.count_out(log);
+        target.log_count.fetch_add(1, Ordering::Relaxed);
         // The path first, or a reader could open an old file again.
         log.dir.move_to(&all, index);
         for segment in log.segments().iter() {

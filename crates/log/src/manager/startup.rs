@@ -246,6 +246,7 @@ impl LogManager {
             flusher,
             journal,
             schedule,
+            log_count: logs.len().into(),
             unopened,
             switching: Mutex::default(),
             points_lost,
