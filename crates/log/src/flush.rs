@@ -18,7 +18,7 @@ use std::time::Duration;
 use klamm_types::{Offset, Timestamp, mutant};
 
 use crate::disk::checkpoint::{LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, render_topic_id, write_epochs};
-use crate::disk::fs::{put_file, write_file};
+use crate::disk::fs::{overwrite_file, put_file, write_file};
 use crate::disk::log_dir::FailOnPanic;
 use crate::disk::names::{FileKind, segment_file_name};
 use crate::error::{Describe as _, LogError};
@@ -198,11 +198,12 @@ impl LogFlusher<'_> {
             write_epochs(self.dir.fs(), &self.dir.file(LEADER_EPOCH_FILE), &epochs)?;
             self.flush.set_stored_epoch(&epochs);
         }
-        if let (true, Some(id)) = (work.created, self.topic_id) {
+        if let (Some(created), Some(id)) = (work.created, self.topic_id) {
             let path = self.dir.file(PARTITION_METADATA_FILE);
             let has_list = self.flush.segment_list.lock().is_expected;
             let text = render_topic_id(id, self.dir.partition.partition, has_list);
-            put_file(self.dir.fs(), &path, text.as_bytes()).describe("replace", &path)?;
+            let store = if created.is_id_fresh && !has_list { overwrite_file } else { put_file };
+            store(self.dir.fs(), &path, text.as_bytes()).describe("replace", &path)?;
         }
         let mut postponed = Vec::new();
         for sealed in &work.sealed {
@@ -217,11 +218,11 @@ impl LogFlusher<'_> {
         // The first flush of a segment also makes its file name durable. (Sealed segments that were never flushed are
         // after the flushed end, too.)
         let new_segment = self.flushed_end_offset() <= active.base_offset();
-        if new_segment || work.created || work.epochs_changed {
+        if new_segment || work.created.is_some() || work.epochs_changed {
             self.dir.sync()?;
         }
-        if work.created {
-            self.dir.sync_parent()?;
+        if let Some(created) = work.created {
+            self.dir.sync_parent_since(created.parent_syncs)?;
         }
         Ok(postponed)
     }
@@ -238,7 +239,7 @@ impl LogFlusher<'_> {
         unflushed.sealed.extend(newer.sealed);
         unflushed.snapshots.extend(newer.snapshots);
         unflushed.epochs_changed |= newer.epochs_changed;
-        unflushed.created |= newer.created;
+        unflushed.created = unflushed.created.or(newer.created);
         error
     }
 

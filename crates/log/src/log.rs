@@ -9,7 +9,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::config::LogConfig;
 use crate::disk::partition_dir::PartitionDir;
-use crate::flush::state::FlushState;
+use crate::flush::state::{Creation, FlushState};
 use crate::producers::{ProducerEntry, Producers};
 use crate::read::offsets::{DamagedRange, Offsets};
 use crate::read::reader::LogReader;
@@ -81,9 +81,8 @@ impl Default for ProducerLimits {
 /// The result of recovery, from which a log is created when it is opened.
 pub(crate) struct RecoveredState {
     pub(crate) dir: Arc<PartitionDir>,
-    /// The topic's id, and whether the directory was just made for it.
     pub(crate) topic_id: Option<TopicId>,
-    pub(crate) created: bool,
+    pub(crate) created: Option<Creation>,
     pub(crate) config: Arc<LogConfig>,
     pub(crate) segments: Vec<Arc<Segment>>,
     pub(crate) active: ActiveSegment,

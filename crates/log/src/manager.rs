@@ -35,6 +35,9 @@ pub use startup::{DirContent, DirStart, METADATA_DIR, StartReport, make_log_dir}
 use deletion::DeletedDir;
 use housekeeping::Schedule;
 
+/// In a directory with more logs, the files that only Kafka needs would delay the shutdown.
+const COMPLETED_LOGS_MAX: usize = 10_000;
+
 /// The settings of a [`LogManager`].
 #[derive(Clone, Debug)]
 pub struct ManagerOptions {
@@ -324,8 +327,13 @@ impl LogManager {
     fn close_dir(&self, managed: &ManagedDir, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
         managed.dir.check()?;
         let mut result = Ok(());
-        for log in self.logs_in(&managed.dir) {
+        let logs = self.logs_in(&managed.dir);
+        for log in &logs {
             let released = log.release();
+            if released.is_ok() && logs.len() <= COMPLETED_LOGS_MAX {
+                // The next start does without them, and removes a torn snapshot.
+                _ = log.write_optional_files();
+            }
             result = result.and(released);
         }
         let written = self.write_checkpoints(managed);

@@ -27,14 +27,10 @@ use crate::damage::segment_list::{SegmentList, StoredList};
 use crate::damage::{
     FoundList, Freshness, Repairer, SegmentFiles, StoredStarts, restore_first_segment, set_aside,
 };
-use crate::disk::checkpoint::{
-    LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, check_partition, expects_segment_list, read_topic_id,
-    render_topic_id, write_epochs,
-};
-use crate::disk::fs::write_file;
+use crate::disk::checkpoint::{LEADER_EPOCH_FILE, write_epochs};
 use crate::disk::log_dir::{LogDir, OffsetKind};
 use crate::disk::partition_dir::PartitionDir;
-use crate::error::{Describe as _, LogError};
+use crate::error::LogError;
 use crate::log::{Log, ProducerLimits, RecoveredState};
 use crate::producers::{Producers, rebuild_producers};
 use crate::read::offsets::{DamagedRange, Offsets};
@@ -46,10 +42,12 @@ use crate::tiered::local_start::FoundStart;
 use crate::write::active_segment::ActiveSegment;
 
 mod epochs;
+mod identity;
 pub(crate) mod names;
 mod start;
 mod tail;
 
+use identity::{Identity, identify};
 use names::{ListedSegment, Listing};
 use start::Start;
 pub(crate) use tail::seal_times;
@@ -126,14 +124,13 @@ impl Log {
         let dir = PartitionDir::new(Arc::clone(&options.log_dir), options.partition.clone());
         // Nothing of a log that was never checkpointed is known to be durable, not even its directory.
         let is_new = options.flush_point.offset() == Offset::ZERO;
-        let topic_id = identify(&dir, options.topic_id, is_new)?;
+        let Identity { topic_id, created, is_list_expected } = identify(&dir, options.topic_id, is_new)?;
         let mut report = RecoveryReport::default();
-        let is_list_expected = expects_segment_list(dir.fs(), &dir.file(PARTITION_METADATA_FILE))?;
         let (listing, list, found) = list_files(&dir, &options, (topic_id, is_list_expected), &mut report)?;
         let tail = tail::pass(&dir, &options, &listing, &mut report)?;
         let start = Start::settle(&options, found, tail.segments[0].base_offset()..tail.log_end)?;
         let log_start = start.log_start;
-        let (epochs, epochs_changed) = epochs::pass(&dir, &tail, log_start, start.stored.as_ref())?;
+        let (epochs, epochs_changed) = epochs::pass(&tail, log_start, start.stored.as_ref())?;
         let mut producers = Producers::new(options.producers.count_max);
         let listed = listing.snapshots.len();
         let durable_end = options.flush_point.offset().min(tail.log_end).max(start.trimmed_end);
@@ -156,13 +153,13 @@ impl Log {
         }
         // Sync the removal: a snapshot of lost batches must not reappear after new batches were written at these
         // offsets.
-        sync_changes(&dir, &tail.touched, epochs_changed || report.removed_files > 0 || snapshots_removed)?;
+        sync_changes(&dir, &tail, epochs_changed || report.removed_files > 0 || snapshots_removed)?;
         let high_watermark = options.high_watermark.clamp(log_start.max(start.trimmed_end), tail.log_end);
         producers.on_high_watermark(high_watermark);
         let log = Self::assemble(RecoveredState {
             dir,
             topic_id,
-            created: is_new,
+            created,
             config: options.config,
             segments: tail.segments,
             active: tail.active,
@@ -192,13 +189,16 @@ impl Log {
     }
 }
 
-/// Makes the `touched` segments durable, and the names in the directory if anything has changed.
-fn sync_changes(dir: &PartitionDir, touched: &[Arc<Segment>], names_changed: bool) -> Result<(), LogError> {
-    for segment in touched {
-        segment.spill_indexes()?;
+/// Makes the touched segments durable, and the names in the directory if anything has changed.
+fn sync_changes(dir: &PartitionDir, tail: &tail::Tail, names_changed: bool) -> Result<(), LogError> {
+    for segment in &tail.touched {
+        match tail.segments.last().is_some_and(|active| Arc::ptr_eq(active, segment)) {
+            true => segment.spill_used_indexes()?,
+            false => segment.spill_indexes()?,
+        }
         segment.sync(true)?;
     }
-    if names_changed || !touched.is_empty() {
+    if names_changed || !tail.touched.is_empty() {
         dir.sync()?;
     }
     Ok(())
@@ -210,7 +210,7 @@ fn finish_opening(log: &Log, list: FoundList, replayed_from: Offset, is_new: boo
     match list {
         FoundList::Sound(list) => {
             listed_end = list.flushed_end();
-            log.flush.segment_list.lock().content = Some(list.clone());
+            log.flush.segment_list.lock().content = Some(Box::new(list.clone()));
             Repairer(log).compare_with(&list)?;
         }
         FoundList::Lost => Repairer(log).examine_without_list()?,
@@ -274,32 +274,6 @@ fn list_files(
         listing.segments.insert(0, ListedSegment { base_offset, size: 0, indexed: true });
     }
     Ok((listing, list, found))
-}
-
-/// Makes sure that the directory exists and belongs to the topic. Returns the topic's id, if known. The log's first
-/// flush makes new files durable.
-fn identify(dir: &PartitionDir, wanted: Option<TopicId>, is_new: bool) -> Result<Option<TopicId>, LogError> {
-    let path = dir.path();
-    dir.fs().create_dir_all(&path).describe("create", &path)?;
-    let metadata = path.join(PARTITION_METADATA_FILE);
-    let found = match read_topic_id(dir.fs(), &metadata) {
-        // A torn write: any file of a log that was never flushed may be incomplete.
-        Err(LogError::Damaged { .. }) if is_new => None,
-        read => read?,
-    };
-    check_partition(dir.fs(), &metadata, dir.partition.partition)?;
-    match (wanted, found) {
-        (Some(wanted), Some(found)) if wanted != found => Err(LogError::Damaged {
-            path: metadata,
-            reason: format!("it belongs to topic {found}, not {wanted}"),
-        }),
-        (Some(wanted), None) => {
-            let text = render_topic_id(wanted, dir.partition.partition, false);
-            write_file(dir.fs(), &metadata, text.as_bytes()).describe("write", &metadata)?;
-            Ok(Some(wanted))
-        }
-        (_, found) => Ok(found),
-    }
 }
 
 /// Removes the producer snapshots after `end`: their batches may be lost, or must be replayed for the transaction
@@ -367,7 +341,7 @@ mod tests {
     use klamm_types::{BrokerId, PartitionId, TopicName};
 
     use super::*;
-    use crate::fs::MemoryFs;
+    use crate::fs::{MemoryFs, write_file};
     use crate::{LogManager, ManagerOptions};
 
     #[test]

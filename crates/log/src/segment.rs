@@ -445,6 +445,22 @@ impl Segment {
         self.txns.spill()
     }
 
+    /// The same for the active segment, which needs no index files before its first entries: recovery reads it anyway.
+    pub(crate) fn spill_used_indexes(&self) -> Result<(), StorageError> {
+        self.offsets.spill_if_used()?;
+        self.times.spill_if_used()?;
+        self.txns.spill()
+    }
+
+    /// The same, and creates the offset index, which costs no sync: Kafka reports a segment without one as damaged.
+    /// Returns the number of its entries.
+    pub(crate) fn spill_for_checkpoint(&self) -> Result<u32, StorageError> {
+        self.offsets.spill()?;
+        self.times.spill_if_used()?;
+        self.txns.spill()?;
+        self.offsets.len()
+    }
+
     /// Makes the batches durable, and with `indexes` also what the index files hold.
     pub(crate) fn sync(&self, indexes: bool) -> Result<(), StorageError> {
         self.log.sync()?;

@@ -5,7 +5,10 @@ use std::sync::atomic::Ordering;
 
 use klamm_types::{Offset, Timestamp};
 
-use crate::error::{LogError, StorageError};
+use crate::damage::Repairer;
+use crate::disk::fs::write_file;
+use crate::disk::names::{FileKind, segment_file_name};
+use crate::error::{Describe as _, LogError, StorageError};
 use crate::log::Log;
 use crate::producers::snapshot;
 use crate::read::offsets::Offsets;
@@ -37,8 +40,8 @@ impl Log {
         if active.log().exists().is_ok_and(|exists| !exists) {
             active.condition.suspect();
         }
-        match active.spill_indexes() {
-            Ok(()) => {}
+        let is_unindexed = match active.spill_for_checkpoint() {
+            Ok(entries) => entries == 0,
             // The indexes did not fit on the disk: the records are flushed, but the recovery point stays.
             Err(error) if error.is_full() => {
                 drop(writer);
@@ -46,14 +49,24 @@ impl Log {
                 return Ok(self.recovery_point());
             }
             Err(error) => return Err(self.dir.log_dir().fail(error).into()),
-        }
-        let bytes = snapshot::encode(&writer.state.producers);
+        };
+        // Recovery reads all batches of such a log, and a snapshot would tell it nothing else.
+        let is_small = is_unindexed && active.base_offset() == Offset::ZERO;
+        let before = writer.state.stray_snapshot;
+        let needs_no_snapshot = is_small && before.is_none() && writer.state.producers.is_empty();
         writer.state.bytes_since_checkpoint = 0;
         let truncations = self.truncations();
-        let before = writer.state.stray_snapshot.replace(end);
-        self.flush.lock().add_snapshot(end, bytes.into());
+        if !needs_no_snapshot {
+            writer.state.stray_snapshot = Some(end);
+            let bytes = snapshot::encode(&writer.state.producers);
+            self.flush.lock().add_snapshot(end, bytes.into());
+        }
         drop(writer);
         self.flush()?;
+        if needs_no_snapshot {
+            // A flush updates the list only together with a snapshot or a roll.
+            Repairer(self).store_segment_list()?;
+        }
         if !self.flush.lock().sealed.is_empty() {
             // The disk had no room for an index of a sealed segment (or one was sealed just now): recovery must
             // still look there.
@@ -75,6 +88,25 @@ impl Log {
         Offsets::store(&self.offsets.recovery_point, point);
         self.remove_stray_snapshot(before.filter(|before| *before < end))?;
         Ok(point)
+    }
+
+    /// Writes the empty indexes and the snapshot that checkpoints and recovery have left out, without syncing them. Only
+    /// Kafka expects them after a clean shutdown. The log must be checkpointed, and must not be used afterwards.
+    pub(crate) fn write_optional_files(&self) -> Result<(), StorageError> {
+        let writer = self.writer();
+        let active = self.active_segment();
+        if !active.log().exists()? {
+            return Ok(());
+        }
+        let spilled = active.spill_indexes();
+        active.close_files();
+        spilled?;
+        if active.base_offset() > Offset::ZERO || active.size() == 0 || writer.state.stray_snapshot.is_some()
+        {
+            return Ok(());
+        }
+        let path = self.dir.file(&segment_file_name(self.log_end_offset(), FileKind::Snapshot));
+        write_file(self.dir.fs(), &path, &snapshot::encode(&writer.state.producers)).describe("write", &path)
     }
 
     /// Whether so many bytes were appended since the last checkpoint that recovery would take long.

@@ -63,8 +63,8 @@ pub(crate) struct SegmentList {
 /// The state of the file.
 #[derive(Debug, Default)]
 pub(crate) struct StoredList {
-    /// `None` if there is no valid file.
-    pub(crate) content: Option<SegmentList>,
+    /// `None` if there is no valid file, as in most logs of a large node.
+    pub(crate) content: Option<Box<SegmentList>>,
     /// Whether `partition.metadata` says that there is one.
     pub(crate) is_expected: bool,
 }
@@ -72,7 +72,7 @@ pub(crate) struct StoredList {
 impl StoredList {
     fn is_current(&self, list: &SegmentList) -> bool {
         match &self.content {
-            Some(content) => content == list,
+            Some(content) => **content == *list,
             // Most logs of a large node have one segment and need no file.
             None => !self.is_expected && *list == SegmentList { owner: list.owner, ..SegmentList::default() },
         }
@@ -234,7 +234,7 @@ impl LogFlusher<'_> {
         };
         match list.and_then(put) {
             Ok(list) => {
-                stored.content = Some(list);
+                stored.content = Some(Box::new(list));
                 self.expect_list(&mut stored)?;
             }
             // Retention must work on a full disk, and the old list would report its deletions as losses.

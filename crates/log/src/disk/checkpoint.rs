@@ -27,5 +27,8 @@ pub use epochs::{LEADER_EPOCH_FILE, read_epochs, write_epochs};
 pub use meta_properties::MetaProperties;
 pub use offsets::OffsetCheckpoint;
 pub use partition_metadata::{PARTITION_METADATA_FILE, read_topic_id};
-pub(crate) use partition_metadata::{check_partition, expects_segment_list, render_topic_id};
+pub(crate) use partition_metadata::{
+    check_partition, expects_segment_list, names_segment_list, parse_topic_id, render_topic_id,
+};
 pub(crate) use siblings::Siblings;
+pub(crate) use table::read_text;

@@ -275,6 +275,14 @@ pub fn write_file(fs: &dyn LogFs, path: &Path, bytes: &[u8]) -> io::Result<()> {
     write_all_at(file.as_ref(), bytes, 0)
 }
 
+/// Writes `bytes` over a small file that has the same ones, and syncs it. A sync alone might not report that the system
+/// has lost the first write. Unlike [`put_file`], it creates no second file.
+pub(crate) fn overwrite_file(fs: &dyn LogFs, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let file = fs.open(path, OpenMode::Create)?;
+    write_all_at(file.as_ref(), bytes, 0)?;
+    file.sync_data()
+}
+
 /// Replaces a small file so that after a crash it has either the old or the new content: writes `<path>.tmp`, syncs
 /// it, renames it over `path`, syncs the directory.
 ///

@@ -3,7 +3,7 @@
 mod offsets;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -40,6 +40,9 @@ pub struct LogDir {
     listener: OnceLock<FailureListener>,
     is_avoided: AtomicBool,
     is_cordoned: AtomicBool,
+    /// Syncs of its names are numbered from 1: the last one that has begun, and the highest that has succeeded.
+    last_begun_sync: AtomicU64,
+    last_done_sync: AtomicU64,
     recovery_points: Mutex<Stored>,
     high_watermarks: Mutex<Stored>,
     log_starts: Mutex<Stored>,
@@ -84,6 +87,8 @@ impl LogDir {
             listener: OnceLock::new(),
             is_avoided: AtomicBool::new(false),
             is_cordoned: AtomicBool::new(false),
+            last_begun_sync: AtomicU64::new(0),
+            last_done_sync: AtomicU64::new(0),
             recovery_points: Mutex::default(),
             high_watermarks: Mutex::default(),
             log_starts: Mutex::default(),
@@ -136,7 +141,20 @@ impl LogDir {
 
     /// Makes the names in this directory durable. A failure ends its service.
     pub(crate) fn sync(&self) -> Result<(), StorageError> {
-        self.fail_on_error(self.fs.sync_dir(&self.path).describe("sync", &self.path))
+        let number = self.last_begun_sync.fetch_add(1, Ordering::SeqCst) + 1;
+        self.fail_on_error(self.fs.sync_dir(&self.path).describe("sync", &self.path))?;
+        self.last_done_sync.fetch_max(number, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// How many calls of [`sync`](Self::sync) have begun.
+    pub(crate) fn syncs_begun(&self) -> u64 {
+        self.last_begun_sync.load(Ordering::SeqCst)
+    }
+
+    /// Whether a sync has succeeded that is not among the first `begun`.
+    pub(crate) fn has_synced_since(&self, begun: u64) -> bool {
+        self.last_done_sync.load(Ordering::SeqCst) > begun
     }
 
     /// Sets whether the disk is hung or slow. It then gets no new logs, and work for other directories leaves it alone.

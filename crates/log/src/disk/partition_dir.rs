@@ -89,6 +89,13 @@ impl PartitionDir {
         self.log_dir().sync()
     }
 
+    /// The same for a name that existed when `begun` syncs of the log directory had begun. Any later one has covered it,
+    /// so the partitions of a new topic share one.
+    pub(crate) fn sync_parent_since(&self, begun: u64) -> Result<(), StorageError> {
+        let is_durable = self.moved_to.get().is_none() && self.opened_in.has_synced_since(begun);
+        if is_durable { Ok(()) } else { self.sync_parent() }
+    }
+
     /// Whether the partition has been deleted. Its files may disappear at any time.
     pub(crate) fn is_deleted(&self) -> bool {
         self.deleted.load(Ordering::Acquire)

@@ -27,7 +27,16 @@ pub(crate) struct Unflushed {
     /// The leader epochs changed since they were last written.
     pub(crate) epochs_changed: bool,
     /// The log is new: its directory and its topic id are not durable yet.
-    pub(crate) created: bool,
+    pub(crate) created: Option<Creation>,
+}
+
+/// How a new log came into being.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Creation {
+    /// How many syncs of the log directory had begun when it had the partition's name.
+    pub(crate) parent_syncs: u64,
+    /// This process has written `partition.metadata`, so no version of it is durable that a rewrite could tear.
+    pub(crate) is_id_fresh: bool,
 }
 
 impl Unflushed {
@@ -38,13 +47,13 @@ impl Unflushed {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.is_blank() && !self.created
+        self.is_blank() && self.created.is_none()
     }
 
     /// Whether records are durable only with this work. New leader epochs may wait for a checkpoint, because recovery
     /// finds them in the batches after the recovery point.
     pub(crate) fn is_urgent(&self) -> bool {
-        !self.sealed.is_empty() || !self.snapshots.is_empty() || self.created
+        !self.sealed.is_empty() || !self.snapshots.is_empty() || self.created.is_some()
     }
 
     /// Whether there is nothing to do but to make the log's existence durable.

@@ -6,8 +6,7 @@
 
 use klamm_types::{EpochEntry, LeaderEpochCache, Offset};
 
-use super::tail::{EpochRun, Tail, stored};
-use crate::disk::partition_dir::PartitionDir;
+use super::tail::{EpochRun, Tail};
 use crate::error::{Describe as _, LogError};
 use crate::segment::floor_segment;
 use crate::segment::scan::{BatchScanner, Scanned, Sound};
@@ -15,13 +14,12 @@ use crate::tiered::local_start::LocalStart;
 
 /// Reads the leader epochs and makes them consistent with the log. Returns whether the file must be written.
 pub(super) fn pass(
-    dir: &PartitionDir,
     tail: &Tail,
     log_start: Offset,
     local_start: Option<&LocalStart>,
 ) -> Result<(LeaderEpochCache, bool), LogError> {
-    let stored = stored(dir)?;
-    let entries = stored.as_ref().map_or(&[][..], LeaderEpochCache::entries);
+    let stored = tail.stored_epochs.as_ref();
+    let entries = stored.map_or(&[][..], LeaderEpochCache::entries);
     let credible: Vec<_> = entries.iter().copied().filter(|entry| is_credible(entry, tail)).collect();
     // Read batches below the recovered tail only if the file does not cover them.
     let known_from = credible.first().map_or(tail.log_end, |entry| entry.start_offset);
@@ -40,7 +38,7 @@ pub(super) fn pass(
         epochs = local_start.continued_by(&epochs);
     }
     epochs.truncate_from_start(log_start);
-    let changed = stored.as_ref() != Some(&epochs);
+    let changed = stored != Some(&epochs);
     Ok((epochs, changed))
 }
 

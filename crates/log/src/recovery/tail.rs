@@ -58,6 +58,8 @@ pub(super) struct Tail {
     pub(super) txns_lost_from: Option<Offset>,
     /// Segments that begin below this offset may have gaps after the flush point.
     pub(super) sparse_end: Offset,
+    /// `None` if their file is invalid.
+    pub(super) stored_epochs: Option<LeaderEpochCache>,
 }
 
 pub(super) fn pass(
@@ -101,7 +103,17 @@ pub(super) fn pass(
     let foreign = epochs.iter().find(|run| run.contradicts(stored_epochs.as_ref()));
     let foreign_batch = foreign.map(|run| run.entry.start_offset).filter(|start| *start < flush_point);
     epochs.retain(|run| !run.is_stray(stored_epochs.as_ref(), flush_point));
-    Ok(Tail { segments: kept, active, log_end, epochs, foreign_batch, touched, txns_lost_from, sparse_end })
+    Ok(Tail {
+        segments: kept,
+        active,
+        log_end,
+        epochs,
+        foreign_batch,
+        touched,
+        txns_lost_from,
+        sparse_end,
+        stored_epochs,
+    })
 }
 
 /// Disks write and lose no less than this at a time.
@@ -465,7 +477,7 @@ pub(crate) fn seal_times(segment: &Segment, active: &ActiveSegment) -> Result<()
 }
 
 /// The stored leader epochs; `None` if the file is missing or invalid.
-pub(super) fn stored(dir: &PartitionDir) -> Result<Option<LeaderEpochCache>, LogError> {
+fn stored(dir: &PartitionDir) -> Result<Option<LeaderEpochCache>, LogError> {
     match read_epochs(dir.fs(), &dir.file(LEADER_EPOCH_FILE)) {
         Ok(stored) => Ok(Some(stored)),
         Err(LogError::Damaged { .. }) => Ok(None),

@@ -139,6 +139,12 @@ impl<E: IndexEntry> Index<E> {
         Ok(())
     }
 
+    /// Like [`spill`](Self::spill), but creates no file for an index without entries.
+    pub(crate) fn spill_if_used(&self) -> Result<(), StorageError> {
+        // A file of an earlier segment with this name must be emptied.
+        if self.len()? == 0 && !self.file.exists()? { Ok(()) } else { self.spill() }
+    }
+
     /// The last entry for which `wanted` is true. `wanted` must be true for a prefix of the entries only.
     pub(crate) fn floor(&self, wanted: impl Fn(&E) -> bool) -> Result<Option<E>, StorageError> {
         Ok(self.search(wanted)?.1)

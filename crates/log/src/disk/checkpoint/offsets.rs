@@ -24,7 +24,7 @@ impl OffsetCheckpoint {
         let (checksums, rows): (Vec<_>, Vec<_>) =
             rows.partition(|(tp, _)| tp.partition == CHECKSUM_PARTITION);
         let read = Self(rows.into_iter().collect());
-        match checksums.iter().all(|(_, checksum)| checksum.0 == i64::from(read.checksum())) {
+        match checksums.iter().all(|(_, stored)| stored.0 == i64::from(checksum(read.rows()))) {
             true => Ok(read),
             false => {
                 Err(LogError::Damaged { path: path.to_owned(), reason: "its checksum is wrong".to_owned() })
@@ -46,7 +46,8 @@ impl OffsetCheckpoint {
     pub(crate) fn write_checked(&self, fs: &dyn LogFs, path: &Path) -> Result<(), LogError> {
         let mut rows: Vec<_> = self.rows().collect();
         if !rows.is_empty() {
-            rows.push(format!("checksum {CHECKSUM_PARTITION} {}", self.checksum()));
+            let checksum = checksum(&rows);
+            rows.push(format!("checksum {CHECKSUM_PARTITION} {checksum}"));
         }
         let text = table::render(rows.into_iter());
         Ok(replace_file(fs, path, text.as_bytes()).describe("replace", path)?)
@@ -55,10 +56,10 @@ impl OffsetCheckpoint {
     fn rows(&self) -> impl ExactSizeIterator<Item = String> {
         self.0.iter().map(|(tp, offset)| format!("{} {} {offset}", tp.topic, tp.partition))
     }
+}
 
-    fn checksum(&self) -> u32 {
-        self.rows().fold(0, |crc, row| crc32c::crc32c_append(crc, row.as_bytes()))
-    }
+fn checksum(rows: impl IntoIterator<Item = impl AsRef<str>>) -> u32 {
+    rows.into_iter().fold(0, |crc, row| crc32c::crc32c_append(crc, row.as_ref().as_bytes()))
 }
 
 fn parse_row(line: &str) -> Option<(TopicPartition, Offset)> {

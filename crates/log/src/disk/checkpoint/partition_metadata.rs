@@ -16,7 +16,11 @@ const SEGMENT_LIST_LINE: &str = "segment_list: true\n";
 
 /// Reads `path`; `None` if there is no such file.
 pub fn read_topic_id(fs: &dyn LogFs, path: &Path) -> Result<Option<TopicId>, LogError> {
-    let Some(text) = read_text(fs, path)? else { return Ok(None) };
+    read_text(fs, path)?.map(|text| parse_topic_id(&text, path)).transpose()
+}
+
+/// The topic's id in `text`, which is that of the file at `path`.
+pub(crate) fn parse_topic_id(text: &str, path: &Path) -> Result<TopicId, LogError> {
     let damaged = |reason: String| LogError::Damaged { path: path.to_owned(), reason };
     let mut lines = text.lines();
     if lines.next() != Some("version: 0") {
@@ -36,21 +40,17 @@ pub fn read_topic_id(fs: &dyn LogFs, path: &Path) -> Result<Option<TopicId>, Log
         ));
     }
     match id.parse() {
-        Ok(id) if id != TopicId::ZERO => Ok(Some(id)),
+        Ok(id) if id != TopicId::ZERO => Ok(id),
         Ok(_) => Err(damaged("the topic id is zero".to_owned())),
         Err(e) => Err(damaged(e.to_string())),
     }
 }
 
-/// Fails if the file at `path` was written for another partition. Kafka and older versions write no index.
-pub(crate) fn check_partition(fs: &dyn LogFs, path: &Path, partition: PartitionId) -> Result<(), LogError> {
-    let text = match read_text(fs, path) {
-        Err(LogError::Damaged { .. }) => None,
-        read => read?,
-    };
+/// Fails if `text`, that of the file at `path`, was written for another partition. Kafka and older versions write no index.
+pub(crate) fn check_partition(text: &str, path: &Path, partition: PartitionId) -> Result<(), LogError> {
     // Only a complete line counts: the first write of the file may be torn.
     let index = |line: &str| line.strip_prefix("partition: ")?.strip_suffix('\n')?.parse().ok();
-    match text.and_then(|text| text.split_inclusive('\n').nth(2).and_then(index)).map(PartitionId) {
+    match text.split_inclusive('\n').nth(2).and_then(index).map(PartitionId) {
         Some(found) if found != partition => Err(LogError::Damaged {
             path: path.to_owned(),
             reason: format!("it is a copy of partition {found}; move the directory away and start again"),
@@ -63,8 +63,13 @@ pub(crate) fn check_partition(fs: &dyn LogFs, path: &Path, partition: PartitionI
 pub(crate) fn expects_segment_list(fs: &dyn LogFs, path: &Path) -> Result<bool, LogError> {
     match read_text(fs, path) {
         Err(LogError::Damaged { .. }) => Ok(false),
-        read => Ok(read?.is_some_and(|text| text.ends_with(SEGMENT_LIST_LINE))),
+        read => Ok(read?.is_some_and(|text| names_segment_list(&text))),
     }
+}
+
+/// The same for the text of the file.
+pub(crate) fn names_segment_list(text: &str) -> bool {
+    text.ends_with(SEGMENT_LIST_LINE)
 }
 
 /// The content of the file. Kafka reads only the first two lines (`PartitionMetadataReadBuffer`).

@@ -48,7 +48,7 @@ pub(super) fn render(rows: impl ExactSizeIterator<Item = String>) -> String {
 }
 
 /// A small text file, or `None` if there is none.
-pub(super) fn read_text(fs: &dyn LogFs, path: &Path) -> Result<Option<String>, LogError> {
+pub(crate) fn read_text(fs: &dyn LogFs, path: &Path) -> Result<Option<String>, LogError> {
     let bytes = match read_file(fs, path, FILE_LEN_MAX) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read.describe("read", path)?,
