@@ -114,7 +114,10 @@ impl<'a> ReplicationControl<'a> {
     ) {
         let image = draft.image().clone();
         let control = ReplicationControl::new(&image, config);
-        for located in control.partitions() {
+        // Many records take several entries. Until its record, a partition that the broker leads serves no client at all.
+        let is_led = |located: &Located<'_>| located.registration.leader == Some(broker);
+        let others = control.partitions().filter(|located| !is_led(located));
+        for located in control.partitions().filter(is_led).chain(others) {
             let in_isr = located.registration.isr.contains(&broker);
             let untrusted = loss != Loss::Nothing && located.registration.elr.contains(&broker);
             if !in_isr && !untrusted {

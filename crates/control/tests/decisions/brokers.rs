@@ -533,3 +533,16 @@ fn a_large_fence_is_split_into_entries_that_can_stand_alone() {
     assert_eq!(cluster.log.len(), log + 3);
     assert_eq!(epoch.0, cluster.image.provenance.last_offset.0, "the entry that carries the registration");
 }
+
+#[test]
+fn partitions_that_lose_their_leader_change_first() {
+    let mut cluster = Cluster::new(2);
+    cluster.topic("t", 1, &[&[2, 1], &[1, 2], &[2, 1], &[1, 2]]);
+    let fenced = ClusterControl::new(&cluster.image, &cluster.config, cluster.next_offset(), cluster.now)
+        .fence(&cluster.liveness, b(1));
+    let changed = fenced.records.iter().filter_map(|record| match record {
+        MetadataRecord::PartitionChanged(change) => Some(change.partition.0),
+        _ => None,
+    });
+    assert_eq!(changed.collect::<Vec<_>>(), [1, 3, 0, 2]);
+}
