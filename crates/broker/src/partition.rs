@@ -35,7 +35,7 @@ mod takeover;
 mod timers;
 mod waiters;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -45,8 +45,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use klamm_log::{FlushListener, FlushQueue, Log};
 use klamm_replica::{
-    BrokerStates, DeletionId, Durability, Effect, Effects, Event, FetchGate, LogPosition, LogPositionError,
-    Registration, Replica, ReplicaConfig,
+    BrokerStates, DeletionId, Durability, Event, FetchGate, LogPosition, LogPositionError, Registration,
+    Replica, ReplicaConfig,
 };
 use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp, TopicId};
 
@@ -125,11 +125,8 @@ struct Shared {
 /// The state behind the partition's lock.
 struct State {
     replica: Replica,
-    effects: Effects,
-    /// The remaining effects of a step; empty between steps.
-    queue: VecDeque<Effect>,
     fetch_gate: FetchGate,
-    deletions: HashMap<DeletionId, deletion::Waiting, foldhash::fast::FixedState>,
+    deletions: BTreeMap<DeletionId, deletion::Waiting>,
     /// The last id given to an append, deletion or follower fetch.
     last_id: u64,
     /// The time for which the timer is set, if it is.
@@ -191,10 +188,8 @@ impl PartitionHandle {
             appends: WaitingAppends::default(),
             lock: PartitionLock::new(State {
                 replica,
-                effects: Effects::new(),
-                queue: VecDeque::new(),
                 fetch_gate: FetchGate::default(),
-                deletions: HashMap::default(),
+                deletions: BTreeMap::new(),
                 last_id: 0,
                 wakeup: None,
                 ticked_at: Timestamp::NONE,

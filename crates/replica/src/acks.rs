@@ -119,6 +119,10 @@ impl PendingAcks {
         let by_end = self.by_end.remove(&(end_offset, id));
         let by_deadline = self.by_deadline.remove(&(deadline, end_offset, id));
         assert!(by_end.is_some() && by_deadline, "append {id:?} is pending by half");
+        if self.by_end.is_empty() {
+            // An emptied tree keeps its last node, and most partitions of a large broker are idle.
+            (self.by_end, self.by_deadline) = Default::default();
+        }
     }
 }
 

@@ -86,7 +86,7 @@ impl Leader {
             "one-fetch-in-flight: a leader copies or truncates: {:?}",
             partition.operation
         );
-        assert!(!self.followers.contains_key(&partition.broker), "a leader does not follow itself");
+        assert!(!self.followers.contains(partition.broker), "a leader does not follow itself");
         let (committed, maximal) = (self.isr.committed(), self.isr.maximal());
         assert!(
             committed.is_subset(maximal),
@@ -129,7 +129,7 @@ impl Leader {
             "high-watermark-is-replicated: {high_watermark} is past what the leader holds, {held}"
         );
         for broker in self.isr.maximal().iter().filter(|&&broker| broker != partition.broker) {
-            let end = self.followers.get(broker).and_then(|progress| progress.fetched());
+            let end = self.followers.get(*broker).and_then(|progress| progress.fetched());
             assert!(
                 end.is_some_and(|fetched| high_watermark <= fetched.end_offset),
                 "high-watermark-is-replicated: {high_watermark} is past what in-sync replica {broker} holds: {end:?}"

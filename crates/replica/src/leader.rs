@@ -4,11 +4,10 @@ mod in_sync;
 mod progress;
 mod witnesses;
 
-use std::collections::BTreeMap;
-
 use klamm_types::{BrokerId, EpochEntry, LeaderEpoch, Offset, Timestamp, mutant};
 
 use crate::acks::{PendingAcks, PendingDeletions};
+use crate::broker_map::BrokerMap;
 use crate::effect::{Acknowledged, Effect};
 use crate::errors::{AppendError, DeletionError, FetchError};
 use crate::event::{Acks, AppendId, AppendRequest, DeletionRequest, FollowerFetch, FollowerFetchId};
@@ -25,7 +24,7 @@ pub(crate) struct Leader {
     pub(crate) epoch: LeaderEpoch,
     /// The log end when this epoch began (LESO).
     pub(crate) epoch_start_offset: Offset,
-    pub(crate) followers: BTreeMap<BrokerId, FollowerProgress>,
+    pub(crate) followers: BrokerMap<FollowerProgress>,
     pub(crate) isr: IsrState,
     pub(crate) acks: PendingAcks,
     deletions: PendingDeletions,
@@ -52,7 +51,7 @@ impl Leader {
             previous.map_or_else(Default::default, |leader| (leader.acks, leader.deletions));
         let isr = IsrState::Committed(registration.in_sync_replicas.clone());
         // Positions that followers reported in an earlier epoch do not count.
-        let followers = BTreeMap::new();
+        let followers = BrokerMap::new();
         let mut leader = Self { epoch: entry.epoch, epoch_start_offset, followers, isr, acks, deletions };
         leader.adopt_replicas(registration, partition.broker, step.now);
         leader.on_in_sync_set_known(partition, step);
@@ -77,9 +76,9 @@ impl Leader {
     }
 
     fn adopt_replicas(&mut self, registration: &Registration, me: BrokerId, now: Timestamp) {
-        self.followers.retain(|broker, _| registration.replicas.contains(broker));
+        self.followers.retain(|broker| registration.replicas.contains(broker));
         for &broker in registration.replicas.iter().filter(|&&broker| broker != me) {
-            self.followers.entry(broker).or_insert_with(|| {
+            self.followers.get_or_insert_with(broker, || {
                 let in_sync = registration.in_sync_replicas.contains(&broker);
                 if in_sync { FollowerProgress::in_sync_since(now) } else { FollowerProgress::default() }
             });
@@ -158,7 +157,7 @@ impl Leader {
         partition: &mut Partition,
         step: &mut Step<'_>,
     ) {
-        let progress = self.followers.entry(fetch.broker).or_default();
+        let progress = self.followers.get_or_insert_with(fetch.broker, FollowerProgress::default);
         progress.record(step.now, fetch, partition.log.log_end_offset);
         self.maybe_propose(partition, step);
         self.maybe_advance_high_watermark(partition, step);
@@ -238,7 +237,7 @@ impl Leader {
             return;
         }
         let mut committed_end = held_end_offset;
-        for (broker, progress) in &self.followers {
+        for (broker, progress) in self.followers.iter() {
             let waited_for = self.is_waited_for(*broker, progress, partition, step.now);
             if waited_for {
                 let Some(fetched) = progress.fetched() else { return };
@@ -290,8 +289,8 @@ impl Leader {
             return;
         }
         let mut lowest = partition.log.log_start_offset;
-        for (broker, progress) in &self.followers {
-            if partition.brokers.get(broker).is_some_and(|state| !state.fenced) {
+        for (broker, progress) in self.followers.iter() {
+            if partition.brokers.get(*broker).is_some_and(|state| !state.fenced) {
                 let Some(fetched) = progress.fetched() else { return };
                 lowest = lowest.min(fetched.log_start_offset);
             }

@@ -22,6 +22,7 @@
 //! `docs/internals/protocols/replication.md` explains the rules.
 
 mod acks;
+mod broker_map;
 mod disk;
 mod effect;
 mod errors;

@@ -5,10 +5,11 @@ use std::hash::{Hash, Hasher};
 
 use klamm_types::{Backoff, BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
 
+use crate::broker_map::BrokerMap;
 use crate::effect::{Effect, Effects, FetchBounds};
 use crate::event::{AppendRequest, FetchedRecords, FlushToken, TieredStart};
 use crate::log_position::LogPosition;
-use crate::registration::{BrokerStates, Durability, LeaderRecovery, Registration, ReplicaConfig};
+use crate::registration::{BrokerState, Durability, LeaderRecovery, Registration, ReplicaConfig};
 
 /// The wait before attempt number `failures` + 1, in milliseconds: 5, 10, 20 ... 200.
 pub(crate) fn backoff_ms(failures: u32) -> i64 {
@@ -61,7 +62,7 @@ pub(crate) struct Partition {
     pub(crate) config: ReplicaConfig,
     pub(crate) log: LogPosition,
     pub(crate) registration: Option<Registration>,
-    pub(crate) brokers: BrokerStates,
+    pub(crate) brokers: BrokerMap<BrokerState>,
     /// The brokers that this one cannot reach.
     pub(crate) unreachable: BTreeSet<BrokerId>,
     pub(crate) operation: Option<LogOperation>,

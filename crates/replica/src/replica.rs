@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpochCache, Offset, Timestamp};
 
+use crate::broker_map::BrokerMap;
 use crate::effect::{Effect, Effects, FetchBounds};
 use crate::errors::{Alarm, AppendError, DeletionError, FetchError};
 use crate::event::{AppendId, AppendRequest, DeletionRequest, Event, FollowerFetchId};
@@ -69,7 +70,7 @@ impl Replica {
             config,
             log,
             registration: None,
-            brokers: BrokerStates::new(),
+            brokers: BrokerMap::new(),
             unreachable: BTreeSet::new(),
             operation: None,
             accepted_minimum: None,
@@ -179,7 +180,7 @@ impl Replica {
         }
         // Images arrive in order, so the brokers are always newer, even if a response of the controller was ahead of
         // the rest.
-        self.partition.brokers = brokers;
+        self.partition.brokers = brokers.into();
         let known = self.partition.registration.as_ref();
         let (mut epoch_is_new, mut is_new) = (true, true);
         if let Some(known) = known {
@@ -254,7 +255,7 @@ impl Replica {
     fn may_lead(&self, registration: &Registration, step: &mut Step<'_>) -> bool {
         let partition = &self.partition;
         let me = partition.broker;
-        let is_known = partition.brokers.get(&me).is_some_and(|state| state.epoch == partition.broker_epoch);
+        let is_known = partition.brokers.get(me).is_some_and(|state| state.epoch == partition.broker_epoch);
         if registration.leader != Some(me) || !is_known {
             return false;
         }
@@ -423,7 +424,7 @@ impl Replica {
     fn on_follower_flushed(&mut self, fetch: &FollowerFetch, step: &mut Step<'_>) {
         if self.check_fetch(fetch).is_ok()
             && let Role::Leader(leader) = &mut self.role
-            && leader.followers.get(&fetch.broker).is_some_and(|progress| progress.is_advanced_by(fetch))
+            && leader.followers.get(fetch.broker).is_some_and(|progress| progress.is_advanced_by(fetch))
         {
             leader.on_follower_fetched(fetch, &mut self.partition, step);
         }
@@ -446,14 +447,14 @@ impl Replica {
         match &self.role {
             Role::Failed => return Err(FetchError::LogFailed),
             Role::Unassigned | Role::Follower(_) => return Err(FetchError::NotLeader),
-            Role::Leader(leader) if !leader.followers.contains_key(&fetch.broker) => {
+            Role::Leader(leader) if !leader.followers.contains(fetch.broker) => {
                 return Err(FetchError::NotReplica);
             }
             Role::Leader(_) => {}
         }
         // `stale-fetch-ignored`: a broker epoch newer than the known metadata may read, but may not join the in-sync
         // set yet.
-        if let Some(state) = partition.brokers.get(&fetch.broker)
+        if let Some(state) = partition.brokers.get(fetch.broker)
             && fetch.broker_epoch < state.epoch
         {
             return Err(FetchError::StaleBrokerEpoch { current: state.epoch });

@@ -1,17 +1,26 @@
 //! Carrying out what the replica decided.
 
+use std::cell::Cell;
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use klamm_log::{
     AppendError as LogAppendError, AppendInfo, AppendOrigin, CutState, Freshness, LogError, PreparedAppend,
 };
 use klamm_replica::{
-    Acknowledged, Acks, Alarm, AppendError, AppendId, DeletionError, DeletionId, Effect, Event, FetchBounds,
-    FetchError,
+    Acknowledged, Acks, Alarm, AppendError, AppendId, DeletionError, DeletionId, Effect, Effects, Event,
+    FetchBounds, FetchError,
 };
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::isr_log::IsrBefore;
-use super::{Interest, PartitionHandle, State, WaitingAppends, takeover};
+use super::{Interest, PartitionHandle, State, WaitingAppends, append, takeover};
+
+thread_local! {
+    /// Buffers for the new and the remaining effects of a step; empty between steps. With one pair for each partition,
+    /// they would be a tenth of a large broker's memory.
+    static BUFFERS: Cell<(Effects, VecDeque<Effect>)> = Cell::default();
+}
 
 /// The input of a step, and its immediate results for the caller.
 #[derive(Debug, Default)]
@@ -79,7 +88,7 @@ impl PartitionHandle {
     /// Runs one step and carries out all its effects.
     pub(super) fn run(&self, state: &mut State, event: Event, io: &mut StepIo) {
         let now = self.now();
-        let mut queue = std::mem::take(&mut state.queue);
+        let (mut effects, mut queue) = BUFFERS.take();
         let mut next = Some(event);
         loop {
             if let Some(event) = next.take() {
@@ -92,8 +101,8 @@ impl PartitionHandle {
                         | Event::LogFailed
                 );
                 let isr_before = may_change_role.then(|| IsrBefore::of(&state.replica)).flatten();
-                state.replica.step(now, event, &mut state.effects);
-                queue.extend(state.effects.drain());
+                state.replica.step(now, event, &mut effects);
+                queue.extend(effects.drain());
                 if may_change_role {
                     // Publish the role before any response is sent.
                     self.publish_role(state);
@@ -106,7 +115,7 @@ impl PartitionHandle {
             let effect = state.fetch_gate.pass(effect, || must_stay_out(self));
             next = effect.and_then(|effect| self.carry_out(state, effect, io));
         }
-        state.queue = queue;
+        BUFFERS.set((effects, queue));
     }
 
     /// Carries out one effect; the event that it must be followed by, if any.
@@ -309,9 +318,19 @@ fn complete_append(
 ) {
     if io.id == Some(id) {
         io.completed = Some(outcome);
-    } else if let Some(waiting) = appends.lock().remove(&id) {
+    } else if let Some(waiting) = take_waiting(appends, id) {
         waiting.answer(outcome);
     }
+}
+
+/// Also frees the table once it is empty, since most partitions of a large broker are idle.
+fn take_waiting(appends: &WaitingAppends, id: AppendId) -> Option<append::Waiting> {
+    let mut appends = appends.lock();
+    let waiting = appends.remove(&id);
+    if appends.is_empty() {
+        appends.shrink_to_fit();
+    }
+    waiting
 }
 
 fn complete_deletion(

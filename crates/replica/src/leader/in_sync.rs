@@ -32,7 +32,7 @@ impl Leader {
         let Some(fetched) = progress.fetched() else { return false };
         partition
             .brokers
-            .get(&broker)
+            .get(broker)
             .is_some_and(|state| !state.fenced && !state.shutting_down && state.epoch == fetched.broker_epoch)
     }
 
@@ -57,11 +57,11 @@ impl Leader {
     }
 
     fn has_to_leave(&self, broker: BrokerId, partition: &Partition, now: Timestamp) -> bool {
-        let fenced = partition.brokers.get(&broker).is_none_or(|state| state.fenced);
+        let fenced = partition.brokers.get(broker).is_none_or(|state| state.fenced);
         let lag_max_ms = self.lag_max_ms(broker, partition);
         let log_end_offset = partition.log.log_end_offset;
         let keeps_up = |progress: &FollowerProgress| progress.is_caught_up(now, log_end_offset, lag_max_ms);
-        fenced || !self.followers.get(&broker).is_some_and(keeps_up)
+        fenced || !self.followers.get(broker).is_some_and(keeps_up)
     }
 
     /// Proposes a change if one is due and none is pending; resends a lost proposal.
@@ -119,11 +119,11 @@ impl Leader {
     /// The broker epoch of a member: that of its last fetch, so that the controller can check it against the
     /// registered one (KIP-903). For a member that has not fetched yet, the registered one.
     fn member_epoch(&self, broker: BrokerId, partition: &Partition) -> BrokerEpoch {
-        let registered = partition.brokers.get(&broker).map_or(BrokerEpoch::NONE, |state| state.epoch);
+        let registered = partition.brokers.get(broker).map_or(BrokerEpoch::NONE, |state| state.epoch);
         if broker == partition.broker {
             return partition.broker_epoch;
         }
-        let fetched = self.followers.get(&broker).and_then(FollowerProgress::fetched);
+        let fetched = self.followers.get(broker).and_then(FollowerProgress::fetched);
         fetched.map_or(registered, |fetched| fetched.broker_epoch)
     }
 
@@ -203,7 +203,7 @@ impl Leader {
     /// appends.
     pub(crate) fn on_in_sync_set_known(&mut self, partition: &mut Partition, step: &mut Step<'_>) {
         let committed = self.isr.committed();
-        for (broker, progress) in &mut self.followers {
+        for (broker, progress) in self.followers.iter_mut() {
             progress.set_in_sync(step.now, committed.contains(broker));
         }
         // KAFKA-13091: also when the set grew; there may be no later event that advances the high watermark.

@@ -65,7 +65,7 @@ impl Leader {
             return None;
         }
         let follower = |broker: &BrokerId| match self.isr.maximal().contains(broker) {
-            true => Some((*broker, Some(partition.brokers.get(broker)?.epoch))),
+            true => Some((*broker, Some(partition.brokers.get(*broker)?.epoch))),
             false => Some((*broker, None)),
         };
         let followers = self.followers.keys().map(follower).collect::<Option<_>>()?;

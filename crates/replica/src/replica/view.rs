@@ -111,7 +111,7 @@ impl Replica {
     /// The registration of a broker with a replica; `None` if it has none.
     #[must_use]
     pub fn broker_state(&self, broker: BrokerId) -> Option<BrokerState> {
-        self.partition.brokers.get(&broker).copied()
+        self.partition.brokers.get(broker).copied()
     }
 
     /// The brokers of the last [`Event::ReachabilityChanged`](crate::Event::ReachabilityChanged).
@@ -124,7 +124,7 @@ impl Replica {
     #[must_use]
     pub fn follower(&self, broker: BrokerId) -> Option<&FollowerProgress> {
         match &self.role {
-            Role::Leader(leader) => leader.followers.get(&broker),
+            Role::Leader(leader) => leader.followers.get(broker),
             Role::Unassigned | Role::Follower(_) | Role::Failed => None,
         }
     }
