@@ -372,7 +372,7 @@ impl PartitionHandle {
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
     pub(crate) disk: Arc<Disk>,
-    pub(crate) context: PartitionContext,
+    pub(crate) context: Arc<PartitionContext>,
     pub(crate) timers: PartitionTimers,
     pub(crate) broker_epoch: BrokerEpoch,
     pub(crate) config: ReplicaConfig,

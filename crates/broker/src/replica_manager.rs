@@ -41,7 +41,7 @@ type Key = (TopicId, PartitionId);
 #[derive(Debug)]
 pub struct ReplicaManager {
     config: BrokerConfig,
-    pub(crate) context: PartitionContext,
+    pub(crate) context: Arc<PartitionContext>,
     dirs: Arc<LogDirs>,
     cleaner: Arc<LogCleaner>,
     tier: Option<Arc<Tier>>,
@@ -105,7 +105,7 @@ impl ReplicaManager {
             )),
             tier: config.tier.clone().map(|tier| Arc::new(Tier::new(tier))),
             config,
-            context,
+            context: Arc::new(context),
             dirs,
             hosted: RwLock::default(),
             removed: RemovedLogs::default(),

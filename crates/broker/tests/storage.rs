@@ -498,3 +498,16 @@ async fn an_append_that_is_not_committed_in_time_times_out() {
     assert!(matches!(error, AppendFailure::Replica(AppendError::TimedOut)), "{error}");
     assert!(!error.is_definite());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_partitions_of_a_topic_share_one_copy_of_its_new_settings() {
+    let cluster = Cluster::of(&[1, 2]).await;
+    let partitions = create_six(&cluster).await;
+    cluster.set("max.message.bytes", "1000").await;
+    let first = cluster.partition(1).log().config();
+    assert_eq!(first.max_message_bytes, 1000);
+    for partition in partitions {
+        let config = cluster.nodes[&1].manager.partition(TOPIC, partition).unwrap().log().config();
+        assert!(Arc::ptr_eq(&config, &first), "{partition}");
+    }
+}

@@ -19,7 +19,7 @@ pub struct PartitionReader {
     pub(super) role: ArcSwap<Role>,
     pub(super) tier_pointer: ArcSwapOption<TierPointer>,
     pub(super) waiters: Arc<Waiters>,
-    pub(super) context: PartitionContext,
+    pub(super) context: Arc<PartitionContext>,
     pub(super) traffic: PartitionTraffic,
 }
 

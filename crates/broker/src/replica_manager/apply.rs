@@ -10,7 +10,7 @@ use klamm_metadata::{
     ReplicaChange,
 };
 use klamm_replica::{BrokerState, BrokerStates, LeaderRecovery as Recovery, Registration};
-use klamm_types::{BrokerEpoch, BrokerId, TopicPartition};
+use klamm_types::{BrokerEpoch, BrokerId, TopicName, TopicPartition};
 
 use super::removed::RemovedLog;
 use super::{Hosted, Key, ReplicaManager};
@@ -84,15 +84,14 @@ impl ReplicaManager {
         for deleted in &changes.deletes {
             self.delete(deleted, delta, image);
         }
-        let defaults = self.topic_defaults(image);
-        let mut touched: BTreeSet<Key> = self.touched_by_settings(delta, image, &defaults);
+        let mut config_of = self.log_configs(image);
+        let mut touched: BTreeSet<Key> = self.touched_by_settings(delta, image, &mut config_of);
         for change in changes.leaders.iter().chain(&changes.followers) {
             // If a directory is missing, the replica's log may be in it, so it must not start with an empty one.
             let had_replica = |old: &Arc<PartitionRegistration>| old.replicas.contains(&self.config.node_id);
             let may_have_log = is_first || change.old.as_ref().is_some_and(had_replica);
             let may_create = !may_have_log || self.dirs.is_complete();
-            let config = Self::log_config(image, &change.name, &defaults);
-            self.host(change, config, may_create);
+            self.host(change, config_of(&change.name), may_create);
             touched.insert((change.topic, change.partition));
         }
         touched.extend(self.touched_by_brokers(delta, image));
@@ -234,7 +233,7 @@ impl ReplicaManager {
         let flush_queue = self.logs().flush_queue(&log).ok_or("its directory is out of service")?.clone();
         let setup = Setup {
             disk: Arc::clone(self.dirs.disk_of(&log).ok_or("its directory is not configured")?),
-            context: self.context.clone(),
+            context: Arc::clone(&self.context),
             timers: self.timers.clone(),
             broker_epoch: self.broker_epoch(),
             config: self.replica_config(&config),
@@ -276,7 +275,7 @@ impl ReplicaManager {
         &self,
         delta: &MetadataDelta,
         image: &MetadataImage,
-        defaults: &LogConfig,
+        mut config_of: impl FnMut(&TopicName) -> Arc<LogConfig>,
     ) -> BTreeSet<Key> {
         let mut all = false;
         let mut names = BTreeSet::new();
@@ -301,15 +300,15 @@ impl ReplicaManager {
                 tier.apply_properties(&properties);
             }
         }
+        let topics: Vec<_> = match all {
+            true => image.topics.topics().collect(),
+            false => names.iter().filter_map(|name| image.topics.topic_by_name(name)).collect(),
+        };
         let mut touched = BTreeSet::new();
-        if !all && names.is_empty() {
-            return touched;
-        }
-        for partition in self.partitions() {
-            let name = &partition.partition().topic;
-            if all || names.contains(name) {
-                partition.log().set_config(Self::log_config(image, name, defaults));
-                touched.insert((partition.topic_id(), partition.partition().partition));
+        for topic in topics {
+            for partition in topic.partitions().filter_map(|(id, _)| self.partition(topic.id, id).ok()) {
+                partition.log().set_config(config_of(&topic.name));
+                touched.insert((topic.id, partition.partition().partition));
             }
         }
         touched

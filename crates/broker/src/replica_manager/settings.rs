@@ -30,7 +30,7 @@ impl ReplicaManager {
 
     /// The defaults for topics. Invalid values were rejected when they were set; if there is one nevertheless, only
     /// that value is ignored.
-    pub(super) fn topic_defaults(&self, image: &MetadataImage) -> LogConfig {
+    fn topic_defaults(&self, image: &MetadataImage) -> LogConfig {
         let (config, errors) = LogConfig::from_kept_broker_properties(&self.properties(image));
         for error in errors {
             tracing::error!(%error, "ignoring invalid broker setting");
@@ -40,11 +40,7 @@ impl ReplicaManager {
 
     /// The settings of `topic` on top of `defaults`. Only invalid values are ignored: if all others were ignored too,
     /// retention could delete records that the topic should keep.
-    pub(super) fn log_config(
-        image: &MetadataImage,
-        topic: &TopicName,
-        defaults: &LogConfig,
-    ) -> Arc<LogConfig> {
+    fn log_config(image: &MetadataImage, topic: &TopicName, defaults: &LogConfig) -> Arc<LogConfig> {
         let none = Arc::new(BTreeMap::new());
         let own = image.configs.resource(&ConfigResource::Topic(topic.clone())).unwrap_or(&none);
         let overrides = own.iter().map(|(name, value)| (name.as_str(), value.as_str()));
@@ -53,6 +49,18 @@ impl ReplicaManager {
             tracing::error!(%topic, %error, "ignoring invalid topic setting");
         }
         Arc::new(config)
+    }
+
+    /// Returns the settings of topics. Consecutive calls for one topic, as for its partitions, share one copy.
+    pub(super) fn log_configs(&self, image: &MetadataImage) -> impl FnMut(&TopicName) -> Arc<LogConfig> {
+        let defaults = self.topic_defaults(image);
+        let mut last: Option<(TopicName, Arc<LogConfig>)> = None;
+        move |topic| {
+            last.take_if(|(name, _)| name != topic);
+            let (_, config) =
+                last.get_or_insert_with(|| (topic.clone(), Self::log_config(image, topic, &defaults)));
+            Arc::clone(config)
+        }
     }
 
     pub(super) fn replica_config(&self, config: &LogConfig) -> ReplicaConfig {
