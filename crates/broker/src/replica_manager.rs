@@ -6,6 +6,7 @@ mod lags;
 mod maintenance;
 mod offline;
 mod removed;
+mod scan_pause;
 mod settings;
 
 use std::collections::HashMap;
@@ -33,6 +34,7 @@ pub(crate) use demotion::{is_applying, leave_in_sync_sets};
 pub use lags::{LaggingReplica, ReplicaLags, catching_up};
 pub(crate) use offline::UnreportedReplica;
 use removed::RemovedLogs;
+pub(crate) use scan_pause::pause_after_scan;
 
 /// One partition, by identity.
 type Key = (TopicId, PartitionId);
@@ -57,6 +59,8 @@ pub struct ReplicaManager {
     applying: Mutex<()>,
     /// An image has been applied: every log has its topic's settings, and retention may act on them.
     has_settings: AtomicBool,
+    /// A topic here has had `flush.ms` or `flush.messages`, for which the logs must be looked at every second.
+    has_flush_limits: AtomicBool,
     /// Notified when more replicas may have gone offline, or their reporting must change.
     offline_changed: Notify,
     /// Notified when there may be replicas of partitions without a leader.
@@ -115,6 +119,7 @@ impl ReplicaManager {
             broker_epoch: AtomicI64::new(BrokerEpoch::NONE.0),
             applying: Mutex::new(()),
             has_settings: AtomicBool::new(false),
+            has_flush_limits: AtomicBool::new(false),
             offline_changed: Notify::new(),
             leaderless_changed: Notify::new(),
         })

@@ -73,6 +73,8 @@ impl PartitionTimers {
                 if let Some(partition) = entry.partition.upgrade() {
                     partition.on_wakeup(entry.at);
                 }
+                // The timers of all partitions may be due at once, and the thread also serves clients and pings.
+                tokio::task::coop::consume_budget().await;
             }
             let earlier = self.0.earlier.notified();
             match self.next() {

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use klamm_log::LogError;
+use tokio::task::coop::consume_budget;
 use tokio::time::{Interval, MissedTickBehavior};
 
-use super::ReplicaManager;
+use super::{ReplicaManager, pause_after_scan};
 use crate::storage::log_dirs::LogDirs;
 use crate::storage::moves;
 
@@ -42,6 +43,8 @@ impl ReplicaManager {
             self.cleaner.set_config(self.cleaner_config());
             let (mut lacks_room, mut is_leaderless) = (false, false);
             for partition in self.partitions() {
+                // The thread also serves clients and pings.
+                consume_budget().await;
                 partition.run_maintenance();
                 lacks_room |= partition.lacks_room();
                 is_leaderless |= partition.role().leader.is_none();
@@ -55,6 +58,7 @@ impl ReplicaManager {
                 self.look_for_offline();
             }
             known_offline = offline;
+            pause_after_scan(self).await;
         }
     }
 
@@ -128,6 +132,9 @@ async fn repeat_blocking(
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::error!(%error, "log maintenance failed"),
             Err(error) => tracing::error!(%error, "log maintenance panicked"),
+        }
+        if !manager.has_flush_limits.load(Ordering::Relaxed) {
+            pause_after_scan(manager).await;
         }
     }
 }

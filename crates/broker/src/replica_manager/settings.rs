@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use klamm_log::LogConfig;
 use klamm_metadata::{ConfigResource, MetadataImage};
@@ -59,6 +60,9 @@ impl ReplicaManager {
             last.take_if(|(name, _)| name != topic);
             let (_, config) =
                 last.get_or_insert_with(|| (topic.clone(), Self::log_config(image, topic, &defaults)));
+            if config.flush_ms < i64::MAX || config.flush_messages < i64::MAX.unsigned_abs() {
+                self.has_flush_limits.store(true, Ordering::Relaxed);
+            }
             Arc::clone(config)
         }
     }

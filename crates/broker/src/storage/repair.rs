@@ -155,6 +155,7 @@ impl Shared {
                     tracing::error!(%error, "the repair of a log panicked");
                 }
             }
+            self.stop.run_until_cancelled(crate::replica_manager::pause_after_scan(&self.replicas)).await;
         }
     }
 

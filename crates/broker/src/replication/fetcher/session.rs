@@ -322,7 +322,7 @@ impl SessionTask {
             tokio::select! {
                 biased;
                 _ = hold_check.tick(), if self.session.has_held() => self.session.release_held(&self.context),
-                message = stream.message() => match self.on_message(message) {
+                message = stream.message() => match self.on_message(message).await {
                     Ok(()) => {}
                     Err(error) => return StreamEnd::Error(error),
                 },
@@ -365,7 +365,10 @@ impl SessionTask {
         }
     }
 
-    fn on_message(&mut self, message: Result<Option<pb::FetchResponse>, Status>) -> Result<(), StreamError> {
+    async fn on_message(
+        &mut self,
+        message: Result<Option<pb::FetchResponse>, Status>,
+    ) -> Result<(), StreamError> {
         let message = match message {
             Ok(Some(message)) => message,
             Ok(None) => return Err(StreamError::Ended),
@@ -386,6 +389,8 @@ impl SessionTask {
         }
         for answer in message.answers {
             self.on_answer(answer)?;
+            // A message may create a thousand files, and the thread also serves clients and pings.
+            tokio::task::coop::consume_budget().await;
         }
         Ok(())
     }
