@@ -6,6 +6,7 @@ mod lags;
 mod maintenance;
 mod offline;
 mod removed;
+mod scan_pause;
 mod settings;
 
 use std::collections::HashMap;
@@ -35,6 +36,7 @@ pub use lags::{LaggingReplica, ReplicaLags, catching_up};
 pub(crate) use maintenance::rest_before_scan;
 pub(crate) use offline::UnreportedReplica;
 use removed::RemovedLogs;
+pub(crate) use scan_pause::pause_after_scan;
 
 /// One partition, by identity.
 type Key = (TopicId, PartitionId);
@@ -43,7 +45,7 @@ type Key = (TopicId, PartitionId);
 #[derive(Debug)]
 pub struct ReplicaManager {
     config: BrokerConfig,
-    pub(crate) context: PartitionContext,
+    pub(crate) context: Arc<PartitionContext>,
     dirs: Arc<LogDirs>,
     cleaner: Arc<LogCleaner>,
     tier: Option<Arc<Tier>>,
@@ -60,6 +62,8 @@ pub struct ReplicaManager {
     applying: Mutex<()>,
     /// An image has been applied: every log has its topic's settings, and retention may act on them.
     has_settings: AtomicBool,
+    /// A topic here has had `flush.ms` or `flush.messages`, for which the logs must be looked at every second.
+    has_flush_limits: AtomicBool,
     /// Notified when more replicas may have gone offline, or their reporting must change.
     offline_changed: Notify,
     /// Notified when there may be replicas of partitions without a leader.
@@ -109,7 +113,7 @@ impl ReplicaManager {
             )),
             tier: config.tier.clone().map(|tier| Arc::new(Tier::new(tier))),
             config,
-            context,
+            context: Arc::new(context),
             dirs,
             hosted: RwLock::default(),
             removed: RemovedLogs::default(),
@@ -119,6 +123,7 @@ impl ReplicaManager {
             broker_epoch: AtomicI64::new(BrokerEpoch::NONE.0),
             applying: Mutex::new(()),
             has_settings: AtomicBool::new(false),
+            has_flush_limits: AtomicBool::new(false),
             offline_changed: Notify::new(),
             leaderless_changed: Notify::new(),
         })

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use klamm_types::{BrokerEpoch, BrokerId, DurationCounts, Offset, Timestamp, TopicId, TopicPartition};
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -33,6 +34,9 @@ pub use startup::{DirContent, DirStart, METADATA_DIR, StartReport, make_log_dir}
 
 use deletion::DeletedDir;
 use housekeeping::Schedule;
+
+/// In a directory with more logs, the files that only Kafka needs would delay the shutdown.
+const COMPLETED_LOGS_MAX: usize = 10_000;
 
 /// The settings of a [`LogManager`].
 #[derive(Clone, Debug)]
@@ -113,6 +117,8 @@ struct ManagedDir {
     flusher: Flusher,
     journal: Arc<Journal>,
     schedule: Mutex<Schedule>,
+    /// How many logs it has. Counting them for each new log would make the creation of many quadratic.
+    log_count: AtomicUsize,
     /// Partitions that have a directory here and no open log. Their files and their checkpoint entries are left
     /// unchanged.
     unopened: BTreeSet<TopicPartition>,
@@ -240,6 +246,7 @@ impl LogManager {
             let _ = deletion::remove_dir_all(self.fs.as_ref(), &path);
         })?;
         log.use_journal(&managed.journal);
+        managed.log_count.fetch_add(1, Ordering::Relaxed);
         let mut logs = self.logs.write();
         logs.insert(partition.clone(), Arc::clone(&log));
         Ok(log)
@@ -282,17 +289,18 @@ impl LogManager {
     }
 
     fn dir_for_new(&self) -> Result<&ManagedDir, ManagerError> {
-        let logs = self.logs.read();
-        let used = |managed: &&ManagedDir| {
-            logs.values().filter(|log| Arc::ptr_eq(log.log_dir(), &managed.dir)).count()
+        let in_service = self.dirs.iter().filter(|managed| managed.dir.check().is_ok());
+        let rank = |ManagedDir { dir, log_count, .. }: &&ManagedDir| {
+            (dir.is_avoided(), dir.is_cordoned(), log_count.load(Ordering::Relaxed))
         };
-        let mut in_service = self.dirs.iter().filter(|managed| managed.dir.check().is_ok());
-        let managed = match self.dirs.len() {
-            1 => in_service.next(),
-            _ => in_service
-                .min_by_key(|managed| (managed.dir.is_avoided(), managed.dir.is_cordoned(), used(managed))),
-        };
-        managed.ok_or(ManagerError::NoDirectory)
+        in_service.min_by_key(rank).ok_or(ManagerError::NoDirectory)
+    }
+
+    /// Called when `log` leaves its directory.
+    fn count_out(&self, log: &Log) {
+        if let Some(managed) = self.managed(log.log_dir()) {
+            managed.log_count.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 
     /// Flushes and closes all logs, and writes a clean-shutdown marker with `broker_epoch` to each directory without
@@ -319,8 +327,13 @@ impl LogManager {
     fn close_dir(&self, managed: &ManagedDir, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
         managed.dir.check()?;
         let mut result = Ok(());
-        for log in self.logs_in(&managed.dir) {
+        let logs = self.logs_in(&managed.dir);
+        for log in &logs {
             let released = log.release();
+            if released.is_ok() && logs.len() <= COMPLETED_LOGS_MAX {
+                // The next start does without them, and removes a torn snapshot.
+                _ = log.write_optional_files();
+            }
             result = result.and(released);
         }
         let written = self.write_checkpoints(managed);
