@@ -14,8 +14,8 @@ mod minio;
 mod proxy;
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
 
 use klamm_tier::{Location, Store};
 use tempfile::TempDir;
@@ -48,7 +48,7 @@ pub struct TestStore {
 
 impl TestStore {
     pub fn directory() -> Result<Self, HarnessError> {
-        let home = temporary_dir()?;
+        let home = temporary_dir(&env::temp_dir())?;
         let root = home.path().join(BUCKET);
         fs::create_dir(&root).map_err(HarnessError::io("make the directory of a store"))?;
         let settings = vec![("klamm.remote.url".to_owned(), format!("file://{}", root.display()))];
@@ -57,8 +57,13 @@ impl TestStore {
 
     /// Starts MinIO. If it cannot be installed, reports `test` as skipped and returns `None`.
     pub fn minio(test: &str) -> Result<Option<Self>, HarnessError> {
+        Self::minio_in(test, &env::temp_dir())
+    }
+
+    /// Like [`minio`](Self::minio), with its files below `parent`.
+    pub fn minio_in(test: &str, parent: &Path) -> Result<Option<Self>, HarnessError> {
         let Some(program) = skip::unless(test, Minio::program()) else { return Ok(None) };
-        let home = temporary_dir()?;
+        let home = temporary_dir(parent)?;
         let minio = Minio::start(&program, home.path())?;
         let proxy = Proxy::start(minio.port())?;
         let direct = open(&s3_settings(minio.port()))?;
@@ -105,8 +110,8 @@ impl TestStore {
     }
 }
 
-fn temporary_dir() -> Result<TempDir, HarnessError> {
-    TempDir::with_prefix("klamm-store-").map_err(HarnessError::io("make a directory"))
+fn temporary_dir(parent: &Path) -> Result<TempDir, HarnessError> {
+    TempDir::with_prefix_in("klamm-store-", parent).map_err(HarnessError::io("make a directory"))
 }
 
 fn s3_settings(port: u16) -> Vec<(String, String)> {

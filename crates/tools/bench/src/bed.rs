@@ -12,6 +12,7 @@ use klamm_client::{
 };
 use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::kafka::{Kafka, KafkaSpec};
+use klamm_tests::stores::TestStore;
 use klamm_tests::tools::Jars;
 use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
 use tokio::time::{Instant, sleep};
@@ -21,6 +22,7 @@ use crate::chosen::IfChosen;
 
 pub(crate) mod nodes;
 pub(crate) mod security;
+pub(crate) mod store;
 
 /// Kafka uses the broker's value, regardless of the topic's setting.
 const DELETE_DELAY: (&str, &str) = ("log.segment.delete.delay.ms", "100");
@@ -50,6 +52,8 @@ pub(crate) enum System {
 pub(crate) struct BedSpec<'a> {
     pub(crate) nodes: u16,
     pub(crate) security: Option<Security>,
+    /// Whether Klamm has an object store.
+    pub(crate) has_store: bool,
     pub(crate) kafka: Option<&'a Jars>,
     /// The program of another build of Klamm.
     pub(crate) baseline: Option<&'a Path>,
@@ -62,6 +66,7 @@ pub(crate) struct Bed {
     pub(crate) klamm: Cluster,
     baseline: IfChosen<Cluster>,
     pub(crate) kafka: IfChosen<Kafka>,
+    pub(crate) store: IfChosen<TestStore>,
     secured: Option<SecuredListener>,
     pub(crate) nodes: u16,
 }
@@ -100,6 +105,10 @@ impl Bed {
             ours.settings.extend(settings(System::Klamm));
             theirs.settings.extend(settings(System::Kafka));
         }
+        let store = spec.has_store.then(store::start).transpose()?;
+        if let Some(store) = &store {
+            ours = store::configure(ours, store);
+        }
         // First, because it waits until no test runs a cluster.
         let klamm = Cluster::start(&ours).await.context("start Klamm")?;
         let (mut baseline, mut kafka) = (None, None);
@@ -110,7 +119,14 @@ impl Bed {
         if let Some(jars) = spec.kafka {
             kafka = Some(Kafka::start(jars, &theirs).await.context("start Kafka")?);
         }
-        Ok(Self { klamm, baseline: IfChosen(baseline), kafka: IfChosen(kafka), secured, nodes })
+        Ok(Self {
+            klamm,
+            baseline: IfChosen(baseline),
+            kafka: IfChosen(kafka),
+            store: IfChosen(store),
+            secured,
+            nodes,
+        })
     }
 
     pub(crate) fn has(&self, system: System) -> bool {

@@ -1,8 +1,9 @@
 //! Statistics of the system and its processes.
 
-use std::fs;
+use std::process::Command;
+use std::{fs, panic, thread};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 
 /// How long a tick of the kernel's accounts of CPU time is.
 const TICK_SECONDS: f64 = 0.01;
@@ -64,6 +65,19 @@ pub(crate) fn meminfo_kib(name: &str) -> anyhow::Result<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     let kib = line.and_then(|line| line.trim().trim_end_matches(" kB").parse().ok());
     kib.with_context(|| format!("/proc/meminfo has no {name}"))
+}
+
+/// Runs `work` in a thread that gets only the time that nothing else wants. So do the threads and programs it starts.
+pub(crate) fn in_idle_time<T: Send>(work: impl FnOnce() -> anyhow::Result<T> + Send) -> anyhow::Result<T> {
+    let lowered = || {
+        let path = fs::read_link("/proc/thread-self").context("/proc/thread-self")?;
+        let thread = path.file_name().context("no id of this thread")?;
+        let status =
+            Command::new("chrt").args(["--idle", "--pid", "0"]).arg(thread).status().context("chrt")?;
+        ensure!(status.success(), "chrt: {status}");
+        work()
+    };
+    thread::scope(|scope| scope.spawn(lowered).join()).unwrap_or_else(|panic| panic::resume_unwind(panic))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ mod queues;
 mod replicated;
 mod scale;
 mod security;
+mod tiers;
 mod transactions;
 mod turns;
 
@@ -99,6 +100,8 @@ enum Work {
     Authorisation,
     /// The effects of faults.
     Fault(faults::Fault),
+    /// Tiered storage.
+    Tiers(tiers::Case),
 }
 
 impl Work {
@@ -116,6 +119,7 @@ impl Work {
                 | Self::StreamingAtRate
                 | Self::StreamingAtMost
                 | Self::Delays
+                | Self::Tiers(_)
                 | Self::Handshakes
                 | Self::Authorisation
                 | Self::Fault(faults::Fault::Leader | faults::Fault::Join)
@@ -133,7 +137,7 @@ impl Work {
     }
 }
 
-/// Neighbours with the same number of nodes and the same security share their clusters.
+/// Neighbours with the same number of nodes, security and store share their clusters.
 const ROWS: &[Row] = &[
     single("produce-large", "batches of 1 MiB", Work::Produce(&produce::LARGE)),
     single("produce-small", "batches of 16 KiB", Work::Produce(&produce::SMALL)),
@@ -195,6 +199,17 @@ const ROWS: &[Row] = &[
         "1,000 and 10,000 partitions of three replicas",
         Work::Fault(faults::Fault::Partitions),
     ),
+    replicated(
+        "tiered-latency",
+        "a producer while the store is used; Klamm only",
+        Work::Tiers(tiers::Case::Latency),
+    ),
+    replicated("tiered-reads", "reads from the store; Klamm only", Work::Tiers(tiers::Case::Reads)),
+    replicated(
+        "tiered-growth",
+        "10 and 100 times the local size in the store; Klamm only",
+        Work::Tiers(tiers::Case::Growth),
+    ),
     single("produce-large-tls", "produce-large over TLS", Work::Produce(&produce::LARGE)).with(Security::Tls),
     single("consume-tls", "consume over TLS", Work::Consume).with(Security::Tls),
     single("tls-handshakes", "TLS handshakes", Work::Handshakes).with(Security::Tls),
@@ -219,6 +234,10 @@ const fn single(name: &'static str, what: &'static str, work: Work) -> Row {
 impl Row {
     const fn with(self, security: Security) -> Self {
         Self { security: Some(security), ..self }
+    }
+
+    fn has_store(&self) -> bool {
+        matches!(self.work, Work::Tiers(_))
     }
 }
 
@@ -249,15 +268,17 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     ballast.fill()?;
     print_time("filling the memory", start);
     disk::measure(&options.disk, &mut report)?;
-    for rows in rows.chunk_by(|one, next| (one.nodes, one.security) == (next.nodes, next.security)) {
+    let clusters = |row: &Row| (row.nodes, row.security, row.has_store());
+    for rows in rows.chunk_by(|one, next| clusters(one) == clusters(next)) {
         let Some(first) = rows.first() else { continue };
         let spec = BedSpec {
             nodes: first.nodes,
             security: first.security,
-            kafka: has_kafka.then(|| &*tools.jars),
+            has_store: first.has_store(),
+            kafka: (has_kafka && !first.has_store()).then(|| &*tools.jars),
             data_disks: &data_disks,
             // An older build may lack the settings.
-            baseline: options.baseline.as_deref().filter(|_| first.security.is_none()),
+            baseline: options.baseline.as_deref().filter(|_| first.security.is_none() && !first.has_store()),
         };
         runtime.block_on(async {
             let start = Instant::now();
@@ -337,6 +358,7 @@ impl Run<'_> {
             Work::Handshakes => security::handshakes(self, row.name).await,
             Work::Authorisation => security::authorisation(self, row.name).await,
             Work::Fault(fault) => faults::run(self, row.name, fault).await,
+            Work::Tiers(case) => tiers::run(self, row.name, case).await,
         }
     }
 
