@@ -15,24 +15,24 @@ use klamm_types::Timestamp;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use self::log::{BareLog, LogOptions};
+
+mod log;
+mod paced;
 mod relay;
-mod sync;
 
 /// The bytes that one read takes from a socket, or one write gives it.
 const CHUNK: usize = 1 << 20;
-/// The bytes before a batch's checksum, and before what it covers (KIP-98).
-const CRC_AT: usize = 17;
-const CRC_COVERS_FROM: usize = 21;
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Bare {
-    /// Takes batches, checks their CRC-32C, appends them to a file, acknowledges them; until the sender closes
+    /// Takes batches, checks their CRC-32C, stores them, acknowledges them; until the sender closes
     Sink {
         /// The port to listen on
         port: u16,
-        /// The file to create
-        file: PathBuf,
+        #[command(flatten)]
+        log: LogOptions,
     },
     /// Sends a batch again and again
     Send {
@@ -56,8 +56,8 @@ pub(crate) enum Bare {
         first: u16,
         /// The port of the second sink
         second: u16,
-        /// The file to create
-        file: PathBuf,
+        #[command(flatten)]
+        log: LogOptions,
     },
     /// Appends 4 KiB and waits until they are on the disk, by the clock
     Sync {
@@ -67,6 +67,17 @@ pub(crate) enum Bare {
         rate: f64,
         /// The file to create
         file: PathBuf,
+    },
+    /// Sends single records by the clock, each after the acknowledgement of the last
+    Pace {
+        /// The port of the sink
+        port: u16,
+        /// Bytes of each record's value
+        record_size: usize,
+        /// How many records to send
+        records: u64,
+        /// How many in a second
+        rate: f64,
     },
     /// Send a file to the first client, with pread and write
     Serve {
@@ -93,13 +104,25 @@ struct Run {
 impl Bare {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         match self {
-            Self::Sink { port, file } => sink(listen(*port)?, file),
-            Self::Relay { port, first, second, file } => {
+            Self::Sink { port, log } => {
+                let log = BareLog::create(log)?;
+                sink(listen(*port)?, log)
+            }
+            Self::Relay { port, first, second, log } => {
+                let log = BareLog::create(log)?;
                 let followers = [connect(*first)?, connect(*second)?];
-                relay::relay(listen(*port)?, followers, file)
+                relay::relay(listen(*port)?, followers, log)
             }
             Self::Sync { count, rate, file } => {
-                println!("{}", serde_json::to_string(&sync::append_and_sync(*count, *rate, file)?)?);
+                println!("{}", serde_json::to_string(&paced::append_and_sync(*count, *rate, file)?)?);
+                Ok(())
+            }
+            Self::Pace { port, record_size, records, rate } => {
+                let record = framed(&batch(*record_size, 1)?.0)?;
+                println!(
+                    "{}",
+                    serde_json::to_string(&paced::send(connect(*port)?, &record, *records, *rate)?)?
+                );
                 Ok(())
             }
             Self::Send { port, record_size, batch_size, in_flight, records } => {
@@ -144,10 +167,13 @@ fn batch(record_size: usize, batch_size: usize) -> anyhow::Result<(Vec<u8>, u64)
 }
 
 /// Each batch is prefixed with its length, in four bytes.
+fn framed(batch: &[u8]) -> anyhow::Result<Vec<u8>> {
+    Ok([&u32::try_from(batch.len())?.to_be_bytes(), batch].concat())
+}
+
 fn send(port: u16, batch: &(Vec<u8>, u64), in_flight: usize, records: u64) -> anyhow::Result<Run> {
     let (bytes, batch_records) = batch;
-    let mut framed = u32::try_from(bytes.len())?.to_be_bytes().to_vec();
-    framed.extend_from_slice(bytes);
+    let framed = framed(bytes)?;
     let mut socket = connect(port)?;
     let start = Instant::now();
     let (mut sent, mut acknowledged) = (0_u64, 0_u64);
@@ -167,8 +193,7 @@ fn send(port: u16, batch: &(Vec<u8>, u64), in_flight: usize, records: u64) -> an
 }
 
 /// One byte acknowledges one batch.
-fn sink(mut socket: TcpStream, path: &PathBuf) -> anyhow::Result<()> {
-    let mut log = BareLog::create(path)?;
+fn sink(mut socket: TcpStream, mut log: BareLog) -> anyhow::Result<()> {
     let mut inbox = Inbox::new();
     while inbox.fill(&mut socket)? {
         let whole = inbox.whole();
@@ -213,33 +238,6 @@ impl Inbox {
     fn drop_front(&mut self, len: usize) {
         self.buffer.copy_within(len..self.filled, 0);
         self.filled -= len;
-    }
-}
-
-/// A file of batches.
-struct BareLog {
-    file: File,
-    end: u64,
-}
-
-impl BareLog {
-    fn create(path: &PathBuf) -> anyhow::Result<Self> {
-        Ok(Self { file: File::create(path).with_context(|| path.display().to_string())?, end: 0 })
-    }
-
-    /// Checks and appends batches, each behind its length, one after the other; returns how many there were.
-    fn append(&mut self, mut framed: &[u8]) -> anyhow::Result<usize> {
-        let mut batches = 0;
-        while let Some(batch) = next_batch(framed) {
-            let stored = batch.get(CRC_AT..CRC_COVERS_FROM).context("a batch is short")?;
-            let crc = crc32c::crc32c(batch.get(CRC_COVERS_FROM..).unwrap_or_default());
-            ensure!(stored == crc.to_be_bytes(), "a checksum is wrong");
-            self.file.write_all_at(batch, self.end)?;
-            self.end += batch.len() as u64;
-            framed = framed.get(4 + batch.len()..).unwrap_or_default();
-            batches += 1;
-        }
-        Ok(batches)
     }
 }
 
@@ -288,15 +286,15 @@ mod tests {
         for damaged in [false, true] {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
             let port = listener.local_addr().unwrap().port();
-            let path = dir.path().join("file");
-            let server = std::thread::spawn(move || sink(listener.accept().unwrap().0, &path));
+            let log = BareLog::create(&LogOptions::cached(dir.path().to_owned())).unwrap();
+            let server = std::thread::spawn(move || sink(listener.accept().unwrap().0, log));
             let mut batch = batch(100, 1000).unwrap();
             batch.0[200] ^= u8::from(damaged);
             let sent = send(port, &batch, 5, 100);
             assert_eq!(server.join().unwrap().is_err(), damaged);
             assert_eq!(sent.is_err(), damaged);
             if !damaged {
-                let stored = std::fs::metadata(dir.path().join("file")).unwrap().len();
+                let stored = std::fs::metadata(dir.path().join("0")).unwrap().len();
                 assert_eq!(stored, sent.unwrap().bytes);
             }
         }

@@ -69,6 +69,7 @@ pub(crate) struct Bed {
     pub(crate) store: IfChosen<TestStore>,
     secured: Option<SecuredListener>,
     pub(crate) nodes: u16,
+    paused: Vec<System>,
 }
 
 /// The information needed to put load on one of them.
@@ -126,6 +127,7 @@ impl Bed {
             store: IfChosen(store),
             secured,
             nodes,
+            paused: Vec::new(),
         })
     }
 

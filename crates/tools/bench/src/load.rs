@@ -201,15 +201,16 @@ impl Produce {
         .with_context(|| format!("after {:.1} s", start.elapsed().as_secs_f64()))
     }
 
-    /// Sends the records with `klamm perf`, but for at most `seconds`, and measures nothing.
-    pub(crate) fn warm_up(
+    /// Sends the records with `klamm perf`, but for at most `seconds`.
+    pub(crate) fn run_at_most(
         &self,
         tools: &Tools,
         side: &Side,
         topic: &str,
         seconds: u64,
-    ) -> anyhow::Result<()> {
-        output(&mut self.perf(tools, side, topic, seconds)).map(drop)
+    ) -> anyhow::Result<Sample> {
+        let mut command = self.perf(tools, side, topic, seconds);
+        measured(&mut command, &side.pids, self.record_size, |text| perf_line(text, 0, 1))
     }
 
     fn perf(&self, tools: &Tools, side: &Side, topic: &str, seconds: u64) -> Command {
@@ -329,7 +330,7 @@ impl Consume {
 }
 
 /// A result of `klamm perf`, which must have done at least `records` without an error.
-fn perf_line(text: &str, index: usize, records: u64) -> anyhow::Result<Found> {
+pub(crate) fn perf_line(text: &str, index: usize, records: u64) -> anyhow::Result<Found> {
     let line = text.lines().filter(|line| line.starts_with('{')).nth(index).context("no result")?;
     let line: PerfLine = serde_json::from_str(line)?;
     ensure!(line.errors == 0, "{} errors", line.errors);

@@ -13,6 +13,21 @@ pub(crate) fn cpu_of(pids: &[u32]) -> anyhow::Result<f64> {
     pids.iter().map(|pid| Ok(stat(&pid.to_string(), 14)? + stat(&pid.to_string(), 15)?)).sum()
 }
 
+/// Like [`cpu_of`], for the threads whose names contain `name`.
+pub(crate) fn cpu_of_threads(pids: &[u32], name: &str) -> anyhow::Result<f64> {
+    let mut sum = 0.0;
+    for pid in pids {
+        for entry in fs::read_dir(format!("/proc/{pid}/task"))? {
+            let thread = format!("{pid}/task/{}", entry?.file_name().to_string_lossy());
+            // Other threads may end meanwhile.
+            if fs::read_to_string(format!("/proc/{thread}/comm")).is_ok_and(|found| found.contains(name)) {
+                sum += stat(&thread, 14)? + stat(&thread, 15)?;
+            }
+        }
+    }
+    Ok(sum)
+}
+
 /// The CPU time of all child processes that have ended, in seconds.
 pub(crate) fn cpu_of_ended_children() -> anyhow::Result<f64> {
     Ok(stat("self", 16)? + stat("self", 17)?)

@@ -80,8 +80,9 @@ pub(crate) struct Options {
     /// The share of the usual amount of work, and of the time for which idle nodes are watched
     #[arg(long, value_name = "FACTOR", default_value_t = 1.0)]
     scale: f64,
-    /// For how many seconds each cluster of Kafka is warmed with load before its first row
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    /// For how many seconds Kafka is warmed at most, before its first row and with each load. If it is not warm by
+    /// then, no ratio to it is printed
+    #[arg(long, value_name = "SECONDS", default_value_t = 1200)]
     warm_up: u64,
     /// Do not fill the free memory before each pass
     #[arg(long)]

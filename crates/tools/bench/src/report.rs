@@ -35,6 +35,8 @@ pub(crate) struct Table {
 /// The outputs for results.
 pub(crate) struct Report {
     samples: File,
+    /// A ratio to Kafka is printed only while this holds.
+    pub(crate) is_kafka_warm: bool,
 }
 
 #[derive(Serialize)]
@@ -63,7 +65,7 @@ impl Report {
             std::fs::create_dir_all(directory)?;
         }
         let file = OpenOptions::new().create(true).append(true).open(path);
-        Ok(Self { samples: file.with_context(|| path.display().to_string())? })
+        Ok(Self { samples: file.with_context(|| path.display().to_string())?, is_kafka_warm: false })
     }
 
     /// Prints a row and keeps its samples.
@@ -75,7 +77,7 @@ impl Report {
                 writeln!(self.samples, "{}", serde_json::to_string(&line)?)?;
             }
         }
-        print!("{}", table.text());
+        print!("{}", table.text(self.is_kafka_warm));
         Ok(())
     }
 
@@ -116,11 +118,20 @@ impl Report {
             writeln!(self.samples, "{}", serde_json::to_string(&line)?)?;
             text += &format!(" {contender} {} |", number(median(values)));
         }
-        if let Some(ratio) = ratio {
-            text += &format!(" {ratio} |");
+        if let (Some(ratio), Some((other, _))) = (ratio, values.last()) {
+            text += &format!(" {} |", if_fair(ratio, other, self.is_kafka_warm));
         }
         println!("{text}");
         Ok(())
+    }
+}
+
+/// The text of a ratio to the contender `other`.
+fn if_fair(ratio: Ratio, other: &str, is_kafka_warm: bool) -> String {
+    if is_kafka_warm || !other.starts_with("Kafka") {
+        ratio.to_string()
+    } else {
+        "Kafka is not warm".to_owned()
     }
 }
 
@@ -135,7 +146,7 @@ fn number(value: f64) -> String {
 }
 
 impl Table {
-    fn text(&self) -> String {
+    fn text(&self, is_kafka_warm: bool) -> String {
         let passes = self.lines.first().map_or(0, |line| line.samples.len());
         let mut text = format!("\n{}: {}; {}; {passes} passes\n\n", self.row, self.what, self.tool);
         text += match self.figures {
@@ -149,10 +160,15 @@ impl Table {
             ),
         };
         for line in &self.lines {
-            text += &match self.figures {
+            let (figures, ratios) = match self.figures {
                 Figures::Throughput => self.throughput(line),
                 Figures::Latency => self.latency(line),
             };
+            let is_ours = std::ptr::eq(self.ours(), line.samples.as_slice());
+            let [first, second] = ratios.map(|ratio| {
+                if is_ours { String::new() } else { if_fair(ratio, &line.contender, is_kafka_warm) }
+            });
+            text += &format!("| {} | {} | {first} | {second} |\n", line.contender, figures.join(" | "));
         }
         text
     }
@@ -161,49 +177,42 @@ impl Table {
         self.lines.first().map_or(&[], |line| &line.samples)
     }
 
-    fn throughput(&self, line: &Line) -> String {
-        let of = |value: fn(&Sample) -> f64| -> String {
-            number(median(&line.samples.iter().map(value).collect::<Vec<_>>()))
-        };
+    fn throughput(&self, line: &Line) -> (Vec<String>, [Ratio; 2]) {
+        let figures = vec![
+            line.median(|sample| sample.mib_per_second),
+            line.median(|sample| sample.records_per_second),
+            line.median(Sample::broker_seconds_per_gib),
+            line.median(Sample::broker_micros_per_record),
+            line.median(Sample::client_seconds_per_gib),
+            line.median(|sample| sample.foreign),
+        ];
         let rate = ratio(self.ours(), &line.samples, |sample| sample.records_per_second);
-        let cpu = ratio(&line.samples, self.ours(), Sample::broker_seconds_per_gib);
-        let is_ours = std::ptr::eq(self.ours(), line.samples.as_slice());
-        let (rate, cpu) = if is_ours { (String::new(), String::new()) } else { (rate, cpu) };
-        format!(
-            "| {} | {} | {} | {} | {} | {} | {} | {rate} | {cpu} |\n",
-            line.contender,
-            of(|sample| sample.mib_per_second),
-            of(|sample| sample.records_per_second),
-            of(Sample::broker_seconds_per_gib),
-            of(Sample::broker_micros_per_record),
-            of(Sample::client_seconds_per_gib),
-            of(|sample| sample.foreign),
-        )
+        (figures, [rate, ratio(&line.samples, self.ours(), Sample::broker_seconds_per_gib)])
     }
 
-    fn latency(&self, line: &Line) -> String {
-        let of = |value: fn(&Sample) -> f64| -> String {
-            number(median(&line.samples.iter().map(value).collect::<Vec<_>>()))
-        };
-        let p50 = ratio(&line.samples, self.ours(), |sample| sample.p50_ms.unwrap_or(f64::NAN));
-        let p99 = ratio(&line.samples, self.ours(), |sample| sample.p99_ms.unwrap_or(f64::NAN));
-        let is_ours = std::ptr::eq(self.ours(), line.samples.as_slice());
-        let (p50, p99) = if is_ours { (String::new(), String::new()) } else { (p50, p99) };
-        format!(
-            "| {} | {} | {} | {} | {} | {} | {p50} | {p99} |\n",
-            line.contender,
-            of(|sample| sample.records_per_second),
-            of(|sample| sample.p50_ms.unwrap_or(f64::NAN)),
-            of(|sample| sample.p99_ms.unwrap_or(f64::NAN)),
-            of(|sample| sample.broker_cpu / (sample.records / sample.records_per_second)),
-            of(|sample| sample.foreign),
-        )
+    fn latency(&self, line: &Line) -> (Vec<String>, [Ratio; 2]) {
+        let p50 = |sample: &Sample| sample.p50_ms.unwrap_or(f64::NAN);
+        let p99 = |sample: &Sample| sample.p99_ms.unwrap_or(f64::NAN);
+        let figures = vec![
+            line.median(|sample| sample.records_per_second),
+            line.median(p50),
+            line.median(p99),
+            line.median(|sample| sample.broker_cpu / (sample.records / sample.records_per_second)),
+            line.median(|sample| sample.foreign),
+        ];
+        (figures, [ratio(&line.samples, self.ours(), p50), ratio(&line.samples, self.ours(), p99)])
     }
 }
 
-fn ratio(over: &[Sample], under: &[Sample], value: fn(&Sample) -> f64) -> String {
+impl Line {
+    fn median(&self, value: fn(&Sample) -> f64) -> String {
+        number(median(&self.samples.iter().map(value).collect::<Vec<_>>()))
+    }
+}
+
+fn ratio(over: &[Sample], under: &[Sample], value: fn(&Sample) -> f64) -> Ratio {
     let values = |samples: &[Sample]| samples.iter().map(value).collect::<Vec<_>>();
-    Ratio::of(&values(over), &values(under)).to_string()
+    Ratio::of(&values(over), &values(under))
 }
 
 #[cfg(test)]
@@ -235,8 +244,10 @@ mod tests {
             figures: Figures::Throughput,
             lines: vec![line("Klamm", 400.0), line("Kafka", 100.0)],
         };
-        let text = table.text();
+        let text = table.text(true);
         let expected = "| Kafka | 100 | 102400 | 1.00 | 0.954 | 0.500 | 0.100 | 4.00 [4.00 .. 4.00] | 4.00 [4.00 .. 4.00] |";
         assert!(text.contains(expected), "{text}");
+        let text = table.text(false);
+        assert!(text.contains("| 0.100 | Kafka is not warm | Kafka is not warm |"), "{text}");
     }
 }

@@ -5,6 +5,7 @@ mod aliases;
 mod compaction;
 mod consume;
 mod faults;
+mod floor;
 mod footprint;
 mod groups;
 mod latency;
@@ -16,6 +17,7 @@ mod security;
 mod tiers;
 mod transactions;
 mod turns;
+mod warm_up;
 
 use std::time::Duration;
 
@@ -47,6 +49,10 @@ struct Run<'a> {
     ballast: &'a mut Ballast,
     /// Topics so far: each pass has its own.
     topics: u32,
+    /// The processes that have had their warm-up.
+    warmed: Vec<u32>,
+    /// Whether Kafka's rate had stopped rising at its end.
+    is_kafka_warm: bool,
 }
 
 /// A row, of one or more tables.
@@ -285,7 +291,18 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             let mut bed = Bed::start(&spec).await?;
             print_time("starting the clusters", start);
             let (report, ballast) = (&mut report, &mut ballast);
-            Run { options, tools: &tools, bed: &mut bed, report, ballast, topics: 0 }.rows(rows).await
+            report.is_kafka_warm = false;
+            let mut run = Run {
+                options,
+                tools: &tools,
+                bed: &mut bed,
+                report,
+                ballast,
+                topics: 0,
+                warmed: Vec::new(),
+                is_kafka_warm: false,
+            };
+            run.rows(rows).await
         })?;
     }
     Ok(())
@@ -319,13 +336,11 @@ fn raise_open_files() -> anyhow::Result<()> {
 
 impl Run<'_> {
     async fn rows(&mut self, rows: &[&Row]) -> anyhow::Result<()> {
-        let mut is_warm = false;
         for row in rows {
-            if !is_warm && !matches!(row.work, Work::Footprint) {
+            if !matches!(row.work, Work::Footprint) {
                 let start = Instant::now();
                 self.warm_up().await.context("warm up")?;
                 print_time("warming up", start);
-                is_warm = true;
             }
             let start = Instant::now();
             self.row(row).await.with_context(|| format!("row {}", row.name))?;

@@ -5,7 +5,6 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::PathBuf;
 
 use anyhow::ensure;
 use rustix::event::{PollFd, PollFlags, poll};
@@ -32,8 +31,11 @@ impl Follower {
 }
 
 /// Serves one client until it closes.
-pub(super) fn relay(mut client: TcpStream, followers: [TcpStream; 2], path: &PathBuf) -> anyhow::Result<()> {
-    let mut log = BareLog::create(path)?;
+pub(super) fn relay(
+    mut client: TcpStream,
+    followers: [TcpStream; 2],
+    mut log: BareLog,
+) -> anyhow::Result<()> {
     let mut inbox = Inbox::new();
     let mut followers = followers.map(|socket| Follower { socket, acknowledged: 0 });
     let mut answered = 0;
@@ -80,7 +82,7 @@ mod tests {
     use std::net::TcpListener;
     use std::thread;
 
-    use super::super::{batch, connect, send, sink};
+    use super::super::{LogOptions, batch, connect, send, sink};
     use super::*;
 
     fn listener() -> (TcpListener, u16) {
@@ -89,26 +91,31 @@ mod tests {
         (listener, port)
     }
 
+    fn log(directory: std::path::PathBuf) -> BareLog {
+        BareLog::create(&LogOptions::cached(directory)).unwrap()
+    }
+
     #[test]
     fn what_is_acknowledged_is_in_three_files() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
         let (mut sinks, mut followers) = (Vec::new(), Vec::new());
         for name in ["first", "second"] {
-            let ((listener, port), path) = (listener(), path(name));
-            sinks.push(thread::spawn(move || sink(listener.accept().unwrap().0, &path)));
+            let (listener, port) = listener();
+            let log = log(path(name));
+            sinks.push(thread::spawn(move || sink(listener.accept().unwrap().0, log)));
             followers.push(connect(port).unwrap());
         }
         let (listener, port) = listener();
         let followers = followers.try_into().unwrap();
-        let leader_path = path("leader");
-        let leader = thread::spawn(move || relay(listener.accept().unwrap().0, followers, &leader_path));
+        let log = log(path("leader"));
+        let leader = thread::spawn(move || relay(listener.accept().unwrap().0, followers, log));
         let sent = send(port, &batch(100, 1000).unwrap(), 5, 1000).unwrap();
         leader.join().unwrap().unwrap();
         for sink in sinks {
             sink.join().unwrap().unwrap();
         }
-        let stored = |name: &str| std::fs::read(path(name)).unwrap();
+        let stored = |name: &str| std::fs::read(path(name).join("0")).unwrap();
         assert_eq!(stored("leader").len() as u64, sent.bytes);
         assert!(stored("first") == stored("leader") && stored("second") == stored("leader"));
     }
@@ -119,8 +126,8 @@ mod tests {
         let silent = [listener(), listener()];
         let followers = [connect(silent[0].1).unwrap(), connect(silent[1].1).unwrap()];
         let (listener, port) = listener();
-        let path = dir.path().join("leader");
-        let leader = thread::spawn(move || relay(listener.accept().unwrap().0, followers, &path));
+        let log = log(dir.path().join("leader"));
+        let leader = thread::spawn(move || relay(listener.accept().unwrap().0, followers, log));
         let client = thread::spawn(move || send(port, &batch(100, 1000).unwrap(), 1, 10));
         // Both receive the data, but only one responds. Then the other one closes its connection.
         let [mut first, second] = silent.map(|(listener, _)| listener.accept().unwrap().0);

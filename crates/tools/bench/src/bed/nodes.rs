@@ -66,6 +66,35 @@ impl Bed {
         Ok(())
     }
 
+    /// Lets only `system` run. An idle Kafka takes a tenth of a core, and much more while it compiles.
+    pub(crate) async fn pause_others(&mut self, system: System) -> anyhow::Result<()> {
+        for other in self.systems() {
+            if other != system && !self.paused.contains(&other) {
+                self.ids().try_for_each(|id| self.signal(other, id, Signal::STOP))?;
+                self.paused.push(other);
+            }
+        }
+        self.resume(system).await
+    }
+
+    pub(crate) async fn resume_all(&mut self) -> anyhow::Result<()> {
+        for system in self.systems() {
+            self.resume(system).await?;
+        }
+        Ok(())
+    }
+
+    async fn resume(&mut self, system: System) -> anyhow::Result<()> {
+        if self.paused.contains(&system) {
+            self.paused.retain(|paused| *paused != system);
+            self.ids().try_for_each(|id| self.signal(system, id, Signal::CONT))?;
+            // The timeouts of its quorum have run out meanwhile, so it may hold an election.
+            self.controller(system).await?;
+            self.wait_ready(system).await?;
+        }
+        Ok(())
+    }
+
     /// Cleans up after a node that was killed.
     pub(crate) fn clean_up_killed(&mut self, system: System, id: u16) -> anyhow::Result<()> {
         match system {

@@ -1,11 +1,10 @@
 //! Producing to one node, and what durability costs.
 
 use anyhow::Context;
-use klamm_tests::ports;
 
-use super::{BARE, Entry, KAFKA, KAFKA_SYNCED, KLAMM, KLAMM_CACHED, Run};
+use super::{BARE, Entry, KAFKA, KAFKA_SYNCED, KLAMM, KLAMM_CACHED, Run, floor};
 use crate::bed::System;
-use crate::load::{Produce, Sample, Tool, bare_line, measured, this_program};
+use crate::load::{Produce, Sample, Tool};
 use crate::report::Figures;
 
 /// One table of a row.
@@ -167,7 +166,7 @@ async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) ->
     let records = (case.load.records as f64 * tool.share()) as u64;
     let load = Produce { records: run.scaled(records), ..case.load };
     let lines = run.turns(&entries, passes, async |run, entry| match entry.system {
-        System::Bare => bare(run, &load),
+        System::Bare => floor::produce(run, entry, case.partitions, &load),
         _ => sample(run, entry, case.partitions, &load, tool).await,
     });
     let lines = lines.await.with_context(|| format!("{}: {}", tool.name(), case.what))?;
@@ -183,22 +182,4 @@ pub(super) async fn sample(
     tool: Tool,
 ) -> anyhow::Result<Sample> {
     run.on_new_topic(entry, partitions, |run, side, topic| load.run(tool, run.tools, side, topic)).await
-}
-
-/// The same batches through a socket into a file.
-fn bare(run: &Run<'_>, load: &Produce) -> anyhow::Result<Sample> {
-    let port = ports::free(1)?.first().copied().context("no port is free")?.to_string();
-    let file = run.bed.scratch().join("bare");
-    let mut sink = this_program(&["sink", &port], Some(&file))?.spawn()?;
-    super::consume::wait_listening(&port)?;
-    let (size, batch) = (load.record_size.to_string(), load.batch_size.to_string());
-    let (in_flight, records) = (load.in_flight.to_string(), load.records.to_string());
-    let mut command = this_program(&["send", &port, &size, &batch, &in_flight, &records], None)?;
-    let sample =
-        measured(&mut command, &[sink.id()], load.record_size, |text| bare_line(text, load.record_size));
-    // It ends with its connection. The result includes everything until then.
-    let status = sink.wait()?;
-    std::fs::remove_file(&file)?;
-    anyhow::ensure!(status.success(), "the bare sink: {status}");
-    sample
 }

@@ -56,11 +56,6 @@ pub(super) async fn consumers(run: &mut Run<'_>, row: &'static str) -> anyhow::R
         }
         // Nothing but the state is written to the disk during the passes.
         rustix::fs::sync();
-        // The general warm-up has run none of Kafka's code for share groups.
-        let warm = Instant::now() + Duration::from_secs(run.options.warm_up) / 2;
-        for members in MEMBERS.into_iter().cycle().take_while(|_| Instant::now() < warm) {
-            pass(run, &KAFKA, &queue, members).await?;
-        }
         for members in MEMBERS {
             let load = format!("{members} members, {partitions} partitions, records of 100 bytes");
             if run.skips(&load) {

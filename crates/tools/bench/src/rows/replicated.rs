@@ -4,15 +4,12 @@ pub(super) mod keyed;
 pub(super) mod latency;
 pub(super) mod streaming;
 
-use std::process::Child;
-
-use anyhow::{Context, ensure};
-use klamm_tests::ports;
+use anyhow::Context;
 
 use super::produce::sample;
-use super::{BARE, Contender, Entry, Run};
+use super::{Contender, Entry, Run, floor};
 use crate::bed::System;
-use crate::load::{Produce, Sample, Tool, bare_line, measured, this_program};
+use crate::load::{Produce, Tool};
 use crate::report::Figures;
 
 /// With three replicas, two must have a batch before it is acknowledged (with durable settings: on disk).
@@ -44,6 +41,8 @@ pub(super) struct Case {
     pub(super) tools: &'static [Tool],
 }
 
+const OTHER_TOOLS: &[Tool] = &[Tool::Librdkafka, Tool::Java];
+
 /// The three copies of a pass stay below 1.2 GiB, as they do with one replica, and for the same reason.
 pub(super) const MIB_BATCH: Produce = Produce {
     records: 400_000,
@@ -62,8 +61,8 @@ pub(super) const LARGE: [Case; 1] = [Case {
     load: MIB_BATCH,
     kafka_share: 1.0,
     partitions: 1,
-    entries: &[KLAMM, KLAMM_CACHED, KAFKA, BARE, KLAMM_ALONE],
-    tools: &[Tool::Librdkafka],
+    entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::CACHED, KLAMM_ALONE],
+    tools: OTHER_TOOLS,
 }];
 
 pub(super) const SMALL: [Case; 1] = [Case {
@@ -71,17 +70,17 @@ pub(super) const SMALL: [Case; 1] = [Case {
     load: KIB_BATCH,
     kafka_share: 0.4,
     partitions: 1,
-    entries: &[KLAMM, KLAMM_CACHED, KAFKA, BARE, KLAMM_ALONE],
-    tools: &[Tool::Librdkafka],
+    entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::JOURNAL, floor::CACHED, KLAMM_ALONE],
+    tools: OTHER_TOOLS,
 }];
 
 pub(super) const MANY: [Case; 1] = [Case {
-    what: "64 partitions on three leaders with a connection each, acks=all, batches of 16 KiB, 5 in flight to each partition; bare: one leader, 64 in flight",
+    what: "64 partitions on three leaders with a connection each, acks=all, batches of 16 KiB, 5 in flight to each partition; bare: one leader",
     load: Produce { records: 300_000, ..KIB_BATCH },
     kafka_share: 0.4,
     partitions: 64,
-    entries: &[KLAMM, KLAMM_CACHED, KAFKA, BARE],
-    tools: &[],
+    entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::JOURNAL, floor::ONE_FILE, floor::CACHED],
+    tools: OTHER_TOOLS,
 }];
 
 pub(super) const SINGLE: [Case; 2] = [
@@ -90,8 +89,8 @@ pub(super) const SINGLE: [Case; 2] = [
         load: RECORD,
         kafka_share: 0.3,
         partitions: 1,
-        entries: &[KLAMM, KLAMM_CACHED, KAFKA, BARE],
-        tools: &[],
+        entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::JOURNAL, floor::CACHED],
+        tools: OTHER_TOOLS,
     },
     Case {
         what: "the same, 64 connections with 1 in flight each",
@@ -145,48 +144,18 @@ async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) ->
     }
     let is_ours = tool == Tool::Perf;
     let entries = case.entries.iter().copied();
-    // Other tools run only once.
     let entries: Vec<Entry> =
         entries.filter(|entry| is_ours || entry.system != System::Bare && entry.replicas > 1).collect();
-    let passes = if is_ours { run.options.passes } else { run.options.passes.min(2) };
+    let passes = if is_ours { run.options.passes } else { run.options.passes.min(3) };
     let lines = run.turns(&entries, passes, async |run, entry| {
         let share = if entry.system == System::Kafka { case.kafka_share } else { 1.0 };
         let records = run.scaled((case.load.records as f64 * share * tool.share()) as u64);
         let load = Produce { records, ..case.load };
         match entry.system {
-            System::Bare => bare(run, case, &load),
+            System::Bare => floor::produce(run, entry, case.partitions, &load),
             _ => sample(run, entry, case.partitions, &load, tool).await,
         }
     });
     let lines = lines.await.with_context(|| format!("{}: {}", tool.name(), case.what))?;
     run.add_table(row, case.what.to_owned(), tool, Figures::Throughput, lines)
-}
-
-/// The same batches through a leader to two followers: received once, written three times, sent twice.
-fn bare(run: &Run<'_>, case: &Case, load: &Produce) -> anyhow::Result<Sample> {
-    let ports: Vec<String> = ports::free(3)?.iter().map(u16::to_string).collect();
-    let [leader, first, second] = ports.as_slice() else { anyhow::bail!("no ports are free") };
-    let file = |name: &str| run.bed.scratch().join(name);
-    let mut nodes: Vec<Child> = Vec::new();
-    for port in [first, second] {
-        nodes.push(this_program(&["sink", port], Some(&file(port)))?.spawn()?);
-        super::consume::wait_listening(port)?;
-    }
-    nodes.push(this_program(&["relay", leader, first, second], Some(&file(leader)))?.spawn()?);
-    super::consume::wait_listening(leader)?;
-    let (size, batch) = (load.record_size.to_string(), load.batch_size.to_string());
-    let in_flight = if case.partitions > 1 { 64 } else { load.in_flight };
-    let (in_flight, records) = (in_flight.to_string(), load.records.to_string());
-    let mut command = this_program(&["send", leader, &size, &batch, &in_flight, &records], None)?;
-    let pids: Vec<u32> = nodes.iter().map(Child::id).collect();
-    let sample = measured(&mut command, &pids, load.record_size, |text| bare_line(text, load.record_size));
-    // The leader ends with its client, and the followers with the leader. The result includes everything until then.
-    for mut node in nodes.into_iter().rev() {
-        let status = node.wait()?;
-        ensure!(status.success(), "a bare node: {status}");
-    }
-    for port in &ports {
-        std::fs::remove_file(file(port))?;
-    }
-    sample
 }

@@ -1,14 +1,13 @@
 //! The contenders of a row, and the order in which they run.
 
-use std::time::Duration;
-
 use anyhow::Context;
 use tokio::time::Instant;
 
 use super::Run;
+use super::warm_up::Compilers;
 use crate::bed::System;
 use crate::bed::security::SUPER_USER;
-use crate::load::{Produce, Sample};
+use crate::load::Sample;
 use crate::report::Line;
 
 /// A contender that can be left out.
@@ -32,6 +31,7 @@ pub(crate) enum FirstPass {
     All,
     /// Only Kafka, whose code is compiled while it runs
     Kafka,
+    /// None, and no ratio to Kafka is printed
     None,
 }
 
@@ -72,47 +72,7 @@ pub(super) const KAFKA_SYNCED: Entry = Entry {
 pub(super) const BARE: Entry =
     Entry { name: "bare", system: System::Bare, contender: Some(Contender::Bare), ..KLAMM };
 
-/// Many requests first: their number decides what a JVM compiles.
-const WARM_UP: [Produce; 3] = {
-    let single = Produce {
-        records: 30_000,
-        record_size: 1024,
-        batch_size: 1,
-        codec: "none",
-        acks: "1",
-        in_flight: 5,
-        connections: 4,
-    };
-    [
-        single,
-        Produce { records: 300_000, batch_size: 16 << 10, codec: "lz4", acks: "all", ..single },
-        Produce { records: 300_000, batch_size: 1 << 20, ..single },
-    ]
-};
-
 impl Run<'_> {
-    /// Puts load on Kafka for the time of `--warm-up`, since a JVM is slow until it has compiled what it runs. Klamm
-    /// only has to open its connections and start its threads.
-    pub(super) async fn warm_up(&mut self) -> anyhow::Result<()> {
-        // On several nodes, all of them lead and all of them follow.
-        let nodes = self.bed.nodes;
-        let (partitions, replicas) = (i32::from(nodes), i16::try_from(nodes.min(3))?);
-        for system in self.bed.systems() {
-            let seconds =
-                if system == System::Kafka { self.options.warm_up } else { self.options.warm_up.min(1) };
-            let end = Instant::now() + Duration::from_secs(seconds);
-            let (entry, each) =
-                (Entry { system, replicas, ..KLAMM }, (seconds / WARM_UP.len() as u64).max(1));
-            for load in WARM_UP.iter().cycle().take_while(|_| Instant::now() < end) {
-                self.on_new_topic(&entry, partitions, |run, side, topic| {
-                    load.warm_up(run.tools, side, topic, each)
-                })
-                .await?;
-            }
-        }
-        Ok(())
-    }
-
     /// The entries that the options leave in. The baseline runs like the first, and comes after the entries of this
     /// build.
     pub(super) fn entries(&self, all: &[Entry]) -> Vec<Entry> {
@@ -142,14 +102,15 @@ impl Run<'_> {
         Ok(entries.iter().zip(found).map(line).collect())
     }
 
-    /// Lets exactly these entries take turns: forwards, backwards, and so on. Returns the results by entry, without
-    /// those of the first pass.
+    /// Lets exactly these entries take turns: forwards, backwards, and so on. The other clusters are paused
+    /// meanwhile. Returns the results by entry, without those of the first pass.
     pub(super) async fn take_turns<T>(
         &mut self,
         entries: &[Entry],
         passes: usize,
         mut measure: impl AsyncFnMut(&mut Self, &Entry) -> anyhow::Result<T>,
     ) -> anyhow::Result<Vec<Vec<T>>> {
+        self.report.is_kafka_warm = self.is_kafka_warm && self.options.first_pass.includes(System::Kafka);
         let mut found: Vec<Vec<T>> = entries.iter().map(|_| Vec::new()).collect();
         for pass in 0..=passes {
             let mut order: Vec<_> = entries.iter().zip(&mut found).collect();
@@ -158,14 +119,38 @@ impl Run<'_> {
             }
             order.retain(|(entry, _)| pass > 0 || self.options.first_pass.includes(entry.system));
             for (entry, found) in order {
+                self.bed.pause_others(entry.system).await?;
                 self.ballast.fill()?;
+                if pass == 0 && entry.system == System::Kafka {
+                    self.warm_with(entry, &mut measure).await.with_context(|| entry.name)?;
+                    continue;
+                }
                 let sample = measure(self, entry).await.with_context(|| entry.name)?;
                 if pass > 0 {
                     found.push(sample);
                 }
             }
         }
+        self.bed.resume_all().await?;
         Ok(found)
+    }
+
+    /// Repeats Kafka's first pass while it compiles: each load runs some code that no other has run.
+    async fn warm_with<T>(
+        &mut self,
+        entry: &Entry,
+        measure: &mut impl AsyncFnMut(&mut Self, &Entry) -> anyhow::Result<T>,
+    ) -> anyhow::Result<()> {
+        let end = self.warm_up_end();
+        loop {
+            let compilers = Compilers::watch(self.bed.side(System::Kafka).pids)?;
+            measure(self, entry).await?;
+            let is_quiet = compilers.were_quiet()?;
+            if is_quiet || Instant::now() >= end {
+                self.report.is_kafka_warm &= is_quiet;
+                return Ok(());
+            }
+        }
     }
 }
 

@@ -2,10 +2,11 @@
 
 use super::{KAFKA, KLAMM, KLAMM_CACHED, MIB_BATCH};
 use crate::bed::System;
-use crate::load::paced::{Paced, PacedSample, bare_sync};
-use crate::load::{Produce, Sample, Tool};
+use crate::load::paced::{Paced, PacedSample};
+use crate::load::{Produce, Sample, Tool, perf_line};
 use crate::report::{Figures, Line};
-use crate::rows::{BARE, Entry, Run};
+use crate::rows::floor::{self, Chain};
+use crate::rows::{Entry, Run};
 
 type View = fn(&PacedSample) -> Sample;
 
@@ -15,12 +16,11 @@ pub(super) const VIEWS: [(&str, View); 2] = [
     ("from when a record is due until its consumer has it", |sample| sample.read),
 ];
 pub(super) const BROKERS: [Entry; 3] = [KLAMM, KLAMM_CACHED, KAFKA];
-const BARE_SYNC: Entry = Entry { name: "bare fdatasync of 4 KiB", ..BARE };
-const ENTRIES: [Entry; 4] = [KLAMM, KLAMM_CACHED, KAFKA, BARE_SYNC];
+const ENTRIES: [Entry; 5] = [KLAMM, KLAMM_CACHED, KAFKA, floor::JOURNAL, floor::SEGMENTS];
 /// At how many of the records the first pass of `replicated-large` looks.
 const TRIAL_SHARE: f64 = 0.5;
 
-/// Single records, and the disk alone at the same rate.
+/// Single records, also through bare programs.
 pub(in crate::rows) async fn slow(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
     for rate in [200.0, 1_000.0] {
         let load = Paced { rate, record_size: 1024, batch_size: 1, seconds: run.scaled(6).max(2) };
@@ -65,10 +65,13 @@ async fn tables(
     if run.skips(&what) {
         return Ok(());
     }
-    let (entries, passes) = (run.entries(all), run.options.passes.min(2));
+    let (entries, passes) = (run.entries(all), run.options.passes.min(3));
     let found = run.take_turns(&entries, passes, async |run, entry| {
         if entry.system == System::Bare {
-            let bare = bare_sync(&run.bed.scratch().join("bare"), load.rate as u64, load.rate)?;
+            let rate = load.rate as u64;
+            let arguments = [rate * load.seconds, rate];
+            let read = |text: &str| perf_line(text, 0, 1);
+            let bare = Chain::start(run, entry, 1)?.measure("pace", load.record_size, &arguments, read)?;
             return Ok(PacedSample { acknowledged: bare, read: bare });
         }
         run.on_new_topic(entry, 1, |run, side, topic| load.run(run.tools, side, topic)).await

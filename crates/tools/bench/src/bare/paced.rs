@@ -1,7 +1,8 @@
-//! Measures writing four kilobytes to disk.
+//! Measures single operations by the clock: a sync of four kilobytes, or a record through bare nodes.
 
 use std::fs::File;
-use std::io::Write;
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
@@ -14,7 +15,7 @@ const LEN: usize = 4096;
 
 /// A result in the format of `klamm perf`.
 #[derive(Serialize)]
-pub(super) struct SyncRun {
+pub(super) struct PacedRun {
     seconds: f64,
     records: u64,
     errors: u64,
@@ -27,18 +28,26 @@ struct Quantiles {
     p99_ms: f64,
 }
 
-/// Appends and syncs `count` times, `rate` times in a second; each is timed from its start, not from its due time.
-pub(super) fn append_and_sync(count: u64, rate: f64, path: &PathBuf) -> anyhow::Result<SyncRun> {
-    ensure!(count > 0 && rate > 0.0, "nothing would be measured");
+pub(super) fn append_and_sync(count: u64, rate: f64, path: &PathBuf) -> anyhow::Result<PacedRun> {
     let mut file = File::create(path).with_context(|| path.display().to_string())?;
+    paced(count, rate, || file.write_all(&[b'.'; LEN]).and_then(|()| file.sync_data()))
+}
+
+/// Sends `record` and waits for its acknowledgement.
+pub(super) fn send(mut socket: TcpStream, record: &[u8], count: u64, rate: f64) -> anyhow::Result<PacedRun> {
+    paced(count, rate, || socket.write_all(record).and_then(|()| socket.read_exact(&mut [0])))
+}
+
+/// Runs `work` `count` times, `rate` times in a second; each is timed from its start, not from its due time.
+fn paced(count: u64, rate: f64, mut work: impl FnMut() -> io::Result<()>) -> anyhow::Result<PacedRun> {
+    ensure!(count > 0 && rate > 0.0, "nothing would be measured");
     let start = Instant::now();
     let mut times = Vec::new();
     for index in 0..count {
         let due = start + Duration::from_secs_f64(index as f64 / rate);
         sleep(due.saturating_duration_since(Instant::now()));
         let begun = Instant::now();
-        file.write_all(&[b'.'; LEN])?;
-        file.sync_data()?;
+        work()?;
         times.push(begun.elapsed());
     }
     times.sort_unstable();
@@ -47,7 +56,7 @@ pub(super) fn append_and_sync(count: u64, rate: f64, path: &PathBuf) -> anyhow::
         times.get(index).map_or(f64::NAN, |time| time.as_secs_f64() * 1000.0)
     };
     let latency = Quantiles { p50_ms: ms(0.5), p99_ms: ms(0.99) };
-    Ok(SyncRun { seconds: start.elapsed().as_secs_f64(), records: count, errors: 0, latency })
+    Ok(PacedRun { seconds: start.elapsed().as_secs_f64(), records: count, errors: 0, latency })
 }
 
 #[cfg(test)]
