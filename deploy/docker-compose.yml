@@ -127,9 +127,10 @@ services:
       disable: true
 
   # MinIO, for trying tiered storage. Nodes start and serve without it, and upload once it runs.
+  # Docker Hub no longer has its images.
   s3:
     profiles: [s3]
-    image: ${KLAMM_S3_IMAGE:-minio/minio:RELEASE.2025-01-20T14-49-07Z}
+    image: ${KLAMM_S3_IMAGE:-quay.io/minio/minio:RELEASE.2025-01-20T14-49-07Z}
     user: "1000:1000"
     read_only: true
     cap_drop: [ALL]
