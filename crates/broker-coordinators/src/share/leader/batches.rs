@@ -58,6 +58,8 @@ pub(super) struct DueTimes {
 pub(super) struct BatchCache {
     /// The run with the highest offsets, and one for redeliveries behind it.
     runs: [Option<Arc<Run>>; 2],
+    /// When each run was read. One may be left unused while the other is replaced again and again.
+    read_at: [Option<Timestamp>; 2],
     due_times: Option<DueTimes>,
     /// Rises with each change of the settings, on which the content depends.
     pub(super) generation: u64,
@@ -214,6 +216,7 @@ impl BatchCache {
         let [front, behind] = &mut self.runs;
         let is_behind = front.as_ref().is_some_and(|front| run.offsets.start < front.offsets.start);
         *(if is_behind { behind } else { front }) = Some(Arc::new(run));
+        self.read_at[usize::from(is_behind)] = Some(now);
         self.filled_at = Some(now);
     }
 
@@ -231,12 +234,37 @@ impl BatchCache {
     }
 
     pub(super) fn expire(&mut self, now: Timestamp) {
-        if self.filled_at.is_some_and(|at| now.millis_since(at) >= KEPT_MS) {
+        let is_old = |at: Option<Timestamp>| at.is_some_and(|at| now.millis_since(at) >= KEPT_MS);
+        if is_old(self.filled_at) {
             *self = Self { generation: self.generation, ..Self::default() };
+        }
+        for (run, read_at) in self.runs.iter_mut().zip(self.read_at) {
+            run.take_if(|_| is_old(read_at));
         }
     }
 
     pub(super) fn invalidate(&mut self) {
         *self = Self { generation: self.generation + 1, ..Self::default() };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_run_of_a_redelivery_expires_while_new_records_are_read() {
+        let run = |start| Run {
+            offsets: Offset(start)..Offset(start + 1),
+            slice: None,
+            batches: Vec::new(),
+            bytes_max: 1,
+        };
+        let mut cache = BatchCache::default();
+        cache.add_run(run(10), Timestamp(0));
+        cache.add_run(run(5), Timestamp(0));
+        cache.add_run(run(11), Timestamp(KEPT_MS - 1));
+        cache.expire(Timestamp(KEPT_MS));
+        assert_eq!([5, 11].map(|offset| cache.run_with(Offset(offset)).is_some()), [false, true]);
     }
 }
