@@ -53,10 +53,8 @@ pub struct TierStatus {
 /// The result of checking a part of a partition's objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedPart {
-    /// Where the next part begins.
+    /// Where the next part begins, which is above the start of this one.
     pub next: Offset,
-    /// The end of what is uploaded.
-    pub end: Offset,
     /// Of intact batches.
     pub bytes: u64,
     /// Offsets that cannot be read, and why.
@@ -116,7 +114,7 @@ impl TierAdmin {
             configuration_keys: Some(vec![at.partition.to_string(), start.to_string()]),
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        self.0.look_up(&request, |response| Ok(verified(&response)?)).await
+        self.0.look_up(&request, |response| Ok(verified(&response, start)?)).await
     }
 }
 
@@ -146,17 +144,22 @@ fn partitions(response: DescribeConfigsResponse) -> Result<Vec<(TopicPartition, 
     Ok(partitions)
 }
 
-fn verified(response: &DescribeConfigsResponse) -> Result<VerifiedPart, ApiError> {
+fn verified(response: &DescribeConfigsResponse, start: Offset) -> Result<VerifiedPart, ApiError> {
     let result = response.results.first().ok_or_else(malformed)?;
     ApiError::check(result.error_code, result.error_message.as_deref())?;
     let checked = result.configs.iter().find(|entry| entry.name == "checked").ok_or_else(malformed)?;
+    let next = Offset(field(checked, "next")?);
+    // The broker's metadata is older than the leader's, which passes, or tiering has been turned off.
+    if next <= start {
+        let message = Some(format!("the broker knows of no remote records from offset {start} on"));
+        return Err(ApiError { code: ErrorCode::OffsetNotAvailable, message });
+    }
     let damage = result.configs.iter().filter(|entry| entry.name == "damage").map(|entry| {
         let offsets = Offset(field(entry, "start")?)..Offset(field(entry, "end")?);
         Ok((offsets, entry.documentation.clone().unwrap_or_default()))
     });
     Ok(VerifiedPart {
-        next: Offset(field(checked, "next")?),
-        end: Offset(field(checked, "end")?),
+        next,
         bytes: field(checked, "bytes")?,
         damage: damage.collect::<Result<_, ApiError>>()?,
     })
@@ -186,6 +189,14 @@ mod tests {
         let result =
             DescribeConfigsResult { error_code: code.code(), resource_name, configs, ..Default::default() };
         DescribeConfigsResponse { throttle_time_ms: 0, results: vec![result] }
+    }
+
+    #[test]
+    fn a_broker_that_has_checked_nothing_is_asked_again() {
+        let mut response = response(ErrorCode::None, "next=5 end=5 bytes=0");
+        "checked".clone_into(&mut response.results[0].configs[0].name);
+        assert_eq!(verified(&response, Offset(4)).map(|part| part.next), Ok(Offset(5)));
+        assert!(verified(&response, Offset(5)).unwrap_err().is_retryable());
     }
 
     #[test]

@@ -111,10 +111,7 @@ async fn verify(
                 }),
             }
         }
-        // The broker's metadata may be older than the leader's, or tiering has been turned off.
-        if !next.advance_to(part.next) {
-            break;
-        }
+        next = part.next;
         row.end_offset = next.0;
     }
     Ok(row)
