@@ -8,11 +8,13 @@ pub(crate) const DATA_THREAD: &str = "klamm-data";
 
 /// The starts of the names of the threads that outlive a panic. On those of the runtimes it ends one task, see
 /// [`essential`](klamm_broker::supervision::essential). A flush takes its log directory out of service, and
-/// a write its partition. The cleaner marks its log as uncleanable. In the schema registry it fails one request.
-const SURVIVORS: [&str; 6] = [
+/// a write its partition. The cleaner marks its log as uncleanable. In the schema registry it fails one request,
+/// and in the object store one call.
+const SURVIVORS: [&str; 7] = [
     CONTROL_THREAD,
     DATA_THREAD,
     klamm_registry::THREAD_NAME,
+    klamm_tier::store::THREAD_NAME,
     "klamm-flush",
     "klamm-disk",
     cleaner::THREAD_PREFIX,
@@ -47,6 +49,7 @@ mod tests {
         on_panic(DATA_THREAD);
         on_panic("klamm-cleaner-0");
         on_panic(klamm_registry::THREAD_NAME);
+        on_panic(klamm_tier::store::THREAD_NAME);
         on_panic("klamm-audit");
         assert_eq!(panicked_part().await, "the thread klamm-audit");
     }

@@ -26,6 +26,7 @@ pub use self::error::StoreError;
 pub use self::memory::{Fault, MemoryStore};
 use self::stats::Counters;
 pub use self::stats::{Call, CallStats};
+pub use self::threads::THREAD_NAME;
 use self::threads::Threads;
 
 const PUTS_MAX: usize = 4;
@@ -55,6 +56,11 @@ trait Backend: Send + Sync + 'static {
     /// In any order. `dir` is empty or ends with `/`.
     async fn list(&self, dir: &str) -> Result<Vec<Object>, StoreError>;
     async fn delete(&self, keys: &[String]) -> Result<(), StoreError>;
+
+    /// For a whole listing.
+    fn list_deadline(&self) -> Duration {
+        DEADLINE
+    }
 }
 
 /// A handle to an object store. Calls run on the store's own threads, and end when their future is dropped.
@@ -135,12 +141,14 @@ impl Store {
             "" => String::new(),
             _ => format!("{}/", valid_key(prefix.strip_suffix('/').unwrap_or(prefix))?),
         };
-        let mut objects =
-            self.call(Call::List, DEADLINE, |backend| async move { backend.list(&dir).await }).await?;
-        // Other programs' objects, which no call could name.
-        objects.retain(|object| is_valid_key(&object.key));
-        objects.sort_unstable();
-        Ok(objects)
+        let list = |backend: Arc<dyn Backend>| async move {
+            let mut objects = backend.list(&dir).await?;
+            // Other programs' objects, which no call could name.
+            objects.retain(|object| is_valid_key(&object.key));
+            objects.sort_unstable();
+            Ok(objects)
+        };
+        self.call(Call::List, self.0.backend.list_deadline(), list).await
     }
 
     /// Deletes objects; those that do not exist are no error. After an error, any of them may be left.

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use http::Uri;
+use http::uri::Authority;
 
 pub(crate) const URL: &str = "klamm.remote.url";
 pub(crate) const ENDPOINT: &str = "klamm.remote.endpoint";
@@ -193,6 +194,8 @@ impl<'a> Given<'a> {
         let is_usable = address.parse::<Uri>().is_ok_and(|uri| {
             matches!(uri.scheme_str(), Some("http" | "https"))
                 && uri.host().is_some_and(|host| !host.is_empty())
+                // A port that is not a valid number would count as none.
+                && (uri.port().is_some() || uri.authority().map(Authority::as_str) == uri.host())
         });
         if !is_usable || address.contains(['@', '?', '#']) {
             return Err(SettingProblem::new(name, "must be https://HOST:PORT or http://HOST:PORT"));
@@ -319,6 +322,7 @@ mod tests {
             ("url=s3://b region=a.b/".to_owned(), REGION),
             ("url=s3://b endpoint=host:9000".to_owned(), ENDPOINT),
             ("url=s3://b endpoint=http://id:hunter2@host".to_owned(), ENDPOINT),
+            ("url=s3://b endpoint=http://host:90000".to_owned(), ENDPOINT),
             ("endpoint=http://host".to_owned(), ENDPOINT),
             ("url=file:///a credentials=keys".to_owned(), SOURCE),
             ("url=gs://b credentials=keys".to_owned(), SOURCE),

@@ -7,9 +7,11 @@ mod transport;
 use std::error::Error;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
 use object_store::aws::AmazonS3Builder;
@@ -21,8 +23,12 @@ use rustls::ClientConfig;
 
 use self::credentials::NoCredentials;
 use self::transport::{Failure, Transport};
-use super::{Backend, Object, StoreError};
+use super::{Backend, Call, DEADLINE, Object, StoreError};
 use crate::config::location::{Bucket, Cloud, SettingProblem, URL};
+
+/// A listing takes a request for every 1,000 objects, so minutes for a topic of some terabytes. Each request has the
+/// usual deadline.
+const LIST_DEADLINE: Duration = Duration::from_secs(3_600);
 
 pub(super) struct CloudBackend {
     objects: Box<dyn ObjectStore>,
@@ -112,7 +118,8 @@ impl Backend for CloudBackend {
         let end = range.as_ref().map_or(0, |range| range.end);
         let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
         let error = match async { self.objects.get_opts(&path, options).await?.bytes().await }.await {
-            Ok(bytes) => return Ok(bytes),
+            // A short body is a slice of the connection's buffer, all of which it would keep in the cache.
+            Ok(bytes) => return Ok(Vec::from(bytes).into_boxed_slice().into()),
             Err(error) => error,
         };
         let is_past_end = match cause(&error) {
@@ -133,7 +140,7 @@ impl Backend for CloudBackend {
             let key = found.location.as_ref().strip_prefix(&self.prefix).map(str::to_owned);
             std::future::ready(Ok(key.map(|key| Object { key, len: found.size })))
         });
-        objects.try_collect().await.map_err(|error| self.classify(dir, &error))
+        collect_listing(objects.map_err(|error| self.classify(dir, &error)).boxed()).await
     }
 
     async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
@@ -151,6 +158,21 @@ impl Backend for CloudBackend {
         }
         Ok(())
     }
+
+    fn list_deadline(&self) -> Duration {
+        LIST_DEADLINE
+    }
+}
+
+async fn collect_listing(
+    mut listing: BoxStream<'_, Result<Object, StoreError>>,
+) -> Result<Vec<Object>, StoreError> {
+    let timed_out = |_| StoreError::TimedOut { call: Call::List, after: DEADLINE };
+    let mut objects = Vec::new();
+    while let Some(object) = tokio::time::timeout(DEADLINE, listing.next()).await.map_err(timed_out)? {
+        objects.push(object?);
+    }
+    Ok(objects)
 }
 
 fn boxed(objects: impl ObjectStore) -> Box<dyn ObjectStore> {

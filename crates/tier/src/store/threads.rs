@@ -8,6 +8,8 @@ use tokio::task::AbortHandle;
 
 use super::StoreError;
 
+/// A panic on these threads fails one call.
+pub const THREAD_NAME: &str = "klamm-store";
 const WORKERS: usize = 2;
 
 /// The runtime is `None` only while it is dropped.
@@ -16,7 +18,7 @@ pub(super) struct Threads(Option<Runtime>);
 impl Threads {
     pub(super) fn start() -> io::Result<Self> {
         let mut builder = Builder::new_multi_thread();
-        builder.worker_threads(WORKERS).thread_name("klamm-store").enable_all();
+        builder.worker_threads(WORKERS).thread_name(THREAD_NAME).enable_all();
         Ok(Self(Some(builder.build()?)))
     }
 
@@ -26,7 +28,14 @@ impl Threads {
     ) -> Result<T, StoreError> {
         let task = self.0.as_ref().ok_or(StoreError::Closed)?.spawn(work);
         let _abort = AbortOnDrop(task.abort_handle());
-        task.await.unwrap_or(Err(StoreError::Closed))
+        match task.await {
+            Ok(result) => result,
+            // `object_store` panics on some malformed responses.
+            Err(error) if error.is_panic() => {
+                Err(StoreError::Failed { reason: "the call panicked".to_owned() })
+            }
+            Err(_) => Err(StoreError::Closed),
+        }
     }
 }
 

@@ -1,7 +1,5 @@
 //! Each store and each source of credentials is a mock on loopback, named by an endpoint.
 
-use std::time::Duration;
-
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -98,6 +96,37 @@ async fn a_server_that_ignores_the_range_gives_an_error() {
     let mock = Mock::start(vec![("", 200, "ab".to_owned())]).await;
     let result = mock.store(&format!("url=s3://b {KEYS}")).get("k", 1..2).await;
     assert!(matches!(result, Err(StoreError::Failed { .. })), "{result:?}");
+}
+
+#[tokio::test]
+async fn a_short_object_takes_no_more_memory_than_its_size() {
+    let mock = Mock::start(vec![("", 200, "ab".to_owned())]).await;
+    let bytes = mock.store(&format!("url=s3://b {KEYS}")).get_all("k").await.unwrap();
+    assert_eq!(bytes.try_into_mut().map(|bytes| bytes.capacity()), Ok(2));
+}
+
+#[tokio::test]
+async fn a_response_that_makes_the_library_panic_fails_one_call() {
+    let unasked =
+        "<DeleteResult><Error><Key>other</Key><Code>X</Code><Message>Y</Message></Error></DeleteResult>";
+    let mock = Mock::start(vec![("POST", 200, unasked.to_owned())]).await;
+    let store = mock.store(&format!("url=s3://b {KEYS}"));
+    let result = store.delete(&["k".to_owned()]).await;
+    assert!(matches!(result, Err(StoreError::Failed { .. })), "{result:?}");
+    assert_eq!(put(&store).await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_listing_may_take_long_as_long_as_it_advances() {
+    let pages = |pause: Duration| {
+        let page = move |len| async move {
+            tokio::time::sleep(pause).await;
+            Ok(Object { key: "k".to_owned(), len })
+        };
+        stream::iter(0..10).then(page).boxed()
+    };
+    assert_eq!(collect_listing(pages(DEADLINE / 2)).await.map(|objects| objects.len()), Ok(10));
+    assert!(matches!(collect_listing(pages(DEADLINE * 2)).await, Err(StoreError::TimedOut { .. })));
 }
 
 #[tokio::test]
