@@ -1,12 +1,14 @@
 //! Consumers, share groups and `klamm tier` with records that only the store has.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Output;
 use std::time::Duration;
 
 use bytes::Bytes;
 use klamm_client::{
-    Admin, Cluster as Client, ConfigOperation, ConfigResource, Connection, ConsumedRecord, Isolation,
-    NewTopic, OffsetSpec, OwnedRecord, Producer, ProducerOptions,
+    AclBinding, AclEntry, Admin, Cluster as Client, ConfigOperation, ConfigResource, Connection,
+    ConsumedRecord, Isolation, NewTopic, OffsetSpec, Operation, OwnedRecord, PatternType, Permission,
+    Producer, ProducerOptions, ResourcePattern, ResourceType, SecurityAdmin, TierAdmin,
 };
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::messages::fetch_response::PartitionData;
@@ -292,4 +294,47 @@ async fn the_command_line_shows_both_tiers_and_finds_a_damaged_object() {
     let offsets: Vec<_> =
         read(&cluster, &at, Isolation::ReadUncommitted).await.iter().map(|r| r.offset.0).collect();
     assert_eq!(offsets, (1..12).collect::<Vec<_>>());
+}
+
+/// Leaves this client, which has not logged in, with one operation on a resource.
+async fn allow_only(cluster: &Cluster, resource: ResourceType, name: &str, operation: Operation) {
+    let pattern = ResourcePattern { resource, pattern: PatternType::Literal, name: name.into() };
+    let principal = "User:ANONYMOUS".into();
+    let entry = AclEntry { principal, host: "*".into(), operation, permission: Permission::Allow };
+    SecurityAdmin::new(&cluster.admin()).create_acls(&[AclBinding { pattern, entry }]).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_needs_describe_on_the_topic_and_verify_alter_on_the_cluster() {
+    let store = TestStore::directory().unwrap();
+    let spec = nodes(1, &store)
+        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("allow.everyone.if.no.acl.found", "true");
+    let cluster = Cluster::start(&spec).await.unwrap();
+    for name in ["orders", "salaries"] {
+        let at = create(&cluster.admin(), name, &TIERED).await;
+        produce(&cluster.client(), &at, 1_000, 10).await;
+        move_to_store(&cluster, &at, 1).await;
+    }
+    let (code, text, errors) = klamm_tier(&cluster, &["verify"]).await;
+    assert!(code == Some(0) && text.contains("orders") && text.contains("salaries"), "{text}{errors}");
+
+    allow_only(&cluster, ResourceType::Topic, "orders", Operation::Describe).await;
+    allow_only(&cluster, ResourceType::Topic, "salaries", Operation::Create).await;
+    allow_only(&cluster, ResourceType::Cluster, "kafka-cluster", Operation::Describe).await;
+    let refused = wait_for("the ACLs", PATIENCE, async || {
+        let (code, text, errors) = klamm_tier(&cluster, &["verify", "orders"]).await;
+        if code == Some(0) { Err(text) } else { Ok((code, errors)) }
+    });
+    let (code, errors) = refused.await.unwrap();
+    assert!(code == Some(1) && errors.contains("CLUSTER_AUTHORIZATION_FAILED"), "{errors}");
+
+    let (code, text, errors) = klamm_tier(&cluster, &["status"]).await;
+    assert!(code == Some(0) && text.contains("orders") && !text.contains("salaries"), "{text}{errors}");
+    assert_eq!(klamm_tier(&cluster, &["status", "salaries"]).await.0, Some(1));
+    // The command asks only for topics that it can list, so the broker's own check needs a direct request.
+    let asked = BTreeMap::from([(BrokerId(1), BTreeSet::from(["salaries".to_owned()]))]);
+    let status = TierAdmin::new(cluster.admin()).status(&asked, PATIENCE).await;
+    assert!(status.partitions.is_empty());
+    assert!(status.failures[0].1.to_string().contains("TOPIC_AUTHORIZATION_FAILED"), "{status:?}");
 }
