@@ -84,7 +84,7 @@ pub enum CloseCause {
     ClientWithinRequest,
     #[error("socket error: {0}")]
     Socket(#[from] io::Error),
-    /// Records of a response cannot be read: the disk failed, or they were truncated in the meantime.
+    /// Records of a response cannot be read: the disk or the object store failed, or they were truncated in the meantime.
     #[error("cannot read the records of a response: {0}")]
     Unreadable(#[source] io::Error),
     /// The client sent an invalid or unsupported request.

@@ -18,5 +18,5 @@ pub mod store;
 pub use config::location::{Location, SettingProblem};
 pub use config::{TierConfig, TierLimits};
 pub use ownership::{Ownership, OwnershipError};
-pub use remote::{LoadWaiter, NotReady, Remote, RemoteError, RemoteRead, RemoteStats, Verified};
+pub use remote::{LoadWaiter, NotReady, Remote, RemoteError, RemoteRange, RemoteRead, RemoteStats, Verified};
 pub use store::{Call, Fault, MemoryStore, Object, Store, StoreError};

@@ -6,6 +6,7 @@
 
 mod load;
 mod parts;
+mod range;
 mod read;
 mod time_lookup;
 mod verify;
@@ -17,10 +18,12 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use klamm_types::{Offset, SegmentName, SegmentRef, TierPointer};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use self::load::{PartLoad, PartValue};
 pub use self::parts::LoadWaiter;
 use self::parts::Parts;
+pub use self::range::RemoteRange;
 pub use self::read::RemoteRead;
 use self::read::Runs;
 pub use self::verify::Verified;
@@ -31,6 +34,10 @@ use crate::segment::{
     FormatError, Manifest, PIECE_BYTES, PageNeeded, Pages, PartitionKey, Retention, SegmentEntry, Trailer,
 };
 use crate::store::{Store, StoreError};
+
+/// How many chunks are searched by time at once. Each search takes a blocking thread, which replication needs too, and
+/// memory for decompression.
+const SEARCHES_MAX: usize = 8;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RemoteError {
@@ -81,6 +88,7 @@ struct Shared {
     parts: Arc<Parts>,
     runs: Mutex<Runs>,
     served_bytes: AtomicU64,
+    searches: Arc<Semaphore>,
     verifying: tokio::sync::Mutex<()>,
 }
 
@@ -93,6 +101,7 @@ impl Remote {
             parts,
             runs: Mutex::default(),
             served_bytes: AtomicU64::new(0),
+            searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
             verifying: tokio::sync::Mutex::new(()),
         }))
     }
@@ -167,6 +176,8 @@ impl Remote {
         let mut pages = Pages::new();
         let mut dead = Vec::new();
         for key in keys {
+            // A partition may have a million objects, and requests share this thread.
+            tokio::task::coop::consume_budget().await;
             let Some((_, name, _)) = PartitionKey::parse(&key).filter(|parsed| parsed.0 == partition) else {
                 continue;
             };

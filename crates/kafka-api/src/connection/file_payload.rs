@@ -8,14 +8,21 @@ use klamm_broker::partition::RecordSlice;
 use klamm_log::LogSlice;
 use klamm_log::fs::{LogFile, read_up_to_at};
 use klamm_protocol::{External, Payload, Records};
+use klamm_tier::RemoteRange;
 
 /// The distance between two bytes whose presence in the page cache is checked. Asking for all pages at once takes
 /// `cachestat` or `mincore`, which need unsafe code.
 const PROBE_DISTANCE: usize = 64 << 10;
 
-/// The parts of a response that are in files. The response refers to them by their index here.
-#[derive(Clone, Debug, Default)]
-pub struct FilePayloads(Vec<LogSlice>);
+/// The parts of a response that are in files, or in the object store. The response refers to them by their index here.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct FilePayloads(Vec<Stored>);
+
+#[derive(Clone, Debug)]
+pub(crate) enum Stored {
+    Local(LogSlice),
+    Remote(RemoteRange),
+}
 
 impl FilePayloads {
     /// Adds a slice, and returns the records that refer to it in the response.
@@ -25,28 +32,30 @@ impl FilePayloads {
 
     /// Adds a slice, and returns the part of a response's records that refers to it.
     pub(crate) fn add_part(&mut self, slice: RecordSlice) -> Payload {
-        let slice = match slice {
-            RecordSlice::Local(slice) => slice,
-            RecordSlice::Remote(bytes) => return Payload::Bytes(bytes),
-        };
-        let external = External { token: self.0.len() as u64, len: slice.len() };
-        self.0.push(slice);
+        let external = External { token: self.0.len() as u64, len: slice.size() };
+        self.0.push(match slice {
+            RecordSlice::Local(slice) => Stored::Local(slice),
+            RecordSlice::Remote(_, range) => Stored::Remote(range),
+        });
         Payload::External(external)
     }
 
-    pub(crate) fn get(&self, token: u64) -> Option<&LogSlice> {
+    pub(crate) fn get(&self, token: u64) -> Option<&Stored> {
         self.0.get(usize::try_from(token).ok()?)
     }
 }
 
-/// Equal if they refer to the same bytes of the same files.
-impl PartialEq for FilePayloads {
+/// Equal if they refer to the same bytes of the same file or chunk.
+impl PartialEq for Stored {
     fn eq(&self, other: &Self) -> bool {
-        let is_same = |(one, other): (&LogSlice, &LogSlice)| {
-            let bytes = |slice: &LogSlice| (slice.position(), slice.len());
-            Arc::ptr_eq(one.file(), other.file()) && bytes(one) == bytes(other)
-        };
-        self.0.len() == other.0.len() && self.0.iter().zip(&other.0).all(is_same)
+        let bytes = |slice: &LogSlice| (slice.position(), slice.len());
+        match (self, other) {
+            (Self::Local(one), Self::Local(other)) => {
+                Arc::ptr_eq(one.file(), other.file()) && bytes(one) == bytes(other)
+            }
+            (Self::Remote(one), Self::Remote(other)) => one == other,
+            _ => false,
+        }
     }
 }
 
@@ -139,6 +148,15 @@ mod tests {
     use klamm_log::fs::{LogFs as _, OpenMode, RealFs};
 
     use super::*;
+
+    impl Stored {
+        pub(crate) fn to_vec(&self) -> Option<Vec<u8>> {
+            match self {
+                Self::Local(slice) => slice.to_vec().ok(),
+                Self::Remote(range) => range.cached().map(Vec::from),
+            }
+        }
+    }
 
     #[test]
     fn the_cached_front_ends_with_the_range_the_limit_or_the_file() {

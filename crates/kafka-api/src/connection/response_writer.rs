@@ -3,7 +3,8 @@
 //! Bytes in memory are sent without a copy, and so are large parts of files if the connection has no TLS (`sendfile`).
 //! Other bytes in files are read only when the socket has room, into a buffer that all connections of a thread share,
 //! so a slow client holds no file data in memory. Data that is not in the page cache is read on a blocking thread,
-//! one piece at a time.
+//! one piece at a time. Remote records are sent from the cache of the object store. If a client is so slow that they
+//! are evicted, they are fetched again.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -12,11 +13,12 @@ use std::os::fd::AsFd as _;
 
 use bytes::{Buf, Bytes};
 use klamm_protocol::Payload;
+use klamm_tier::RemoteRange;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-use crate::connection::file_payload::FileRange;
+use crate::connection::file_payload::{FileRange, Stored};
 use crate::connection::transport::Transport;
 use crate::dispatch::table::EncodedResponse;
 use crate::errors::{CloseCause, ResponseError};
@@ -78,6 +80,16 @@ impl Scratch {
 enum Piece {
     Memory(Bytes),
     File(FileRange),
+    Remote(RemoteRange),
+}
+
+impl From<&Stored> for Piece {
+    fn from(stored: &Stored) -> Self {
+        match stored {
+            Stored::Local(slice) => Self::File(FileRange::from(slice)),
+            Stored::Remote(range) => Self::Remote(range.clone()),
+        }
+    }
 }
 
 impl Piece {
@@ -85,6 +97,7 @@ impl Piece {
         match self {
             Self::Memory(bytes) => bytes.len(),
             Self::File(range) => range.len(),
+            Self::Remote(range) => range.size(),
         }
     }
 
@@ -92,6 +105,7 @@ impl Piece {
         match self {
             Self::Memory(bytes) => bytes.advance(count),
             Self::File(range) => range.advance(count),
+            Self::Remote(range) => range.advance(count),
         }
     }
 }
@@ -101,8 +115,8 @@ impl Piece {
 pub(crate) struct ResponseWriter {
     pieces: VecDeque<Piece>,
     len: usize,
-    /// A blocking read of the front piece, if one is in progress.
-    loading: Option<JoinHandle<io::Result<Vec<u8>>>>,
+    /// A read of the first bytes of the front piece, if one is in progress.
+    loading: Option<JoinHandle<io::Result<Piece>>>,
 }
 
 /// The result of one write.
@@ -112,7 +126,7 @@ enum Step {
     Sent(usize),
     /// The socket accepts no more for now.
     Full,
-    /// The next bytes must be read from the disk.
+    /// The next bytes must be read from the disk or the object store.
     Cold,
 }
 
@@ -122,6 +136,8 @@ enum Source {
     Piece,
     /// In the scratch buffer, between these indexes.
     Scratch(usize, usize),
+    /// The remote records with this index.
+    Remote(usize),
 }
 
 /// The pieces for one write.
@@ -165,9 +181,9 @@ impl ResponseWriter {
         let found = encoded.into_pieces().into_iter().map(|piece| match piece {
             Payload::Bytes(bytes) => Ok(Piece::Memory(bytes)),
             Payload::External(external) => {
-                let slice = files.get(external.token).filter(|slice| slice.len() == external.len);
-                let range = slice.map(|slice| Piece::File(FileRange::from(slice)));
-                range.ok_or(ResponseError::PayloadElsewhere { token: external.token })
+                let piece =
+                    files.get(external.token).map(Piece::from).filter(|piece| piece.len() == external.len);
+                piece.ok_or(ResponseError::PayloadElsewhere { token: external.token })
             }
         });
         let pieces = found.collect::<Result<Vec<_>, _>>()?;
@@ -200,14 +216,14 @@ impl ResponseWriter {
         let Some(loading) = &mut self.loading else { return Ok(()) };
         let loaded = loading.await;
         self.loading = None;
-        let bytes = loaded.map_err(io::Error::other).flatten().map_err(CloseCause::Unreadable)?;
+        let piece = loaded.map_err(io::Error::other).flatten().map_err(CloseCause::Unreadable)?;
         if let Some(front) = self.pieces.front_mut() {
-            front.advance(bytes.len());
+            front.advance(piece.len());
             if front.len() == 0 {
                 self.pieces.pop_front();
             }
         }
-        self.pieces.push_front(Piece::Memory(bytes.into()));
+        self.pieces.push_front(piece);
         Ok(())
     }
 
@@ -247,7 +263,9 @@ impl ResponseWriter {
     fn send_pieces(&self, socket: &Transport) -> Result<Step, CloseCause> {
         SCRATCH.with_borrow_mut(|scratch| {
             let mut sources = [Source::Piece; PIECES_MAX];
-            let Gathered { count, is_before_file } = self.gather(socket, scratch, &mut sources)?;
+            let mut remote = Vec::new();
+            let Gathered { count, is_before_file } =
+                self.gather(socket, scratch, &mut sources, &mut remote)?;
             if count == 0 {
                 return Ok(Step::Cold);
             }
@@ -256,10 +274,13 @@ impl ResponseWriter {
             for (slice, (piece, source)) in slices.iter_mut().zip(gathered) {
                 *slice = match (piece, source) {
                     (Piece::Memory(bytes), _) => IoSlice::new(bytes),
-                    (Piece::File(_), Source::Scratch(start, end)) => {
+                    (_, Source::Scratch(start, end)) => {
                         IoSlice::new(scratch.bytes.get(*start..*end).unwrap_or_default())
                     }
-                    (Piece::File(_), Source::Piece) => IoSlice::new(&[]),
+                    (_, Source::Remote(index)) => {
+                        IoSlice::new(remote.get(*index).map_or(&[][..], Bytes::as_ref))
+                    }
+                    (_, Source::Piece) => IoSlice::new(&[]),
                 };
             }
             let (used, _) = slices.split_at(count);
@@ -277,12 +298,13 @@ impl ResponseWriter {
     }
 
     /// Collects the bytes of the next pieces. File data is read into `scratch`; the last piece may be incomplete.
-    /// Collects none if the first piece must be read from the disk.
+    /// Collects none if the first piece must be read from the disk or the object store.
     fn gather(
         &self,
         socket: &Transport,
         scratch: &mut Scratch,
         sources: &mut [Source; PIECES_MAX],
+        remote: &mut Vec<Bytes>,
     ) -> Result<Gathered, CloseCause> {
         let (mut filled, mut count) = (0, 0);
         for (source, piece) in sources.iter_mut().zip(&self.pieces) {
@@ -309,18 +331,31 @@ impl ResponseWriter {
                 if read < range.len() {
                     return Ok(Gathered::pieces(count + 1));
                 }
+            } else if let Piece::Remote(range) = piece {
+                let Some(bytes) = range.cached() else { return Ok(Gathered::pieces(count)) };
+                *source = Source::Remote(remote.len());
+                remote.push(bytes);
             }
             count += 1;
         }
         Ok(Gathered::pieces(count))
     }
 
-    /// Starts to read the front piece on a blocking thread.
+    /// Starts to read the front piece, on a blocking thread if it is in a file.
     fn load(&mut self) {
-        if let Some(Piece::File(range)) = self.pieces.front() {
-            let range = range.clone();
-            self.loading = Some(spawn_for_client(move || range.load(LOAD_LEN)));
-        }
+        self.loading = match self.pieces.front() {
+            Some(Piece::File(range)) => {
+                let range = range.clone();
+                Some(spawn_for_client(move || range.load(LOAD_LEN).map(|bytes| Piece::Memory(bytes.into()))))
+            }
+            Some(Piece::Remote(range)) => {
+                let reloading = range.clone().reload();
+                Some(tokio::spawn(
+                    async move { reloading.await.map(Piece::Remote).map_err(io::Error::other) },
+                ))
+            }
+            Some(Piece::Memory(_)) | None => None,
+        };
     }
 
     fn advance(&mut self, mut taken: usize) {
@@ -342,13 +377,17 @@ mod tests {
     use std::ops::Range;
     use std::slice;
 
+    use klamm_broker::partition::RemoteReader;
     use klamm_log::fs::{LogFs as _, OpenMode, RealFs};
     use klamm_protocol::{Encoded, Records, Writer};
+    use klamm_types::Offset;
     use tempfile::NamedTempFile;
     use tokio::io::AsyncReadExt as _;
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::fixtures::broker::batch;
+    use crate::fixtures::tiered::TieredBroker;
 
     fn outgoing(payload: &Records) -> EncodedResponse {
         encoded(payload).into()
@@ -459,6 +498,30 @@ mod tests {
         drop(client);
         let drained = drain(writer_of(&file, &vec![0..300_000; 100]), socket).await;
         assert!(matches!(drained, Err(CloseCause::Socket(_))), "{drained:?}");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn remote_records_that_were_evicted_are_fetched_again() {
+        let TieredBroker { test, .. } = TieredBroker::with_cache(16_000).await;
+        for (partition, letter) in [(0, "a"), (1, "b")] {
+            test.commit(partition, batch(&[&letter.repeat(10_000)])).await;
+            test.upload(partition, true).await;
+        }
+        let reader = RemoteReader::new(test.plane.replicas.tier().unwrap());
+        let mut ranges = Vec::new();
+        let mut expected = Vec::new();
+        for partition in [0, 1] {
+            let read = reader.read(&test.partition(partition), Offset(0)..Offset(1), 1).await.unwrap();
+            expected.insert(0, read.records.to_vec());
+            ranges.insert(0, read.range.unwrap());
+        }
+        assert!(ranges[0].cached().is_some() && ranges[1].cached().is_none());
+        let pieces: VecDeque<_> = ranges.into_iter().map(Piece::Remote).collect();
+        let mut writer = ResponseWriter { len: pieces.iter().map(Piece::len).sum(), pieces, loading: None };
+        writer.advance(7);
+        let (drained, received) = transfer(writer).await;
+        drained.unwrap();
+        assert!(received == expected.concat()[7..]);
     }
 
     #[test]

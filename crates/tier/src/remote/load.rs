@@ -154,13 +154,13 @@ async fn fetch(
 ) -> Result<Bytes, StoreError> {
     let ranges = partition.locate(name, bytes);
     let parts = try_join_all(ranges.iter().map(|range| store.get(&range.key, range.bytes.clone()))).await?;
-    Ok(match parts.as_slice() {
-        [only] => only.clone(),
-        parts => parts.concat().into(),
-    })
+    match parts.as_slice() {
+        [only] => Ok(only.clone()),
+        _ => off_thread(move || parts.concat().into()).await,
+    }
 }
 
-/// Checking or decompressing megabytes would delay the requests that share the caller's thread.
+/// Copying, checking or decompressing megabytes would delay the requests that share the caller's thread.
 pub(super) async fn off_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, StoreError> {

@@ -20,7 +20,9 @@ use crate::store::{Store, StoreError};
 
 /// How long a chunk waits for its reader.
 pub(super) const CHUNK_PIN: Duration = Duration::from_secs(10);
-/// How long a manifest or index does: enough for the loads that follow from it.
+/// How long a chunk waits for a client to read its response.
+const LOAN_MAX: Duration = Duration::from_secs(5);
+/// How long a manifest or index waits: enough for the loads that follow from it.
 const TRAILER_PIN: Duration = Duration::from_secs(1);
 /// The manifest, a page and an index, and one to spare.
 const TRAILER_PARTS_MIN: usize = 4;
@@ -49,6 +51,9 @@ struct State {
     chunks: Cache<PartLoad>,
     /// Only of loads that have started, so that every entry is removed again.
     waiters: BTreeMap<PartKey, Vec<Weak<Notify>>>,
+    /// The chunks of [`Loan`]s and when they are taken back, by ticket: oldest first.
+    loans: BTreeMap<u64, (Instant, PartKey)>,
+    next_loan: u64,
     failed_loads: u64,
     warned_at: Option<Instant>,
 }
@@ -59,6 +64,9 @@ impl State {
     }
 
     fn take_starts(&mut self, now: Instant) -> Vec<PartLoad> {
+        while let Some(overdue) = self.loans.first_entry().filter(|loan| loan.get().0 <= now) {
+            self.chunks.on_returned(overdue.remove().1);
+        }
         let mut starts = self.trailers.take_starts(now);
         starts.append(&mut self.chunks.take_starts(now));
         self.waiters.extend(starts.iter().map(|load| (load.key(), Vec::new())));
@@ -74,6 +82,8 @@ impl Parts {
             trailers: Cache::new(trailers),
             chunks: Cache::new(chunks),
             waiters: BTreeMap::new(),
+            loans: BTreeMap::new(),
+            next_loan: 0,
             failed_loads: 0,
             warned_at: None,
         };
@@ -126,7 +136,7 @@ impl Parts {
         waiter: &LoadWaiter,
     ) -> Result<Lease, NotReady<RemoteError>> {
         match self.get(load, waiter)? {
-            PartValue::Chunk(chunk) => Ok(Lease { chunk, key: load.key(), parts: Arc::clone(self) }),
+            PartValue::Chunk(chunk) => Ok(Lease { chunk, load: load.clone(), parts: Arc::clone(self) }),
             _ => unreachable!("the key of a chunk has another value"),
         }
     }
@@ -233,14 +243,31 @@ fn on_loaded(state: &mut State, key: PartKey, result: Result<PartValue, RemoteEr
 /// A chunk that is not evicted, and so counts against the cache, until this is dropped.
 pub(super) struct Lease {
     chunk: Arc<Chunk>,
-    key: PartKey,
+    load: PartLoad,
     parts: Arc<Parts>,
 }
 
 impl Lease {
     /// Keeps the chunk for this long, for a reader that comes back for more of it. `None` if the reader is done.
     pub(super) fn pin(&self, duration: Option<Duration>) {
-        self.parts.change(|state, now| state.chunks.pin(self.key, duration.map(|duration| now + duration)));
+        let key = self.load.key();
+        self.parts.change(|state, now| state.chunks.pin(key, duration.map(|duration| now + duration)));
+    }
+
+    pub(super) fn loan(&self) -> Loan {
+        let key = self.load.key();
+        let ticket = self.parts.change(|state, now| {
+            state.chunks.lend(key);
+            state.next_loan += 1;
+            state.loans.insert(state.next_loan, (now + LOAN_MAX, key));
+            state.next_loan
+        });
+        Loan {
+            chunk: Arc::downgrade(&self.chunk),
+            load: self.load.clone(),
+            parts: Arc::clone(&self.parts),
+            ticket,
+        }
     }
 
     /// Bytes of the chunk, which hold the lease.
@@ -265,6 +292,24 @@ impl AsRef<[u8]> for Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.parts.change(|state, _| state.chunks.on_returned(self.key));
+        self.parts.change(|state, _| state.chunks.on_returned(self.load.key()));
+    }
+}
+
+/// Like a [`Lease`], but for [`LOAN_MAX`] at most.
+pub(super) struct Loan {
+    pub(super) chunk: Weak<Chunk>,
+    pub(super) load: PartLoad,
+    pub(super) parts: Arc<Parts>,
+    ticket: u64,
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        self.parts.change(|state, _| {
+            if let Some((_, key)) = state.loans.remove(&self.ticket) {
+                state.chunks.on_returned(key);
+            }
+        });
     }
 }

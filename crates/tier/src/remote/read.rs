@@ -13,7 +13,7 @@ use klamm_types::{Offset, SegmentRef, TierPointer};
 
 use super::load::{PartLoad, PartValue};
 use super::parts::{CHUNK_PIN, Lease};
-use super::{LoadWaiter, NotReady, Remote, RemoteError};
+use super::{LoadWaiter, NotReady, Remote, RemoteError, RemoteRange};
 use crate::cache::Load as _;
 use crate::segment::{CHUNK_BYTES, ChunkSlice, PartitionKey, SegmentEntry, Selection};
 
@@ -32,6 +32,8 @@ const RUNS_MIN: usize = 8192;
 pub struct RemoteRead {
     /// They count against the cache until they are dropped. Empty if the first batch is too large, or there is none.
     pub records: Bytes,
+    /// The same bytes, for a client that may be slow to read them. `None` if there are none.
+    pub range: Option<RemoteRange>,
     /// The size of their chunk, all of which they keep in the cache.
     pub held_bytes: usize,
     /// The aborted transactions that overlap them, by first offset.
@@ -137,6 +139,7 @@ impl Walk<'_> {
                     let aborted = if bytes.is_empty() { Vec::new() } else { chunk.aborted_in(start..end) };
                     let held_bytes = if bytes.is_empty() { 0 } else { chunk.weight() };
                     return Ok(RemoteRead {
+                        range: (!bytes.is_empty()).then(|| RemoteRange::new(&chunk, bytes.clone())),
                         records: chunk.into_bytes(bytes),
                         held_bytes,
                         aborted,
@@ -156,6 +159,7 @@ impl Walk<'_> {
         }
         Ok(RemoteRead {
             records: Bytes::new(),
+            range: None,
             held_bytes: 0,
             aborted: Vec::new(),
             end: selection.offsets.start,

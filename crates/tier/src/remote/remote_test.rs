@@ -157,7 +157,7 @@ async fn more_partitions_than_the_cache_holds_take_turns_and_fetch_nothing_twice
 }
 
 #[tokio::test(start_paused = true)]
-async fn unsent_records_hold_their_room_and_abandoned_ones_give_it_up() {
+async fn records_in_use_hold_their_room_and_abandoned_ones_give_it_up() {
     let bed = Bed::with_cache(&small(), 1);
     let unsent = bed.read(0, 1).await.unwrap();
     let blocked = tokio::time::timeout(Duration::from_secs(60), bed.read(50, 1)).await;
@@ -168,6 +168,34 @@ async fn unsent_records_hold_their_room_and_abandoned_ones_give_it_up() {
     let started = Instant::now();
     bed.read(70, 1).await.unwrap();
     assert!((3..5).contains(&started.elapsed().as_secs()), "{:?}", started.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unsent_range_gives_up_its_room_and_is_fetched_again() {
+    let bed = Bed::with_cache(&small(), 1);
+    let unsent = bed.read(1, MIB).await.unwrap().range.unwrap().part(3..20);
+    let expected = batch(1, &[1], 10)[3..20].to_vec();
+    assert_eq!(unsent.cached().unwrap(), expected);
+    let started = Instant::now();
+    drop(bed.read(50, MIB).await.unwrap());
+    assert_eq!(started.elapsed().as_secs(), 5);
+    assert_eq!(unsent.cached(), None);
+
+    bed.memory.set_fault(Some(Fault::Refused));
+    assert!(unsent.clone().reload().await.is_err());
+    bed.memory.set_fault(None);
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(unsent.reload().await.unwrap().cached().unwrap(), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lookups_by_time_take_turns_on_a_few_threads() {
+    let Bed { remote, pointer, .. } = Bed::new(&small());
+    let others = remote.0.searches.acquire_many(SEARCHES_MAX as u32).await.unwrap();
+    let lookup = || remote.offset_for_timestamp(PARTITION, &pointer, Offset::ZERO..pointer.end, Timestamp(7));
+    assert!(tokio::time::timeout(Duration::from_secs(60), lookup()).await.is_err());
+    drop(others);
+    assert_eq!(lookup().await.unwrap().unwrap().offset, Offset(7));
 }
 
 #[tokio::test(start_paused = true)]

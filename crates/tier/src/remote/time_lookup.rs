@@ -1,6 +1,7 @@
 //! Finds records by their timestamps. Manifests and indexes say which chunks can have them.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use klamm_log::TimestampedOffset;
 use klamm_types::{Offset, TierPointer, Timestamp};
@@ -120,7 +121,12 @@ impl Walk<'_> {
             return Ok(None);
         };
         chunk.pin(None);
-        let found = off_thread(move || search(&chunk)).await?;
+        let turn = Arc::clone(&self.remote.0.searches).acquire_owned().await;
+        let searching = off_thread(move || {
+            let _turn = turn;
+            search(&chunk)
+        });
+        let found = searching.await?;
         found.map(Some).map_err(|source| RemoteError::damaged(self.partition, entry.segment.name, 0, source))
     }
 }

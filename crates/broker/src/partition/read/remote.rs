@@ -21,8 +21,8 @@ use crate::tier::Tier;
 /// The pauses of a lookup while the store fails.
 const LOOKUP_PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
-/// A response takes no further records once it holds this fraction of the cache. It keeps that room until its client
-/// has read it, so a few stalled clients must not be able to fill the cache.
+/// A response takes no further records once it holds this fraction of the cache. Otherwise one slow client could make
+/// all other readers wait.
 const RESPONSE_SHARE: u64 = 8;
 
 /// The blocking threads that search local logs for these lookups. Replication needs such threads too.
@@ -237,8 +237,10 @@ fn describe(
     if isolation == ReadIsolation::ReadCommitted {
         outcome.aborted = read.aborted;
     }
-    let records = Some(read.records).filter(|records| !records.is_empty());
-    (PartitionRead { outcome, diverging: None }, records.map(RecordSlice::Remote))
+    (
+        PartitionRead { outcome, diverging: None },
+        read.range.map(|range| RecordSlice::Remote(read.records, range)),
+    )
 }
 
 async fn search_log(

@@ -5,14 +5,16 @@ use std::ops::Range;
 use bytes::Bytes;
 use klamm_log::{LogSlice, ReadError};
 use klamm_record::{BatchHeader, Batches};
+use klamm_tier::RemoteRange;
 
 /// Consecutive batches.
 #[derive(Clone, Debug)]
 pub enum RecordSlice {
     /// In a file of the log.
     Local(LogSlice),
-    /// Whole and checked, in the cache of the object store. They keep their room there until they are dropped.
-    Remote(Bytes),
+    /// Whole and checked, in the cache of the object store. The bytes keep their room there until they are dropped, so
+    /// a response holds only the range.
+    Remote(Bytes, RemoteRange),
 }
 
 impl RecordSlice {
@@ -21,7 +23,7 @@ impl RecordSlice {
     pub fn size(&self) -> usize {
         match self {
             Self::Local(slice) => slice.len(),
-            Self::Remote(bytes) => bytes.len(),
+            Self::Remote(bytes, _) => bytes.len(),
         }
     }
 
@@ -30,9 +32,9 @@ impl RecordSlice {
     pub fn part(&self, range: Range<usize>) -> Self {
         match self {
             Self::Local(slice) => Self::Local(slice.part(range)),
-            Self::Remote(bytes) => {
+            Self::Remote(bytes, remote) => {
                 let end = range.end.min(bytes.len());
-                Self::Remote(bytes.slice(range.start.min(end)..end))
+                Self::Remote(bytes.slice(range.start.min(end)..end), remote.part(range))
             }
         }
     }
@@ -41,7 +43,9 @@ impl RecordSlice {
     pub fn batch_headers(&self) -> Result<Vec<BatchHeader>, ReadError> {
         match self {
             Self::Local(slice) => slice.batch_headers(),
-            Self::Remote(bytes) => Ok(Batches::new(bytes).flatten().map(|batch| *batch.header()).collect()),
+            Self::Remote(bytes, _) => {
+                Ok(Batches::new(bytes).flatten().map(|batch| *batch.header()).collect())
+            }
         }
     }
 
@@ -49,7 +53,7 @@ impl RecordSlice {
     pub fn read<'a>(&'a self, buffer: &'a mut Vec<u8>) -> Result<&'a [u8], ReadError> {
         match self {
             Self::Local(slice) => slice.read_into(buffer).map(|()| buffer.as_slice()),
-            Self::Remote(bytes) => Ok(bytes),
+            Self::Remote(bytes, _) => Ok(bytes),
         }
     }
 }

@@ -194,7 +194,7 @@ impl Search {
             // An unknown partition, for example of a deleted topic, does not end the wait for the others. Remote records
             // do: a read ends with its chunk, and waiting would add nothing to it.
             found.is_final |= (has_error && !awaits_store && !target.is_unknown())
-                || matches!(records, Some(RecordSlice::Remote(_)))
+                || matches!(records, Some(RecordSlice::Remote(..)))
                 || data.diverging_epoch != EpochEndOffset::default()
                 || data.preferred_read_replica >= 0;
             found.partitions.push((data, records));

@@ -147,3 +147,23 @@ async fn one_response_holds_only_a_part_of_the_cache() {
     let response = ask(&test, LATEST, patient(vec![wanted(0, 0), wanted(1, 0)])).await;
     assert_eq!(answers(&response).iter().map(offsets).collect::<Vec<_>>(), [vec![0], vec![]]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_response_that_its_client_does_not_read_blocks_no_other_reader() {
+    let TieredBroker { test, .. } = TieredBroker::with_cache(16_000).await;
+    for partition in [0, 1] {
+        append(&test, partition, &[&"v".repeat(10_000)]).await;
+        test.upload(partition, true).await;
+    }
+    let handler = FetchHandler::new(test.plane.clone());
+    let _unread = outcome(handler.handle(context::<FetchRequest>(LATEST), patient(vec![wanted(0, 0)]))).await;
+    assert_eq!(offsets(&one(&test, patient(vec![wanted(1, 0)])).await), [0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_remote_read_does_not_hand_its_thread_over() {
+    let TieredBroker { test, .. } = bed().await;
+    // `block_in_place` panics in a `LocalSet`.
+    let data = tokio::task::LocalSet::new().run_until(one(&test, patient(vec![wanted(0, 0)]))).await;
+    assert_eq!(offsets(&data), [0, 2]);
+}

@@ -24,7 +24,7 @@ async fn remote_records_are_delivered_and_redelivered_like_local_ones() {
     let mut member = queue.member(1);
     let fetched = member.send(fetch()).await;
     assert_eq!(fetched.acquired(), [(0, 1, 1), (4, 4, 1)]);
-    assert_eq!((fetched.partitions[0].1.as_slice(), fetched.copied.as_slice()), (&[0, 4][..], &[0, 1][..]));
+    assert_eq!((fetched.partitions[0].1.as_slice(), fetched.copied.as_slice()), (&[0, 4][..], &[][..]));
     let again = member.send(with_acks(fetch(), &[(0, 0, ACCEPT), (1, 1, RELEASE), (4, 4, ACCEPT)])).await;
     assert_eq!(again.acquired(), [(1, 1, 2)]);
 }

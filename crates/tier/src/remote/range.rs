@@ -1,0 +1,78 @@
+//! Records that wait in a response for their client.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::parts::{Lease, Loan};
+use super::{RemoteError, until_ready};
+use crate::segment::Chunk;
+
+/// Bytes of a chunk that keep it in the cache for a few seconds only. If it is evicted after that, they can be fetched
+/// again. So clients that do not read their responses cannot block other readers.
+#[derive(Clone)]
+pub struct RemoteRange {
+    loan: Arc<Loan>,
+    bytes: Range<usize>,
+}
+
+impl RemoteRange {
+    pub(super) fn new(chunk: &Lease, bytes: Range<usize>) -> Self {
+        Self { loan: Arc::new(chunk.loan()), bytes }
+    }
+
+    /// The size in bytes.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// The bytes at these positions within it, as far as it has them.
+    #[must_use]
+    pub fn part(&self, range: Range<usize>) -> Self {
+        let end = range.end.min(self.size());
+        let bytes = self.bytes.start + range.start.min(end)..self.bytes.start + end;
+        Self { loan: Arc::clone(&self.loan), bytes }
+    }
+
+    /// Skips bytes that were sent.
+    pub fn advance(&mut self, count: usize) {
+        self.bytes.start += count.min(self.size());
+    }
+
+    /// `None` if the chunk was evicted. The result does not count against the cache, so drop it soon.
+    #[must_use]
+    pub fn cached(&self) -> Option<Bytes> {
+        Some(Bytes::from_owner(Uncounted(self.loan.chunk.upgrade()?)).slice(self.bytes.clone()))
+    }
+
+    /// The same bytes, in the cache again.
+    pub async fn reload(self) -> Result<Self, RemoteError> {
+        let chunk = until_ready(|waiter| self.loan.parts.chunk(&self.loan.load, waiter)).await?;
+        Ok(Self::new(&chunk, self.bytes))
+    }
+}
+
+impl PartialEq for RemoteRange {
+    fn eq(&self, other: &Self) -> bool {
+        self.loan.chunk.ptr_eq(&other.loan.chunk) && self.bytes == other.bytes
+    }
+}
+
+impl Eq for RemoteRange {}
+
+impl fmt::Debug for RemoteRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RemoteRange").field("bytes", &self.bytes).finish_non_exhaustive()
+    }
+}
+
+struct Uncounted(Arc<Chunk>);
+
+impl AsRef<[u8]> for Uncounted {
+    fn as_ref(&self) -> &[u8] {
+        self.0.bytes()
+    }
+}
