@@ -1,6 +1,6 @@
 //! The log of one partition.
 
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
@@ -51,6 +51,8 @@ pub struct Log {
     /// Held by compaction and by repair, which write files of the same names. Has the offset for which the last repair
     /// found no copy.
     pub(crate) rewriting: Mutex<Option<Offset>>,
+    /// The offsets of the [exports](crate::Export) under way, which limit compaction.
+    pub(crate) exports: Mutex<Vec<Range<Offset>>>,
     writer: Mutex<WriterState>,
 }
 
@@ -135,6 +137,7 @@ impl Log {
             flush,
             keeps_all: AtomicBool::new(false),
             rewriting: Mutex::default(),
+            exports: Mutex::default(),
             writer: Mutex::new(WriterState {
                 producers: state.producers,
                 active: state.active,

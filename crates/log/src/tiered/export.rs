@@ -32,15 +32,41 @@ pub enum ExportError {
 }
 
 /// The batches of a range of offsets, read in pieces. It holds no lock, and every call may wait for the disk.
+///
+/// Until it is dropped, compaction does not pass its end, and removes no tombstone or marker from its start on.
 #[derive(Debug)]
 pub struct Export {
     log: Arc<Log>,
+    _hold: CompactionHold,
     /// The offsets that have not been read yet.
     unread: Range<Offset>,
     start: Offset,
     aborted: Vec<AbortedTxn>,
     truncations: u64,
     removed_end: Offset,
+}
+
+/// An entry among the exports of a log.
+#[derive(Debug)]
+struct CompactionHold {
+    log: Arc<Log>,
+    offsets: Range<Offset>,
+}
+
+impl CompactionHold {
+    fn new(log: &Arc<Log>, offsets: Range<Offset>) -> Self {
+        log.exports.lock().push(offsets.clone());
+        Self { log: Arc::clone(log), offsets }
+    }
+}
+
+impl Drop for CompactionHold {
+    fn drop(&mut self) {
+        let mut exports = self.log.exports.lock();
+        if let Some(own) = exports.iter().position(|offsets| *offsets == self.offsets) {
+            exports.swap_remove(own);
+        }
+    }
 }
 
 /// What belongs to the batches of an [`Export`].
@@ -55,18 +81,33 @@ pub struct Exported {
 impl Export {
     /// Starts to read `offsets`. They must be local and end where a batch ends, at most at the last stable offset. The
     /// end need not be that of a segment. If the start is inside a batch, all of that batch is read.
-    pub fn begin(log: &Arc<Log>, offsets: Range<Offset>) -> Result<Self, ExportError> {
+    ///
+    /// In a compacted log the range is extended to the last stable offset: records after `offsets` may already have
+    /// replaced some in it, and their keys would be missing.
+    pub fn begin(log: &Arc<Log>, mut offsets: Range<Offset>) -> Result<Self, ExportError> {
+        let hold = CompactionHold::new(log, offsets.clone());
         let truncations = log.truncations();
         let removed_end = Freshness(log).removed_end();
         let last_stable_offset = log.last_stable_offset();
         if offsets.end > last_stable_offset {
             return Err(ExportError::NotStable { offset: offsets.end, last_stable_offset });
         }
+        if log.config().cleanup_policy.compact {
+            offsets.end = last_stable_offset;
+        }
         log.check_transactions(offsets.start)?;
         // Before the batches: compaction removes an aborted transaction from the index together with its records.
         let aborted = log.aborted_between(offsets.start, offsets.end)?;
         let start = offsets.start;
-        Ok(Self { log: Arc::clone(log), unread: offsets, start, aborted, truncations, removed_end })
+        Ok(Self {
+            log: Arc::clone(log),
+            _hold: hold,
+            unread: offsets,
+            start,
+            aborted,
+            truncations,
+            removed_end,
+        })
     }
 
     /// The next whole batches, with checked checksums, offsets and epochs: at least one, and otherwise at most

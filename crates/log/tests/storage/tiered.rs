@@ -1,5 +1,6 @@
 //! Exporting, trimming and restarting a log whose older records are in an object store.
 
+mod compaction;
 mod crashes;
 mod damage;
 mod takeover;

@@ -35,6 +35,7 @@ pub struct Upload {
     /// With a new random number, these two name the segment.
     pub sequence: u64,
     pub leader_epoch: LeaderEpoch,
+    /// The upload of a compacted log may end later.
     pub offsets: Range<Offset>,
     /// The pointer whose manifest the segment continues; `None` if it begins a new one. If it is a copy, the upload
     /// must fail when compaction has removed a tombstone or a marker above its end.

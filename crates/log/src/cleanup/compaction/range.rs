@@ -63,6 +63,8 @@ impl Log {
             high_watermark = self.log_end_offset();
             last_stable_offset = high_watermark;
         }
+        // After the bounds: an export that begins later includes everything below them.
+        let export_end = self.exports.lock().iter().map(|offsets| offsets.end).min();
         let segments = self.segments();
         let first_dirty_offset = self.first_dirty_offset();
         Offsets::store(&self.offsets.cleaned, first_dirty_offset);
@@ -83,6 +85,10 @@ impl Log {
                 continue;
             }
             if end > high_watermark || config.min_compaction_lag_ms > 0 && is_newer(segment, too_young)? {
+                break;
+            }
+            // A record that the export lacks must not replace one that it has yet to read.
+            if export_end.is_some_and(|export_end| end > export_end) {
                 break;
             }
             if end > last_stable_offset {
@@ -161,7 +167,9 @@ pub(super) fn last_offset(log: &Log) -> Offset {
 
 /// See [`CleanableRange::removable_end`].
 pub(super) fn removable_end(log: &Log) -> Offset {
-    Offsets::load(&log.offsets.cleaned_by_others).min(last_offset(log))
+    let end = Offsets::load(&log.offsets.cleaned_by_others).min(last_offset(log));
+    // An export may have read a value, and not yet its tombstone.
+    log.exports.lock().iter().map(|offsets| offsets.start).fold(end, Offset::min)
 }
 
 /// Whether a segment has a record that is newer than `time`.
