@@ -12,6 +12,7 @@ mod cache;
 mod config;
 pub mod ownership;
 mod remote;
+mod retry;
 pub mod segment;
 pub mod store;
 
@@ -19,4 +20,5 @@ pub use config::location::{Location, SettingProblem};
 pub use config::{TierConfig, TierLimits};
 pub use ownership::{Ownership, OwnershipError};
 pub use remote::{LoadWaiter, NotReady, Remote, RemoteError, RemoteRead, RemoteStats, Verified};
+pub use retry::with_retries;
 pub use store::{Call, Fault, MemoryStore, Object, Store, StoreError};

@@ -56,7 +56,7 @@ impl Tiered<'_> {
         Ok(self.truncate_fully_and_start_at(start, now)?)
     }
 
-    /// Appends the next batches of the copy. It has no other records below `end`. Durable once the copy is complete.
+    /// Appends the next batches of the copy. It has no other records below `end`. Does not flush.
     pub fn append_copy(
         &self,
         tiered: &TierPointer,
@@ -75,11 +75,6 @@ impl Tiered<'_> {
         Freshness(self).note_removed(self.log_end_offset());
         self.advance_high_watermark(end);
         self.advance_log_start(tiered.start.min(self.high_watermark()))?;
-        if end >= tiered.end {
-            // The flush of a checkpoint would call the listener, which takes the lock that the caller holds.
-            self.flusher().flush()?;
-            self.checkpoint()?;
-        }
         Ok(())
     }
 

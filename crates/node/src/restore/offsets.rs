@@ -13,7 +13,7 @@ use klamm_log::{AbortedTxn, CutState};
 use klamm_metadata::MetadataImage;
 use klamm_record::{BatchBuilder, Batches, Compression, NewRecord, RecordBatch};
 use klamm_tier::segment::{PartitionKey, SegmentEnd, SegmentWriter, Selection};
-use klamm_tier::{Remote, Store};
+use klamm_tier::{Remote, Store, with_retries};
 use klamm_types::{Offset, PartitionId, SegmentName, TierPointer, Timestamp, TopicName};
 
 use super::{READ_BYTES, RestoreError};
@@ -45,7 +45,8 @@ pub(super) async fn lower(
         let mut stale = StaleState::default();
         let mut next = pointer.start;
         while next < pointer.end {
-            let read = remote.read(key, pointer, Selection::all(next..pointer.end, READ_BYTES)).await?;
+            let read = || remote.read(key, pointer, Selection::all(next..pointer.end, READ_BYTES));
+            let read = with_retries(read).await?;
             for batch in Batches::new(&read.records) {
                 stale.replay(image, &batch.map_err(failed)?, &read.aborted)?;
             }
@@ -152,8 +153,8 @@ async fn append(
     now: Timestamp,
 ) -> Result<TierPointer, RestoreError> {
     let Copy { key, pointer, remote, store } = copy;
-    let previous =
-        remote.trailer(key, pointer.newest.ok_or_else(|| failed("the copy has no segment"))?).await?;
+    let newest = pointer.newest.ok_or_else(|| failed("the copy has no segment"))?;
+    let previous = with_retries(|| remote.trailer(key, newest)).await?;
     let nonce = uuid::Uuid::new_v4().as_u64_pair().1;
     let name = SegmentName { sequence: pointer.sequence + 1, leader_epoch: pointer.last_epoch, nonce };
     let mut writer = SegmentWriter::new(key, name, pointer.end);
@@ -175,7 +176,7 @@ async fn append(
     let segment_end = SegmentEnd { end, last_epoch: pointer.last_epoch, aborted, state, now };
     let written = writer.finish(segment_end, Some((pointer, &previous.manifest))).map_err(failed)?;
     for piece in pieces.into_iter().chain(written.pieces) {
-        store.put(&piece.key, piece.bytes).await?;
+        with_retries(|| async { Ok(store.put(&piece.key, piece.bytes.clone()).await?) }).await?;
     }
     Ok(written.pointer)
 }

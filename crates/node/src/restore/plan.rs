@@ -7,7 +7,7 @@ use klamm_broker::metadata::ImageFile;
 use klamm_metadata::{ConfigResource, MetadataImage, TopicImage};
 use klamm_tier::backup::BackupName;
 use klamm_tier::segment::{PartitionKey, Selection};
-use klamm_tier::{Remote, RemoteError};
+use klamm_tier::{Remote, RemoteError, with_retries};
 use klamm_types::{BrokerId, PartitionId, TierPointer, Timestamp, TopicName};
 
 const PARTITIONS_AT_ONCE: usize = 32;
@@ -107,10 +107,45 @@ async fn check(
 /// Reads what the first leader needs: the newest trailer, and all of a compacted topic.
 async fn read_needed(key: PartitionKey, pointer: &TierPointer, remote: &Remote) -> Result<(), RemoteError> {
     let Some(newest) = pointer.newest else { return Ok(()) };
-    remote.trailer(key, newest).await?;
+    with_retries(|| remote.trailer(key, newest)).await?;
     let mut next = pointer.start;
     while pointer.is_copy && next < pointer.end {
-        next = remote.read(key, pointer, Selection::all(next..pointer.end, super::READ_BYTES)).await?.end;
+        let read = || remote.read(key, pointer, Selection::all(next..pointer.end, super::READ_BYTES));
+        next = with_retries(read).await?.end;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use klamm_record::{BatchBuilder, Compression, NewRecord};
+    use klamm_tier::segment::{SegmentEnd, SegmentWriter};
+    use klamm_tier::{Call, Fault, MemoryStore, TierLimits};
+    use klamm_types::{LeaderEpoch, Offset, SegmentName, TopicId};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_failed_call_does_not_end_the_plan_and_a_missing_object_is_damage() {
+        let key = PartitionKey::new(TopicId([1; 16]), PartitionId(0));
+        let last_epoch = LeaderEpoch(0);
+        let now = Timestamp(1);
+        let name = SegmentName { sequence: 1, leader_epoch: last_epoch, nonce: 1 };
+        let mut writer = SegmentWriter::new(key, name, Offset::ZERO);
+        let mut batch = BatchBuilder::new(Compression::NONE).leader_epoch(last_epoch);
+        batch.append(&NewRecord::new(now, None, None)).unwrap();
+        writer.push(&batch.build().unwrap()).unwrap();
+        let end = SegmentEnd { end: Offset(1), last_epoch, aborted: Vec::new(), state: Bytes::new(), now };
+        let written = writer.finish(end, None).unwrap();
+        let pointer = TierPointer { is_copy: true, ..written.pointer };
+        let memory = MemoryStore::new();
+        let remote = Remote::new(memory.store(), &TierLimits::default());
+        assert!(read_needed(key, &pointer, &remote).await.unwrap_err().is_damage());
+        for piece in written.pieces {
+            memory.insert(&piece.key, piece.bytes);
+        }
+        memory.fail_next(Call::Get, Fault::Refused);
+        assert_eq!(read_needed(key, &pointer, &remote).await, Ok(()));
+    }
 }

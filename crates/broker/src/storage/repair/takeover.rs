@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use klamm_log::{Agreement, CutState, CutStateError, Log, LogError, ReadError, TakeoverError, Tiered};
 use klamm_tier::segment::{PartitionKey, Selection};
-use klamm_tier::{Remote, RemoteError, RemoteRead};
+use klamm_tier::{Remote, RemoteError, RemoteRead, with_retries};
 use klamm_types::{PartitionId, TierPointer, Timestamp, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -187,11 +187,12 @@ impl Attempt<'_> {
 
     /// Replaces the log by the store's copy of a compacted topic.
     async fn download(&self, tiered: TierPointer) -> Result<(), Error> {
+        let remote = self.remote()?;
+        let key = remote_key(self.partition);
         let mut next = tiered.start;
         loop {
-            let selection = Selection::all(next..tiered.end, COPY_READ_BYTES);
-            let read = self.remote()?.read(remote_key(self.partition), &tiered, selection).await?;
-            let RemoteRead { records, end, .. } = read;
+            let read = || remote.read(key, &tiered, Selection::all(next..tiered.end, COPY_READ_BYTES));
+            let RemoteRead { records, end, .. } = with_retries(read).await?;
             self.change(move |log, now| {
                 if next == tiered.start {
                     Tiered(log).begin_copy(&tiered, &records, now)?;
@@ -200,10 +201,14 @@ impl Attempt<'_> {
             })
             .await?;
             if end >= tiered.end {
-                return Ok(());
+                break;
             }
             next = end;
         }
+        // Outside the partition's lock, for which the metadata of all partitions would wait.
+        let log = Arc::clone(self.partition.log());
+        spawn_blocking(move || log.checkpoint()).await??;
+        Ok(())
     }
 
     async fn change(

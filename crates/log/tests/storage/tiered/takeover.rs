@@ -142,6 +142,9 @@ fn the_copy_of_a_compacted_log_replaces_an_older_one() {
         bytes += batches.len();
     }
     assert!(bytes < batches.concat().len());
+    assert!(elected.log.flushed_end_offset() < end, "a flush would hold the lock of the partition");
+    elected.log.set_flush_listener(klamm_log::FlushListener(std::sync::Arc::new(|_| ())));
+    elected.log.checkpoint().unwrap();
     let restarted = elected.restarted(|_| ());
     restarted.log.advance_high_watermark(end);
     assert!(Tiered(&restarted.log).continues_tiered(&tiered) && restarted.log.remote_offsets().is_none());
