@@ -32,7 +32,8 @@ pub fn truncation_target(
 /// The offsets of a follower's log that show whether it has missed what compaction has removed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CompactedLog {
-    pub log_start_offset: Offset,
+    /// Records in the object store do not count: the leader serves the same ones.
+    pub local_start_offset: Offset,
     pub log_end_offset: Offset,
     /// Below this offset, the log has no record that awaits a removed tombstone or marker.
     pub removed_end: Offset,
@@ -55,7 +56,7 @@ impl CompactedLog {
     /// too, but has taken over the leader's `removed_end` with its first records.
     #[must_use]
     pub fn check(self, removed_end: Offset, high_watermark: Offset) -> RemovalCheck {
-        let is_empty = self.log_start_offset == self.log_end_offset;
+        let is_empty = self.local_start_offset == self.log_end_offset;
         if is_empty || removed_end <= self.log_end_offset.max(self.removed_end) {
             RemovalCheck::Continue { removed_end }
         } else if self.log_end_offset < high_watermark {
@@ -93,7 +94,7 @@ mod tests {
             ("it has all committed records", 0, 20, 3, 20, goes_on(3)),
         ] {
             let log = CompactedLog {
-                log_start_offset: Offset(start),
+                local_start_offset: Offset(start),
                 log_end_offset: Offset(end),
                 removed_end: Offset(removed),
             };

@@ -156,7 +156,7 @@ pub(crate) fn set_unreachable(partition: &PartitionHandle, unreachable: &BTreeSe
 fn compacted(partition: &PartitionHandle) -> CompactedLog {
     let log = partition.log();
     CompactedLog {
-        log_start_offset: log.log_start_offset(),
+        local_start_offset: log.local_start_offset(),
         log_end_offset: log.log_end_offset(),
         removed_end: Freshness(log).removed_end(),
     }
