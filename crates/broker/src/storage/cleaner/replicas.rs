@@ -65,7 +65,10 @@ pub(crate) async fn follow_other_replicas(replicas: Arc<ReplicaManager>, peers: 
             let Some(others) = other_replicas(&replicas, partition) else { continue };
             let key = PartitionKey::of(partition);
             let retained = replicas.log_cleaner().first_retained(partition.partition());
-            let mut lowest = Offset(i64::MAX);
+            // A default of the brokers can make a topic with tiered records compacted, and those are never cleaned.
+            let is_tiered =
+                partition.tier_pointer().is_some_and(|tiered| !tiered.is_empty() && !tiered.is_copy);
+            let mut lowest = if is_tiered { Offset::ZERO } else { Offset(i64::MAX) };
             for broker in others {
                 let cleaned = reports.get(&(broker, key)).map_or(Offset::ZERO, |report| report.cleaned);
                 lowest = lowest.min(cleaned);
