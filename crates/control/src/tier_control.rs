@@ -222,9 +222,9 @@ pub(crate) fn check_settings(
 }
 
 /// Empties the pointers of a topic that was tiered `before` and is not in `draft`. The higher sequence fences uploads
-/// that are under way, even if tiering is turned on again at once.
+/// that are under way, even if tiering is turned on again at once. A topic that is always copied starts a new copy.
 pub(crate) fn empty_if_turned_off(draft: &mut Draft, before: &MetadataImage, topic: &TopicName) {
-    if !is_tiered(before, topic) || is_tiered(draft.image(), topic) || is_always_copied(topic) {
+    if !is_tiered(before, topic) || is_tiered(draft.image(), topic) {
         return;
     }
     let Some(topic) = before.topics.topic_by_name(topic).map(|known| known.id) else { return };

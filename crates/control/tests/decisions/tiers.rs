@@ -252,3 +252,22 @@ fn a_step_to_a_snapshot_names_the_pointers_that_differ() {
     let delta = MetadataDelta::between(before, cluster.image.clone());
     assert_eq!(delta.changed_pointers().collect::<Vec<_>>(), [(next.topic, next.partition)]);
 }
+
+/// Otherwise a replica that waits for a lost copy could never lead.
+#[test]
+fn turning_off_gives_up_the_copy_of_a_topic_that_is_always_copied() {
+    let mut cluster = untiered();
+    let topic = cluster.topic("_schemas", 1, &[&[1]]);
+    let partition = PartitionId(0);
+    let pointer = current(&tiered(true));
+    cluster.commit(ControlResult::atomic(
+        vec![MetadataRecord::PartitionTiered { topic, partition, pointer }],
+        (),
+    ));
+    for (key, value) in [(REMOTE_STORAGE_ENABLE, "true"), (CONSENT, "true"), (REMOTE_STORAGE_ENABLE, "false")]
+    {
+        cluster.set_config(ConfigResource::Topic(name("_schemas")), key, value).expect("legal");
+    }
+    let emptied = cluster.image.tiers.pointer(topic, partition).expect("it stays");
+    assert!(emptied.is_empty() && emptied.is_copy, "{emptied:?}");
+}
