@@ -33,6 +33,11 @@ pub enum BackupFailure {
     Ownership(#[from] OwnershipError),
     #[error("cannot encode the backup: {0}")]
     Encoding(#[from] BackupError),
+    #[error(
+        "the metadata is at offset {offset}, before its newest backup {key}, as after a start from old copies of the \
+         disks; restore that backup, or remove the backups after this offset"
+    )]
+    Ahead { key: String, offset: Offset },
 }
 
 impl From<StoreError> for BackupFailure {
@@ -103,6 +108,9 @@ impl BackupTask {
         let listed = backup::list(store).await?;
         let owner = Ownership::new(store.clone()).confirm(quorum, &image.history.replaced_quorums()).await?;
         let newest = listed.last().filter(|name| name.owner == owner).map(|name| name.offset);
+        if let Some(ahead) = self.schedule.ahead_of(newest, offset) {
+            return Err(BackupFailure::Ahead { key: BackupName { owner, offset: ahead }.key(), offset });
+        }
         let rank =
             image.cluster.brokers().filter(|broker| broker.is_active() && broker.id < self.node).count();
         if !self.schedule.on_listed(newest, offset, rank) {
