@@ -26,14 +26,14 @@ const KEPT: (&str, &str) = ("local.retention.ms", "-2");
 /// Only rolled segments are uploaded, which have ten records.
 const ONLY_AT_ROLLS: (&str, &str) = ("klamm.remote.upload.interval.ms", "3600000");
 
-fn spec(count: u16, store: &TestStore, settings: &[(&str, &str)]) -> ClusterSpec {
+pub(crate) fn spec(count: u16, store: &TestStore, settings: &[(&str, &str)]) -> ClusterSpec {
     let mut spec = nodes(count, store);
     spec.settings.retain(|(name, _)| settings.iter().all(|(given, _)| given != name));
     settings.iter().fold(spec, |spec, (name, value)| spec.with(name, value))
 }
 
 /// A topic with one partition on `brokers`, led by the first.
-async fn create(
+pub(crate) async fn create(
     cluster: &Cluster,
     store: &TestStore,
     name: &str,
@@ -49,7 +49,7 @@ async fn create(
     Topic::open(cluster, store, name).await
 }
 
-fn directory(cluster: &Cluster, node: u16, topic: &Topic) -> PathBuf {
+pub(crate) fn directory(cluster: &Cluster, node: u16, topic: &Topic) -> PathBuf {
     cluster.home(node).join("data").join(topic.at().to_string())
 }
 
@@ -90,7 +90,7 @@ async fn until_in_sync(cluster: &Cluster, topic: &Topic, brokers: &[i32]) {
     .await;
 }
 
-async fn reassign(cluster: &Cluster, topic: &Topic, brokers: &[i32]) {
+pub(crate) async fn reassign(cluster: &Cluster, topic: &Topic, brokers: &[i32]) {
     let replicas = brokers.iter().copied().map(BrokerId).collect();
     cluster.admin().reassign(&[(topic.at().clone(), Some(replicas))]).await.unwrap();
     until_in_sync(cluster, topic, brokers).await;

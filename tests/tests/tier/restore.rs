@@ -93,14 +93,14 @@ pub(crate) fn restore(cluster: &Cluster, arguments: &[&str]) -> (Option<i32>, St
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
-fn wipe(cluster: &mut Cluster) {
+pub(crate) fn wipe(cluster: &mut Cluster) {
     for id in cluster.ids() {
         cluster.node(id).kill().unwrap();
         std::fs::remove_dir_all(cluster.home(id).join("data")).unwrap();
     }
 }
 
-async fn start_all(cluster: &mut Cluster) {
+pub(crate) async fn start_all(cluster: &mut Cluster) {
     for id in cluster.ids() {
         cluster.node(id).restart().unwrap();
     }

@@ -1,13 +1,17 @@
 //! Uploads, retention over both tiers, copies of compacted topics, and the deletion of objects.
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
 
 use bytes::Bytes;
+use klamm_broker::metadata::ImageFile;
 use klamm_client::{BrokerAlarm, ConfigOperation, ConfigResource, OffsetSpec};
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::stores::{StoreFault, TestStore};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, SegmentName};
 
+use crate::restore::{start_all, until_uploaded};
 use crate::topic::{RECORD_BYTES, Topic, metric, until, until_metric};
 use crate::{PATIENCE, nodes};
 
@@ -213,11 +217,11 @@ async fn a_broker_that_has_lost_its_store_setting_says_so_and_keeps_its_records(
     topic.produce(0..2).await;
     topic.until_offset(OffsetSpec::EarliestLocal, 2).await;
     let file = cluster.home(1).join("server.properties");
-    let complete = std::fs::read_to_string(&file).unwrap();
+    let complete = fs::read_to_string(&file).unwrap();
     let without: Vec<_> = complete.lines().filter(|line| !line.contains("remote.")).collect();
     for (settings, end) in [(without.join("\n"), 14), (complete.clone(), 15)] {
         cluster.node(1).terminate(PATIENCE).await.unwrap();
-        std::fs::write(&file, &settings).unwrap();
+        fs::write(&file, &settings).unwrap();
         cluster.node(1).restart().unwrap();
         cluster.wait_ready().await.unwrap();
         topic.produce(topic.offset(OffsetSpec::Latest).await..end).await;
@@ -264,4 +268,54 @@ async fn committed_offsets_are_copied_without_a_setting_and_other_topics_are_not
         assert!(end >= offset && internal.until_only_live_objects(&cluster, 0..end).await.is_copy);
     }
     assert_eq!((plain.pointer(&cluster), plain.keys().await), (None, Vec::new()));
+}
+
+fn copy_tree(from: &Path, to: &Path) {
+    fs::create_dir(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let target = to.join(entry.file_name());
+        if entry.path().is_dir() {
+            copy_tree(&entry.path(), &target);
+        } else {
+            fs::copy(entry.path(), target).unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn metadata_that_is_set_back_raises_alarms_and_deletes_nothing_until_an_operator_does() {
+    let store = TestStore::directory().unwrap();
+    let (mut cluster, topic) = start(1, &store, &TRIMMED).await;
+    topic.produce(0..5).await;
+    until_uploaded(&cluster, topic.at(), 5).await;
+    let data = cluster.home(1).join("data");
+    let metadata = data.join("metadata");
+    let old = store.file("old-metadata");
+    copy_tree(&metadata, &old);
+    // More changes than a start makes.
+    for bytes in 2_000_000..2_000_050 {
+        topic.set(&[("max.message.bytes", &bytes.to_string())]).await;
+    }
+    topic.produce(5..10).await;
+    topic.until_offset(OffsetSpec::EarliestLocal, 10).await;
+    until_uploaded(&cluster, topic.at(), 10).await;
+    topic.until_only_live_objects(&cluster, 0..10).await;
+    cluster.node(1).kill().unwrap();
+    let objects = topic.keys().await;
+    fs::remove_dir_all(&metadata).unwrap();
+    fs::remove_file(data.join(ImageFile::NAME)).unwrap();
+    copy_tree(&old, &metadata);
+    start_all(&mut cluster).await;
+
+    until_alarm(&cluster, "tiered-gap", Some("offsets 5 to 9 of events-0")).await;
+    until_alarm(&cluster, "backup-late", Some("before its newest backup")).await;
+    assert_eq!((topic.offset(OffsetSpec::Earliest).await, topic.keys().await), (0, objects));
+
+    store.objects().delete(&store.keys("cluster").await.unwrap()).await.unwrap();
+    until_alarm(&cluster, "backup-late", None).await;
+    cluster.admin().delete_records(topic.at(), Some(Offset(10))).await.unwrap();
+    until_alarm(&cluster, "tiered-gap", None).await;
+    topic.produce(10..12).await;
+    topic.until_only_live_objects(&cluster, 10..12).await;
+    topic.assert_has(10..12).await;
 }

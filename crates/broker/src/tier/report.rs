@@ -242,7 +242,8 @@ fn others(count: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use klamm_types::{PartitionId, TopicId, TopicName};
+    use klamm_replica::tier::{TierLog, TierMode, TierSettings, Tiering};
+    use klamm_types::{LeaderEpoch, PartitionId, TierPointer, TopicId, TopicName};
 
     use super::*;
 
@@ -296,5 +297,43 @@ mod tests {
         assert_eq!(found.len(), 2, "{found:?}");
         assert!(found[0].starts_with("tiered-gap: offsets 10 to 14 of t-1"), "{found:?}");
         assert_eq!(found[1], "tiering-fails: has failed to upload records of t-0 for 3600 s: 503");
+    }
+
+    #[test]
+    fn a_leader_reports_late_uploads_with_their_cause_until_the_pointer_has_the_records() {
+        let mut machine = Tiering::new();
+        let reports = Reports::default();
+        let mut poll = |minutes: i64, last_stable_offset: i64, tiered_end: i64| {
+            let now = Timestamp(minutes * 60_000);
+            let end = Offset(10);
+            let active =
+                TierSegment { base_offset: Offset::ZERO, end_offset: end, size: 1, max_timestamp: now };
+            let view = TierView {
+                now,
+                wall: now,
+                settings: TierSettings::new(TierMode::Tiered),
+                leader_epoch: Some(LeaderEpoch(0)),
+                log: TierLog {
+                    log_start_offset: Offset::ZERO,
+                    local_start_offset: Offset::ZERO,
+                    last_stable_offset: Offset(last_stable_offset),
+                    high_watermark: end,
+                    compacted_end: Offset::ZERO,
+                    segments: &[active],
+                },
+                pointer: Some(TierPointer { end: Offset(tiered_end), ..TierPointer::EMPTY.next() }),
+                metadata_offset: Offset::ZERO,
+                stored_metadata_offset: Offset::ZERO,
+                backup_offset: None,
+            };
+            machine.poll(&view, &mut Vec::new());
+            add(&reports, 0, Backlog::new(&view, machine.status()), None);
+            messages(&reports, now.0).concat()
+        };
+        assert_eq!([poll(0, 4, 0), poll(75, 4, 4)], ["", ""]);
+        let late = "uploads-late: records of t-0 have waited 76 min for their upload";
+        assert_eq!(poll(76, 4, 4), format!("{late}: a transaction is open since offset 4"));
+        assert_eq!(poll(76, 10, 4), format!("{late}: the store takes them more slowly than they arrive"));
+        assert_eq!(poll(77, 10, 10), "");
     }
 }
