@@ -47,6 +47,8 @@ pub enum AlarmCode {
     UploadsLate,
     /// Some offsets are neither on a leader nor among its remote records.
     TieredGap,
+    /// An object with records is missing from the store, or altered.
+    ObjectDamaged,
     /// The newest backup of the metadata is much older than the settings say.
     BackupLate,
 }
@@ -70,6 +72,7 @@ impl AlarmCode {
         Self::TieringFails,
         Self::UploadsLate,
         Self::TieredGap,
+        Self::ObjectDamaged,
         Self::BackupLate,
     ];
 
@@ -92,6 +95,7 @@ impl AlarmCode {
             Self::TieringFails => "tiering-fails",
             Self::UploadsLate => "uploads-late",
             Self::TieredGap => "tiered-gap",
+            Self::ObjectDamaged => "object-damaged",
             Self::BackupLate => "backup-late",
         }
     }

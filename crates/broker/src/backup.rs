@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::metadata::{ImageFile, MetadataCache};
+use crate::tier::claimant;
 
 /// How often a broker looks whether it has become active.
 const INACTIVE_PAUSE: Duration = Duration::from_millis(500);
@@ -101,7 +102,7 @@ impl BackupTask {
         let made_at = self.clock.wall();
         self.schedule.on_round(made_at, offset);
         let listed = backup::list(store).await?;
-        let owner = Ownership::new(store.clone()).confirm(quorum, &image.history.replaced_quorums()).await?;
+        let owner = Ownership::new(store.clone()).confirm(&claimant(&image, quorum)).await?;
         let newest = listed.last().filter(|name| name.owner == owner).map(|name| name.offset);
         let rank =
             image.cluster.brokers().filter(|broker| broker.is_active() && broker.id < self.node).count();
@@ -124,17 +125,16 @@ impl BackupTask {
     /// Logs a failure when it begins or changes its kind, not in each round.
     fn publish(&self, failure: Option<BackupFailure>) {
         let store = &self.tier.store;
-        let is_foreign = |failure: &BackupFailure| {
-            matches!(failure, BackupFailure::Ownership(OwnershipError::Foreign { .. }))
-        };
-        let before = self.status.borrow().failure.as_ref().map(is_foreign);
+        let is_lasting = |failure: &BackupFailure| matches!(failure, BackupFailure::Ownership(error) if error.is_lasting());
+        let before = self.status.borrow().failure.as_ref().map(is_lasting);
         match &failure {
-            _ if failure.as_ref().map(is_foreign) == before => {}
-            Some(error) if is_foreign(error) => tracing::error!(
+            _ if failure.as_ref().map(is_lasting) == before => {}
+            Some(BackupFailure::Ownership(error @ OwnershipError::Foreign { .. })) => tracing::error!(
                 %store, %error,
                 "no backups or uploads; restore that cluster with `klamm restore`, or give this one another \
                  klamm.remote.url"
             ),
+            Some(error) if is_lasting(error) => tracing::error!(%store, %error, "no backups or uploads"),
             Some(error) => tracing::warn!(%store, %error, "cannot back up the metadata; retrying"),
             None => tracing::info!(%store, "backups of the metadata work again"),
         }

@@ -2,6 +2,7 @@
 
 mod backup_age;
 mod bucket;
+mod damage;
 mod deleted_topics;
 mod error;
 mod proposer;
@@ -18,6 +19,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use klamm_tier::{Remote, Store, TierConfig, TierLimits};
 
+pub(crate) use bucket::claimant;
 pub use report::TierGauges;
 pub use service::TierService;
 

@@ -54,6 +54,12 @@ fn restore(args: RestoreArgs) -> Result<ExitCode, RestoreError> {
     if dry_run {
         return Ok(ExitCode::SUCCESS);
     }
+    restore.check_brokers(&plan)?;
+    if restore.follows_another()? {
+        complain(
+            "a restore has already run, and this one replaces it; if that was on another node, empty the directories there",
+        );
+    }
     if let Err(refusal) = confirm.ask("take the object store from the old cluster, and restore this?") {
         complain(&refusal);
         return Ok(ExitCode::from(EXIT_CONFIGURATION));

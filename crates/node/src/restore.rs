@@ -56,11 +56,16 @@ pub enum RestoreError {
     )]
     NotVoter,
     #[error(
-        "{} is not empty; a restore starts from empty directories on all nodes. If a broker still has its disk, \
-         `klamm quorum recover` loses less",
+        "{} is not empty; a restore starts from empty directories on all nodes. If it has already run here, start \
+         the node. If a broker still has its old disk, `klamm quorum recover` loses less",
         path.display()
     )]
     NotEmpty { path: PathBuf },
+    #[error(
+        "this node is broker {id}, which the old cluster did not have; name the brokers of the new cluster with --brokers, also if \
+         they are the old ones"
+    )]
+    UnknownBroker { id: BrokerId },
     #[error("{store} has no backup; check klamm.remote.url")]
     NoBackup { store: String },
     #[error("cannot use the backup {key}: {reason}{}", others(.other_keys))]
@@ -92,7 +97,14 @@ fn others(keys: &[String]) -> String {
 impl RestoreError {
     /// Whether the settings or the directories must change.
     pub fn is_configuration(&self) -> bool {
-        matches!(self, Self::Node(_) | Self::NoStore | Self::NotVoter | Self::NotEmpty { .. })
+        matches!(
+            self,
+            Self::Node(_)
+                | Self::NoStore
+                | Self::NotVoter
+                | Self::NotEmpty { .. }
+                | Self::UnknownBroker { .. }
+        )
     }
 }
 
@@ -179,6 +191,25 @@ impl Restore {
         let image = with_pointers(image, emptied)?;
         let corrections = offsets::lower(&image, &self.remote, &self.tier.store, plan.made_at).await?;
         Ok((plan, with_pointers(image, corrections.pointers)?, corrections.lowered))
+    }
+
+    /// Whether an earlier restore has taken the store, and its cluster has made no backup yet.
+    pub fn follows_another(&self) -> Result<bool, RestoreError> {
+        self.runtime.block_on(async {
+            let newest = backup::list(&self.tier.store).await?.pop();
+            let owner = Ownership::new(self.tier.store.clone()).owner().await?;
+            Ok(owner > newest.map(|backup| backup.owner))
+        })
+    }
+
+    /// Fails if the ids of the new cluster seem to differ from the old ones, and the options do not name them.
+    pub fn check_brokers(&self, plan: &RestorePlan) -> Result<(), RestoreError> {
+        let id = self.config.node_id;
+        let is_known = plan.brokers.is_empty() || plan.image.cluster.broker(id).is_some();
+        if self.config.roles.broker && self.options.brokers.is_empty() && !is_known {
+            return Err(RestoreError::UnknownBroker { id });
+        }
+        Ok(())
     }
 
     /// Fails if the plan lacks partitions that the options do not give up.

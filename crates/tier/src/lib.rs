@@ -17,6 +17,6 @@ pub mod store;
 
 pub use config::location::{Location, SettingProblem};
 pub use config::{TierConfig, TierLimits};
-pub use ownership::{Ownership, OwnershipError};
+pub use ownership::{Claimant, Ownership, OwnershipError};
 pub use remote::{LoadWaiter, NotReady, Remote, RemoteError, RemoteRead, RemoteStats, Verified};
 pub use store::{Call, Fault, MemoryStore, Object, Store, StoreError};

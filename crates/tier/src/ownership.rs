@@ -74,12 +74,34 @@ pub enum OwnershipError {
     Store(#[from] StoreError),
     #[error("the object store belongs to another cluster, with the quorum {}", owner.quorum)]
     Foreign { owner: Owner },
+    #[error(
+        "the object store lacks the objects of this cluster; check klamm.remote.url. If they are lost for good, put an \
+         empty object {} there", claim.key()
+    )]
+    Unknown { claim: Owner },
+}
+
+/// The cluster that asks for a bucket.
+#[derive(Clone, Debug)]
+pub struct Claimant {
+    pub quorum: QuorumId,
+    /// The lost quorums that this one has replaced.
+    pub replaced: Vec<QuorumId>,
+    /// Whether it has committed an upload. Its bucket then has an owner, so one without is another place.
+    pub has_objects: bool,
 }
 
 /// The claims to one bucket. Nothing is cached: each answer is from calls that began after the question.
 #[derive(Clone, Debug)]
 pub struct Ownership {
     store: Store,
+}
+
+impl OwnershipError {
+    /// Whether it lasts until an operator acts.
+    pub fn is_lasting(&self) -> bool {
+        !matches!(self, Self::Store(_))
+    }
 }
 
 impl Ownership {
@@ -93,9 +115,13 @@ impl Ownership {
         Ok(Owner::greatest(claims.iter().map(|claim| claim.key.as_str())))
     }
 
-    /// Checks that the bucket belongs to `quorum`, and claims it if [it may](Owner::judge).
-    pub async fn confirm(&self, quorum: QuorumId, replaced: &[QuorumId]) -> Result<Owner, OwnershipError> {
-        match Owner::judge(self.owner().await?, quorum, replaced) {
+    /// Checks that the bucket belongs to the claimant, and claims it if [it may](Owner::judge).
+    pub async fn confirm(&self, claimant: &Claimant) -> Result<Owner, OwnershipError> {
+        let current = self.owner().await?;
+        match Owner::judge(current, claimant.quorum, &claimant.replaced) {
+            Verdict::Claim(claim) if current.is_none() && claimant.has_objects => {
+                Err(OwnershipError::Unknown { claim })
+            }
             Verdict::Owned(owner) => Ok(owner),
             Verdict::Foreign(owner) => Err(OwnershipError::Foreign { owner }),
             Verdict::Claim(claim) => self.claim(claim).await,
@@ -116,15 +142,11 @@ impl Ownership {
         }
     }
 
-    /// The offset of the metadata in the newest backup of `quorum`; `None` if it has made none. What was dead in the
+    /// The offset of the metadata in the newest backup of the claimant; `None` if it has made none. What was dead in the
     /// image at this offset, or in an earlier one, may be deleted at any later time.
-    pub async fn deletion_horizon(
-        &self,
-        quorum: QuorumId,
-        replaced: &[QuorumId],
-    ) -> Result<Option<Offset>, OwnershipError> {
+    pub async fn deletion_horizon(&self, claimant: &Claimant) -> Result<Option<Offset>, OwnershipError> {
         let newest = backup::list(&self.store).await?.pop();
-        let owner = self.confirm(quorum, replaced).await?;
+        let owner = self.confirm(claimant).await?;
         Ok(newest.filter(|backup| backup.owner == owner).map(|backup| backup.offset))
     }
 }
@@ -141,6 +163,10 @@ mod tests {
     const NEW: QuorumId = QuorumId([1; 16]);
     const OTHER: QuorumId = QuorumId([5; 16]);
 
+    fn claimant(quorum: QuorumId, replaced: &[QuorumId]) -> Claimant {
+        Claimant { quorum, replaced: replaced.to_vec(), has_objects: false }
+    }
+
     fn add_backup(memory: &MemoryStore, owner: Owner, offset: i64) {
         memory.insert(&BackupName { owner, offset: Offset(offset) }.key(), Bytes::new());
     }
@@ -148,36 +174,60 @@ mod tests {
     #[tokio::test]
     async fn the_first_cluster_owns_the_bucket_until_a_restore_takes_it() {
         let ownership = Ownership::new(MemoryStore::new().store());
-        let first = ownership.confirm(OLD, &[]).await.unwrap();
-        assert_eq!(ownership.confirm(NEW, &[]).await, Err(OwnershipError::Foreign { owner: first }));
-        assert_eq!(ownership.confirm(OLD, &[]).await, Ok(first));
+        let first = ownership.confirm(&claimant(OLD, &[])).await.unwrap();
+        assert_eq!(
+            ownership.confirm(&claimant(NEW, &[])).await,
+            Err(OwnershipError::Foreign { owner: first })
+        );
+        assert_eq!(ownership.confirm(&claimant(OLD, &[])).await, Ok(first));
         let second = ownership.take_over(NEW).await.unwrap();
         assert_eq!(second, Owner { generation: 2, quorum: NEW });
-        assert_eq!(ownership.confirm(OLD, &[]).await, Err(OwnershipError::Foreign { owner: second }));
-        assert_eq!(ownership.confirm(OTHER, &[OLD]).await, Err(OwnershipError::Foreign { owner: second }));
-        assert_eq!(ownership.confirm(OTHER, &[NEW]).await, Ok(Owner { generation: 3, quorum: OTHER }));
+        assert_eq!(
+            ownership.confirm(&claimant(OLD, &[])).await,
+            Err(OwnershipError::Foreign { owner: second })
+        );
+        assert_eq!(
+            ownership.confirm(&claimant(OTHER, &[OLD])).await,
+            Err(OwnershipError::Foreign { owner: second })
+        );
+        assert_eq!(
+            ownership.confirm(&claimant(OTHER, &[NEW])).await,
+            Ok(Owner { generation: 3, quorum: OTHER })
+        );
     }
 
     #[tokio::test]
     async fn a_failed_listing_is_not_an_unowned_bucket() {
         let memory = MemoryStore::new();
         memory.fail_next(Call::List, Fault::Refused);
-        let result = Ownership::new(memory.store()).confirm(NEW, &[]).await;
+        let result = Ownership::new(memory.store()).confirm(&claimant(NEW, &[])).await;
         assert!(matches!(result, Err(OwnershipError::Store(_))), "{result:?}");
         assert!(memory.objects().is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_cluster_with_objects_does_not_move_to_an_empty_bucket_by_itself() {
+        let memory = MemoryStore::new();
+        let ownership = Ownership::new(memory.store());
+        let with_objects = Claimant { has_objects: true, ..claimant(OLD, &[]) };
+        let claim = Owner::after(None, OLD);
+        assert_eq!(ownership.confirm(&with_objects).await, Err(OwnershipError::Unknown { claim }));
+        assert!(memory.objects().is_empty());
+        memory.insert(&claim.key(), Bytes::new());
+        assert_eq!(ownership.confirm(&with_objects).await, Ok(claim));
     }
 
     #[tokio::test]
     async fn only_an_own_backup_permits_deletions() {
         let memory = MemoryStore::new();
         let ownership = Ownership::new(memory.store());
-        add_backup(&memory, ownership.confirm(OLD, &[]).await.unwrap(), 70);
-        assert_eq!(ownership.deletion_horizon(OLD, &[]).await, Ok(Some(Offset(70))));
+        add_backup(&memory, ownership.confirm(&claimant(OLD, &[])).await.unwrap(), 70);
+        assert_eq!(ownership.deletion_horizon(&claimant(OLD, &[])).await, Ok(Some(Offset(70))));
         let owner = ownership.take_over(NEW).await.unwrap();
-        assert_eq!(ownership.deletion_horizon(NEW, &[]).await, Ok(None));
+        assert_eq!(ownership.deletion_horizon(&claimant(NEW, &[])).await, Ok(None));
         add_backup(&memory, owner, 9);
         add_backup(&memory, owner, 10);
-        assert_eq!(ownership.deletion_horizon(NEW, &[]).await, Ok(Some(Offset(10))));
+        assert_eq!(ownership.deletion_horizon(&claimant(NEW, &[])).await, Ok(Some(Offset(10))));
     }
 
     /// A restore and a late backup of the old cluster happen between its two calls.
@@ -185,14 +235,15 @@ mod tests {
     async fn a_backup_that_a_restore_has_not_seen_permits_no_deletion() {
         let memory = MemoryStore::new();
         let ownership = Ownership::new(memory.store());
-        let old = ownership.confirm(OLD, &[]).await.unwrap();
+        let old = ownership.confirm(&claimant(OLD, &[])).await.unwrap();
         memory.set_delay(Duration::from_secs(2));
         let restore = async {
             tokio::time::sleep(Duration::from_secs(3)).await;
             memory.insert(&Owner::after(Some(old), NEW).key(), Bytes::new());
             add_backup(&memory, old, 80);
         };
-        let (horizon, ()) = tokio::join!(ownership.deletion_horizon(OLD, &[]), restore);
+        let asking = claimant(OLD, &[]);
+        let (horizon, ()) = tokio::join!(ownership.deletion_horizon(&asking), restore);
         assert!(matches!(horizon, Err(OwnershipError::Foreign { .. })), "{horizon:?}");
     }
 }

@@ -7,6 +7,7 @@
 mod load;
 mod parts;
 mod read;
+mod suspects;
 mod time_lookup;
 mod verify;
 
@@ -23,6 +24,7 @@ pub use self::parts::LoadWaiter;
 use self::parts::Parts;
 pub use self::read::RemoteRead;
 use self::read::Runs;
+use self::suspects::Suspects;
 pub use self::verify::Verified;
 use crate::cache::Load as _;
 pub use crate::cache::NotReady;
@@ -79,6 +81,7 @@ pub struct Remote(Arc<Shared>);
 
 struct Shared {
     parts: Arc<Parts>,
+    suspects: Suspects,
     runs: Mutex<Runs>,
     served_bytes: AtomicU64,
     verifying: tokio::sync::Mutex<()>,
@@ -91,6 +94,7 @@ impl Remote {
         parts.set_quota(limits.fetch_bytes_per_second);
         Self(Arc::new(Shared {
             parts,
+            suspects: Suspects::default(),
             runs: Mutex::default(),
             served_bytes: AtomicU64::new(0),
             verifying: tokio::sync::Mutex::new(()),

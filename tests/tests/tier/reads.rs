@@ -25,6 +25,7 @@ use klamm_types::{BrokerId, Offset, PartitionId, Timestamp, TopicId, TopicName, 
 use serde_json::{Value, json};
 use tokio::process::Command;
 
+use crate::uploads::until_alarm;
 use crate::{PATIENCE, nodes};
 
 const TIERED: [(&str, &str); 2] = [("remote.storage.enable", "true"), ("retention.ms", "-1")];
@@ -277,16 +278,24 @@ async fn the_command_line_shows_both_tiers_and_finds_a_damaged_object() {
     let intact = store.objects().get_all(&key).await.unwrap();
     let mut altered = intact.to_vec();
     altered[3_000_000] ^= 1;
-    store.objects().put(&key, altered.into()).await.unwrap();
+    let altered = Bytes::from(altered);
+    store.objects().put(&key, altered.clone()).await.unwrap();
     let (code, text, errors) = klamm_tier(&cluster, &["verify", "orders"]).await;
     assert_eq!(code, Some(1), "{text}");
     assert!(errors.contains("orders-0, offsets 5-9") && errors.contains(&key), "{errors}");
+    until_alarm(&cluster, "object-damaged", Some("orders-0 from offset 5 to 9")).await;
+    store.objects().put(&key, intact.clone()).await.unwrap();
+    until_alarm(&cluster, "object-damaged", None).await;
+
+    // A consumer finds it too.
+    store.objects().put(&key, altered).await.unwrap();
     let failed = wait_for("the error", PATIENCE, async || {
         let data = fetch(&leader.connection, leader.topic_id, 5, 0).await;
         assert_eq!(first_offset(&data), None);
         if data.error_code == ErrorCode::KafkaStorageError.code() { Ok(()) } else { Err(format!("{data:?}")) }
     });
     failed.await.unwrap();
+    until_alarm(&cluster, "object-damaged", Some(&key)).await;
 
     store.objects().put(&key, intact).await.unwrap();
     let offsets: Vec<_> =

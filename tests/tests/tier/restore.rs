@@ -251,9 +251,20 @@ async fn a_replaced_cluster_that_still_runs_deletes_nothing_that_the_new_one_nee
     std::fs::remove_dir_all(new.home(1).join("data")).unwrap();
     let (code, text) = restore(&new, &["--brokers", "1"]);
     assert!(code == Some(2) && text.contains("--yes") && text.contains("for lack of brokers"), "{text}");
+    let (code, text) = restore(
+        &new,
+        &["--yes", "--override", "node.id=7", "--override", "controller.quorum.voters=7@127.0.0.1:1"],
+    );
+    assert!(code == Some(2) && text.contains("broker 7, which the old cluster did not have"), "{text}");
     assert_eq!(store.keys("owner").await.unwrap().len(), 1);
-    let (code, text) = restore(&new, &["--brokers", "1", "--yes"]);
-    assert!(code == Some(0) && text.contains(CLUSTER_ID), "{text}");
+    for is_second in [false, true] {
+        let (code, text) = restore(&new, &["--brokers", "1", "--yes"]);
+        assert!(code == Some(0) && text.contains(CLUSTER_ID), "{text}");
+        assert_eq!(text.contains("a restore has already run"), is_second, "{text}");
+        if !is_second {
+            std::fs::remove_dir_all(new.home(1).join("data")).unwrap();
+        }
+    }
     let needed: BTreeSet<_> = store.keys("").await.unwrap().into_iter().collect();
 
     old.admin().delete_topics(&["orders".to_owned()]).await.unwrap().remove(0).1.unwrap();

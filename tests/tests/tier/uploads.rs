@@ -22,7 +22,7 @@ async fn start(node_count: u16, store: &TestStore, settings: &[(&str, &str)]) ->
 }
 
 /// Waits until the message of the broker's alarm with `code` contains `text`; for `None`, until there is none.
-async fn until_alarm(cluster: &Cluster, code: &str, text: Option<&str>) {
+pub(crate) async fn until_alarm(cluster: &Cluster, code: &str, text: Option<&str>) {
     let admin = cluster.admin();
     let reached = wait_for(code, PATIENCE, async || {
         admin.list_topics().await.map_err(|error| error.to_string())?;
@@ -35,6 +35,13 @@ async fn until_alarm(cluster: &Cluster, code: &str, text: Option<&str>) {
         }
     });
     reached.await.unwrap();
+}
+
+async fn restart_with(cluster: &mut Cluster, settings: &str) {
+    cluster.node(1).terminate(PATIENCE).await.unwrap();
+    std::fs::write(cluster.home(1).join("server.properties"), settings).unwrap();
+    cluster.node(1).restart().unwrap();
+    cluster.wait_ready().await.unwrap();
 }
 
 async fn records_are_read_from_the_store_alone(store: &TestStore) {
@@ -207,19 +214,56 @@ async fn a_dead_store_raises_alarms_and_costs_no_record() {
 }
 
 #[tokio::test]
+async fn a_partition_whose_newest_object_is_lost_is_collected_again_once_its_records_are_deleted() {
+    let store = TestStore::directory().unwrap();
+    let (mut cluster, topic) = start(1, &store, &TRIMMED).await;
+    for end in [1, 2] {
+        topic.produce(end - 1..end).await;
+        topic.until_offset(OffsetSpec::EarliestLocal, end).await;
+    }
+    cluster.node(1).terminate(PATIENCE).await.unwrap();
+    store.objects().delete(topic.keys().await.pop().as_slice()).await.unwrap();
+    cluster.node(1).restart().unwrap();
+    cluster.wait_ready().await.unwrap();
+    until_alarm(&cluster, "tiering-fails", Some("does not exist")).await;
+
+    cluster.admin().delete_records(topic.at(), None).await.unwrap();
+    topic.produce(2..3).await;
+    topic.until_only_live_objects(&cluster, 2..3).await;
+    until_alarm(&cluster, "tiering-fails", None).await;
+    topic.assert_has(2..3).await;
+}
+
+#[tokio::test]
+async fn a_cluster_with_remote_records_uploads_nothing_to_a_store_that_lacks_them() {
+    let store = TestStore::directory().unwrap();
+    let empty = TestStore::directory().unwrap();
+    let (mut cluster, topic) = start(1, &store, &TRIMMED).await;
+    topic.produce(0..2).await;
+    topic.until_offset(OffsetSpec::EarliestLocal, 2).await;
+    let right = std::fs::read_to_string(cluster.home(1).join("server.properties")).unwrap();
+    restart_with(&mut cluster, &right.replace(store.settings()[0].1, empty.settings()[0].1)).await;
+    until_alarm(&cluster, "backup-late", Some("lacks the objects of this cluster")).await;
+    let new = Topic::create(&cluster, &store, "new", &TRIMMED).await;
+    new.produce(0..2).await;
+    until_alarm(&cluster, "tiering-fails", Some("lacks the objects of this cluster")).await;
+    assert!(empty.keys("").await.unwrap().iter().all(|key| key.starts_with("probe/")));
+
+    restart_with(&mut cluster, &right).await;
+    new.until_offset(OffsetSpec::EarliestLocal, 2).await;
+    new.assert_has(0..2).await;
+}
+
+#[tokio::test]
 async fn a_broker_that_has_lost_its_store_setting_says_so_and_keeps_its_records() {
     let store = TestStore::directory().unwrap();
     let (mut cluster, topic) = start(1, &store, &TRIMMED).await;
     topic.produce(0..2).await;
     topic.until_offset(OffsetSpec::EarliestLocal, 2).await;
-    let file = cluster.home(1).join("server.properties");
-    let complete = std::fs::read_to_string(&file).unwrap();
+    let complete = std::fs::read_to_string(cluster.home(1).join("server.properties")).unwrap();
     let without: Vec<_> = complete.lines().filter(|line| !line.contains("remote.")).collect();
     for (settings, end) in [(without.join("\n"), 14), (complete.clone(), 15)] {
-        cluster.node(1).terminate(PATIENCE).await.unwrap();
-        std::fs::write(&file, &settings).unwrap();
-        cluster.node(1).restart().unwrap();
-        cluster.wait_ready().await.unwrap();
+        restart_with(&mut cluster, &settings).await;
         topic.produce(topic.offset(OffsetSpec::Latest).await..end).await;
         until_alarm(&cluster, "tiering-fails", (settings != complete).then_some("no object store")).await;
     }

@@ -22,7 +22,10 @@ impl Broker {
         let failure = self.backup_status()?.failure?;
         let interval_ms = self.replicas().tier()?.limits().backup_interval_ms;
         let age_ms = self.backup_age_ms();
-        let is_lasting = matches!(failure, BackupFailure::Ownership(OwnershipError::Foreign { .. }));
+        let is_lasting = matches!(
+            failure,
+            BackupFailure::Ownership(OwnershipError::Foreign { .. } | OwnershipError::Unknown { .. })
+        );
         (is_lasting || age_ms >= interval_ms.saturating_mul(LATE_INTERVALS)).then(|| Alarm {
             code: AlarmCode::BackupLate,
             message: format!(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use klamm_metadata::MetadataImage;
-use klamm_tier::Ownership;
+use klamm_tier::{Claimant, Ownership};
 use klamm_types::{Offset, QuorumId, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -58,7 +58,7 @@ impl Bucket {
             return known.result;
         }
         let quorum = image.quorum_id.ok_or(BucketError::NoQuorumId)?;
-        let result = self.ownership.confirm(quorum, &image.history.replaced_quorums()).await;
+        let result = self.ownership.confirm(&claimant(&image, quorum)).await;
         let result = result.map(drop).map_err(BucketError::from);
         let limits = self.tier.limits();
         let valid_ms =
@@ -91,7 +91,7 @@ impl Bucket {
             self.backup_wanted.notified().await;
             let image = self.replicas.image();
             if let Some(quorum) = image.quorum_id {
-                match self.ownership.deletion_horizon(quorum, &image.history.replaced_quorums()).await {
+                match self.ownership.deletion_horizon(&claimant(&image, quorum)).await {
                     Ok(offset) => *self.backup.lock() = offset.map(|offset| (lineage(&image), offset)),
                     // The task that makes backups reports the same failure.
                     Err(error) => {
@@ -102,6 +102,11 @@ impl Bucket {
             tokio::time::sleep(millis(self.tier.limits().task_interval_ms)).await;
         }
     }
+}
+
+pub(crate) fn claimant(image: &MetadataImage, quorum: QuorumId) -> Claimant {
+    let has_objects = image.tiers.pointers().any(|(.., pointer)| pointer.newest.is_some());
+    Claimant { quorum, replaced: image.history.replaced_quorums(), has_objects }
 }
 
 fn lineage(image: &MetadataImage) -> Lineage {

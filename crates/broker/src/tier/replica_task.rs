@@ -98,7 +98,7 @@ impl ReplicaTask {
         self.machine.on_outcome(self.service.clock.now(), &settings, outcome);
     }
 
-    /// Remembers since when the replica has been failing, until the activity that failed last succeeds.
+    /// Remembers since when the replica has been failing, until the most important activity that fails succeeds.
     fn note(&mut self, activity: Activity, error: Option<TaskError>) {
         let Some(error) = error else {
             self.failure.take_if(|failure| failure.activity == activity);
@@ -109,6 +109,14 @@ impl ReplicaTask {
             tracing::warn!(%partition, %error, held_back, "cannot {}; it is tried again", activity.text());
         }
         let now = self.service.clock.now();
+        let limits = self.service.tier.limits();
+        if self
+            .failure
+            .as_ref()
+            .is_some_and(|known| known.activity < activity && !known.is_over(now, &limits))
+        {
+            return;
+        }
         let since = self.failure.as_ref().map_or(now, |failure| failure.since);
         self.failure = Some(Failure { activity, since, last: now, reason: error.to_string() });
     }

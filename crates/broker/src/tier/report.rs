@@ -68,13 +68,14 @@ pub(super) struct Failure {
     pub(super) reason: String,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// Ordered by how much a failure matters. A store that is down makes several fail, and the first is reported.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Activity {
     Upload,
-    Retain,
     Propose,
-    Collect,
     Trim,
+    Retain,
+    Collect,
 }
 
 impl Activity {
@@ -177,7 +178,9 @@ impl Reports {
         });
         let mut alarms: Vec<_> =
             backlogs.filter_map(|(report, backlog)| gap_alarm(&report.partition, backlog)).collect();
-        if let Some((partition, failure)) = failing.clone().min_by_key(|(_, failure)| failure.since) {
+        if let Some((partition, failure)) =
+            failing.clone().min_by_key(|(_, failure)| (failure.activity, failure.since))
+        {
             let message = format!(
                 "has failed to {} of {partition} for {} s{}: {}",
                 failure.activity.text(),
@@ -208,7 +211,9 @@ impl TierService {
     }
 
     pub(crate) fn alarms(&self) -> Vec<Alarm> {
-        self.reports.alarms(self.clock.now(), &self.tier.limits())
+        let mut alarms = self.reports.alarms(self.clock.now(), &self.tier.limits());
+        alarms.extend(self.damage.lock().values().cloned());
+        alarms
     }
 }
 
@@ -287,6 +292,7 @@ mod tests {
             last: Timestamp(0),
             reason: "503".to_owned(),
         };
+        let older = Failure { activity: Activity::Collect, since: Timestamp(-1), ..failure.clone() };
         add(&reports, 0, waiting(0), Some(failure));
         assert_eq!(messages(&reports, 59_999), [""; 0]);
         let mut with_gap = waiting(0);
@@ -296,5 +302,7 @@ mod tests {
         assert_eq!(found.len(), 2, "{found:?}");
         assert!(found[0].starts_with("tiered-gap: offsets 10 to 14 of t-1"), "{found:?}");
         assert_eq!(found[1], "tiering-fails: has failed to upload records of t-0 for 3600 s: 503");
+        add(&reports, 2, waiting(0), Some(older));
+        assert!(messages(&reports, 3_600_000)[1].contains("upload records of t-0 for 3600 s (and 1 other"));
     }
 }

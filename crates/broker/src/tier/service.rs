@@ -14,6 +14,7 @@ use tokio::task::{self, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use super::bucket::Bucket;
+use super::damage::{self, DamageAlarms};
 use super::proposer::PointerProposer;
 use super::report::Reports;
 use super::upload::UploadSlots;
@@ -47,6 +48,7 @@ pub struct TierService {
     pub(super) uploads: UploadSlots,
     pub(super) housekeeping: Semaphore,
     pub(super) reports: Reports,
+    pub(super) damage: Mutex<DamageAlarms>,
     pub(super) failure_log: LogLimiter,
     dirs: Mutex<HashMap<PathBuf, Arc<Semaphore>>>,
     /// Read while a log may be changed. No file may change after the logs are closed.
@@ -80,6 +82,7 @@ impl TierService {
             uploads: UploadSlots::new(),
             housekeeping: Semaphore::new(HOUSEKEEPING_MAX),
             reports: Reports::default(),
+            damage: Mutex::default(),
             failure_log: LogLimiter::new(FAILURE_LOG_INTERVAL),
             dirs: Mutex::default(),
             changing_logs: Arc::default(),
@@ -89,7 +92,13 @@ impl TierService {
 
     pub(crate) async fn run(self: Arc<Self>) {
         let work = async {
-            tokio::join!(self.supervise(), self.proposer.run(), self.bucket.run(), deleted_topics::run(&self))
+            tokio::join!(
+                self.supervise(),
+                self.proposer.run(),
+                self.bucket.run(),
+                deleted_topics::run(&self),
+                damage::run(&self)
+            )
         };
         self.stopping.run_until_cancelled(work).await;
     }

@@ -138,6 +138,9 @@ pub(super) fn for_code(code: ErrorCode) -> &'static str {
             "no answer came, or the connection to the controller was lost, and what was asked may have been done all the \
              same: check before you retry; `klamm cluster quorum` shows the controllers"
         }
+        ErrorCode::KafkaStorageError => {
+            "for a tiered topic it may also be the object store; `klamm why` shows the cause"
+        }
         code if code.is_retriable() => "try again",
         _ => "the broker's log may show details",
     }

@@ -192,7 +192,11 @@ fn of_alarms(alarms: &[(BrokerId, &BrokerAlarm)]) -> Option<Finding> {
     let named = named.filter(|_| first.1.code != "log-damaged");
     let finding = Finding::new(&first.1.code, line(first), named.unwrap_or(AWAIT_HEALTH));
     Some(Finding {
-        severity: if first.1.code == "no-sound-copy" { Severity::Failing } else { Severity::AtRisk },
+        severity: if matches!(first.1.code.as_str(), "no-sound-copy" | "object-damaged") {
+            Severity::Failing
+        } else {
+            Severity::AtRisk
+        },
         since: alarms.iter().filter_map(|(_, alarm)| alarm.since).min(),
         evidence: others.iter().map(line).collect(),
         nodes: alarms.iter().map(|(id, _)| *id).collect(),

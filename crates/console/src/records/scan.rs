@@ -87,6 +87,8 @@ pub(crate) struct Outcome {
     pub(crate) reached: Option<Timestamp>,
     /// Where each partition resumes; empty if everything was read.
     pub(crate) rest: Vec<(PartitionId, Offset)>,
+    /// The partitions that gave no record in all the time of the search.
+    pub(crate) silent: Vec<PartitionId>,
 }
 
 impl Outcome {
@@ -96,6 +98,7 @@ impl Outcome {
         self.read += other.read;
         self.reached = other.reached;
         self.rest.extend(other.rest);
+        self.silent.extend(other.silent);
     }
 }
 
@@ -228,7 +231,11 @@ impl Scan {
         }
         let rest =
             self.ranges.iter().filter_map(|range| Some((range.at.partition, range.rest(self.direction)?)));
-        Ok(Outcome { rows, read: self.read, reached: self.reached(), rest: rest.collect() })
+        let is_late = Instant::now() >= self.deadline;
+        let silent =
+            self.ranges.iter().filter(|range| is_late && range.needs_fetch() && range.reached.is_none());
+        let silent = silent.map(|range| range.at.partition).collect();
+        Ok(Outcome { rows, read: self.read, reached: self.reached(), rest: rest.collect(), silent })
     }
 
     /// How many records the next piece of each partition has.

@@ -213,11 +213,13 @@ pub(crate) fn check_lost(voters: &[Voter]) -> Result<(), MetadataToolError> {
 /// Builds the new log aside, so that a failure leaves the former one in place.
 pub(crate) fn replace_log(config: &NodeConfig, dir: &Path, image: MetadataImage) -> io::Result<()> {
     let unique = uuid::Uuid::new_v4().simple();
-    let aside = dir.join(format!("{LOG}.{unique}-new"));
-    fs::create_dir_all(&aside)?;
-    block_on(stopped::write(log_dir(&aside), config.node_id, &voters(config), image))?;
+    let aside = dir.join(format!("{LOG}.next-new"));
     let unless_missing =
         |done: io::Result<()>| done.or_else(|e| (e.kind() == io::ErrorKind::NotFound).then_some(()).ok_or(e));
+    // What an interrupted run has left.
+    unless_missing(fs::remove_dir_all(&aside))?;
+    fs::create_dir_all(&aside)?;
+    block_on(stopped::write(log_dir(&aside), config.node_id, &voters(config), image))?;
     unless_missing(fs::remove_file(dir.join(RECOVERY_POINT_FILE)))?;
     unless_missing(fs::rename(dir.join(LOG), dir.join(format!("{LOG}.{unique}-stray"))))?;
     fs::rename(aside.join(LOG), dir.join(LOG))?;

@@ -102,6 +102,9 @@ impl Remote {
             self.0.served_bytes.fetch_add(len, Relaxed);
             self.0.runs.lock().advance(partition, start..next, run + len);
         }
+        if matches!(&read, Err(NotReady::Failed(error)) if error.is_damage()) {
+            self.0.suspects.add(partition, start);
+        }
         if run > 0 {
             walk.prefetch(next..end, (run / 4).clamp(PREFETCH_BYTES.start, PREFETCH_BYTES.end));
         }

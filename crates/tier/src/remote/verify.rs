@@ -50,6 +50,20 @@ impl Remote {
         pointer: &TierPointer,
         start: Offset,
     ) -> Result<Verified, RemoteError> {
+        let verified = self.verify_chunks(partition, pointer, start, STEP_CHUNKS).await?;
+        for (offsets, _) in &verified.damage {
+            self.0.suspects.add(partition, offsets.start);
+        }
+        Ok(verified)
+    }
+
+    pub(super) async fn verify_chunks(
+        &self,
+        partition: PartitionKey,
+        pointer: &TierPointer,
+        start: Offset,
+        mut chunks_left: usize,
+    ) -> Result<Verified, RemoteError> {
         let _turn = self.0.verifying.lock().await;
         let mut verified =
             Verified { end: start.clamp(pointer.start, pointer.end), bytes: 0, damage: Vec::new() };
@@ -64,7 +78,6 @@ impl Remote {
         if manifest.recent_for(verified.end).is_none() {
             verified.add::<()>(pointer.end, Err(RemoteError::inconsistent(partition, newest)))?;
         }
-        let mut chunks_left = STEP_CHUNKS;
         for _ in 0..STEP_SEGMENTS {
             let Some(entry) = manifest.recent_for(verified.end).filter(|_| chunks_left > 0) else { break };
             chunks_left -= self.verify_segment(partition, entry, chunks_left, &mut verified).await?;

@@ -63,6 +63,8 @@ impl Store {
             StoreError::Unreachable { .. } | StoreError::Failed { .. } | StoreError::TimedOut { .. } => {
                 ENDPOINT
             }
+            // As when the path of the endpoint has the bucket's name.
+            StoreError::Missing { .. } if call == Call::List => ENDPOINT,
             _ => URL,
         };
         SettingProblem::new(name, format!("does not work: {call} in {self}: {error}"))

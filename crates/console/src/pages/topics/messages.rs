@@ -210,18 +210,27 @@ pub(crate) async fn show(
     let next: Vec<String> =
         outcome.rest.iter().map(|(partition, offset)| format!("{partition}:{offset}")).collect();
     let progress = progress(&outcome, total, is_search, direction);
+    let notes = bounds.notes().into_iter().chain(silence(&outcome)).collect();
     Ok(page::show(&MessagesPage {
         frame: app.frame(Section::Topics),
         head: Head::new(&topic, "messages"),
         rows: outcome.rows,
         progress,
-        notes: bounds.notes(),
+        notes,
         block,
         next: (!next.is_empty()).then(|| next.join(",")),
         is_search,
         is_empty_topic: total == 0 && bounds.failed.is_empty() && partitions.len() == topic.partitions.len(),
         form,
     }))
+}
+
+fn silence(outcome: &Outcome) -> Option<String> {
+    let (first, others) = outcome.silent.split_first()?;
+    let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    Some(format!(
+        "Partition {first}{others} gave no records in time. The overview shows faults of the cluster."
+    ))
 }
 
 /// How far the page has read.

@@ -104,13 +104,13 @@ async fn a_server_that_ignores_the_range_gives_an_error() {
 async fn a_credentials_file_is_read_again() {
     let dir = tempfile::tempdir().unwrap();
     let profile = |id: &str| format!("aws_access_key_id = {id}\naws_secret_access_key = secret\n");
-    let path = file(&dir, &format!("[other]\n{}[default]\n{}", profile("other"), profile("first")));
+    let path = file(&dir, &format!("[other]\n{}[default] # main\n{}", profile("other"), profile("first")));
     let mock = Mock::start(Vec::new()).await;
     let settings = format!("url=s3://b credentials=file {path}");
     let store = mock.store(&settings);
     put(&store).await.unwrap();
     assert_eq!(mock.count("Credential=first/"), 1);
-    file(&dir, &format!("{}aws_session_token=session", profile("second")));
+    file(&dir, &format!("{}aws_session_token: session", profile("second")));
     while mock.count("Credential=second/") == 0 {
         assert!(mock.count("") < 300, "the file is not read again");
         tokio::time::sleep(Duration::from_millis(100)).await;

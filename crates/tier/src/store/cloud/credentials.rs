@@ -100,19 +100,22 @@ pub(super) fn for_azure(
     Ok(from_service(Arc::clone(builder.build().map_err(unusable)?.credentials())))
 }
 
-/// The profile `default`, or the keys before any profile.
+/// The profile `default`, or the keys before any profile. Amazon's tools read it with Python's `configparser`.
 fn parse_aws_file(text: &str) -> Result<Provider<AwsCredential>, String> {
     let value = |name: &str| {
         let mut is_default = true;
         text.lines().map(str::trim).find_map(|line| {
             if line.starts_with('[') {
-                is_default = line == "[default]";
+                is_default = line.starts_with("[default]");
             }
-            let (key, value) = line.split_once('=')?;
+            let (key, value) = line.split_once(['=', ':'])?;
             (is_default && key.trim().eq_ignore_ascii_case(name)).then(|| value.trim().to_owned())
         })
     };
-    let required = |name| value(name).ok_or_else(|| format!("has no {name} in the profile default"));
+    let required = |name| match value(name) {
+        Some(value) if value.contains(char::is_control) => Err(format!("has a control character in {name}")),
+        value => value.ok_or_else(|| format!("has no {name} in the profile default")),
+    };
     Ok(fixed(AwsCredential {
         key_id: required("aws_access_key_id")?,
         secret_key: required("aws_secret_access_key")?,
