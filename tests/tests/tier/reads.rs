@@ -144,9 +144,10 @@ async fn both_tiers_give_the_same_answers(cluster: &Cluster) -> TopicPartition {
     at
 }
 
-async fn klamm_tier(cluster: &Cluster, arguments: &[&str]) -> (Option<i32>, String, String) {
+pub(crate) async fn klamm_tier(cluster: &Cluster, arguments: &[&str]) -> (Option<i32>, String, String) {
     let mut command = Command::new(node_process::binary().unwrap());
-    command.arg("tier").args(arguments).arg("--bootstrap-server").arg(cluster.endpoint(1).to_string());
+    let bootstrap: Vec<_> = cluster.bootstrap().iter().map(ToString::to_string).collect();
+    command.arg("tier").args(arguments).arg("--bootstrap-server").arg(bootstrap.join(","));
     let Output { status, stdout, stderr } = command.kill_on_drop(true).output().await.unwrap();
     (status.code(), String::from_utf8(stdout).unwrap(), String::from_utf8(stderr).unwrap())
 }

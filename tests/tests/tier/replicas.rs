@@ -16,6 +16,7 @@ use klamm_tests::stores::{StoreFault, TestStore};
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
+use crate::reads::klamm_tier;
 use crate::topic::{Topic, metric, until, wall};
 use crate::{PATIENCE, nodes};
 
@@ -278,6 +279,8 @@ async fn a_stale_leader_waits_for_the_store_and_downloads_a_compacted_topic() {
         Some(alarms.iter().filter(|alarm| alarm.code == "leader-awaits-store").count())
     };
     until("two alarms", async || waiting().await == Some(2)).await;
+    let (code, status, errors) = klamm_tier(&cluster, &["status", "compacted"]).await;
+    assert!(code == Some(0) && status.contains(" 0-24 "), "{status}{errors}");
 
     given_up.set(&[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]).await;
     given_up.assert_has(0..2).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use klamm_broker::metadata::ImageFile;
-use klamm_metadata::{ConfigResource, MetadataImage, TopicImage};
+use klamm_metadata::{ConfigResource, MetadataImage, TopicImage, is_always_copied, is_tiered};
 use klamm_tier::backup::BackupName;
 use klamm_tier::segment::{PartitionKey, Selection};
 use klamm_tier::{Remote, RemoteError};
@@ -21,7 +21,7 @@ pub struct RestorePlan {
     pub cluster_id: String,
     /// Those that get replicas.
     pub brokers: BTreeSet<BrokerId>,
-    /// The partitions of all topics that have a pointer, by name and number.
+    /// The partitions of all topics that are in the store, by name and number.
     pub partitions: Vec<RestoredPartition>,
     /// The other topics, which come back empty.
     pub untiered_topics: Vec<TopicName>,
@@ -51,8 +51,13 @@ impl RestorePlan {
         remote: &Remote,
     ) -> Result<Self, RemoteError> {
         let ImageFile { cluster_id, image } = file;
+        // A topic keeps its pointers when tiering is turned off.
+        let is_stored = |topic: &TopicImage| {
+            let is_on = is_tiered(&image, &topic.name) || is_always_copied(&topic.name);
+            image.tiers.of_topic(topic.id).any(|(_, pointer)| is_on || !pointer.is_empty())
+        };
         let (tiered, untiered): (Vec<_>, Vec<_>) =
-            image.topics.topics_by_name().partition(|topic| image.tiers.of_topic(topic.id).next().is_some());
+            image.topics.topics_by_name().partition(|topic| is_stored(topic));
         let all =
             tiered.iter().flat_map(|topic| topic.partitions().map(move |(partition, _)| (topic, partition)));
         let checks = stream::iter(all).map(|(topic, partition)| check(&image, topic, partition, remote));

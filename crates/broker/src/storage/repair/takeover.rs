@@ -64,12 +64,13 @@ struct Retry {
 }
 
 impl Takeovers {
-    /// The alarm of an elected replica whose last attempt has failed.
+    /// The alarm of an elected replica that waits. The metadata already shows it as the leader.
     pub(super) fn alarm(&self, partition: &PartitionHandle) -> Option<Alarm> {
         Takeover::of(partition)?;
-        let error = self.retries.lock().get(&key(partition))?.error.clone()?;
+        let error = self.retries.lock().get(&key(partition)).and_then(|retry| retry.error.clone());
+        let reason = error.as_deref().unwrap_or("it is reading them");
         let name = partition.partition();
-        let message = format!("{name} has no leader until it gets its tiered records: {error}");
+        let message = format!("{name} has no leader until it gets its tiered records: {reason}");
         Some(Alarm { code: AlarmCode::LeaderAwaitsStore, message })
     }
 

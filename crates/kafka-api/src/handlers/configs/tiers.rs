@@ -38,7 +38,10 @@ pub(crate) fn status(plane: &DataPlane, topic: &str) -> Result<Entries, ApiError
     let topic = DataPlane::topic(&plane.image(), &TopicKey::Name(topic.into())).map_err(ApiError::plain)?;
     let described = (0..topic.partition_count() as i32).filter_map(|number| {
         let partition = plane.partition(&topic, number).ok()?;
-        partition.check_serving(None, ReadFrom::Leader).ok()?;
+        // One that waits for its objects is the one to check.
+        if !partition.role().awaits_tiered_records {
+            partition.check_serving(None, ReadFrom::Leader).ok()?;
+        }
         Some(entry(number, describe(&partition)?))
     });
     Ok(described.collect())
