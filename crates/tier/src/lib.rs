@@ -18,7 +18,7 @@ pub mod store;
 
 pub use config::location::{Location, SettingProblem};
 pub use config::{TierConfig, TierLimits};
-pub use ownership::{Ownership, OwnershipError};
+pub use ownership::{Claimant, Ownership, OwnershipError};
 pub use remote::{LoadWaiter, NotReady, Remote, RemoteError, RemoteRange, RemoteRead, RemoteStats, Verified};
 pub use retry::with_retries;
 pub use store::{Call, Fault, MemoryStore, Object, Store, StoreError};

@@ -8,6 +8,7 @@ mod load;
 mod parts;
 mod range;
 mod read;
+mod suspects;
 mod time_lookup;
 mod verify;
 
@@ -26,6 +27,7 @@ use self::parts::Parts;
 pub use self::range::RemoteRange;
 pub use self::read::RemoteRead;
 use self::read::Runs;
+use self::suspects::Suspects;
 pub use self::verify::Verified;
 use crate::cache::Load as _;
 pub use crate::cache::NotReady;
@@ -86,6 +88,7 @@ pub struct Remote(Arc<Shared>);
 
 struct Shared {
     parts: Arc<Parts>,
+    suspects: Suspects,
     runs: Mutex<Runs>,
     served_bytes: AtomicU64,
     searches: Arc<Semaphore>,
@@ -99,6 +102,7 @@ impl Remote {
         parts.set_quota(limits.fetch_bytes_per_second);
         Self(Arc::new(Shared {
             parts,
+            suspects: Suspects::default(),
             runs: Mutex::default(),
             served_bytes: AtomicU64::new(0),
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),

@@ -1,9 +1,6 @@
 //! The age of what no backup of the metadata has, as a gauge and an alarm.
 
-use klamm_tier::OwnershipError;
-
 use crate::alarms::{Alarm, AlarmCode};
-use crate::backup::BackupFailure;
 use crate::broker::Broker;
 
 /// For how many intervals backups must fail before the alarm.
@@ -22,11 +19,7 @@ impl Broker {
         let failure = self.backup_status()?.failure?;
         let interval_ms = self.replicas().tier()?.limits().backup_interval_ms;
         let age_ms = self.backup_age_ms();
-        let is_lasting = matches!(
-            failure,
-            BackupFailure::Ownership(OwnershipError::Foreign { .. }) | BackupFailure::Ahead { .. }
-        );
-        (is_lasting || age_ms >= interval_ms.saturating_mul(LATE_INTERVALS)).then(|| Alarm {
+        (failure.is_lasting() || age_ms >= interval_ms.saturating_mul(LATE_INTERVALS)).then(|| Alarm {
             code: AlarmCode::BackupLate,
             message: format!(
                 "changes of the metadata have had no backup for {} s: {failure}",
