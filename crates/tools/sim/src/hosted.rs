@@ -197,7 +197,7 @@ impl Hosted {
                 self.truncated(now, restarted, out);
             }
             Effect::RestartWithState { log_start_offset, .. } => {
-                self.restart_with_state(now, log_start_offset, out)
+                self.restart_with_state(now, log_start_offset, out);
             }
             Effect::RecordEpochStart(epoch) => {
                 self.log.assign_epoch_start(epoch.epoch);
@@ -214,7 +214,7 @@ impl Hosted {
                 self.respond_to_held(now, out);
             }
             Effect::LowerHighWatermark(to) => {
-                assert!(self.may_lose_records, "{} lowers its high watermark to {to}", self.name())
+                assert!(self.may_lose_records, "{} lowers its high watermark to {to}", self.name());
             }
             Effect::CompleteAppend { id, outcome } => {
                 let epoch = self.replica.registration().map_or(LeaderEpoch::NONE, |known| known.leader_epoch);

@@ -164,7 +164,7 @@ pub(super) fn take_over(world: &mut World, broker: BrokerId, partition: Partitio
     if let Some((trailer, _)) = trailer.ok().zip(read(world)) {
         world.note(|_| format!("broker {broker} takes over {partition} after {pointer:?}"));
         world.with_replica(broker, None, partition, |hosted, now, out| {
-            hosted.take_over(now, trailer.as_ref(), out)
+            hosted.take_over(now, trailer.as_ref(), out);
         });
     }
 }
