@@ -81,10 +81,10 @@ async fn a_new_replica_joins_a_tiered_topic_whose_local_records_were_once_compac
 async fn tombstones_of_tiered_records_stay_if_a_default_makes_the_topic_compacted() {
     let store = TestStore::directory().unwrap();
     let mut cluster = Cluster::start(&spec(1, &store, &EAGER_CLEANER)).await.unwrap();
-    let tiered = create(&cluster, &store, "tiered", &[1], &[("local.retention.ms", "200")]).await;
+    let tiered = create(&cluster, &store, "tiered", &[1], &[]).await;
     let plain = Topic::create(&cluster, &store, "plain", &[]).await;
     tiered.produce(0..2).await;
-    tiered.until_offset(OffsetSpec::EarliestLocal, 2).await;
+    until_uploaded(&cluster, tiered.at(), 2).await;
     // As a dynamic setting it is refused.
     let file = cluster.home(1).join("server.properties");
     fs::write(&file, fs::read_to_string(&file).unwrap() + "\nlog.cleanup.policy=compact\n").unwrap();
