@@ -290,7 +290,6 @@ async fn the_command_line_shows_both_tiers_and_finds_a_damaged_object() {
     store.objects().put(&key, intact.clone()).await.unwrap();
     until_alarm(&cluster, "object-damaged", None).await;
 
-    // A consumer finds it too.
     store.objects().put(&key, altered).await.unwrap();
     let failed = wait_for("the error", PATIENCE, async || {
         let data = fetch(&leader.connection, leader.topic_id, 5, 0).await;

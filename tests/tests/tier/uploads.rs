@@ -239,6 +239,16 @@ async fn a_partition_whose_newest_object_is_lost_is_collected_again_once_its_rec
 }
 
 #[tokio::test]
+async fn a_missing_object_is_found_without_a_reader() {
+    let store = TestStore::directory().unwrap();
+    let (cluster, topic) = start(1, &store, &TRIMMED).await;
+    topic.produce(0..1).await;
+    topic.until_offset(OffsetSpec::EarliestLocal, 1).await;
+    store.objects().delete(&topic.keys().await).await.unwrap();
+    until_alarm(&cluster, "object-damaged", Some("events-0 from offset 0 to 0")).await;
+}
+
+#[tokio::test]
 async fn a_cluster_with_remote_records_uploads_nothing_to_a_store_that_lacks_them() {
     let store = TestStore::directory().unwrap();
     let empty = TestStore::directory().unwrap();

@@ -1,13 +1,15 @@
 //! Keeps an alarm up for each partition in whose objects this broker has met damage.
+//!
+//! It also checks samples. They show when brokers do not share one store, as with a directory on each one's own disk.
 
 use std::collections::BTreeMap;
 
 use klamm_tier::RemoteError;
 use klamm_tier::segment::PartitionKey;
-use klamm_types::TierPointer;
-use tokio::time::{Instant, sleep_until};
+use klamm_types::{Offset, TierPointer};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
-use super::{TierService, millis};
+use super::{TierService, millis, random};
 use crate::alarms::{Alarm, AlarmCode};
 
 pub(super) type DamageAlarms = BTreeMap<PartitionKey, Alarm>;
@@ -16,9 +18,16 @@ pub(super) type DamageAlarms = BTreeMap<PartitionKey, Alarm>;
 pub(super) async fn run(service: &TierService) {
     let remote = service.tier.remote();
     let mut next_round = Instant::now();
+    let sample_interval = millis(service.tier.limits().backup_interval_ms);
+    let mut samples = interval_at(Instant::now() + sample_interval, sample_interval);
+    samples.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let is_round = tokio::select! {
             biased;
+            _ = samples.tick() => {
+                suspect_sample(service);
+                false
+            }
             () = sleep_until(next_round) => true,
             () = remote.next_suspicion() => false,
         };
@@ -39,12 +48,35 @@ pub(super) async fn run(service: &TierService) {
     }
 }
 
-async fn check(service: &TierService, key: PartitionKey) -> Result<Option<Alarm>, RemoteError> {
+fn suspect_sample(service: &TierService) {
     let image = service.replicas.image();
-    let pointer = image.tiers.pointer(key.topic, key.partition).copied().unwrap_or(TierPointer::EMPTY);
-    let topic = image.topics.topic(key.topic).map(|topic| topic.name.clone());
-    drop(image);
-    let damage = service.tier.remote().recheck(key, &pointer).await?;
+    let stored = || image.tiers.pointers().filter(|(.., pointer)| !pointer.is_empty());
+    let chosen = (random() as usize).checked_rem(stored().count()).and_then(|index| stored().nth(index));
+    if let Some((topic, partition, pointer)) = chosen {
+        let offset =
+            pointer.start.0 + (random() % pointer.start.distance_to(pointer.end).max(1)).cast_signed();
+        service.tier.remote().suspect(PartitionKey::new(topic, partition), Offset(offset));
+    }
+}
+
+async fn check(service: &TierService, key: PartitionKey) -> Result<Option<Alarm>, RemoteError> {
+    let remote = service.tier.remote();
+    let current = || {
+        service
+            .replicas
+            .image()
+            .tiers
+            .pointer(key.topic, key.partition)
+            .copied()
+            .unwrap_or(TierPointer::EMPTY)
+    };
+    let pointer = current();
+    let mut damage = remote.recheck(key, &pointer).await?;
+    // What has been deleted meanwhile is no damage.
+    if damage.is_some() && current() != pointer {
+        damage = remote.recheck(key, &current()).await?;
+    }
+    let topic = service.replicas.image().topics.topic(key.topic).map(|topic| topic.name.clone());
     Ok(topic.zip(damage).map(|(topic, (offsets, error))| Alarm {
         code: AlarmCode::ObjectDamaged,
         message: format!(

@@ -105,7 +105,7 @@ impl Remote {
             self.0.runs.lock().advance(partition, start..next, run + len);
         }
         if matches!(&read, Err(NotReady::Failed(error)) if error.is_damage()) {
-            self.0.suspects.add(partition, start);
+            self.suspect(partition, start);
         }
         if run > 0 {
             walk.prefetch(next..end, (run / 4).clamp(PREFETCH_BYTES.start, PREFETCH_BYTES.end));

@@ -20,13 +20,6 @@ pub(super) struct Suspects {
 }
 
 impl Suspects {
-    pub(super) fn add(&self, partition: PartitionKey, offset: Offset) {
-        let mut offsets = self.offsets.lock();
-        if offsets.len() < SUSPECTS_MAX && offsets.insert((partition, offset)) {
-            self.added.notify_one();
-        }
-    }
-
     fn first_of(&self, partition: PartitionKey) -> Option<Offset> {
         let offsets = self.offsets.lock();
         offsets
@@ -37,6 +30,14 @@ impl Suspects {
 }
 
 impl Remote {
+    /// Notes an offset for [`recheck`](Self::recheck).
+    pub fn suspect(&self, partition: PartitionKey, offset: Offset) {
+        let mut offsets = self.0.suspects.offsets.lock();
+        if offsets.len() < SUSPECTS_MAX && offsets.insert((partition, offset)) {
+            self.0.suspects.added.notify_one();
+        }
+    }
+
     /// The partitions that may have damage. A read may also have missed an object that retention had just deleted.
     #[must_use]
     pub fn suspected_partitions(&self) -> BTreeSet<PartitionKey> {

@@ -52,7 +52,7 @@ impl Remote {
     ) -> Result<Verified, RemoteError> {
         let verified = self.verify_chunks(partition, pointer, start, STEP_CHUNKS).await?;
         for (offsets, _) in &verified.damage {
-            self.0.suspects.add(partition, offsets.start);
+            self.suspect(partition, offsets.start);
         }
         Ok(verified)
     }
