@@ -16,6 +16,7 @@ use klamm_tests::stores::{StoreFault, TestStore};
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
+use crate::reads::klamm_tier;
 use crate::topic::{Topic, metric, until, wall};
 use crate::{PATIENCE, nodes};
 
@@ -26,14 +27,14 @@ const KEPT: (&str, &str) = ("local.retention.ms", "-2");
 /// Only rolled segments are uploaded, which have ten records.
 const ONLY_AT_ROLLS: (&str, &str) = ("klamm.remote.upload.interval.ms", "3600000");
 
-fn spec(count: u16, store: &TestStore, settings: &[(&str, &str)]) -> ClusterSpec {
+pub(crate) fn spec(count: u16, store: &TestStore, settings: &[(&str, &str)]) -> ClusterSpec {
     let mut spec = nodes(count, store);
     spec.settings.retain(|(name, _)| settings.iter().all(|(given, _)| given != name));
     settings.iter().fold(spec, |spec, (name, value)| spec.with(name, value))
 }
 
 /// A topic with one partition on `brokers`, led by the first.
-async fn create(
+pub(crate) async fn create(
     cluster: &Cluster,
     store: &TestStore,
     name: &str,
@@ -49,7 +50,7 @@ async fn create(
     Topic::open(cluster, store, name).await
 }
 
-fn directory(cluster: &Cluster, node: u16, topic: &Topic) -> PathBuf {
+pub(crate) fn directory(cluster: &Cluster, node: u16, topic: &Topic) -> PathBuf {
     cluster.home(node).join("data").join(topic.at().to_string())
 }
 
@@ -90,7 +91,7 @@ async fn until_in_sync(cluster: &Cluster, topic: &Topic, brokers: &[i32]) {
     .await;
 }
 
-async fn reassign(cluster: &Cluster, topic: &Topic, brokers: &[i32]) {
+pub(crate) async fn reassign(cluster: &Cluster, topic: &Topic, brokers: &[i32]) {
     let replicas = brokers.iter().copied().map(BrokerId).collect();
     cluster.admin().reassign(&[(topic.at().clone(), Some(replicas))]).await.unwrap();
     until_in_sync(cluster, topic, brokers).await;
@@ -278,6 +279,8 @@ async fn a_stale_leader_waits_for_the_store_and_downloads_a_compacted_topic() {
         Some(alarms.iter().filter(|alarm| alarm.code == "leader-awaits-store").count())
     };
     until("two alarms", async || waiting().await == Some(2)).await;
+    let (code, status, errors) = klamm_tier(&cluster, &["status", "compacted"]).await;
+    assert!(code == Some(0) && status.contains(" 0-24 "), "{status}{errors}");
 
     given_up.set(&[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]).await;
     given_up.assert_has(0..2).await;

@@ -1,13 +1,17 @@
 //! Uploads, retention over both tiers, copies of compacted topics, and the deletion of objects.
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
 
 use bytes::Bytes;
+use klamm_broker::metadata::ImageFile;
 use klamm_client::{BrokerAlarm, ConfigOperation, ConfigResource, OffsetSpec};
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::stores::{StoreFault, TestStore};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, SegmentName};
 
+use crate::restore::{start_all, until_uploaded};
 use crate::topic::{RECORD_BYTES, Topic, metric, until, until_metric};
 use crate::{PATIENCE, nodes};
 
@@ -22,7 +26,7 @@ async fn start(node_count: u16, store: &TestStore, settings: &[(&str, &str)]) ->
 }
 
 /// Waits until the message of the broker's alarm with `code` contains `text`; for `None`, until there is none.
-async fn until_alarm(cluster: &Cluster, code: &str, text: Option<&str>) {
+pub(crate) async fn until_alarm(cluster: &Cluster, code: &str, text: Option<&str>) {
     let admin = cluster.admin();
     let reached = wait_for(code, PATIENCE, async || {
         admin.list_topics().await.map_err(|error| error.to_string())?;
@@ -35,6 +39,13 @@ async fn until_alarm(cluster: &Cluster, code: &str, text: Option<&str>) {
         }
     });
     reached.await.unwrap();
+}
+
+async fn restart_with(cluster: &mut Cluster, settings: &str) {
+    cluster.node(1).terminate(PATIENCE).await.unwrap();
+    fs::write(cluster.home(1).join("server.properties"), settings).unwrap();
+    cluster.node(1).restart().unwrap();
+    cluster.wait_ready().await.unwrap();
 }
 
 async fn records_are_read_from_the_store_alone(store: &TestStore) {
@@ -207,19 +218,66 @@ async fn a_dead_store_raises_alarms_and_costs_no_record() {
 }
 
 #[tokio::test]
+async fn a_partition_whose_newest_object_is_lost_is_collected_again_once_its_records_are_deleted() {
+    let store = TestStore::directory().unwrap();
+    let (mut cluster, topic) = start(1, &store, &TRIMMED).await;
+    for end in [1, 2] {
+        topic.produce(end - 1..end).await;
+        topic.until_offset(OffsetSpec::EarliestLocal, end).await;
+    }
+    cluster.node(1).terminate(PATIENCE).await.unwrap();
+    store.objects().delete(topic.keys().await.pop().as_slice()).await.unwrap();
+    cluster.node(1).restart().unwrap();
+    cluster.wait_ready().await.unwrap();
+    until_alarm(&cluster, "tiering-fails", Some("does not exist")).await;
+
+    cluster.admin().delete_records(topic.at(), None).await.unwrap();
+    topic.produce(2..3).await;
+    topic.until_only_live_objects(&cluster, 2..3).await;
+    until_alarm(&cluster, "tiering-fails", None).await;
+    topic.assert_has(2..3).await;
+}
+
+#[tokio::test]
+async fn a_missing_object_is_found_without_a_reader() {
+    let store = TestStore::directory().unwrap();
+    let (cluster, topic) = start(1, &store, &TRIMMED).await;
+    topic.produce(0..1).await;
+    topic.until_offset(OffsetSpec::EarliestLocal, 1).await;
+    store.objects().delete(&topic.keys().await).await.unwrap();
+    until_alarm(&cluster, "object-damaged", Some("events-0 from offset 0 to 0")).await;
+}
+
+#[tokio::test]
+async fn a_cluster_with_remote_records_uploads_nothing_to_a_store_that_lacks_them() {
+    let store = TestStore::directory().unwrap();
+    let empty = TestStore::directory().unwrap();
+    let (mut cluster, topic) = start(1, &store, &TRIMMED).await;
+    topic.produce(0..2).await;
+    topic.until_offset(OffsetSpec::EarliestLocal, 2).await;
+    let right = fs::read_to_string(cluster.home(1).join("server.properties")).unwrap();
+    restart_with(&mut cluster, &right.replace(store.settings()[0].1, empty.settings()[0].1)).await;
+    until_alarm(&cluster, "backup-late", Some("lacks the objects of this cluster")).await;
+    let new = Topic::create(&cluster, &store, "new", &TRIMMED).await;
+    new.produce(0..2).await;
+    until_alarm(&cluster, "tiering-fails", Some("lacks the objects of this cluster")).await;
+    assert!(empty.keys("").await.unwrap().iter().all(|key| key.starts_with("probe/")));
+
+    restart_with(&mut cluster, &right).await;
+    new.until_offset(OffsetSpec::EarliestLocal, 2).await;
+    new.assert_has(0..2).await;
+}
+
+#[tokio::test]
 async fn a_broker_that_has_lost_its_store_setting_says_so_and_keeps_its_records() {
     let store = TestStore::directory().unwrap();
     let (mut cluster, topic) = start(1, &store, &TRIMMED).await;
     topic.produce(0..2).await;
     topic.until_offset(OffsetSpec::EarliestLocal, 2).await;
-    let file = cluster.home(1).join("server.properties");
-    let complete = std::fs::read_to_string(&file).unwrap();
+    let complete = fs::read_to_string(cluster.home(1).join("server.properties")).unwrap();
     let without: Vec<_> = complete.lines().filter(|line| !line.contains("remote.")).collect();
     for (settings, end) in [(without.join("\n"), 14), (complete.clone(), 15)] {
-        cluster.node(1).terminate(PATIENCE).await.unwrap();
-        std::fs::write(&file, &settings).unwrap();
-        cluster.node(1).restart().unwrap();
-        cluster.wait_ready().await.unwrap();
+        restart_with(&mut cluster, &settings).await;
         topic.produce(topic.offset(OffsetSpec::Latest).await..end).await;
         until_alarm(&cluster, "tiering-fails", (settings != complete).then_some("no object store")).await;
     }
@@ -264,4 +322,54 @@ async fn committed_offsets_are_copied_without_a_setting_and_other_topics_are_not
         assert!(end >= offset && internal.until_only_live_objects(&cluster, 0..end).await.is_copy);
     }
     assert_eq!((plain.pointer(&cluster), plain.keys().await), (None, Vec::new()));
+}
+
+fn copy_tree(from: &Path, to: &Path) {
+    fs::create_dir(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let target = to.join(entry.file_name());
+        if entry.path().is_dir() {
+            copy_tree(&entry.path(), &target);
+        } else {
+            fs::copy(entry.path(), target).unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn metadata_that_is_set_back_raises_alarms_and_deletes_nothing_until_an_operator_does() {
+    let store = TestStore::directory().unwrap();
+    let (mut cluster, topic) = start(1, &store, &TRIMMED).await;
+    topic.produce(0..5).await;
+    until_uploaded(&cluster, topic.at(), 5).await;
+    let data = cluster.home(1).join("data");
+    let metadata = data.join("metadata");
+    let old = store.file("old-metadata");
+    copy_tree(&metadata, &old);
+    // More changes than a start makes.
+    for bytes in 2_000_000..2_000_050 {
+        topic.set(&[("max.message.bytes", &bytes.to_string())]).await;
+    }
+    topic.produce(5..10).await;
+    topic.until_offset(OffsetSpec::EarliestLocal, 10).await;
+    until_uploaded(&cluster, topic.at(), 10).await;
+    topic.until_only_live_objects(&cluster, 0..10).await;
+    cluster.node(1).kill().unwrap();
+    let objects = topic.keys().await;
+    fs::remove_dir_all(&metadata).unwrap();
+    fs::remove_file(data.join(ImageFile::NAME)).unwrap();
+    copy_tree(&old, &metadata);
+    start_all(&mut cluster).await;
+
+    until_alarm(&cluster, "tiered-gap", Some("offsets 5 to 9 of events-0")).await;
+    until_alarm(&cluster, "backup-late", Some("before its newest backup")).await;
+    assert_eq!((topic.offset(OffsetSpec::Earliest).await, topic.keys().await), (0, objects));
+
+    store.objects().delete(&store.keys("cluster").await.unwrap()).await.unwrap();
+    until_alarm(&cluster, "backup-late", None).await;
+    cluster.admin().delete_records(topic.at(), Some(Offset(10))).await.unwrap();
+    until_alarm(&cluster, "tiered-gap", None).await;
+    topic.produce(10..12).await;
+    topic.until_only_live_objects(&cluster, 10..12).await;
+    topic.assert_has(10..12).await;
 }

@@ -1,8 +1,9 @@
 //! Statistics of the system and its processes.
 
-use std::fs;
+use std::process::Command;
+use std::{fs, panic, thread};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 
 /// How long a tick of the kernel's accounts of CPU time is.
 const TICK_SECONDS: f64 = 0.01;
@@ -10,6 +11,21 @@ const TICK_SECONDS: f64 = 0.01;
 /// The CPU time of processes so far, in seconds, user and system.
 pub(crate) fn cpu_of(pids: &[u32]) -> anyhow::Result<f64> {
     pids.iter().map(|pid| Ok(stat(&pid.to_string(), 14)? + stat(&pid.to_string(), 15)?)).sum()
+}
+
+/// Like [`cpu_of`], for the threads whose names contain `name`.
+pub(crate) fn cpu_of_threads(pids: &[u32], name: &str) -> anyhow::Result<f64> {
+    let mut sum = 0.0;
+    for pid in pids {
+        for entry in fs::read_dir(format!("/proc/{pid}/task"))? {
+            let thread = format!("{pid}/task/{}", entry?.file_name().to_string_lossy());
+            // Other threads may end meanwhile.
+            if fs::read_to_string(format!("/proc/{thread}/comm")).is_ok_and(|found| found.contains(name)) {
+                sum += stat(&thread, 14)? + stat(&thread, 15)?;
+            }
+        }
+    }
+    Ok(sum)
 }
 
 /// The CPU time of all child processes that have ended, in seconds.
@@ -64,6 +80,19 @@ pub(crate) fn meminfo_kib(name: &str) -> anyhow::Result<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     let kib = line.and_then(|line| line.trim().trim_end_matches(" kB").parse().ok());
     kib.with_context(|| format!("/proc/meminfo has no {name}"))
+}
+
+/// Runs `work` in a thread that gets only the time that nothing else wants. So do the threads and programs it starts.
+pub(crate) fn in_idle_time<T: Send>(work: impl FnOnce() -> anyhow::Result<T> + Send) -> anyhow::Result<T> {
+    let lowered = || {
+        let path = fs::read_link("/proc/thread-self").context("/proc/thread-self")?;
+        let thread = path.file_name().context("no id of this thread")?;
+        let status =
+            Command::new("chrt").args(["--idle", "--pid", "0"]).arg(thread).status().context("chrt")?;
+        ensure!(status.success(), "chrt: {status}");
+        work()
+    };
+    thread::scope(|scope| scope.spawn(lowered).join()).unwrap_or_else(|panic| panic::resume_unwind(panic))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod aliases;
 mod compaction;
 mod consume;
 mod faults;
+mod floor;
 mod footprint;
 mod groups;
 mod latency;
@@ -13,8 +14,10 @@ mod queues;
 mod replicated;
 mod scale;
 mod security;
+mod tiers;
 mod transactions;
 mod turns;
+mod warm_up;
 
 use std::time::Duration;
 
@@ -46,6 +49,10 @@ struct Run<'a> {
     ballast: &'a mut Ballast,
     /// Topics so far: each pass has its own.
     topics: u32,
+    /// The processes that have had their warm-up.
+    warmed: Vec<u32>,
+    /// Whether Kafka's rate had stopped rising at its end.
+    is_kafka_warm: bool,
 }
 
 /// A row, of one or more tables.
@@ -99,6 +106,8 @@ enum Work {
     Authorisation,
     /// The effects of faults.
     Fault(faults::Fault),
+    /// Tiered storage.
+    Tiers(tiers::Case),
 }
 
 impl Work {
@@ -116,6 +125,7 @@ impl Work {
                 | Self::StreamingAtRate
                 | Self::StreamingAtMost
                 | Self::Delays
+                | Self::Tiers(_)
                 | Self::Handshakes
                 | Self::Authorisation
                 | Self::Fault(faults::Fault::Leader | faults::Fault::Join)
@@ -133,7 +143,7 @@ impl Work {
     }
 }
 
-/// Neighbours with the same number of nodes and the same security share their clusters.
+/// Neighbours with the same number of nodes, security and store share their clusters.
 const ROWS: &[Row] = &[
     single("produce-large", "batches of 1 MiB", Work::Produce(&produce::LARGE)),
     single("produce-small", "batches of 16 KiB", Work::Produce(&produce::SMALL)),
@@ -195,6 +205,17 @@ const ROWS: &[Row] = &[
         "1,000 and 10,000 partitions of three replicas",
         Work::Fault(faults::Fault::Partitions),
     ),
+    replicated(
+        "tiered-latency",
+        "a producer while the store is used; Klamm only",
+        Work::Tiers(tiers::Case::Latency),
+    ),
+    replicated("tiered-reads", "reads from the store; Klamm only", Work::Tiers(tiers::Case::Reads)),
+    replicated(
+        "tiered-growth",
+        "10 and 100 times the local size in the store; Klamm only",
+        Work::Tiers(tiers::Case::Growth),
+    ),
     single("produce-large-tls", "produce-large over TLS", Work::Produce(&produce::LARGE)).with(Security::Tls),
     single("consume-tls", "consume over TLS", Work::Consume).with(Security::Tls),
     single("tls-handshakes", "TLS handshakes", Work::Handshakes).with(Security::Tls),
@@ -219,6 +240,10 @@ const fn single(name: &'static str, what: &'static str, work: Work) -> Row {
 impl Row {
     const fn with(self, security: Security) -> Self {
         Self { security: Some(security), ..self }
+    }
+
+    fn has_store(&self) -> bool {
+        matches!(self.work, Work::Tiers(_))
     }
 }
 
@@ -249,22 +274,35 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     ballast.fill()?;
     print_time("filling the memory", start);
     disk::measure(&options.disk, &mut report)?;
-    for rows in rows.chunk_by(|one, next| (one.nodes, one.security) == (next.nodes, next.security)) {
+    let clusters = |row: &Row| (row.nodes, row.security, row.has_store());
+    for rows in rows.chunk_by(|one, next| clusters(one) == clusters(next)) {
         let Some(first) = rows.first() else { continue };
         let spec = BedSpec {
             nodes: first.nodes,
             security: first.security,
-            kafka: has_kafka.then(|| &*tools.jars),
+            has_store: first.has_store(),
+            kafka: (has_kafka && !first.has_store()).then(|| &*tools.jars),
             data_disks: &data_disks,
             // An older build may lack the settings.
-            baseline: options.baseline.as_deref().filter(|_| first.security.is_none()),
+            baseline: options.baseline.as_deref().filter(|_| first.security.is_none() && !first.has_store()),
         };
         runtime.block_on(async {
             let start = Instant::now();
             let mut bed = Bed::start(&spec).await?;
             print_time("starting the clusters", start);
             let (report, ballast) = (&mut report, &mut ballast);
-            Run { options, tools: &tools, bed: &mut bed, report, ballast, topics: 0 }.rows(rows).await
+            report.is_kafka_warm = false;
+            let mut run = Run {
+                options,
+                tools: &tools,
+                bed: &mut bed,
+                report,
+                ballast,
+                topics: 0,
+                warmed: Vec::new(),
+                is_kafka_warm: false,
+            };
+            run.rows(rows).await
         })?;
     }
     Ok(())
@@ -298,13 +336,11 @@ fn raise_open_files() -> anyhow::Result<()> {
 
 impl Run<'_> {
     async fn rows(&mut self, rows: &[&Row]) -> anyhow::Result<()> {
-        let mut is_warm = false;
         for row in rows {
-            if !is_warm && !matches!(row.work, Work::Footprint) {
+            if !matches!(row.work, Work::Footprint) {
                 let start = Instant::now();
                 self.warm_up().await.context("warm up")?;
                 print_time("warming up", start);
-                is_warm = true;
             }
             let start = Instant::now();
             self.row(row).await.with_context(|| format!("row {}", row.name))?;
@@ -337,6 +373,7 @@ impl Run<'_> {
             Work::Handshakes => security::handshakes(self, row.name).await,
             Work::Authorisation => security::authorisation(self, row.name).await,
             Work::Fault(fault) => faults::run(self, row.name, fault).await,
+            Work::Tiers(case) => tiers::run(self, row.name, case).await,
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use klamm_log::{Agreement, CutState, CutStateError, Log, LogError, ReadError, TakeoverError, Tiered};
 use klamm_tier::segment::{PartitionKey, Selection};
-use klamm_tier::{Remote, RemoteError, RemoteRead};
+use klamm_tier::{Remote, RemoteError, RemoteRead, with_retries};
 use klamm_types::{PartitionId, TierPointer, Timestamp, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -64,12 +64,13 @@ struct Retry {
 }
 
 impl Takeovers {
-    /// The alarm of an elected replica whose last attempt has failed.
+    /// The alarm of an elected replica that waits. The metadata already shows it as the leader.
     pub(super) fn alarm(&self, partition: &PartitionHandle) -> Option<Alarm> {
         Takeover::of(partition)?;
-        let error = self.retries.lock().get(&key(partition))?.error.clone()?;
+        let error = self.retries.lock().get(&key(partition)).and_then(|retry| retry.error.clone());
+        let reason = error.as_deref().unwrap_or("it is reading them");
         let name = partition.partition();
-        let message = format!("{name} has no leader until it gets its tiered records: {error}");
+        let message = format!("{name} has no leader until it gets its tiered records: {reason}");
         Some(Alarm { code: AlarmCode::LeaderAwaitsStore, message })
     }
 
@@ -187,11 +188,12 @@ impl Attempt<'_> {
 
     /// Replaces the log by the store's copy of a compacted topic.
     async fn download(&self, tiered: TierPointer) -> Result<(), Error> {
+        let remote = self.remote()?;
+        let key = remote_key(self.partition);
         let mut next = tiered.start;
         loop {
-            let selection = Selection::all(next..tiered.end, COPY_READ_BYTES);
-            let read = self.remote()?.read(remote_key(self.partition), &tiered, selection).await?;
-            let RemoteRead { records, end, .. } = read;
+            let read = || remote.read(key, &tiered, Selection::all(next..tiered.end, COPY_READ_BYTES));
+            let RemoteRead { records, end, .. } = with_retries(read).await?;
             self.change(move |log, now| {
                 if next == tiered.start {
                     Tiered(log).begin_copy(&tiered, &records, now)?;
@@ -200,10 +202,14 @@ impl Attempt<'_> {
             })
             .await?;
             if end >= tiered.end {
-                return Ok(());
+                break;
             }
             next = end;
         }
+        // Outside the partition's lock, for which the metadata of all partitions would wait.
+        let log = Arc::clone(self.partition.log());
+        spawn_blocking(move || log.checkpoint()).await??;
+        Ok(())
     }
 
     async fn change(

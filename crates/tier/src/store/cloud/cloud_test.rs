@@ -1,7 +1,5 @@
 //! Each store and each source of credentials is a mock on loopback, named by an endpoint.
 
-use std::time::Duration;
-
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -101,16 +99,47 @@ async fn a_server_that_ignores_the_range_gives_an_error() {
 }
 
 #[tokio::test]
+async fn a_short_object_takes_no_more_memory_than_its_size() {
+    let mock = Mock::start(vec![("", 200, "ab".to_owned())]).await;
+    let bytes = mock.store(&format!("url=s3://b {KEYS}")).get_all("k").await.unwrap();
+    assert_eq!(bytes.try_into_mut().map(|bytes| bytes.capacity()), Ok(2));
+}
+
+#[tokio::test]
+async fn a_response_that_makes_the_library_panic_fails_one_call() {
+    let unasked =
+        "<DeleteResult><Error><Key>other</Key><Code>X</Code><Message>Y</Message></Error></DeleteResult>";
+    let mock = Mock::start(vec![("POST", 200, unasked.to_owned())]).await;
+    let store = mock.store(&format!("url=s3://b {KEYS}"));
+    let result = store.delete(&["k".to_owned()]).await;
+    assert!(matches!(result, Err(StoreError::Failed { .. })), "{result:?}");
+    assert_eq!(put(&store).await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_listing_may_take_long_as_long_as_it_advances() {
+    let pages = |pause: Duration| {
+        let page = move |len| async move {
+            tokio::time::sleep(pause).await;
+            Ok(Object { key: "k".to_owned(), len })
+        };
+        stream::iter(0..10).then(page).boxed()
+    };
+    assert_eq!(collect_listing(pages(DEADLINE / 2)).await.map(|objects| objects.len()), Ok(10));
+    assert!(matches!(collect_listing(pages(DEADLINE * 2)).await, Err(StoreError::TimedOut { .. })));
+}
+
+#[tokio::test]
 async fn a_credentials_file_is_read_again() {
     let dir = tempfile::tempdir().unwrap();
     let profile = |id: &str| format!("aws_access_key_id = {id}\naws_secret_access_key = secret\n");
-    let path = file(&dir, &format!("[other]\n{}[default]\n{}", profile("other"), profile("first")));
+    let path = file(&dir, &format!("[other]\n{}[default] # main\n{}", profile("other"), profile("first")));
     let mock = Mock::start(Vec::new()).await;
     let settings = format!("url=s3://b credentials=file {path}");
     let store = mock.store(&settings);
     put(&store).await.unwrap();
     assert_eq!(mock.count("Credential=first/"), 1);
-    file(&dir, &format!("{}aws_session_token=session", profile("second")));
+    file(&dir, &format!("{}aws_session_token: session", profile("second")));
     while mock.count("Credential=second/") == 0 {
         assert!(mock.count("") < 300, "the file is not read again");
         tokio::time::sleep(Duration::from_millis(100)).await;
