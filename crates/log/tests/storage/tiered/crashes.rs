@@ -129,10 +129,13 @@ fn a_crash_while_restarting_leaves_a_part_of_the_old_log_or_the_new_one() {
 #[test]
 #[ignore = "takes minutes"]
 fn tiered_crash_enumeration_full() {
-    for seed in 0..4 {
-        assert!(crash_trims(seed, Effort::FULL, 1) > 100);
+    // A second crash during each recovery multiplies the states, so it gets fewer first ones.
+    for (seed, effort, depth) in
+        [(0, Effort::FULL, 0), (1, Effort::FULL, 0), (2, Effort::FULL, 0), (3, Effort::SAMPLE, 1)]
+    {
+        assert!(crash_trims(seed, effort, depth) > 100);
         for before in RESTARTS {
-            assert!(crash_restart(seed, before, Effort::FULL, 1) > 20);
+            assert!(crash_restart(seed, before, effort, depth) > 20);
         }
     }
 }
