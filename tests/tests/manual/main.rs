@@ -14,13 +14,20 @@ mod shell;
 use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::node_process::binary;
 use klamm_tests::ports;
+use klamm_tests::stores::TestStore;
 
 use crate::pages::Page;
 use crate::shell::Shell;
 
 #[tokio::test]
 async fn the_commands_of_each_page_succeed() {
-    let cluster = Cluster::start(&ClusterSpec::default()).await.unwrap();
+    // Like `klamm dev`, it has a directory as its object store.
+    let store = TestStore::directory().unwrap();
+    let spec = store
+        .settings()
+        .into_iter()
+        .fold(ClusterSpec::default(), |spec, (name, value)| spec.with(name, value));
+    let cluster = Cluster::start(&spec).await.unwrap();
     let one_node = ClusterSpec { nodes: 1, ..ClusterSpec::default() };
     let old_cluster = cluster.start_beside(&one_node, binary().unwrap()).await.unwrap();
     let bootstrap = cluster.endpoint(1).to_string();
