@@ -54,7 +54,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
         name: "crashes",
         what: "every state that a power cut can leave of a log",
-        minutes: 10,
+        minutes: 20,
         work: tests("klamm-log", &["storage"], &["crash_enumeration_full", "a_crash_at_every_step"]),
     },
     Campaign {
