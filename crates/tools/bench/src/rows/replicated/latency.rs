@@ -65,7 +65,8 @@ async fn tables(
     if run.skips(&what) {
         return Ok(());
     }
-    let (entries, passes) = (run.entries(all), run.options.passes.min(3));
+    let entries = run.entries(all);
+    let passes = run.options.passes.min(3);
     let found = run.take_turns(&entries, passes, async |run, entry| {
         if entry.system == System::Bare {
             let rate = load.rate as u64;
