@@ -15,14 +15,13 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::BrokerMetrics;
+use crate::replica_manager::rare_scan_pause;
 
 pub(crate) use tracker::Activity;
 use tracker::IdleTracker;
 
-/// The time between two scans of all replicas in an idle cluster, for each [`REPLICAS_PER_PERIOD`].
+/// The time between two scans of all replicas in an idle cluster is a multiple of this.
 const SCAN_PERIOD: Duration = Duration::from_secs(4);
-const REPLICAS_PER_PERIOD: usize = 10_000;
-const SCAN_PERIODS_MAX: u32 = 10;
 
 /// The activity of the cluster, as this broker knows it. Clones share it.
 #[derive(Clone, Debug)]
@@ -122,7 +121,7 @@ impl Idleness {
 
     /// Rests before a scan of `replicas`. The more there are, the longer, so that the cost does not grow with them.
     pub(crate) async fn rest_before_scan(&self, replicas: usize) -> bool {
-        let periods = u32::try_from(replicas.div_ceil(REPLICAS_PER_PERIOD)).unwrap_or(u32::MAX);
-        self.rest(SCAN_PERIOD * periods.clamp(1, SCAN_PERIODS_MAX)).await
+        let further = rare_scan_pause(replicas).as_secs() / SCAN_PERIOD.as_secs();
+        self.rest(SCAN_PERIOD * (1 + further as u32)).await
     }
 }

@@ -115,27 +115,81 @@ async fn a_raised_fetch_size_brings_more_than_a_mebibyte_per_round_trip() {
     let log = log_bytes(&cluster, 1);
     assert!(log_bytes(&cluster, 2) == log);
 
-    let opening = pb::FetchSessionOpening {
-        cluster_id: "test-cluster".to_owned(),
-        from_broker: 2,
-        to_broker: 1,
-        partition_bytes_max: 8 << 20,
-    };
-    let fetch = pb::PartitionFetch {
-        topic_id: TOPIC.0.to_vec().into(),
-        broker_epoch: cluster.nodes[&2].manager.broker_epoch().0,
-        leader_epoch: cluster.partition(1).role().leader_epoch.0,
-        last_epoch: -1,
-        ..pb::PartitionFetch::default()
-    };
-    let request = pb::FetchRequest { opening: Some(opening), fetches: vec![fetch], ..Default::default() };
-    let requests = tokio_stream::StreamExt::chain(tokio_stream::once(request), tokio_stream::pending());
-    let mut client = cluster.wire.as_ref().unwrap().client(1).await;
-    let mut responses = client.fetch(requests).await.unwrap().into_inner();
-    assert!(responses.message().await.unwrap().unwrap().accepted.is_some());
-    let outcome = responses.message().await.unwrap().unwrap().answers.remove(0).outcome;
-    let Some(pb::partition_response::Outcome::Records(records)) = outcome else { panic!("{outcome:?}") };
+    let records = HandFollower::open(&cluster, 8 << 20, 0).await.next_records().await;
     assert_eq!((records.batches.len(), records.continues), (log.len(), false));
+    assert_eq!(records.continuation, None, "a follower of an earlier release gives no credits");
+}
+
+/// Broker 2 as a follower of broker 1, with a test in place of its replica.
+struct HandFollower {
+    fetch: pb::PartitionFetch,
+    requests: tokio::sync::mpsc::Sender<pb::FetchRequest>,
+    responses: tonic::Streaming<pb::FetchResponse>,
+}
+
+impl HandFollower {
+    /// Opens a stream, and fetches from offset 0.
+    async fn open(cluster: &Cluster, partition_bytes_max: u32, credits: u32) -> Self {
+        let opening = pb::FetchSessionOpening {
+            cluster_id: "test-cluster".to_owned(),
+            from_broker: 2,
+            to_broker: 1,
+            partition_bytes_max,
+            credits,
+        };
+        let fetch = pb::PartitionFetch {
+            fetch_id: 1,
+            topic_id: TOPIC.0.to_vec().into(),
+            broker_epoch: cluster.nodes[&2].manager.broker_epoch().0,
+            leader_epoch: cluster.partition(1).role().leader_epoch.0,
+            last_epoch: -1,
+            ..pb::PartitionFetch::default()
+        };
+        let (requests, sent) = tokio::sync::mpsc::channel(4);
+        let fetches = vec![fetch.clone()];
+        requests
+            .send(pb::FetchRequest { opening: Some(opening), fetches, ..Default::default() })
+            .await
+            .unwrap();
+        let mut client = cluster.wire.as_ref().unwrap().client(1).await;
+        let sent = tokio_stream::wrappers::ReceiverStream::new(sent);
+        let mut responses = client.fetch(sent).await.unwrap().into_inner();
+        assert!(responses.message().await.unwrap().unwrap().accepted.is_some());
+        Self { fetch, requests, responses }
+    }
+
+    async fn next_records(&mut self) -> pb::FetchedRecords {
+        let outcome = self.responses.message().await.unwrap().unwrap().answers.remove(0).outcome;
+        let Some(pb::partition_response::Outcome::Records(records)) = outcome else { panic!("{outcome:?}") };
+        records
+    }
+
+    /// Acknowledges the records before `at`, and renews the credits.
+    async fn acknowledge(&self, at: pb::Continuation) {
+        let flushed =
+            vec![pb::PartitionFetch { offset: at.offset, last_epoch: at.last_epoch, ..self.fetch.clone() }];
+        self.requests.send(pb::FetchRequest { flushed, ..Default::default() }).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_sends_ahead_as_far_as_its_credits_go_and_repeats_nothing() {
+    let cluster = Cluster::wired(&[1, 2], FetcherConfig::default()).await;
+    cluster.create_topic(&[1, 2], &[]).await;
+    let append = async |value| cluster.append(1, Acks::Leader, &[value]).await.unwrap();
+    let mut follower = HandFollower::open(&cluster, 1 << 20, 2).await;
+    append("a").await;
+    let first = follower.next_records().await;
+    append("b").await;
+    let second = follower.next_records().await;
+    append("c").await;
+    append("d").await;
+    follower.acknowledge(first.continuation.unwrap()).await;
+    let third = follower.next_records().await;
+    let responses = [first, second, third];
+    assert_eq!(responses.each_ref().map(|records| records.continuation.unwrap().offset), [1, 2, 4]);
+    let batches = responses.each_ref().map(|records| klamm_record::Batches::new(&records.batches).count());
+    assert_eq!(batches, [1, 1, 2]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -381,6 +435,7 @@ async fn strangers_are_refused() {
             from_broker,
             to_broker,
             partition_bytes_max: 1,
+            credits: 0,
         };
         let request = pb::FetchRequest { opening: Some(opening), ..pb::FetchRequest::default() };
         client.fetch(tokio_stream::once(request)).await.err().map(RpcError::from)

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use klamm_types::{BrokerEpoch, BrokerId, DurationCounts, Offset, Timestamp, TopicId, TopicPartition};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
+use crate::cleanup::maintenance;
 use crate::config::LogConfig;
 use crate::disk::checkpoint::{CleanShutdown, MetaProperties, Siblings};
 use crate::disk::file_cache::FileCache;
@@ -179,6 +180,12 @@ impl LogManager {
         self.logs.read().values().cloned().collect()
     }
 
+    /// The number of logs.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.dirs.iter().map(|managed| managed.log_count.load(Ordering::Relaxed)).sum()
+    }
+
     /// The queue for flushes of `log`.
     #[must_use]
     pub fn flush_queue(&self, log: &Log) -> Option<&FlushQueue> {
@@ -332,7 +339,7 @@ impl LogManager {
             let released = log.release();
             if released.is_ok() && logs.len() <= COMPLETED_LOGS_MAX {
                 // The next start does without them, and removes a torn snapshot.
-                _ = log.write_optional_files();
+                _ = maintenance::write_optional_files(log);
             }
             result = result.and(released);
         }
@@ -381,7 +388,8 @@ impl LogManager {
     }
 
     fn logs_in(&self, dir: &Arc<LogDir>) -> Vec<Arc<Log>> {
-        self.logs().into_iter().filter(|log| Arc::ptr_eq(log.log_dir(), dir)).collect()
+        let is_in = |log: &&Arc<Log>| self.dirs.len() == 1 || Arc::ptr_eq(log.log_dir(), dir);
+        self.logs.read().values().filter(is_in).cloned().collect()
     }
 
     fn managed(&self, dir: &Arc<LogDir>) -> Option<&ManagedDir> {

@@ -163,7 +163,7 @@ impl Follower {
             high_watermark: log.high_watermark,
         };
         match self.fetch {
-            FetchState::Ready if flushed_offset == offset || self.may_fetch_ahead(offset) => {
+            FetchState::Ready if flushed_offset == offset || self.may_fetch_ahead() => {
                 let id = FetchId(partition.next_id());
                 self.fetch = FetchState::Outstanding(OutstandingFetch { id, offset, flushed_offset });
                 step.push(Effect::Fetch { id, leader, fetch });
@@ -176,16 +176,12 @@ impl Follower {
         }
     }
 
-    /// Whether to fetch although records wait for their flush: to acknowledge a flush that has just completed, or
-    /// because the leader has more. Otherwise one message after the flush does for both.
+    /// Whether to fetch although records wait for their flush, so that the next flush can begin when this one ends.
     ///
     /// Never with a leader that sends no log end, since it would take the fetched offset as acknowledged. A leader
     /// epoch belongs to one process, so this cannot change under a fetch.
-    fn may_fetch_ahead(&self, log_end_offset: Offset) -> bool {
-        self.leader_end_offset.is_some_and(|leader_end_offset| match self.appends_since_flush {
-            0 => true,
-            appends => appends < APPENDS_PER_FLUSH_MAX && leader_end_offset > log_end_offset,
-        })
+    fn may_fetch_ahead(&self) -> bool {
+        self.leader_end_offset.is_some() && self.appends_since_flush < APPENDS_PER_FLUSH_MAX
     }
 
     pub(crate) fn on_fetch_answered(

@@ -80,19 +80,21 @@ fn a_follower_asks_for_what_comes_after_all_it_holds() {
 }
 
 #[test]
-fn with_all_of_the_leaders_records_it_fetches_after_the_flush() {
+fn it_acknowledges_records_only_after_their_flush() {
     let mut solo = Solo::following(three_epochs());
     let more = records(12, &[(4, 10), (5, 11)], 11, 0);
     let effects = solo.step(answered(1, FetchResponse::Records(more)));
     assert_eq!(effects, [Effect::AppendAsFollower { fetch: FetchId(1) }]);
     let token = FlushToken { end_offset: Offset(12), generation: 0 };
+    let unflushed = FollowerFetch { flushed_offset: Offset(10), ..fetch(5, 12, 5, 0, 10) };
     assert_eq!(
         solo.step(appended(12)),
-        [Effect::AdvanceLogEnd(Offset(12)), Effect::Flush(token), advances(10)],
+        [Effect::AdvanceLogEnd(Offset(12)), Effect::Flush(token), advances(10), fetches(2, 2, unflushed)],
         "what is not on disk is not held"
     );
     assert_eq!(solo.epochs(), [(1, 0), (3, 4), (4, 7), (5, 11)]);
-    assert_eq!(solo.step(Event::Flushed(token)), [advances(11), fetches(2, 2, fetch(5, 12, 5, 0, 11))]);
+    let report = Effect::ReportFlushed { leader: BrokerId(2), fetch: fetch(5, 12, 5, 0, 11) };
+    assert_eq!(solo.step(Event::Flushed(token)), [advances(11), report]);
     assert_eq!(
         solo.step(answered(2, FetchResponse::Records(records(12, &[], 12, 0)))),
         [advances(12), fetches(3, 2, fetch(5, 12, 5, 0, 12))]
@@ -119,15 +121,14 @@ fn ahead(offset: i64, flushed: i64) -> FollowerFetch {
 }
 
 #[test]
-fn while_the_leader_has_more_it_fetches_during_the_flush_and_reports_each_flush() {
+fn it_fetches_during_the_flush_and_reports_each_flush() {
     let mut solo = Solo::following(LogPosition::empty());
     assert_eq!(copy_one(&mut solo, 1, 0, Some(3)), [fetches(2, 2, ahead(1, 0))]);
     assert_eq!(copy_one(&mut solo, 2, 1, Some(3)), [fetches(3, 2, ahead(2, 0))]);
     let report = Effect::ReportFlushed { leader: BrokerId(2), fetch: ahead(2, 1) };
     assert_eq!(solo.step(Event::Flushed(token(1))), [report]);
     assert_eq!(solo.step(Event::Tick), [], "it is reported once");
-    assert_eq!(copy_one(&mut solo, 3, 2, Some(3)), [], "the leader has no more");
-    assert_eq!(solo.step(Event::Flushed(token(2))), [fetches(4, 2, ahead(3, 2))]);
+    assert_eq!(copy_one(&mut solo, 3, 2, Some(3)), [fetches(4, 2, ahead(3, 1))]);
     let report = Effect::ReportFlushed { leader: BrokerId(2), fetch: ahead(3, 3) };
     assert_eq!(solo.step(Event::Flushed(token(3))), [report]);
 }
@@ -240,9 +241,9 @@ fn a_flush_from_before_a_truncation_is_not_believed() {
     let stale = FlushToken { end_offset: Offset(12), ..before };
     solo.step(image(registration(3, &[1, 3], 6, 6)));
     solo.step(Event::Flushed(stale));
-    solo.step(rejected(2, diverging(4, 9, 2)));
+    solo.step(rejected(3, diverging(4, 9, 2)));
     solo.step(truncated(9));
-    solo.step(answered(3, FetchResponse::Records(records(13, &[(6, 9)], 2, 0))));
+    solo.step(answered(4, FetchResponse::Records(records(13, &[(6, 9)], 2, 0))));
     assert!(
         solo.step(appended(13)).iter().any(|effect| matches!(effect, Effect::Flush(t) if t.generation == 1))
     );

@@ -38,6 +38,8 @@ pub struct TrafficLimits {
 const MIB: u32 = 1 << 20;
 /// The keep-alive interval of connections that clients wait for. Only sent bytes reveal that a connection is dead.
 const PROBE_INTERVAL: Duration = Duration::from_millis(400);
+/// Just above the default interval of heartbeats, which then replace the pings.
+const CONTROL_INTERVAL: Duration = Duration::from_millis(550);
 /// That of connections whose users send something themselves, unless the cluster is idle. It is just below the server's,
 /// so that only one side pings.
 const QUIET_INTERVAL: Duration = Duration::from_millis(1_900);
@@ -50,8 +52,8 @@ impl TrafficClass {
     pub const fn limits(self) -> TrafficLimits {
         match self {
             Self::Control => TrafficLimits {
-                keep_alive_interval: PROBE_INTERVAL,
-                keep_alive_timeout: Duration::from_millis(2_600),
+                keep_alive_interval: CONTROL_INTERVAL,
+                keep_alive_timeout: Duration::from_millis(2_450),
                 ..Self::Raft.limits()
             },
             Self::Raft | Self::Ping => TrafficLimits {

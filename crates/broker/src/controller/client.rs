@@ -148,6 +148,13 @@ impl ControllerClient {
         self.active.send_replace(Some(address.clone()));
     }
 
+    /// Closes the unused connections to other controllers than the active one, whose keep-alives are not free.
+    pub(crate) fn close_standby_connections(&self) {
+        if let Some(active) = &*self.active.borrow() {
+            self.pool.retain(|address| address == active);
+        }
+    }
+
     /// Subscribes to changes of the active controller.
     pub(crate) fn active_changes(&self) -> ActiveChanges {
         let mut active = self.active.subscribe();

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use crate::ReplicaManager;
 use crate::broker::Broker;
 use crate::idle::Activity;
+use crate::replica_manager::rare_scan_pause;
 
 /// The time between two complete reports.
 const COMPLETE_INTERVAL: Duration = Duration::from_secs(10);
@@ -46,7 +47,8 @@ pub async fn report_loads(
     };
     let mut last = totals();
     let mut complete_due = Instant::now();
-    let mut alarms_due = Instant::now();
+    let mut searched_alarms = None;
+    let node = broker.replicas().node_id();
     loop {
         let is_complete = Instant::now() >= complete_due;
         let replicas = Arc::clone(broker.replicas());
@@ -61,9 +63,14 @@ pub async fn report_loads(
         if is_complete {
             complete_due = last.at + COMPLETE_INTERVAL;
         }
-        let is_resting = broker.replicas().idleness.activity() == Activity::Idle && last.at < alarms_due;
-        if is_complete && !is_resting {
-            alarms_due = last.at + IDLE_ALARMS_INTERVAL;
+        let is_idle = broker.replicas().idleness.activity() == Activity::Idle;
+        if is_idle {
+            broker.controller().close_standby_connections();
+        }
+        let alarms_interval = if is_idle { IDLE_ALARMS_INTERVAL } else { Duration::ZERO };
+        let alarms_interval = alarms_interval.max(rare_scan_pause(image.topics.load(node).replicas as usize));
+        if is_complete && searched_alarms.is_none_or(|at| last.at >= at + alarms_interval) {
+            searched_alarms = Some(last.at);
             // This records when each alarm began, even if no client asks for alarms.
             broker.alarms();
         }

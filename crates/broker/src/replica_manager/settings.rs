@@ -39,19 +39,6 @@ impl ReplicaManager {
         config
     }
 
-    /// The settings of `topic` on top of `defaults`. Only invalid values are ignored: if all others were ignored too,
-    /// retention could delete records that the topic should keep.
-    fn log_config(image: &MetadataImage, topic: &TopicName, defaults: &LogConfig) -> Arc<LogConfig> {
-        let none = Arc::new(BTreeMap::new());
-        let own = image.configs.resource(&ConfigResource::Topic(topic.clone())).unwrap_or(&none);
-        let overrides = own.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let (config, errors) = LogConfig::from_overrides(defaults, overrides);
-        for error in errors {
-            tracing::error!(%topic, %error, "ignoring invalid topic setting");
-        }
-        Arc::new(config)
-    }
-
     /// Returns the settings of topics. Consecutive calls for one topic, as for its partitions, share one copy.
     pub(super) fn log_configs(&self, image: &MetadataImage) -> impl FnMut(&TopicName) -> Arc<LogConfig> {
         let defaults = self.topic_defaults(image);
@@ -59,7 +46,7 @@ impl ReplicaManager {
         move |topic| {
             last.take_if(|(name, _)| name != topic);
             let (_, config) =
-                last.get_or_insert_with(|| (topic.clone(), Self::log_config(image, topic, &defaults)));
+                last.get_or_insert_with(|| (topic.clone(), log_config(image, topic, &defaults)));
             if config.flush_ms < i64::MAX || config.flush_messages < i64::MAX.unsigned_abs() {
                 self.has_flush_limits.store(true, Ordering::Relaxed);
             }
@@ -74,4 +61,17 @@ impl ReplicaManager {
             replica_lag_time_max_ms: self.config.replica_lag_time_max_ms,
         }
     }
+}
+
+/// The settings of `topic` on top of `defaults`. Only invalid values are ignored: if all others were ignored too,
+/// retention could delete records that the topic should keep.
+fn log_config(image: &MetadataImage, topic: &TopicName, defaults: &LogConfig) -> Arc<LogConfig> {
+    let none = Arc::new(BTreeMap::new());
+    let own = image.configs.resource(&ConfigResource::Topic(topic.clone())).unwrap_or(&none);
+    let overrides = own.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let (config, errors) = LogConfig::from_overrides(defaults, overrides);
+    for error in errors {
+        tracing::error!(%topic, %error, "ignoring invalid topic setting");
+    }
+    Arc::new(config)
 }

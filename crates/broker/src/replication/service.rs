@@ -220,9 +220,11 @@ impl Replication for ReplicaService {
         let first = requests.message().await?;
         let (follower, partition_bytes_max) = check_opening(&self.shared.identity, peer, first.as_ref())?;
         let (responses, receiver) = mpsc::channel(RESPONSES_WAITING_MAX);
-        let session =
-            FollowerSession::new(Arc::clone(&self.shared.context), follower, partition_bytes_max, responses);
-        let task = session.run(first.unwrap_or_default(), requests, self.shared.shutdown.clone());
+        let first = first.unwrap_or_default();
+        let credits = first.opening.as_ref().map_or(0, |opening| opening.credits);
+        let context = Arc::clone(&self.shared.context);
+        let session = FollowerSession::new(context, follower, partition_bytes_max, credits, responses);
+        let task = session.run(first, requests, self.shared.shutdown.clone());
         let mut sessions = self.shared.sessions.lock();
         while sessions.try_join_next().is_some() {}
         sessions.spawn(task);

@@ -28,6 +28,7 @@ pub(crate) use replicas::{cleaned_offsets, follow_other_replicas};
 use crate::alarms::{Alarm, AlarmCode};
 use crate::clock::Clock;
 use crate::metrics::BrokerMetrics;
+use crate::replica_manager::rare_scan_pause;
 use crate::supervision::ReportOnPanic;
 
 /// The start of the names of the cleaner's threads.
@@ -220,6 +221,7 @@ impl Shared {
         let waits = |state: &mut State| !state.is_stopping && state.config == config;
         // Without a wait, a backoff of zero would keep a core busy.
         let backoff = Duration::from_millis(backoff_ms.max(BACKOFF_MIN_MS));
+        let backoff = backoff.max(rare_scan_pause(self.logs.count()));
         self.wake.wait_while_for(&mut state, waits, backoff);
     }
 

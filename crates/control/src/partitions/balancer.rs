@@ -59,7 +59,9 @@ impl LeaderBalancer {
     fn observe(&mut self, control: &ReplicationControl<'_>, now: Timestamp) {
         let active = control.image.cluster.brokers().filter(|broker| broker.is_active());
         let mut whole: BTreeSet<_> = active.map(|broker| broker.id).collect();
-        for (topic, id, partition) in control.image.topics.partitions() {
+        let partitions = control.image.topics.partitions();
+        for (topic, id, partition) in partitions.filter(|(.., known)| known.isr.len() < known.replicas.len())
+        {
             // A replica known to be offline returns only after its broker restarts, so do not wait for it.
             let is_awaited = |replica: &&BrokerId| {
                 !partition.isr.contains(replica) && !control.image.offline.contains(**replica, topic.id, id)

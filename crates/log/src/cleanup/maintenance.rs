@@ -90,25 +90,6 @@ impl Log {
         Ok(point)
     }
 
-    /// Writes the empty indexes and the snapshot that checkpoints and recovery have left out, without syncing them. Only
-    /// Kafka expects them after a clean shutdown. The log must be checkpointed, and must not be used afterwards.
-    pub(crate) fn write_optional_files(&self) -> Result<(), StorageError> {
-        let writer = self.writer();
-        let active = self.active_segment();
-        if !active.log().exists()? {
-            return Ok(());
-        }
-        let spilled = active.spill_indexes();
-        active.close_files();
-        spilled?;
-        if active.base_offset() > Offset::ZERO || active.size() == 0 || writer.state.stray_snapshot.is_some()
-        {
-            return Ok(());
-        }
-        let path = self.dir.file(&segment_file_name(self.log_end_offset(), FileKind::Snapshot));
-        write_file(self.dir.fs(), &path, &snapshot::encode(&writer.state.producers)).describe("write", &path)
-    }
-
     /// Whether so many bytes were appended since the last checkpoint that recovery would take long.
     #[must_use]
     pub fn bytes_since_checkpoint(&self) -> u64 {
@@ -150,4 +131,22 @@ impl Log {
         }
         Ok(())
     }
+}
+
+/// Writes the empty indexes and the snapshot that checkpoints and recovery have left out, without syncing them. Only
+/// Kafka expects them after a clean shutdown. The log must be checkpointed, and must not be used afterwards.
+pub(crate) fn write_optional_files(log: &Log) -> Result<(), StorageError> {
+    let writer = log.writer();
+    let active = log.active_segment();
+    if !active.log().exists()? {
+        return Ok(());
+    }
+    let spilled = active.spill_indexes();
+    active.close_files();
+    spilled?;
+    if active.base_offset() > Offset::ZERO || active.size() == 0 || writer.state.stray_snapshot.is_some() {
+        return Ok(());
+    }
+    let path = log.dir.file(&segment_file_name(log.log_end_offset(), FileKind::Snapshot));
+    write_file(log.dir.fs(), &path, &snapshot::encode(&writer.state.producers)).describe("write", &path)
 }

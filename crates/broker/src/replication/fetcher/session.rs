@@ -32,6 +32,9 @@ const ALARM_AFTER: Duration = Duration::from_secs(3);
 const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// How often to check whether the stream is still needed.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// How many responses the leader may send for a partition after each acknowledgement. With two, the next flush has
+/// its records when one ends; more only make the messages smaller.
+const CREDITS: u32 = 2;
 
 /// The fetches from one leader broker, shared by partitions, the task and the transport.
 #[derive(Debug)]
@@ -75,14 +78,12 @@ impl Session {
         fetch: FollowerFetch,
         admission: Admission,
     ) {
-        let waker = {
-            let mut state = self.state();
-            state.fetches.add(key, partition, id, fetch, admission);
-            if admission == Admission::Held { None } else { state.waker.take() }
-        };
-        match waker {
-            Some(waker) => waker.wake(),
-            None => self.has_fetches.notify_one(),
+        let mut state = self.state();
+        let is_to_send = state.fetches.add(key, partition, id, fetch, admission);
+        if admission == Admission::Held || is_to_send && state.waker.is_none() {
+            self.has_fetches.notify_one();
+        } else if is_to_send {
+            wake(state);
         }
     }
 
@@ -369,6 +370,7 @@ impl SessionTask {
             from_broker: identity.node_id().0,
             to_broker: leader.0,
             partition_bytes_max: config.partition_bytes_max,
+            credits: CREDITS,
         };
         let requests = self.session.begin_stream(opening, Arc::clone(peers));
         match tokio::time::timeout(OPENING_TIMEOUT, client.fetch(requests)).await {
@@ -448,9 +450,14 @@ impl SessionTask {
             log_end_offset,
             continues,
             removed_end,
+            continuation,
         } = records;
-        let received = self.session.state().fetches.receive(fetch_id, batches, continues)?;
-        if let Received::Whole(fetch, batches) = received {
+        let mut state = self.session.state();
+        if let Received::Whole(fetch, batches) = state.fetches.receive(fetch_id, batches, continues)? {
+            if let Some(at) = continuation {
+                state.fetches.on_continued(fetch_id, &fetch, at);
+            }
+            drop(state);
             if self.context.is_throttled(&fetch.partition) {
                 self.context.throttle.take(batches.len());
             }

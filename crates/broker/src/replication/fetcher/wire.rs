@@ -62,6 +62,11 @@ pub(crate) fn fetch_to_pb(fetch_id: u64, key: PartitionKey, fetch: &FollowerFetc
     }
 }
 
+/// The fetch that follows `answered` if the follower appends all records of the response.
+pub(crate) fn continued(answered: &FollowerFetch, at: pb::Continuation) -> FollowerFetch {
+    FollowerFetch { offset: Offset(at.offset), last_epoch: LeaderEpoch(at.last_epoch), ..*answered }
+}
+
 /// Decodes a fetch. Its sender is the broker that opened the stream.
 pub(crate) fn fetch_from_pb(
     from: BrokerId,

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use crate::partition::{Interest, PartitionHandle, WakeTarget, Watch};
-use crate::replication::fetcher::wire::{PartitionKey, fetch_error_to_pb, fetch_from_pb};
+use crate::replication::fetcher::wire::{PartitionKey, continued, fetch_error_to_pb, fetch_from_pb};
 
 use super::Context;
 use super::reader::{BatchReader, read_state};
@@ -74,13 +74,15 @@ struct FollowedPartition {
     _watch: Watch,
 }
 
-/// A fetch without a response.
+/// A fetch without a response, or the one that the follower is assumed to make after a response.
 #[derive(Clone, Copy, Debug)]
 struct PendingFetch {
     id: u64,
     fetch: FollowerFetch,
     bytes_max: usize,
     skips_tiered: bool,
+    /// How many responses it may get before the follower renews them.
+    credits: u32,
 }
 
 /// What a response to a fetch could contain now.
@@ -113,6 +115,7 @@ pub(super) struct FollowerSession {
     context: Arc<Context>,
     follower: BrokerId,
     partition_bytes_max: usize,
+    credits: u32,
     responses: mpsc::Sender<Result<pb::FetchResponse, Status>>,
     followed: HashMap<PartitionKey, FollowedPartition>,
     by_fetch_id: HashMap<u64, PartitionKey>,
@@ -133,12 +136,14 @@ impl FollowerSession {
         context: Arc<Context>,
         follower: BrokerId,
         partition_bytes_max: usize,
+        credits: u32,
         responses: mpsc::Sender<Result<pb::FetchResponse, Status>>,
     ) -> Self {
         Self {
             context,
             follower,
             partition_bytes_max,
+            credits: credits.max(1),
             responses,
             followed: HashMap::new(),
             by_fetch_id: HashMap::new(),
@@ -229,16 +234,22 @@ impl FollowerSession {
         };
         for fetch in &request.flushed {
             let (key, follower_fetch) = decode(fetch)?;
-            self.on_flushed(key, follower_fetch);
+            match fetch.fetch_id {
+                0 => self.on_flushed(key, follower_fetch),
+                id => self.on_renewed(key, id, follower_fetch),
+            }
         }
         for fetch in &request.fetches {
             let (key, follower_fetch) = decode(fetch)?;
             let bytes_max = self.partition_bytes_max.min(fetch.bytes_max.unwrap_or(u32::MAX) as usize);
-            let skips_tiered = fetch.skips_tiered;
-            self.on_fetch(
-                key,
-                PendingFetch { id: fetch.fetch_id, fetch: follower_fetch, bytes_max, skips_tiered },
-            );
+            let pending = PendingFetch {
+                id: fetch.fetch_id,
+                fetch: follower_fetch,
+                bytes_max,
+                skips_tiered: fetch.skips_tiered,
+                credits: self.credits,
+            };
+            self.on_fetch(key, pending);
         }
         Ok(())
     }
@@ -250,6 +261,20 @@ impl FollowerSession {
             pending.fetch = fetch;
             // The follower may be able to adopt a higher high watermark now.
             self.recheck(key);
+        }
+    }
+
+    /// Handles the follower's next fetch after a continuation. Responses may be on their way, also the last one.
+    fn on_renewed(&mut self, key: PartitionKey, id: u64, fetch: FollowerFetch) {
+        let Some(followed) = self.followed.get_mut(&key) else { return };
+        let checked = followed.partition.on_follower_fetch(&fetch);
+        let Some(pending) = followed.fetch.as_mut().filter(|pending| pending.id == id) else { return };
+        let FollowerFetch { offset, last_epoch, .. } = pending.fetch;
+        pending.fetch = FollowerFetch { offset, last_epoch, ..fetch };
+        pending.credits = self.credits;
+        match checked {
+            Ok(_) => self.recheck(key),
+            Err(_) => self.on_checked(key, checked),
         }
     }
 
@@ -298,7 +323,7 @@ impl FollowerSession {
             let Some(pending) = followed.fetch.filter(|_| !followed.queued) else { continue };
             match followed.partition.check_follower_fetch(&pending.fetch) {
                 Ok(bounds) if readiness(&bounds, &pending.fetch) == FetchReadiness::Bounds => {
-                    self.finish(key, records(pending.id, Bytes::new(), &bounds, Offset::ZERO, false));
+                    self.finish(key, response(pending.id, records(Bytes::new(), &bounds, Offset::ZERO)));
                 }
                 checked => self.on_checked(key, checked),
             }
@@ -325,6 +350,7 @@ impl FollowerSession {
                 // The replica may be another by the next time.
                 self.followed.remove(&key);
             }
+            Ok(_) if pending.credits == 0 => {}
             Ok(FetchReadiness::Records) if followed.queued => {}
             Ok(FetchReadiness::Records)
                 if self.context.is_throttled(&followed.partition, self.follower)
@@ -357,6 +383,24 @@ impl FollowerSession {
         self.answers.push_back(answer);
     }
 
+    /// Responds, and takes the follower's next fetch for granted.
+    fn continue_at(
+        &mut self,
+        key: PartitionKey,
+        at: pb::Continuation,
+        answered: PendingFetch,
+        answer: pb::PartitionResponse,
+    ) {
+        self.answers.push_back(answer);
+        if let Some(followed) = self.followed.get_mut(&key) {
+            let fetch = continued(&answered.fetch, at);
+            let credits = answered.credits.saturating_sub(1);
+            followed.fetch = Some(PendingFetch { fetch, skips_tiered: false, credits, ..answered });
+        }
+        // Changes since the read have not woken the session.
+        self.recheck(key);
+    }
+
     fn has_answers(&self) -> bool {
         !self.answers.is_empty() || !self.readable.is_empty() || self.rest.is_some()
     }
@@ -381,7 +425,8 @@ impl FollowerSession {
     fn read(&mut self, key: PartitionKey, room: usize) -> usize {
         let Some(followed) = self.followed.get_mut(&key) else { return 0 };
         followed.queued = false;
-        let Some(PendingFetch { id, fetch, bytes_max, skips_tiered }) = followed.fetch else { return 0 };
+        let Some(pending) = followed.fetch else { return 0 };
+        let PendingFetch { id, fetch, bytes_max, skips_tiered, .. } = pending;
         if let Some(read) = read_state(&followed.partition, &fetch, skips_tiered).transpose() {
             return self.send_state(key, id, read);
         }
@@ -396,14 +441,20 @@ impl FollowerSession {
                 if self.context.is_throttled(&followed.partition, self.follower) {
                     self.context.throttle.take(bytes);
                 }
-                let answer = match batches.len() > MESSAGE_BYTES && Batches::new(&batches).nth(1).is_none() {
-                    true => {
-                        let content = Content::Batch { removed_end };
-                        self.next_part(Remaining { fetch_id: id, bytes: batches, bounds, content })
-                    }
-                    false => records(id, batches, &bounds, removed_end, false),
-                };
-                self.finish(key, answer);
+                if bytes > MESSAGE_BYTES && Batches::new(&batches).nth(1).is_none() {
+                    let content = Content::Batch { removed_end };
+                    let part = self.next_part(Remaining { fetch_id: id, bytes: batches, bounds, content });
+                    self.finish(key, part);
+                    return bytes;
+                }
+                let may_continue =
+                    self.credits > 1 && followed.partition.role().in_sync_replicas.contains(&self.follower);
+                let continuation = may_continue.then(|| continuation_after(&batches, &bounds)).flatten();
+                let records = pb::FetchedRecords { continuation, ..records(batches, &bounds, removed_end) };
+                match continuation {
+                    Some(at) => self.continue_at(key, at, pending, response(id, records)),
+                    None => self.finish(key, response(id, records)),
+                }
                 bytes
             }
             // The log is about to change: look again, but not at once.
@@ -446,7 +497,8 @@ impl FollowerSession {
         let continues = !rest.bytes.is_empty();
         let answer = match rest.content {
             Content::Batch { removed_end } => {
-                records(rest.fetch_id, part, &rest.bounds, removed_end, continues)
+                let records = records(part, &rest.bounds, removed_end);
+                response(rest.fetch_id, pb::FetchedRecords { continues, ..records })
             }
             Content::State { len } => {
                 let log_start_offset = rest.bounds.log_start_offset.0;
@@ -484,21 +536,27 @@ fn readiness(bounds: &FetchBounds, fetch: &FollowerFetch) -> FetchReadiness {
     FetchReadiness::Nothing
 }
 
-fn records(
-    fetch_id: u64,
-    batches: Bytes,
-    bounds: &FetchBounds,
-    removed_end: Offset,
-    continues: bool,
-) -> pb::PartitionResponse {
-    let records = pb::FetchedRecords {
+/// The position after `batches`, if they reach the log end. A follower with a backlog sets its own pace.
+fn continuation_after(batches: &[u8], bounds: &FetchBounds) -> Option<pb::Continuation> {
+    let last = Batches::new(batches).map_while(Result::ok).last()?;
+    let offset = last.header().next_offset();
+    let continuation = pb::Continuation { offset: offset.0, last_epoch: last.header().leader_epoch().0 };
+    (offset >= bounds.log_end_offset).then_some(continuation)
+}
+
+fn records(batches: Bytes, bounds: &FetchBounds, removed_end: Offset) -> pb::FetchedRecords {
+    pb::FetchedRecords {
         batches,
         high_watermark: bounds.high_watermark.0,
         log_start_offset: bounds.log_start_offset.0,
         log_end_offset: Some(bounds.log_end_offset.0),
-        continues,
+        continues: false,
         removed_end: removed_end.0,
-    };
+        continuation: None,
+    }
+}
+
+fn response(fetch_id: u64, records: pb::FetchedRecords) -> pb::PartitionResponse {
     pb::PartitionResponse { fetch_id, outcome: Some(pb::partition_response::Outcome::Records(records)) }
 }
 

@@ -24,6 +24,7 @@ use tonic::Status;
 use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
 use crate::replica_manager::ReplicaManager;
+use crate::replica_manager::rare_scan_pause;
 use crate::replication::fetcher::wire::PartitionKey;
 use crate::replication::service::HostedPartitions;
 
@@ -45,12 +46,14 @@ type Reports = HashMap<(BrokerId, PartitionKey), Report>;
 /// Keeps each compacted log informed of how far its other replicas are compacted. Never completes.
 pub(crate) async fn follow_other_replicas(replicas: Arc<ReplicaManager>, peers: BrokerPeers) {
     let mut reports = Reports::new();
+    let mut scanned = 0;
     loop {
         let pause_ms = replicas.cleaner_config().backoff_ms.clamp(PAUSE_MS.0, PAUSE_MS.1);
-        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        tokio::time::sleep(Duration::from_millis(pause_ms).max(rare_scan_pause(scanned))).await;
         // After the pause, since a busy follower never has the high watermark that its leader has just reported.
         check_markers(&replicas, &reports).await;
         let mut partitions = replicas.partitions();
+        scanned = partitions.len();
         // Nothing expires in a log before its first pass, and a missed marker may prevent that pass.
         partitions.retain(|partition| {
             let log = partition.log();
