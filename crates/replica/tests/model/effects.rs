@@ -63,7 +63,15 @@ impl Cluster {
                 let incarnation = node.incarnation;
                 self.wire.push(Message::Fetch { from: id, to: leader, id: fetch_id, incarnation, fetch });
             }
-            Effect::ReportFlushed { leader, fetch } => self.wire.push(Message::Flushed { to: leader, fetch }),
+            Effect::ReportFlushed { leader, fetch } => match self.wire.last_mut() {
+                // The flush was faster than the transport, which then sends one message.
+                Some(Message::Fetch { fetch: unsent, .. })
+                    if self.setup.instant_flush && fetch.updates(unsent) =>
+                {
+                    *unsent = fetch;
+                }
+                _ => self.wire.push(Message::Flushed { to: leader, fetch }),
+            },
             Effect::CancelFetch(_) => self.node_mut(id).outstanding_fetch = None,
             Effect::ProposeIsr(proposal) => {
                 let node = self.node_mut(id);
