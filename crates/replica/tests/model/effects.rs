@@ -24,7 +24,9 @@ impl Cluster {
     }
 
     fn run(&mut self, id: BrokerId, mut effects: Effects) {
-        let queue: Vec<Effect> = effects.drain().collect();
+        let mut queue: Vec<Effect> = effects.drain().collect();
+        // Even an instant flush completes only after the other effects of its step.
+        queue.sort_by_key(|effect| matches!(effect, Effect::Flush(_)));
         for effect in queue {
             self.execute(id, effect);
         }
