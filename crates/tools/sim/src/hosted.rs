@@ -56,6 +56,8 @@ pub(crate) struct Hosted {
     appending: Vec<u8>,
     arriving: Bytes,
     held: BTreeMap<FollowerFetchId, Held>,
+    /// The last report of each follower since its last fetch.
+    reports: BTreeMap<BrokerId, FollowerFetch>,
     last_id: u64,
     /// The wake-up that is scheduled.
     pub(crate) wakes_at: Option<Timestamp>,
@@ -116,6 +118,7 @@ impl Hosted {
             appending: Vec::new(),
             arriving: Bytes::new(),
             held: BTreeMap::new(),
+            reports: BTreeMap::new(),
             last_id: 0,
             wakes_at: None,
             ticked_at: Timestamp(0),
@@ -369,6 +372,9 @@ impl Hosted {
         ReceivedFetch { from, post, id, fetch }: ReceivedFetch,
         out: &mut Vec<Request>,
     ) {
+        // A real stream keeps its order, so a report that has overtaken its fetch is not lost.
+        let fetch =
+            self.reports.remove(&fetch.broker).filter(|report| report.updates(&fetch)).unwrap_or(fetch);
         // A follower has one question at a time: a new one replaces the old.
         self.held.retain(|_, held| held.from != from);
         self.last_id += 1;
@@ -380,6 +386,7 @@ impl Hosted {
 
     /// A follower reports that it has flushed more.
     pub(crate) fn follower_flushed(&mut self, now: Timestamp, fetch: FollowerFetch, out: &mut Vec<Request>) {
+        self.reports.insert(fetch.broker, fetch);
         for held in self.held.values_mut().filter(|held| fetch.updates(&held.fetch)) {
             held.fetch = fetch;
         }
