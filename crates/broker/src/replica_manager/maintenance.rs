@@ -48,11 +48,6 @@ impl ReplicaManager {
                 partition.run_maintenance();
                 lacks_room |= partition.lacks_room();
                 is_leaderless |= partition.role().leader.is_none();
-                let log = partition.log();
-                // The flush for `flush.ms` must not wait for the end of a rest.
-                if log.flushed_end_offset() < log.log_end_offset() && log.config().flush_ms < i64::MAX {
-                    self.idleness.wake();
-                }
             }
             if is_leaderless {
                 self.leaderless_changed.notify_one();
@@ -151,7 +146,8 @@ pub(crate) async fn rest_before_scan(manager: &ReplicaManager) -> bool {
 }
 
 async fn next_turn(manager: &ReplicaManager, ticks: &mut Interval) {
-    if !rest_before_scan(manager).await {
+    // The flush for `flush.ms` must not wait for the end of a rest.
+    if manager.has_flush_limits.load(Ordering::Relaxed) || !rest_before_scan(manager).await {
         ticks.tick().await;
     }
     // Before the first image a log may have other settings than its topic's: retention must not act on them.

@@ -47,7 +47,7 @@ use session::{Session, SessionTask};
 use throttle::{Admission, Throttle};
 use wire::PartitionKey;
 
-/// The longest time for which a stream sends nothing.
+/// The longest time for which a stream sends nothing, unless the cluster is idle.
 const PROBE_INTERVAL: Duration = Duration::from_millis(400);
 
 /// Information about other brokers for the fetchers, and reports of broken streams.

@@ -23,17 +23,18 @@ impl IdleBrokers {
         };
     }
 
-    /// Whether there are unfenced brokers, and all of them are idle and send their heartbeats.
+    /// Whether there are brokers, and all of them are idle and send their heartbeats. Fenced ones count too: one that is
+    /// cut off may return with a permission to report a peer that no longer watches for its own pauses.
     pub(crate) fn is_cluster_idle(
         &self,
         image: &MetadataImage,
         config: &ControlConfig,
         now: Timestamp,
     ) -> bool {
-        let unfenced = image.cluster.brokers().filter(|broker| !broker.fenced);
+        let brokers = image.cluster.brokers().map(|broker| broker.id);
         let may_rest =
             config.silence_timeout_ms.is_none() || config.session_timeout_ms <= SESSION_TIMEOUT_MS_MAX;
-        may_rest && self.are_idle(unfenced.map(|broker| broker.id), config.heartbeat_interval_ms, now)
+        may_rest && self.are_idle(brokers, config.heartbeat_interval_ms, now)
     }
 
     fn are_idle(&self, brokers: impl Iterator<Item = BrokerId>, interval_ms: u32, now: Timestamp) -> bool {

@@ -430,7 +430,7 @@ impl FollowerSession {
         if let Some(read) = read_state(&followed.partition, &fetch, skips_tiered).transpose() {
             return self.send_state(key, id, read);
         }
-        // A partition gets one response per round trip, so a long link needs responses beyond the usual message.
+        // A backlog gets one response per round trip, so a long link needs responses beyond the usual message.
         let room = if self.partition_bytes_max > MESSAGE_BYTES { PARTITION_BYTES_MAX } else { room };
         let read = self.reader.read(&followed.partition, &fetch, bytes_max.min(room));
         match read {
