@@ -38,6 +38,9 @@ const ANSWERS_WAITING_MAX: usize = 1 << 16;
 /// How long a response without records may wait to be sent together with others. Only consumers that read from the
 /// follower notice the delay.
 const BOUNDS_LINGER: Duration = Duration::from_millis(5);
+/// A response with so many batches uses up the credits. Its round trip costs each of them little, and sending ahead would
+/// only make the flushes smaller.
+const BATCHES_PER_ROUND_TRIP: usize = 8;
 
 /// The partitions of a session that have changed.
 #[derive(Debug, Default)]
@@ -394,8 +397,7 @@ impl FollowerSession {
         self.answers.push_back(answer);
         if let Some(followed) = self.followed.get_mut(&key) {
             let fetch = continued(&answered.fetch, at);
-            let credits = answered.credits.saturating_sub(1);
-            followed.fetch = Some(PendingFetch { fetch, skips_tiered: false, credits, ..answered });
+            followed.fetch = Some(PendingFetch { fetch, skips_tiered: false, ..answered });
         }
         // Changes since the read have not woken the session.
         self.recheck(key);
@@ -450,6 +452,9 @@ impl FollowerSession {
                 let may_continue =
                     self.credits > 1 && followed.partition.role().in_sync_replicas.contains(&self.follower);
                 let continuation = may_continue.then(|| continuation_after(&batches, &bounds)).flatten();
+                let is_large = Batches::new(&batches).nth(BATCHES_PER_ROUND_TRIP - 1).is_some();
+                let credits = if is_large { 0 } else { pending.credits.saturating_sub(1) };
+                let pending = PendingFetch { credits, ..pending };
                 let records = pb::FetchedRecords { continuation, ..records(batches, &bounds, removed_end) };
                 match continuation {
                     Some(at) => self.continue_at(key, at, pending, response(id, records)),
