@@ -54,10 +54,10 @@ pub(crate) fn check_contents(log: &Log, expected: &Expectation<'_>) -> Result<Pr
         true => compacted::missing_offsets(&batches, plain.between(start, end)),
         false => plain.removed.clone(),
     };
-    match check_producers(log, plain, is_restart) {
+    match check_producers(log, plain) {
         // Compaction has kept the last batches of each producer, but these were discarded: it has those that are left.
         Err(_) if !removed.is_empty() => {
-            check_producers(log, &PlainLog { batches: batches.clone(), ..(*plain).clone() }, is_restart)?;
+            check_producers(log, &PlainLog { batches: batches.clone(), ..(*plain).clone() })?;
         }
         checked => checked?,
     }
@@ -69,7 +69,8 @@ pub(crate) fn check_contents(log: &Log, expected: &Expectation<'_>) -> Result<Pr
     // The checkpoint may be above the log end. It applies again as the log grows.
     let high_watermark = expected.high_watermark_max;
     let compacted_end = plain.compacted_end.min(end);
-    let log = PlainLog { batches, start, end, epochs, compacted_end, removed };
+    let unrepeatable = plain.unrepeatable.iter().copied().filter(|offset| *offset < end).collect();
+    let log = PlainLog { batches, start, end, epochs, compacted_end, removed, unrepeatable };
     Ok(Promise { log, flushed_end: end, durable_epochs, assigned_epochs, high_watermark })
 }
 
@@ -159,19 +160,15 @@ fn check_epochs(log: &Log, batches: &[PlainBatch], expected: &Expectation<'_>) -
 }
 
 /// The producers' state is that of the whole history, or of what was left of it at some time.
-fn check_producers(log: &Log, plain: &PlainLog, is_restart: bool) -> Result<(), Broken> {
+fn check_producers(log: &Log, plain: &PlainLog) -> Result<(), Broken> {
     let end = log.log_end_offset().0;
     let found: BTreeMap<_, _> =
         log.producers().iter().map(|(id, entry)| (id.0, PlainProducer::of(entry))).collect();
     let whole = producers_of(plain.between(i64::MIN, end));
     // Records below a requested log start may be missing, even if a crash undid the request.
     let mut left = producers_of(plain.between(plain.start, end));
-    // Compaction removes a batch once its producer has sent five newer ones, because it will not be sent again. It
-    // stays removed if an interrupted restart of the log then discards some of those.
-    let before_crash = producers_of(plain.between(plain.start, plain.end));
-    for (id, producer) in left.iter_mut().filter(|_| is_restart) {
-        let Some(latest) = before_crash.get(id) else { continue };
-        producer.batches.retain(|batch| batch.1 >= plain.compacted_end || latest.batches.contains(batch));
+    for producer in left.values_mut() {
+        producer.batches.retain(|batch| !plain.unrepeatable.contains(&batch.1));
     }
     for (id, producer) in &found {
         let right = is_between(producer, left.get(id), whole.get(id));

@@ -47,6 +47,9 @@ pub(crate) struct PlainLog {
     pub(crate) compacted_end: i64,
     /// Offsets that compaction removed because of later batches, which an interrupted restart of the log then discarded.
     pub(crate) removed: Vec<i64>,
+    /// The last offsets of the batches that compaction could remove because their producers had sent five newer ones.
+    /// These are never sent again, even if a truncation then discards some of the five.
+    pub(crate) unrepeatable: Vec<i64>,
 }
 
 impl PlainLog {
@@ -58,6 +61,7 @@ impl PlainLog {
             epochs: Vec::new(),
             compacted_end: start,
             removed: Vec::new(),
+            unrepeatable: Vec::new(),
         }
     }
 
@@ -95,7 +99,17 @@ impl PlainLog {
         self.end = cut;
         self.compacted_end = self.compacted_end.min(cut);
         self.removed.retain(|offset| *offset < cut);
+        self.unrepeatable.retain(|offset| *offset < cut);
         self.epochs.retain(|entry| entry.1 < cut);
+    }
+
+    /// Notes that compaction may have removed records below `end`.
+    pub(crate) fn compact_to(&mut self, end: i64) {
+        self.compacted_end = self.compacted_end.max(end);
+        let producers = producers_of(&self.batches);
+        let remembered: Vec<_> = producers.values().flat_map(|p| &p.batches).map(|batch| batch.1).collect();
+        let compacted = self.batches.iter().map(|batch| batch.next - 1).take_while(|last| *last < end);
+        self.unrepeatable.extend(compacted.filter(|last| !remembered.contains(last)));
     }
 
     pub(crate) fn restart_at(&mut self, offset: i64) {

@@ -435,12 +435,11 @@ impl Run {
 
     fn compact(&mut self) -> Result<(), Failure> {
         let mut compacted = self.promise.log.clone();
-        compacted.compacted_end = compacted.compacted_end.max(self.log().high_watermark().0);
+        compacted.compact_to(self.log().high_watermark().0);
         self.attempted = Some(compacted);
         let done = Cleaner::new(0, 0.9).clean(self.log(), Timestamp(self.now), &mut ())?;
         let end = done.unwrap().end.0;
-        let log = &mut self.promise.log;
-        log.compacted_end = log.compacted_end.max(end);
+        self.promise.log.compact_to(end);
         // A fault may strike here, too.
         let Ok(left) = oracle::read_all(self.log()) else { return Ok(()) };
         let left = &left[..left.partition_point(|batch| batch.next <= end)];
