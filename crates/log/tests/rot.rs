@@ -132,6 +132,24 @@ fn a_leader_epoch_that_jumps_neither_hides_batches_nor_refuses_appends() {
 }
 
 #[test]
+fn a_sealed_segment_after_the_recovery_point_adds_no_leader_epoch_that_never_was() {
+    let size = batch(1).build().unwrap().len();
+    let disk = Disk::new(LogConfig { segment_bytes: 20 * size as u32, ..LogConfig::default() });
+    let (log, _) = disk.open();
+    for number in 0..25 {
+        append_in(&log, batch(1), if number < 20 { 1 } else { 8 }).unwrap();
+    }
+    log.flush().unwrap();
+    let epochs = log.leader_epochs();
+    let disk = disk.copy();
+    // Epoch 3 would fit between its neighbours.
+    disk.flip(FIRST_LOG, size as u64 * 19 + 15, 2);
+    let (log, _) = disk.open();
+    assert_eq!((log.leader_epochs(), log.log_end_offset()), (epochs, Offset(25)));
+    assert!(first_batch(&log, 19, FetchIsolation::LogEnd).is_err());
+}
+
+#[test]
 fn after_the_recovery_point_a_batch_whose_offset_or_epoch_jumps_is_cut_with_the_tail() {
     for byte in [5, 13] {
         let (disk, size) = twenty();
