@@ -330,6 +330,27 @@ fn what_is_set_aside_stays_on_the_disk_and_out_of_the_way() {
 }
 
 #[test]
+fn records_that_replace_committed_ones_are_not_committed_after_a_crash() {
+    for end in [0, 4] {
+        let fs = MemoryFs::new();
+        let (manager, _) = open(&fs, &["/a"]);
+        let log = create(&manager, 0);
+        (0..10).for_each(|_| _ = append(&log).unwrap());
+        log.advance_high_watermark(Offset(10));
+        manager.shut_down(BrokerEpoch(7)).unwrap();
+        let (manager, _) = open(&fs, &["/a"]);
+        let log = manager.logs().remove(0);
+        assert_eq!(log.high_watermark(), Offset(10));
+        log.truncate_to(Offset(end), NOW).unwrap();
+        (0..10).for_each(|_| _ = append(&log).unwrap());
+        log.flush().unwrap();
+        let (manager, _) = open(&fs.crash_point().power_cut(&CrashPlan::nothing_pending()), &["/a"]);
+        let log = manager.logs().remove(0);
+        assert_eq!((log.high_watermark(), log.log_end_offset()), (Offset(end), Offset(end + 10)));
+    }
+}
+
+#[test]
 fn a_partition_made_again_inherits_nothing() {
     for orderly in [true, false] {
         let fs = MemoryFs::new();

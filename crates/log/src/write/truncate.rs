@@ -89,6 +89,7 @@ impl<'a> LogWriter<'a> {
         self.offsets.truncations.fetch_add(1, Ordering::AcqRel);
         self.lower_recovery_point(end)?;
         self.lower_cleaned_offset(end)?;
+        self.lower_high_watermark(end)?;
         self.cut_epochs(end)?;
         let running = self.exclude_flushes();
         // Update the readers' view first: new reads then see nothing after the truncation point.
@@ -123,6 +124,7 @@ impl<'a> LogWriter<'a> {
         let recovery_point = self.recovery_point().min(offset).min(segments[0].base_offset());
         self.lower_recovery_point(recovery_point)?;
         self.lower_cleaned_offset(offset)?;
+        self.lower_high_watermark(offset)?;
         let goes_back = offset < self.log_start_offset();
         let was_trimmed = self.trimmed_end() > Offset::ZERO;
         self.cut_epochs(Offset::ZERO)?;
@@ -196,6 +198,15 @@ impl<'a> LogWriter<'a> {
         self.dir
             .log_dir()
             .update_offset(OffsetKind::Cleaned, self.partition(), |cleaned| (cleaned? > end).then_some(end))
+    }
+
+    /// Durably lowers the high watermark to `end`. After a crash, the records that are appended next would otherwise
+    /// count as committed.
+    fn lower_high_watermark(&self, end: Offset) -> Result<(), LogError> {
+        // Lower it in memory first, or a concurrent checkpoint would write the old one again.
+        Offsets::store(&self.offsets.high_watermark, self.high_watermark().min(end));
+        let lowered = |stored: Option<Offset>| (stored? > end).then_some(end);
+        self.dir.log_dir().update_offset(OffsetKind::HighWatermark, self.partition(), lowered)
     }
 
     /// Syncs the renames of a compaction. Otherwise a crash would restore the old segments, including the records that

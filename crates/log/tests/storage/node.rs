@@ -13,7 +13,6 @@ use klamm_log::{
 use klamm_types::{Offset, PartitionId, Timestamp, TopicId, TopicName, TopicPartition};
 
 const DIR: &str = "/data";
-const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
 const TOPIC_ID: TopicId = TopicId([7; 16]);
 
@@ -49,7 +48,7 @@ impl Node {
         let flush_point = FlushPoint::Known(offset(dir.load_recovery_points()?));
         dir.load_cleaned_offsets()?;
         let log_start_offset = offset(OffsetCheckpoint::read(fs, &file(LOG_STARTS))?);
-        let high_watermark = offset(OffsetCheckpoint::read(fs, &file(HIGH_WATERMARKS))?);
+        let high_watermark = offset(dir.load_high_watermarks()?);
         let (log, report) = Log::open(OpenOptions {
             log_dir: Arc::clone(&dir),
             partition: partition(),
@@ -89,15 +88,9 @@ impl Node {
     pub(crate) fn checkpoint(&self) -> Result<(), LogError> {
         let recovery_point = self.log.checkpoint()?;
         self.dir.store_recovery_points([(partition(), Some(recovery_point))])?;
-        let fs = self.dir.fs().as_ref();
-        for (name, offset) in
-            [(HIGH_WATERMARKS, self.log.high_watermark()), (LOG_STARTS, self.log.log_start_offset())]
-        {
-            self.dir.fail_on_disk_error(
-                OffsetCheckpoint([(partition(), offset)].into()).write(fs, &file(name)),
-            )?;
-        }
-        Ok(())
+        self.dir.store_high_watermark(&partition(), self.log.high_watermark())?;
+        let starts = OffsetCheckpoint([(partition(), self.log.log_start_offset())].into());
+        self.dir.fail_on_disk_error(starts.write(self.dir.fs().as_ref(), &file(LOG_STARTS)))
     }
 
     pub(crate) fn close(self) -> Result<(), LogError> {

@@ -206,7 +206,6 @@ impl Broker {
                     if hosted.log.truncate_fully_and_start_at(Offset::ZERO, now).is_err() {
                         out.push(Request::DiskFailed);
                     }
-                    self.disk.high_watermarks.remove(&partition);
                 }
             }
         }
@@ -216,15 +215,13 @@ impl Broker {
     pub(crate) fn checkpoint(&mut self, partition: PartitionId, out: &mut Vec<Request>) {
         let Some(process) = &self.process else { return };
         let Some(hosted) = process.replicas.get(&partition) else { return };
-        let stored = hosted
-            .log
-            .checkpoint()
-            .and_then(|point| process.dir.store_recovery_points([(topic_partition(partition), Some(point))]));
-        match stored {
-            Ok(()) => {
-                self.disk.high_watermarks.insert(partition, hosted.log.high_watermark());
-            }
-            Err(_) => out.push(Request::DiskFailed),
+        let name = topic_partition(partition);
+        let stored = hosted.log.checkpoint().and_then(|point| {
+            process.dir.store_recovery_points([(name.clone(), Some(point))])?;
+            process.dir.store_high_watermark(&name, hosted.log.high_watermark())
+        });
+        if stored.is_err() {
+            out.push(Request::DiskFailed);
         }
     }
 

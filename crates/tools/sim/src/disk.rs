@@ -27,8 +27,6 @@ pub(crate) struct Disk {
     was_damaged: bool,
     /// Changes when the disk is lost.
     pub(crate) directory: DirectoryId,
-    /// The high watermarks that were last written down.
-    pub(crate) high_watermarks: BTreeMap<PartitionId, Offset>,
 }
 
 impl Disk {
@@ -39,13 +37,7 @@ impl Disk {
         let fs = MemoryFs::new();
         fs.create_dir_all(Path::new(DIR)).expect("an empty disk takes a directory");
         fs.sync_dir(Path::new("/")).expect("an empty disk syncs");
-        Self {
-            fs,
-            failing: false,
-            was_damaged: false,
-            directory: DirectoryId(id),
-            high_watermarks: BTreeMap::new(),
-        }
+        Self { fs, failing: false, was_damaged: false, directory: DirectoryId(id) }
     }
 
     /// The process ended; the page cache stays. A disk that failed is only trusted again after the machine was booted:
@@ -110,9 +102,9 @@ impl Disk {
         let last = self.fs.list(&dir).ok()?.into_iter().map(|entry| entry.name).filter(is_segment).max()?;
         let path = dir.join(last);
         let bytes = read_file(&self.fs, &path, 1 << 30).ok()?;
-        let recovery_point = self.open().1.get(&name).copied();
-        let promised =
-            recovery_point.max(self.high_watermarks.get(&partition).copied()).unwrap_or(Offset::ZERO);
+        let (log_dir, points) = self.open();
+        let high_watermarks = log_dir.load_high_watermarks().expect("a crash leaves the checkpoint whole");
+        let promised = points.get(&name).max(high_watermarks.0.get(&name)).copied().unwrap_or(Offset::ZERO);
         let batches = Batches::new(&bytes).map_while(Result::ok);
         let kept = batches.take_while(|batch| batch.header().base_offset() < promised);
         let kept: usize = kept.map(|batch| batch.header().size()).sum();
@@ -134,6 +126,7 @@ impl Disk {
         let dir = LogDir::new(Arc::new(self.fs.clone()), Path::new(DIR), FileCache::new(64));
         let points = dir.load_recovery_points().expect("a crash leaves the checkpoint whole");
         dir.load_cleaned_offsets().expect("a crash leaves the checkpoint whole");
+        dir.load_high_watermarks().expect("a crash leaves the checkpoint whole");
         (dir, points.0)
     }
 
@@ -149,6 +142,7 @@ impl Disk {
         let tp = topic_partition(partition);
         let points = dir.load_recovery_points()?;
         let flush_point = points.0.get(&tp).copied().unwrap_or(Offset::ZERO);
+        let high_watermark = dir.load_high_watermarks()?.0.get(&tp).copied().unwrap_or(Offset::ZERO);
         let (log, report) = Log::open(OpenOptions {
             log_dir: Arc::clone(dir),
             partition: tp,
@@ -157,7 +151,7 @@ impl Disk {
             producers: ProducerLimits::default(),
             flush_point: FlushPoint::Known(flush_point),
             log_start_offset: Offset::ZERO,
-            high_watermark: self.high_watermarks.get(&partition).copied().unwrap_or(Offset::ZERO),
+            high_watermark,
             now,
         })?;
         assert!(

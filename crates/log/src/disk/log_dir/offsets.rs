@@ -150,6 +150,19 @@ impl LogDir {
         self.load_offsets(OffsetKind::Cleaned)
     }
 
+    /// Reads the high watermarks of the directory's partitions. Needed once, before the first log is opened.
+    pub fn load_high_watermarks(&self) -> Result<OffsetCheckpoint, LogError> {
+        self.load_offsets(OffsetKind::HighWatermark)
+    }
+
+    /// Makes the high watermark of one partition durable.
+    ///
+    /// # Errors
+    /// If the file could not be replaced; the old one then remains.
+    pub fn store_high_watermark(&self, partition: &TopicPartition, offset: Offset) -> Result<(), LogError> {
+        self.update_offset(OffsetKind::HighWatermark, partition, |_| Some(offset))
+    }
+
     /// Changes recovery points by `change` and makes the result durable before it returns.
     ///
     /// # Errors
