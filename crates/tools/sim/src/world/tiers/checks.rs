@@ -202,9 +202,30 @@ pub(in crate::world) fn check_reader(world: &World, id: BrokerId, partition: Par
         && !both.is_empty()
     {
         let remote = read_remote(world, partition, &pointer, &both);
-        assert!(local == remote, "TIER-4: the store and {} differ in {both:?}", hosted.name());
+        let mut differences = (local.committed.iter().filter(|write| !remote.committed.contains(write)))
+            .chain(remote.committed.iter().filter(|write| !local.committed.contains(write)));
+        let is_alike = local.batches == remote.batches
+            && differences.all(|(offset, _)| has_two_outcomes(world, partition, log, *offset));
+        assert!(is_alike, "TIER-4: the store and {} differ in {both:?}", hosted.name());
     }
     check_epochs(world, partition, log, start..pointer.end);
+}
+
+/// Whether `log` has a marker for the transaction at `offset` that the uploader of this offset never had: an unclean election
+/// made that one end the transaction again, and another one has brought this log back.
+fn has_two_outcomes(world: &World, partition: PartitionId, log: &Log, offset: Offset) -> bool {
+    let pointer = committed_pointer(world, partition);
+    let segments = world.tiers.bucket.segments(key_of(world, partition), &pointer).unwrap_or_default();
+    let Some(entry) = segments.iter().find(|entry| entry.end > offset) else { return false };
+    let uploader = entry.segment.name.leader_epoch;
+    let Ok(rest) = read_local(world, log, &(offset..log.last_stable_offset())) else { return false };
+    let mut batches = Batches::new(&rest.batches).map_while(Result::ok);
+    let producer = batches.next().map(|batch| batch.producer_id());
+    let marker =
+        batches.find(|batch| batch.attributes().is_control() && Some(batch.producer_id()) == producer);
+    world.scenario.has_unclean_elections()
+        && marker.is_some_and(|marker| marker.leader_epoch() < uploader)
+        && log.leader_epochs().entries().iter().all(|entry| entry.epoch != uploader)
 }
 
 fn check_epochs(world: &World, partition: PartitionId, log: &Log, offsets: Range<Offset>) {
