@@ -98,6 +98,20 @@ fn a_log_gets_its_indexes_and_a_snapshot_when_it_grows() {
 }
 
 #[test]
+fn the_empty_time_index_of_a_shutdown_gets_a_durable_name_with_its_first_entry() {
+    let fs = MemoryFs::new();
+    let manager = open(&fs, &["/a"]);
+    append(&create(&manager, 0), 5_000);
+    manager.shut_down(BrokerEpoch(1)).unwrap();
+    let manager = open(&fs, &["/a"]);
+    let log = manager.get(&partition(0)).unwrap();
+    append(&log, 100);
+    log.checkpoint().unwrap();
+    let times = read_file(&power_cut(&fs), Path::new("/a/orders-0/00000000000000000000.timeindex"), 100);
+    assert_eq!(times.unwrap().len(), 12);
+}
+
+#[test]
 fn a_small_log_with_a_producer_has_a_snapshot() {
     let fs = MemoryFs::new();
     let manager = open(&fs, &["/a"]);

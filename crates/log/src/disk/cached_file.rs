@@ -124,6 +124,11 @@ impl CachedFile {
         self.lock().dirty = true;
     }
 
+    /// Notes that the file's name may not be durable.
+    pub(crate) fn mark_created(&self) {
+        self.lock().created = true;
+    }
+
     /// Whether the file may have been created since the last call. Its name is then not durable until the directory
     /// is synced.
     pub(crate) fn take_created(&self) -> bool {
