@@ -57,6 +57,7 @@ impl Idleness {
         let counters = [
             &metrics.records_in,
             &metrics.failed_appends,
+            &metrics.replica_faults,
             &metrics.bytes_out,
             &metrics.replication_bytes_in,
             &metrics.replication_bytes_out,

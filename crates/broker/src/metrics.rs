@@ -29,6 +29,8 @@ counters! {
     isr_shrinks,
     /// Appends that were rejected or not acknowledged (`FailedProduceRequestsPerSec`).
     failed_appends,
+    /// Failed logs, failed reads and writes without room. They wake the scans that deal with them.
+    replica_faults,
     /// Bytes of segments that the log cleaner has read.
     cleaned_bytes,
     /// Bytes that the log cleaner has removed.

@@ -273,7 +273,9 @@ impl PartitionHandle {
 
     /// Records that the disk is full or demoted, to be reported. Returns whether this was known.
     pub(crate) fn lack_room(&self) -> bool {
-        self.shared.lacks_room.swap(true, Ordering::Relaxed)
+        let was_known = self.shared.lacks_room.swap(true, Ordering::Relaxed);
+        self.context.metrics.replica_faults.add(u64::from(!was_known));
+        was_known
     }
 
     /// Whether an append has failed because of a full disk since the last [`Self::take_lack_of_room`].

@@ -36,7 +36,7 @@ pub use lags::{LaggingReplica, ReplicaLags, catching_up};
 pub(crate) use maintenance::rest_before_scan;
 pub(crate) use offline::UnreportedReplica;
 use removed::RemovedLogs;
-pub(crate) use scan_pause::{pause_after_scan, rare_scan_pause};
+pub(crate) use scan_pause::{ScanPause, rare_scan_pause};
 
 /// One partition, by identity.
 type Key = (TopicId, PartitionId);

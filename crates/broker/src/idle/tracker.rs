@@ -5,9 +5,10 @@ use klamm_types::{Offset, Timestamp};
 /// How long a broker must have had no work.
 const IDLE_AFTER_MS: i64 = 8_000;
 /// How long [`Activity::Settling`] lasts, and for how many responses of the controller. Within that time each other
-/// broker has learned of it from a ping or from the controller, or has woken the cluster.
+/// broker has learned of it from a ping or from the controller, or has woken the cluster: the responses span more
+/// than the two intervals for which a heartbeat counts.
 const SETTLING_MS: i64 = 2_000;
-const SETTLING_RESPONSES: u32 = 3;
+const SETTLING_RESPONSES: u32 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) enum Activity {

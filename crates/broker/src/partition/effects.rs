@@ -101,11 +101,15 @@ impl PartitionHandle {
                         | Event::LogFailed
                 );
                 let isr_before = may_change_role.then(|| IsrBefore::of(&state.replica)).flatten();
+                let has_failed = matches!(event, Event::LogFailed);
                 state.replica.step(now, event, &mut effects);
                 queue.extend(effects.drain());
                 if may_change_role {
                     // Publish the role before any response is sent.
                     self.publish_role(state);
+                }
+                if has_failed {
+                    self.context.metrics.replica_faults.add(1);
                 }
                 if let Some(before) = isr_before {
                     before.log_change(&self.partition, &state.replica);

@@ -112,7 +112,7 @@ impl PartitionReader {
             Err(ReadError::OutOfRange { .. } | ReadError::Remote { .. }) if diverging.is_some() => {
                 self.bounds()
             }
-            outcome => outcome?,
+            outcome => outcome.inspect_err(|error| self.count_failed_read(error))?,
         };
         if diverging.is_some() {
             outcome.slice = None;
@@ -125,6 +125,12 @@ impl PartitionReader {
     pub fn count_bytes_out(&self, bytes: usize) {
         self.context.metrics.bytes_out.add(bytes as u64);
         self.traffic.bytes_out.add(bytes as u64);
+    }
+
+    pub(crate) fn count_failed_read(&self, error: &ReadError) {
+        if matches!(error, ReadError::Corrupt { .. } | ReadError::Damaged { .. } | ReadError::Storage(_)) {
+            self.context.metrics.replica_faults.add(1);
+        }
     }
 
     /// The end of the common history with a consumer that has `epoch` before `offset`, if the two diverge.

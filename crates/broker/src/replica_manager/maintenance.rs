@@ -9,7 +9,7 @@ use klamm_log::LogError;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Interval, MissedTickBehavior};
 
-use super::{ReplicaManager, pause_after_scan};
+use super::{ReplicaManager, ScanPause};
 use crate::storage::log_dirs::LogDirs;
 use crate::storage::moves;
 
@@ -37,6 +37,7 @@ impl ReplicaManager {
 
     async fn maintain_replicas(&self) {
         let mut ticks = ticks();
+        let mut pause = ScanPause::default();
         let mut known_offline = 0;
         loop {
             next_turn(self, &mut ticks).await;
@@ -58,7 +59,7 @@ impl ReplicaManager {
                 self.look_for_offline();
             }
             known_offline = offline;
-            pause_after_scan(self).await;
+            pause.wait(self).await;
         }
     }
 
@@ -124,6 +125,7 @@ async fn repeat_blocking(
     work: impl Fn(&LogDirs) -> Result<(), LogError> + Clone + Send + 'static,
 ) {
     let mut ticks = ticks();
+    let mut pause = ScanPause::default();
     loop {
         next_turn(manager, &mut ticks).await;
         let dirs = Arc::clone(&manager.dirs);
@@ -134,7 +136,7 @@ async fn repeat_blocking(
             Err(error) => tracing::error!(%error, "log maintenance panicked"),
         }
         if !manager.has_flush_limits.load(Ordering::Relaxed) {
-            pause_after_scan(manager).await;
+            pause.wait(manager).await;
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::ReplicaManager;
+use crate::metrics::Counter;
 
 /// A broker with up to so many replicas does not pause.
 const REPLICAS_WITHOUT_PAUSE: usize = 10_000;
@@ -11,12 +12,29 @@ const PAUSE_PER_REPLICA: Duration = Duration::from_micros(200);
 const PAUSE_MAX: Duration = Duration::from_secs(18);
 /// The pause after a scan whose result nobody waits for is so many times as long.
 const RARE_FACTOR: u32 = 6;
+/// How often a pause looks for faults.
+const STEP: Duration = Duration::from_secs(1);
 
-/// Called after a scan that would otherwise run every second. Returns at once unless the broker has many replicas.
-pub(crate) async fn pause_after_scan(manager: &ReplicaManager) {
-    let pause = pause_for(manager.hosted.read().len());
-    if !pause.is_zero() {
-        tokio::time::sleep(pause).await;
+/// The pauses of one scan that would otherwise run every second.
+#[derive(Default)]
+pub(crate) struct ScanPause {
+    /// The number of faults before the last scan.
+    known_faults: u64,
+}
+
+impl ScanPause {
+    /// Called after each scan. Returns at once unless the broker has many replicas, and early if one of them has a fault.
+    pub(crate) async fn wait(&mut self, manager: &ReplicaManager) {
+        let pause = pause_for(manager.hosted.read().len());
+        self.wait_at_most(pause, &manager.metrics().replica_faults).await;
+    }
+
+    async fn wait_at_most(&mut self, mut rest: Duration, faults: &Counter) {
+        while !rest.is_zero() && faults.get() == self.known_faults {
+            tokio::time::sleep(rest.min(STEP)).await;
+            rest = rest.saturating_sub(STEP);
+        }
+        self.known_faults = faults.get();
     }
 }
 
@@ -33,6 +51,24 @@ fn pause_for(replicas: usize) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_fault_during_a_scan_or_after_it_ends_one_pause() {
+        let faults = Counter::default();
+        let mut pause = ScanPause::default();
+        let start = tokio::time::Instant::now();
+        let fail_soon = async {
+            tokio::time::sleep(Duration::from_millis(2_500)).await;
+            faults.add(1);
+        };
+        tokio::join!(pause.wait_at_most(PAUSE_MAX, &faults), fail_soon);
+        assert_eq!(start.elapsed().as_secs(), 3);
+        faults.add(1);
+        pause.wait_at_most(PAUSE_MAX, &faults).await;
+        assert_eq!(start.elapsed().as_secs(), 3);
+        pause.wait_at_most(PAUSE_MAX, &faults).await;
+        assert_eq!(start.elapsed().as_secs(), 21);
+    }
 
     #[test]
     fn only_large_brokers_pause_and_never_for_long() {

@@ -26,7 +26,7 @@ use crate::alarms::{Alarm, AlarmCode};
 use crate::clock::Clock;
 use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
-use crate::replica_manager::{ReplicaManager, rest_before_scan};
+use crate::replica_manager::{ReplicaManager, ScanPause, rest_before_scan};
 use crate::supervision::essential;
 
 use peers::{PeerReplicas, ReplicaCalls};
@@ -150,6 +150,7 @@ impl Shared {
     }
 
     async fn run_repairs(self: Arc<Self>, dir: Arc<LogDir>) {
+        let mut pause = ScanPause::default();
         while self.tick().await && dir.check().is_ok() {
             self.failures.lock().retain(|(topic, partition), _| {
                 self.replicas.partition(*topic, *partition).is_ok_and(|replica| replica.log().needs_repair())
@@ -160,7 +161,7 @@ impl Shared {
                     tracing::error!(%error, "the repair of a log panicked");
                 }
             }
-            self.stop.run_until_cancelled(crate::replica_manager::pause_after_scan(&self.replicas)).await;
+            self.stop.run_until_cancelled(pause.wait(&self.replicas)).await;
         }
     }
 

@@ -46,7 +46,37 @@ impl IdleBrokers {
 
 #[cfg(test)]
 mod tests {
+    use klamm_metadata::{BrokerRegistration, DirectoryId, IncarnationId, MetadataDelta, MetadataRecord};
+    use klamm_types::BrokerEpoch;
+
     use super::*;
+
+    #[test]
+    fn a_fenced_broker_that_is_silent_keeps_the_cluster_busy() {
+        let mut delta = MetadataDelta::new(MetadataImage::empty());
+        for (id, fenced) in [(1, false), (2, true)] {
+            let registration = BrokerRegistration {
+                id: BrokerId(id),
+                epoch: BrokerEpoch(id.into()),
+                incarnation: IncarnationId([1; 16]),
+                directory: DirectoryId([1; 16]),
+                endpoints: Vec::new(),
+                rack: None,
+                features: Vec::new(),
+                fenced,
+                shutting_down: false,
+                cordoned: false,
+                heard_in: None,
+            };
+            delta.replay(&MetadataRecord::BrokerRegistered(registration)).unwrap();
+        }
+        let config = ControlConfig { silence_timeout_ms: None, ..ControlConfig::default() };
+        let mut idle = IdleBrokers::default();
+        for (broker, is_idle) in [(1, false), (2, true)] {
+            idle.on_heartbeat(BrokerId(broker), true, Timestamp(0));
+            assert_eq!(idle.is_cluster_idle(delta.image(), &config, Timestamp(0)), is_idle);
+        }
+    }
 
     #[test]
     fn a_cluster_is_idle_while_all_its_brokers_say_so() {

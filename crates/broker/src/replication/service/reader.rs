@@ -66,7 +66,7 @@ impl BatchReader {
         let batches = read.and_then(|slice| slice.map(|slice| self.fill(&slice)).transpose());
         // A leader does not truncate. If it still leads in this epoch, then it did during the read.
         partition.check_follower_fetch(fetch)?;
-        match batches {
+        match batches.inspect_err(|error| partition.count_failed_read(error)) {
             Ok(batches) => {
                 let batches = batches.filter(|batches| !batches.is_empty());
                 Ok(batches.map(|batches| (bounds, batches)))

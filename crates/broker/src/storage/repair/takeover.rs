@@ -110,6 +110,10 @@ pub(super) async fn run(shared: Arc<Shared>) {
         partitions.retain(|partition| {
             Takeover::of(partition).is_some() || Tiered(partition.log()).lacks_remote_epochs()
         });
+        if partitions.iter().any(|partition| Takeover::of(partition).is_some()) {
+            // Such a partition serves nobody, so its next attempt must not wait for the end of a rest.
+            shared.replicas.idleness.wake();
+        }
         let keys: BTreeSet<_> = partitions.iter().map(key).collect();
         shared.takeovers.retries.lock().retain(|key, _| keys.contains(key));
         for partition in partitions.into_iter().filter(|partition| shared.takeovers.try_begin(partition)) {
