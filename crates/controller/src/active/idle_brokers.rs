@@ -37,11 +37,27 @@ impl IdleBrokers {
         may_rest && self.are_idle(brokers, config.heartbeat_interval_ms, now)
     }
 
-    fn are_idle(&self, brokers: impl Iterator<Item = BrokerId>, interval_ms: u32, now: Timestamp) -> bool {
-        let is_recent = |at: &Timestamp| now.millis_since(*at) <= 2 * i64::from(interval_ms) + SLACK_MS;
-        let mut brokers = brokers.peekable();
-        brokers.peek().is_some() && brokers.all(|broker| self.0.get(&broker).is_some_and(is_recent))
+    /// The active brokers that have fallen silent while they were idle. Nobody reports them, so they may be gone although
+    /// they are not fenced yet.
+    pub(crate) fn silent(
+        &self,
+        image: &MetadataImage,
+        config: &ControlConfig,
+        now: Timestamp,
+    ) -> Vec<BrokerId> {
+        let late = self.0.iter().filter(|(_, at)| !is_recent(**at, config.heartbeat_interval_ms, now));
+        late.map(|(broker, _)| *broker).filter(|broker| image.cluster.is_active(*broker)).collect()
     }
+
+    fn are_idle(&self, brokers: impl Iterator<Item = BrokerId>, interval_ms: u32, now: Timestamp) -> bool {
+        let is_idle = |broker| self.0.get(&broker).is_some_and(|at| is_recent(*at, interval_ms, now));
+        let mut brokers = brokers.peekable();
+        brokers.peek().is_some() && brokers.all(is_idle)
+    }
+}
+
+fn is_recent(heartbeat: Timestamp, interval_ms: u32, now: Timestamp) -> bool {
+    now.millis_since(heartbeat) <= 2 * i64::from(interval_ms) + SLACK_MS
 }
 
 #[cfg(test)]
@@ -51,8 +67,8 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_fenced_broker_that_is_silent_keeps_the_cluster_busy() {
+    /// Broker 1 is active, and broker 2 is fenced.
+    fn two_brokers() -> MetadataImage {
         let mut delta = MetadataDelta::new(MetadataImage::empty());
         for (id, fenced) in [(1, false), (2, true)] {
             let registration = BrokerRegistration {
@@ -70,11 +86,29 @@ mod tests {
             };
             delta.replay(&MetadataRecord::BrokerRegistered(registration)).unwrap();
         }
+        delta.image().clone()
+    }
+
+    #[test]
+    fn only_an_active_broker_that_was_idle_counts_as_silent() {
+        let config = ControlConfig { heartbeat_interval_ms: 500, ..ControlConfig::default() };
+        let silent = |idle: &IdleBrokers, at| idle.silent(&two_brokers(), &config, Timestamp(at));
+        let mut idle = IdleBrokers::default();
+        idle.on_heartbeat(BrokerId(1), true, Timestamp(0));
+        idle.on_heartbeat(BrokerId(2), true, Timestamp(0));
+        assert_eq!(silent(&idle, 1_100), []);
+        assert_eq!(silent(&idle, 1_101), [BrokerId(1)]);
+        idle.on_heartbeat(BrokerId(1), false, Timestamp(1_200));
+        assert_eq!(silent(&idle, 9_000), []);
+    }
+
+    #[test]
+    fn a_fenced_broker_that_is_silent_keeps_the_cluster_busy() {
         let config = ControlConfig { silence_timeout_ms: None, ..ControlConfig::default() };
         let mut idle = IdleBrokers::default();
         for (broker, is_idle) in [(1, false), (2, true)] {
             idle.on_heartbeat(BrokerId(broker), true, Timestamp(0));
-            assert_eq!(idle.is_cluster_idle(delta.image(), &config, Timestamp(0)), is_idle);
+            assert_eq!(idle.is_cluster_idle(&two_brokers(), &config, Timestamp(0)), is_idle);
         }
     }
 
