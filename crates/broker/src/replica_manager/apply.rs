@@ -258,10 +258,11 @@ impl ReplicaManager {
         if log.topic_id() == Some(change.topic) {
             return Some(log);
         }
-        tracing::warn!(
-            %partition, found = ?log.topic_id(), expected = %change.topic,
-            "the log belongs to another topic with the same name"
-        );
+        let reason = match log.topic_id() {
+            Some(_) => "the log belongs to another topic with the same name",
+            None => "the log names no topic: its partition.metadata is missing or was never completed",
+        };
+        tracing::warn!(%partition, found = ?log.topic_id(), expected = %change.topic, "{reason}");
         if log.topic_id().is_none() && log.size_bytes() == 0 {
             self.delete_log(partition);
         } else {
