@@ -179,7 +179,9 @@ class Client:
         transaction = 0
         while not stopped.is_set():
             message = consumer.poll(0.02)
-            if message is not None and not message.error():
+            if message is not None and message.error():
+                report_consumer_error(message.error())
+            elif message is not None:
                 batch.append(message)
             if not batch or (message is not None and len(batch) < work["batch"]):
                 continue
@@ -273,6 +275,13 @@ def retried(step, *arguments):
         except KafkaException as exception:
             if not exception.args[0].retriable():
                 raise
+
+
+def report_consumer_error(error):
+    """Ends the program if librdkafka will never read its partitions: https://github.com/confluentinc/librdkafka/issues/5586."""
+    print(error, file=sys.stderr, flush=True)
+    if error.code() == KafkaError.NOT_COORDINATOR and "Failed to fetch committed offsets" in error.str():
+        os._exit(1)
 
 
 def rewind(consumer, batch):
