@@ -30,10 +30,14 @@ pub(super) struct EpochRun {
 
 impl EpochRun {
     /// Whether this is one flushed batch that contradicts the stored epochs. Then the batch is taken to be damaged,
-    /// since no checksum covers its epoch; reads reject it. The epochs below `flushed_end` are all stored, because neither
-    /// a checkpoint nor the flush after a roll uses the journal.
-    fn is_stray(&self, stored: Option<&LeaderEpochCache>, flushed_end: Offset) -> bool {
-        self.batches == 1 && self.end <= flushed_end && self.contradicts(stored)
+    /// since no checksum covers its epoch; reads reject it.
+    fn is_stray(&self, stored: Option<&LeaderEpochCache>, flush_point: Offset, listing: &Listing) -> bool {
+        // The flush after a roll stores the epochs. But a truncation removes them before it updates the segment list, so
+        // only a later epoch shows that they still cover this batch.
+        let latest = stored.and_then(LeaderEpochCache::latest);
+        let is_covered =
+            self.end <= listing.flushed_end && latest.is_some_and(|latest| latest.start_offset >= self.end);
+        self.batches == 1 && (self.end <= flush_point || is_covered) && self.contradicts(stored)
     }
 
     fn contradicts(&self, stored: Option<&LeaderEpochCache>) -> bool {
@@ -50,7 +54,7 @@ pub(super) struct Tail {
     pub(super) log_end: Offset,
     /// The leader epochs of the batches that were walked, in order.
     pub(super) epochs: Vec<EpochRun>,
-    /// The first batch below the flush point, or in a listed segment, that contradicts the stored leader epochs.
+    /// The first batch below the flush point that contradicts the stored leader epochs.
     pub(super) foreign_batch: Option<Offset>,
     /// Segments whose files may have unsynced bytes.
     pub(super) touched: Vec<Arc<Segment>>,
@@ -102,9 +106,8 @@ pub(super) fn pass(
     active_segment.set_max_timestamp(active.max_timestamp);
     let Walk { expected: log_end, mut epochs, touched, txns_lost_from, sparse_end, .. } = walk;
     let foreign = epochs.iter().find(|run| run.contradicts(stored_epochs.as_ref()));
-    let foreign_batch =
-        foreign.map(|run| run.entry.start_offset).filter(|start| *start < listing.flushed_end);
-    epochs.retain(|run| !run.is_stray(stored_epochs.as_ref(), listing.flushed_end));
+    let foreign_batch = foreign.map(|run| run.entry.start_offset).filter(|start| *start < flush_point);
+    epochs.retain(|run| !run.is_stray(stored_epochs.as_ref(), flush_point, listing));
     Ok(Tail {
         segments: kept,
         active,

@@ -314,6 +314,21 @@ fn crashes_with_a_journal_lose_and_resurrect_nothing() {
     search.enumerate("journaled", &journaled(), 2, &mut Tally::default());
 }
 
+/// The segment list still names the segment when the truncation has removed its epochs.
+#[test]
+fn a_crash_in_the_truncation_of_sealed_segments_keeps_the_epochs_of_single_batches() {
+    let append = Step::Append { records: 1, value_len: 300, producer: None, transactional: false };
+    let search =
+        Search { effort: Effort::SAMPLE, instant_one_in: 1, nested_one_in: 1_000, second_life_one_in: 1_000 };
+    // With one of these numbers, the single batch of the second epoch ends a segment.
+    for before in 1..8 {
+        let epoch = |batches| [vec![Step::StartEpoch { by: 1 }], vec![append; batches]].concat();
+        let mut steps = [epoch(before), epoch(1), epoch(2)].concat();
+        steps.extend([Step::Flush, Step::Truncate { batches: 3, inside: false }]);
+        search.enumerate("single batches", &steps, 1, &mut Tally::default());
+    }
+}
+
 /// At least 50,000 states.
 #[test]
 #[ignore = "takes minutes; `cargo test --profile ci -p klamm-log --test storage -- --ignored crash_enumeration_full`"]
