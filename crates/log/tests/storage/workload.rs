@@ -317,7 +317,10 @@ impl Run {
         self.promise.flushed_end = self.promise.log.end;
         // An epoch without a batch is not written to a file.
         let log = &self.promise.log;
-        let has_batch = |epoch: &&(i32, i64)| log.batches.iter().any(|batch| batch.epoch == epoch.0);
+        // The history before a restart of the log may have used the same number.
+        let has_batch = |epoch: &&(i32, i64)| {
+            log.batches.iter().any(|batch| batch.epoch == epoch.0 && batch.next > epoch.1)
+        };
         self.promise.durable_epochs = log.epochs.iter().filter(has_batch).copied().collect();
     }
 
