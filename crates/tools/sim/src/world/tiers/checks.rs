@@ -204,8 +204,10 @@ pub(in crate::world) fn check_reader(world: &World, id: BrokerId, partition: Par
         let remote = read_remote(world, partition, &pointer, &both);
         let mut differences = (local.committed.iter().filter(|write| !remote.committed.contains(write)))
             .chain(remote.committed.iter().filter(|write| !local.committed.contains(write)));
-        let is_alike = local.batches == remote.batches
-            && differences.all(|(offset, _)| has_two_outcomes(world, partition, log, *offset));
+        let is_alike = local == remote
+            || (world.scenario.has_unclean_elections()
+                && local.batches == remote.batches
+                && differences.all(|(offset, _)| has_two_outcomes(world, partition, log, *offset)));
         assert!(is_alike, "TIER-4: the store and {} differ in {both:?}", hosted.name());
     }
     check_epochs(world, partition, log, start..pointer.end);
@@ -223,8 +225,7 @@ fn has_two_outcomes(world: &World, partition: PartitionId, log: &Log, offset: Of
     let producer = batches.next().map(|batch| batch.producer_id());
     let marker =
         batches.find(|batch| batch.attributes().is_control() && Some(batch.producer_id()) == producer);
-    world.scenario.has_unclean_elections()
-        && marker.is_some_and(|marker| marker.leader_epoch() < uploader)
+    marker.is_some_and(|marker| marker.leader_epoch() < uploader)
         && log.leader_epochs().entries().iter().all(|entry| entry.epoch != uploader)
 }
 
