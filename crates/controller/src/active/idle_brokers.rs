@@ -37,8 +37,8 @@ impl IdleBrokers {
         may_rest && self.are_idle(brokers, config.heartbeat_interval_ms, now)
     }
 
-    /// The active brokers that have fallen silent while they were idle. Nobody reports them, so they may be gone although
-    /// they are not fenced yet.
+    /// The active brokers that were idle and whose heartbeats have stopped. Idle brokers do not report unresponsive
+    /// peers, so these may be down although they are not fenced yet.
     pub(crate) fn silent(
         &self,
         image: &MetadataImage,

@@ -111,7 +111,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             Takeover::of(partition).is_some() || Tiered(partition.log()).lacks_remote_epochs()
         });
         if partitions.iter().any(|partition| Takeover::of(partition).is_some()) {
-            // Such a partition serves nobody, so its next attempt must not wait for the end of a rest.
+            // The partition is unavailable until its takeover ends, and an idle broker would delay the retries.
             shared.replicas.idleness.wake();
         }
         let keys: BTreeSet<_> = partitions.iter().map(key).collect();
