@@ -44,6 +44,7 @@ use klamm_types::Offset;
 use parking_lot::Mutex;
 
 use crate::log::Log;
+use crate::producers::Replayed;
 use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
 use crate::segment::floor_segment;
@@ -145,6 +146,19 @@ impl LogReader {
         ranges.retain(|range| range.end > range.start.max(local_start));
         ranges.sort_unstable_by_key(|range| range.start);
         *damage = ranges;
+    }
+
+    /// Adds the damage that a replay has found to the known one. The log must not have been truncated since.
+    pub(crate) fn note_skipped(&self, replayed: &Replayed) {
+        let segments = self.segments();
+        for &DamagedRange { start, end } in &replayed.damage {
+            let at = floor_segment(&segments, start);
+            let end = end.min(segments.get(at + 1).map_or(self.log_end_offset(), |next| next.base_offset()));
+            if start < end && !self.is_damaged_in(start, end) {
+                self.set_damage_in(start, end, &[DamagedRange { start, end }]);
+                segments[at].condition.suspect();
+            }
+        }
     }
 
     /// Notes that the producer state was replayed from `from` on. It is incomplete if there is damage after that.

@@ -21,7 +21,7 @@ pub(crate) mod snapshot;
 mod verification;
 
 pub use entry::{BatchMetadata, ProducerEntry};
-pub(crate) use replay::{ReplayStart, rebuild_producers, replay_batch, replay_producers};
+pub(crate) use replay::{ReplayStart, Replayed, rebuild_producers, replay_batch, replay_producers};
 pub use verification::TransactionGuard;
 
 /// The batches from which the state of the log's producers can be rebuilt if everything else is lost.

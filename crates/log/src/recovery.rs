@@ -32,7 +32,7 @@ use crate::disk::log_dir::{LogDir, OffsetKind};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::LogError;
 use crate::log::{Log, ProducerLimits, RecoveredState};
-use crate::producers::{Producers, rebuild_producers};
+use crate::producers::{Producers, Replayed, rebuild_producers};
 use crate::read::offsets::{DamagedRange, Offsets};
 use crate::read::reader::LogReader;
 use crate::segment::scan::BatchScanner;
@@ -139,15 +139,16 @@ impl Log {
         let stray_snapshot =
             snapshots.iter().rev().find(|s| !tail.segments.iter().any(|t| t.base_offset() == **s));
         let stray_snapshot = stray_snapshot.copied();
+        let mut replays = Vec::new();
         if let Some(lost_from) = tail.txns_lost_from {
             // Aborted transactions must be found again from an earlier snapshot on; the rest of the producer state
             // stays.
             let older = snapshots.iter().copied().filter(|snapshot| *snapshot <= lost_from).collect();
-            rebuild_producers(&dir, &tail.segments, &mut producers, older, log_start)?;
+            replays.push(rebuild_producers(&dir, &tail.segments, &mut producers, older, log_start)?);
             let left = names::snapshots(&dir)?;
             snapshots.retain(|snapshot| left.contains(snapshot));
         }
-        let replayed_from = rebuild_producers(&dir, &tail.segments, &mut producers, snapshots, log_start)?;
+        replays.push(rebuild_producers(&dir, &tail.segments, &mut producers, snapshots, log_start)?);
         if epochs_changed {
             write_epochs(dir.fs(), &dir.file(LEADER_EPOCH_FILE), &epochs)?;
         }
@@ -175,7 +176,7 @@ impl Log {
         });
         *log.flush.segment_list.lock() = StoredList { content: None, is_expected: is_list_expected };
         Offsets::store(&log.offsets.sparse_end, tail.sparse_end);
-        finish_opening(&log, list, replayed_from, is_new)?;
+        finish_opening(&log, list, &replays, is_new)?;
         if !start.is_recorded_in(&listing.local_starts) {
             Tiered(&log).rewrite_local_start()?;
         }
@@ -204,7 +205,7 @@ fn sync_changes(dir: &PartitionDir, tail: &tail::Tail, names_changed: bool) -> R
     Ok(())
 }
 
-fn finish_opening(log: &Log, list: FoundList, replayed_from: Offset, is_new: bool) -> Result<(), LogError> {
+fn finish_opening(log: &Log, list: FoundList, replays: &[Replayed], is_new: bool) -> Result<(), LogError> {
     log.reset_cleaned_offset_past_end()?;
     let mut listed_end = Offset::ZERO;
     match list {
@@ -218,7 +219,10 @@ fn finish_opening(log: &Log, list: FoundList, replayed_from: Offset, is_new: boo
     }
     Repairer(log).learn_fingerprint()?;
     Freshness(log).compare_with_cleaner(listed_end);
-    log.note_replay(replayed_from);
+    for replayed in replays {
+        log.note_skipped(replayed);
+        log.note_replay(replayed.from);
+    }
     if is_new && log.log_end_offset() > log.log_start_offset() {
         log.flush()?;
     }

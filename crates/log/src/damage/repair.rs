@@ -224,11 +224,17 @@ impl Job<'_> {
             false => (&self.segments[..self.replaced.start], Repairer(self.log).snapshots_for(start)?),
         };
         let all = [before, written].concat();
-        let (aborted, from) =
+        let (aborted, replayed) =
             Repairer(self.log).replay_aborted(&all, snapshots, &mut Producers::new(usize::MAX))?;
-        if self.log.is_damaged_in(from, start) && !self.is_whole {
-            self.log.note_replay(from);
+        let writer = self.log.writer();
+        if self.log.truncations() != self.truncations {
+            return Err(CleaningError::Changed.into());
         }
+        self.log.note_skipped(&replayed);
+        if self.log.is_damaged_in(replayed.from, start) && !self.is_whole {
+            self.log.note_replay(replayed.from);
+        }
+        drop(writer);
         Ok(Repairer(self.log).distribute_txns(written, &aborted)?)
     }
 

@@ -11,7 +11,7 @@ use super::examine::or_none_if_unreadable;
 use crate::cleanup::compaction::CleaningError;
 use crate::disk::log_dir::OffsetKind;
 use crate::error::{LogError, ReadError, StorageError};
-use crate::producers::{Producers, ReplayStart, replay_producers};
+use crate::producers::{Producers, ReplayStart, Replayed, replay_producers};
 use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
 use crate::recovery::names::snapshots;
@@ -118,21 +118,20 @@ impl Repairer<'_> {
         Ok(usable)
     }
 
-    /// The transactions that are aborted in `segments` after the newest of `snapshots`. Also returns where the replay
-    /// began.
+    /// The transactions that are aborted in `segments` after the newest of `snapshots`.
     pub(super) fn replay_aborted(
         &self,
         segments: &[Arc<Segment>],
         snapshots: Vec<Offset>,
         producers: &mut Producers,
-    ) -> Result<(Vec<AbortedTxn>, Offset), LogError> {
+    ) -> Result<(Vec<AbortedTxn>, Replayed), LogError> {
         let mut aborted = Vec::new();
         let start = ReplayStart { snapshots, log_start: segments[0].base_offset() };
-        let from = replay_producers(&self.dir, segments, producers, start, |_, txn| {
+        let replayed = replay_producers(&self.dir, segments, producers, start, |_, txn| {
             aborted.push(txn);
             Ok(())
         })?;
-        Ok((aborted, from))
+        Ok((aborted, replayed))
     }
 
     /// Rebuilds the transaction index of `segment` from the batches.
@@ -142,10 +141,11 @@ impl Repairer<'_> {
         let at =
             segments.iter().position(|other| Arc::ptr_eq(other, segment)).ok_or(CleaningError::Changed)?;
         let snapshots = self.snapshots_for(segment.base_offset())?;
-        let (aborted, from) =
+        let (aborted, replayed) =
             self.replay_aborted(&segments[..=at], snapshots, &mut Producers::new(usize::MAX))?;
-        if self.is_damaged_in(from, segment.base_offset()) {
-            self.note_replay(from);
+        self.note_skipped(&replayed);
+        if !replayed.damage.is_empty() || self.is_damaged_in(replayed.from, segment.base_offset()) {
+            self.note_replay(replayed.from);
         }
         let _running = self.flush.exclude();
         Ok(self.distribute_txns(&segments[at..=at], &aborted)?)
@@ -186,9 +186,10 @@ impl Repairer<'_> {
         let first = floor_segment(&segments, incomplete_from);
         let snapshots = self.snapshots_for(segments[first].base_offset())?;
         let mut producers = writer.state.producers.cleared();
-        let (aborted, from) = self.replay_aborted(&segments, snapshots, &mut producers)?;
-        if self.is_damaged_in(from, incomplete_from) {
-            self.note_replay(from);
+        let (aborted, replayed) = self.replay_aborted(&segments, snapshots, &mut producers)?;
+        self.note_skipped(&replayed);
+        if self.is_damaged_in(replayed.from, self.log_end_offset()) {
+            self.note_replay(replayed.from);
             return Ok(());
         }
         self.distribute_txns(&segments[first..], &aborted)?;

@@ -219,6 +219,7 @@ fn replay_segment(
         if header.next_offset() > end {
             return Err(ExportError::InsideBatch { offset: end });
         }
+        scanner.verify_crc(&batch).map_err(|error| segment.read_error(error))?;
         if header.base_offset() >= from && header.has_producer_id() {
             let replayed = replay_batch(producers, &batch, file.as_ref());
             replayed.describe_with("read", || segment.log().path()).map_err(ReadError::from)?;

@@ -291,8 +291,9 @@ impl<'a> LogWriter<'a> {
         let log_start = self.log_start_offset();
         let snapshots = snapshots(&self.dir)?;
         let producers = &mut self.state.producers;
-        let replayed_from = rebuild_producers(&self.reader.dir, &segments, producers, snapshots, log_start)?;
-        self.note_replay(replayed_from);
+        let replayed = rebuild_producers(&self.reader.dir, &segments, producers, snapshots, log_start)?;
+        self.note_skipped(&replayed);
+        self.note_replay(replayed.from);
         self.state.producers.on_high_watermark(self.reader.high_watermark());
         self.state.active = ActiveSegment::load(&segments[segments.len() - 1], now)?;
         segments[segments.len() - 1].set_max_timestamp(self.state.active.max_timestamp);

@@ -177,6 +177,11 @@ fn lost_segments_are_found_at_every_start_and_raise_no_log_start() {
     }
 }
 
+fn remove_snapshots(fs: &MemoryFs) {
+    let snapshots = files(fs, DIR).into_iter().filter(|path| path.extension() == Some("snapshot".as_ref()));
+    snapshots.for_each(|path| fs.remove_file(&path).unwrap());
+}
+
 #[test]
 fn a_producer_whose_batches_are_hidden_by_damage_waits_for_the_repair() {
     let batch = |id, sequence, offset| {
@@ -187,9 +192,7 @@ fn a_producer_whose_batches_are_hidden_by_damage_waits_for_the_repair() {
     let sound = Replica::with_batches(&[batch(1, 0, 0), batch(1, 1, 1), batch(2, 0, 2)], &config(1024));
     let replica = sound.restarted(|fs| {
         fs.remove_file(&segments(fs)[1]).unwrap();
-        let snapshots =
-            files(fs, DIR).into_iter().filter(|path| path.extension() == Some("snapshot".as_ref()));
-        snapshots.for_each(|path| fs.remove_file(&path).unwrap());
+        remove_snapshots(fs);
     });
     let append = |id, sequence| {
         replica.log.append_as_leader(&batch(id, sequence, 0), LeaderEpoch(0), AppendOrigin::Client, NOW)
@@ -203,6 +206,32 @@ fn a_producer_whose_batches_are_hidden_by_damage_waits_for_the_repair() {
     replica.repair(&mut Peers::new([&sound])).unwrap();
     assert_eq!(append(1, 1).unwrap().first_offset, Offset(1), "the retry is a duplicate");
     assert_eq!(append(1, 2).unwrap().first_offset, Offset(5));
+}
+
+#[test]
+fn a_replay_believes_no_producer_field_of_a_damaged_batch() {
+    /// The bytes of a batch with the id, the epoch and the sequence of its producer.
+    const PRODUCER_FIELDS: std::ops::Range<usize> = 43..57;
+    let batch = |sequence: i32| {
+        let producer = Some(Writer { id: 1, epoch: 0, sequence, transactional: false });
+        let batch = DataBatch { records: 1, value_len: 300, timestamp: NOW.0, producer };
+        batch.build_at(sequence.into(), 0, &mut SplitMix64::new(1))
+    };
+    let batches: Vec<_> = (0..6).map(batch).collect();
+    let sound = Replica::with_batches(&batches, &config(1024));
+    sound.close();
+    for at in PRODUCER_FIELDS {
+        let replica = sound.restarted(|fs| {
+            let path = &segments(fs)[0];
+            let mut bytes = read_file(fs, path, 1024).unwrap();
+            bytes[batches[0].len() + at] ^= 8;
+            write_file(fs, path, &bytes).unwrap();
+            remove_snapshots(fs);
+        });
+        assert_eq!(replica.log.damage(), [DamagedRange { start: Offset(1), end: Offset(2) }], "byte {at}");
+        replica.repair(&mut Peers::new([&sound])).unwrap();
+        assert_eq!(replica.log.producers(), sound.log.producers(), "byte {at}");
+    }
 }
 
 #[test]
