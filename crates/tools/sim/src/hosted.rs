@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use klamm_log::{AppendError, AppendOrigin, Duplicate, FetchIsolation, Log, LogError, ProducerError};
-use klamm_record::Batches;
+use klamm_record::{BatchHeader, Batches};
 use klamm_replica::{
     Acks, AppendId, AppendRequest, BrokerStates, DiskHealth, Effect, Effects, Event, FetchBounds, FetchError,
     FetchGate, FetchId, FetchResponse, FetchedRecords, FollowerFetch, FollowerFetchId, IsrProposal,
@@ -340,8 +340,21 @@ impl Hosted {
 
     fn append_as_follower(&mut self, now: Timestamp, out: &mut Vec<Request>) {
         let records = std::mem::take(&mut self.arriving);
+        let start = self.log.log_start_offset();
+        let base = BatchHeader::parse(&records).expect("a log contains complete batches").base_offset();
+        // As in the broker, an empty log that starts within a batch gets all of it.
+        let is_within = base < start && start == self.log.log_end_offset();
+        if is_within && self.log.truncate_fully_and_start_at(base, now).is_err() {
+            return self.fail(now, out);
+        }
         match self.log.append_as_follower(&records, now) {
             Ok(info) => {
+                if is_within {
+                    self.log.advance_high_watermark(start);
+                    if self.log.advance_log_start(start).is_err() {
+                        return self.fail(now, out);
+                    }
+                }
                 let log_end_offset = info.last_offset.next();
                 self.feed(now, Event::AppendedAsFollower { log_end_offset }, out);
             }
@@ -497,7 +510,7 @@ fn describe(records: &[u8], from: Offset) -> (Offset, Vec<EpochEntry>) {
         let batch = batch.expect("a log contains complete batches");
         let header = batch.header();
         end = header.next_offset();
-        let (epoch, start_offset) = (header.leader_epoch(), header.base_offset());
+        let (epoch, start_offset) = (header.leader_epoch(), header.base_offset().max(from));
         if epochs.last().is_none_or(|last| last.epoch != epoch) {
             epochs.push(EpochEntry { epoch, start_offset });
         }
