@@ -510,7 +510,8 @@ fn describe(records: &[u8], from: Offset) -> (Offset, Vec<EpochEntry>) {
         let batch = batch.expect("a log contains complete batches");
         let header = batch.header();
         end = header.next_offset();
-        let (epoch, start_offset) = (header.leader_epoch(), header.base_offset().max(from));
+        let epoch = header.leader_epoch();
+        let start_offset = header.base_offset().max(from);
         if epochs.last().is_none_or(|last| last.epoch != epoch) {
             epochs.push(EpochEntry { epoch, start_offset });
         }
