@@ -88,13 +88,11 @@ impl Engine {
     }
 
     /// The directory of the engine.
-    #[must_use]
     pub fn path(&self) -> &Path {
         self.dir.path()
     }
 
     /// A command that talks to this engine.
-    #[must_use]
     pub fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
         command.env("DOCKER_HOST", socket(self.path()));

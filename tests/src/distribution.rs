@@ -15,19 +15,16 @@ impl Distribution {
     }
 
     /// How many times were added.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.times.len()
     }
 
     /// Whether none was added.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.times.is_empty()
     }
 
     /// The least time that at least this part (0 to 1) of all times does not exceed; zero if there is none.
-    #[must_use]
     pub fn quantile(&self, part: f64) -> Duration {
         let mut times = self.times.clone();
         times.sort_unstable();
@@ -36,7 +33,6 @@ impl Distribution {
     }
 
     /// The longest time.
-    #[must_use]
     pub fn max(&self) -> Duration {
         self.times.iter().max().copied().unwrap_or_default()
     }

@@ -74,7 +74,6 @@ impl Requests {
     }
 
     /// The requests since `earlier`.
-    #[must_use]
     pub fn since(&self, earlier: &Self) -> Versions {
         let mut versions = Versions::new();
         for ((request, version), count) in &self.0 {
@@ -153,7 +152,6 @@ pub enum RecordError {
 pub struct Record(BTreeMap<String, Versions>);
 
 impl Record {
-    #[must_use]
     pub fn path() -> PathBuf {
         workspace().join("tests/requests.txt")
     }

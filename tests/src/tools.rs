@@ -133,13 +133,11 @@ pub fn cxx() -> Result<PathBuf, ToolError> {
 }
 
 /// The workspace's root directory.
-#[must_use]
 pub fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests package lies below the workspace root")
 }
 
 /// The directory for installations: `tools` below the target directory (`CARGO_TARGET_DIR`, or `target`).
-#[must_use]
 pub fn directory() -> PathBuf {
     let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from);
     workspace().join(target).join("tools")

@@ -157,7 +157,6 @@ impl GroupCoordinator {
         self.topic.name()
     }
 
-    #[must_use]
     pub fn metrics(&self) -> &Arc<CoordinatorMetrics> {
         self.runtime.metrics()
     }

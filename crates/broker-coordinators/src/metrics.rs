@@ -50,7 +50,6 @@ impl CoordinatorMetrics {
         self.load_ms_last.store(millis, Ordering::Relaxed);
     }
 
-    #[must_use]
     pub fn counts(&self) -> CoordinatorCounts {
         CoordinatorCounts {
             appends: self.appends.get(),

@@ -122,7 +122,6 @@ impl<R> PendingReply<R> {
 impl<S: Shard> CoordinatorRuntime<S> {
     /// A coordinator whose shards start as `empty`, for the partitions in `replicas`. Its tasks run on the caller's
     /// runtime.
-    #[must_use]
     pub fn new(config: CoordinatorConfig, empty: S, replicas: Arc<ReplicaManager>, clock: Clock) -> Self {
         Self(Arc::new(Shared {
             loads: Arc::new(Semaphore::new(config.loads_max.max(1))),
@@ -139,7 +138,6 @@ impl<S: Shard> CoordinatorRuntime<S> {
         }))
     }
 
-    #[must_use]
     pub fn metrics(&self) -> &Arc<CoordinatorMetrics> {
         &self.0.metrics
     }

@@ -151,48 +151,40 @@ impl fmt::Debug for Broker {
 
 impl Broker {
     /// The newest image of the metadata.
-    #[must_use]
     pub fn metadata(&self) -> &Arc<MetadataCache> {
         &self.metadata
     }
 
     /// The client of the active controller.
-    #[must_use]
     pub fn controller(&self) -> &ControllerClient {
         &self.controller
     }
 
     /// The replicas of this broker.
-    #[must_use]
     pub fn replicas(&self) -> &Arc<ReplicaManager> {
         &self.replicas
     }
 
     /// The broker's registration and session with the controller.
-    #[must_use]
     pub fn lifecycle(&self) -> &BrokerLifecycle {
         &self.lifecycle
     }
 
     /// Whether a controller has responded within the session timeout. Otherwise only confirmed leaders serve.
-    #[must_use]
     pub fn is_in_session(&self) -> bool {
         self.clock.now() < self.lease.until()
     }
 
-    #[must_use]
     pub fn isolation(&self) -> watch::Receiver<Isolation> {
         self.isolation.clone()
     }
 
     /// `None` without an object store.
-    #[must_use]
     pub fn backup_status(&self) -> Option<BackupStatus> {
         self.backups.as_ref().map(|status| status.borrow().clone())
     }
 
     /// Whether the active controller has said that this node has no vote in the metadata quorum.
-    #[must_use]
     pub fn is_no_voter(&self) -> bool {
         self.is_no_voter.load(Ordering::Relaxed)
     }
@@ -202,7 +194,6 @@ impl Broker {
     }
 
     /// How many bytes of old records this broker has fetched for replicas that moves add.
-    #[must_use]
     pub fn move_copied_bytes(&self) -> u64 {
         self.move_throttle().copied_bytes()
     }
@@ -214,36 +205,30 @@ impl Broker {
 
     /// Whether the broker is fenced because a hung disk blocks the threads that serve clients. Their connections must
     /// then be closed from another runtime.
-    #[must_use]
     pub fn is_blocked(&self) -> watch::Receiver<bool> {
         self.is_blocked.clone()
     }
 
     /// The uploads and deletions in the object store; `None` if the broker has no store.
-    #[must_use]
     pub fn tier_service(&self) -> Option<&TierService> {
         self.tiering.as_deref()
     }
 
     /// Ids for idempotent producers.
-    #[must_use]
     pub fn producer_ids(&self) -> &Arc<ProducerIds> {
         &self.producer_ids
     }
 
     /// The service for the followers on other brokers.
-    #[must_use]
     pub fn replica_service(&self) -> &ReplicaService {
         &self.service
     }
 
     /// The gRPC route of [`replica_service`](Self::replica_service).
-    #[must_use]
     pub fn replica_routes(&self) -> tonic::service::Routes {
         tonic::service::Routes::new(self.service.server())
     }
 
-    #[must_use]
     pub fn clock(&self) -> Clock {
         self.clock
     }

@@ -14,7 +14,6 @@ pub struct Clock {
 
 impl Clock {
     /// A clock whose [`now`](Self::now) starts at zero.
-    #[must_use]
     pub fn start() -> Self {
         Self { origin: since_boot() }
     }
@@ -23,26 +22,22 @@ impl Clock {
     /// meaningless on other nodes and after a restart.
     ///
     /// Includes time during which the machine was suspended, so that a lease expires then as well.
-    #[must_use]
     pub fn now(&self) -> Timestamp {
         Timestamp(since_boot() - self.origin)
     }
 
     /// The instant `timeout` from now, on the clock of [`now`](Self::now).
-    #[must_use]
     pub fn after(&self, timeout: Duration) -> Timestamp {
         self.now().plus_millis(i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX))
     }
 
     /// The same instant for tokio's timers; now, if it has passed.
-    #[must_use]
     pub fn instant(&self, at: Timestamp) -> Instant {
         let left = at.millis_since(self.now());
         Instant::now() + Duration::from_millis(u64::try_from(left).unwrap_or(0).min(FAR_MS))
     }
 
     /// Milliseconds since 1970, as records carry them. May jump with the machine's clock.
-    #[must_use]
     pub fn wall(&self) -> Timestamp {
         #[expect(clippy::disallowed_methods, reason = "this is the place where the broker reads the clock")]
         let since_epoch = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);

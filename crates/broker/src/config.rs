@@ -41,7 +41,6 @@ pub struct BrokerConfig {
 
 impl BrokerConfig {
     /// Kafka's defaults for a broker that keeps its logs in `log_dirs`.
-    #[must_use]
     pub fn new(node_id: BrokerId, cluster_id: &str, log_dirs: Vec<PathBuf>) -> Self {
         Self {
             node_id,

@@ -40,7 +40,6 @@ struct Shared {
 
 impl Idleness {
     /// A busy broker, whose work shows in `metrics`.
-    #[must_use]
     pub fn new(metrics: Arc<BrokerMetrics>) -> Self {
         Self(Arc::new(Shared {
             metrics,

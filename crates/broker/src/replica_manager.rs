@@ -101,7 +101,6 @@ pub enum PartitionUnavailable {
 
 impl ReplicaManager {
     /// A manager of the logs in `dirs`, without replicas: they come with the first image.
-    #[must_use]
     pub fn new(config: BrokerConfig, dirs: Arc<LogDirs>, context: PartitionContext) -> Arc<Self> {
         Arc::new(Self {
             timers: PartitionTimers::new(context.clock),
@@ -161,7 +160,6 @@ impl ReplicaManager {
     }
 
     /// All replicas that are in service, in no order.
-    #[must_use]
     pub fn partitions(&self) -> Vec<PartitionHandle> {
         let hosted = self.hosted.read();
         let online = hosted.values().filter_map(|hosted| match hosted {
@@ -172,35 +170,29 @@ impl ReplicaManager {
     }
 
     /// The threads that compact the logs.
-    #[must_use]
     pub fn log_cleaner(&self) -> &LogCleaner {
         &self.cleaner
     }
 
     /// `None` if the broker has no object store.
-    #[must_use]
     pub fn tier(&self) -> Option<&Arc<Tier>> {
         self.tier.as_ref()
     }
 
-    #[must_use]
     pub fn log_dirs(&self) -> &Arc<LogDirs> {
         &self.dirs
     }
 
-    #[must_use]
     pub fn metrics(&self) -> &Arc<BrokerMetrics> {
         &self.context.metrics
     }
 
     /// The broker epoch that replicas are made for.
-    #[must_use]
     pub fn broker_epoch(&self) -> BrokerEpoch {
         BrokerEpoch(self.broker_epoch.load(Ordering::Acquire))
     }
 
     /// Counts the replicas by state.
-    #[must_use]
     pub fn gauges(&self) -> PartitionGauges {
         let hosted = self.hosted.read();
         let image = self.image();

@@ -37,18 +37,15 @@ impl Tier {
         Self { limits: ArcSwap::from_pointee(config.limits.clone()), config, remote }
     }
 
-    #[must_use]
     pub fn store(&self) -> &Store {
         &self.config.store
     }
 
-    #[must_use]
     pub fn remote(&self) -> &Remote {
         &self.remote
     }
 
     /// With the dynamic settings of the last image.
-    #[must_use]
     pub fn limits(&self) -> Arc<TierLimits> {
         self.limits.load_full()
     }

@@ -80,7 +80,6 @@ pub enum AdminCommand {
 }
 
 /// Runs a command on the process's stdout and stderr, and returns how it ended.
-#[must_use]
 pub fn run(command: AdminCommand) -> Exit {
     let mut stdout = io::BufWriter::new(io::stdout().lock());
     let mut exit = match command {

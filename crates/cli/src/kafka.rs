@@ -47,7 +47,6 @@ pub enum KafkaTool {
 
 impl KafkaTool {
     /// The tool of this name, with or without `.sh`.
-    #[must_use]
     pub fn of_program(name: &str) -> Option<Self> {
         Some(match name.strip_suffix(".sh").unwrap_or(name) {
             "kafka-topics" => Self::Topics,
@@ -62,7 +61,6 @@ impl KafkaTool {
     }
 
     /// Runs it with the arguments after the program's name.
-    #[must_use]
     pub fn run(self, arguments: &[OsString]) -> ExitCode {
         let mut stdout = io::BufWriter::new(io::stdout().lock());
         let ended = match self {

@@ -53,12 +53,10 @@ pub struct Admin {
 }
 
 impl Admin {
-    #[must_use]
     pub fn new(cluster: Cluster) -> Self {
         Self { cluster }
     }
 
-    #[must_use]
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }

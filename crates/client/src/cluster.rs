@@ -61,7 +61,6 @@ impl Cluster {
     }
 
     /// A cluster without metadata. It connects with the first request.
-    #[must_use]
     pub fn new(bootstrap: Vec<NodeAddress>, options: ClientOptions) -> Self {
         let shared = Shared {
             options,
@@ -87,19 +86,16 @@ impl Cluster {
         Self::new(self.candidates(), options)
     }
 
-    #[must_use]
     pub fn options(&self) -> &ClientOptions {
         &self.shared.options
     }
 
     /// The cluster id, once a broker has sent it.
-    #[must_use]
     pub fn cluster_id(&self) -> Option<String> {
         self.view().cluster_id.clone()
     }
 
     /// The brokers in the last metadata response, by ascending id.
-    #[must_use]
     pub fn brokers(&self) -> Vec<(BrokerId, NodeAddress)> {
         self.view().brokers.iter().map(|(id, endpoint)| (*id, endpoint.clone())).collect()
     }

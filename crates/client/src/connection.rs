@@ -106,26 +106,22 @@ impl Connection {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    #[must_use]
     pub fn endpoint(&self) -> &NodeAddress {
         &self.shared.endpoint
     }
 
     /// Whether the connection has ended. New requests then fail at once.
-    #[must_use]
     pub fn is_closed(&self) -> bool {
         self.shared.queue.is_closed()
     }
 
     /// The versions of `api` that both the client and the broker support, or `None` if there are none.
-    #[must_use]
     pub fn versions(&self, api: ApiKey) -> Option<VersionRange> {
         let at = self.shared.served.binary_search_by_key(&api, |(key, _)| *key).ok()?;
         self.shared.served.get(at).and_then(|(_, range)| range.intersect(api.versions()))
     }
 
     /// All APIs and versions that the broker supports, including versions unknown to this client.
-    #[must_use]
     pub fn served(&self) -> &[(ApiKey, VersionRange)] {
         &self.shared.served
     }

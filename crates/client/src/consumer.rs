@@ -153,7 +153,6 @@ pub struct Consumer {
 
 impl Consumer {
     /// A consumer without partitions. It has its own connections, since its fetches would delay other requests.
-    #[must_use]
     pub fn new(cluster: &Cluster, options: ConsumerOptions) -> Self {
         Self {
             cluster: cluster.apart(),
@@ -182,19 +181,16 @@ impl Consumer {
     }
 
     /// The next offset to read. `None` if the partition is not assigned, or its start offset is not known yet.
-    #[must_use]
     pub fn position(&self, at: &TopicPartition) -> Option<Offset> {
         self.partitions.get(at)?.next
     }
 
     /// The high watermark in the leader's last response.
-    #[must_use]
     pub fn high_watermark(&self, at: &TopicPartition) -> Option<Offset> {
         self.partitions.get(at)?.high_watermark
     }
 
     /// The log start offset in the leader's last response.
-    #[must_use]
     pub fn log_start(&self, at: &TopicPartition) -> Option<Offset> {
         self.partitions.get(at)?.log_start
     }

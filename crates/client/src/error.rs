@@ -34,18 +34,15 @@ impl ApiError {
     }
 
     /// The broker's message, or else the description of the code.
-    #[must_use]
     pub fn text(&self) -> &str {
         self.message.as_deref().unwrap_or_else(|| self.code.message())
     }
 
-    #[must_use]
     pub fn is_retryable(&self) -> bool {
         self.code.is_retriable()
     }
 
     /// Whether the broker has rejected a batch for its size or for a record in it, and may accept other records.
-    #[must_use]
     pub fn is_about_records(&self) -> bool {
         matches!(
             self.code,
@@ -130,7 +127,6 @@ fn cause(source: &io::Error) -> String {
 
 impl ClientError {
     /// Whether the same operation may succeed later.
-    #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Connect { .. }
@@ -150,7 +146,6 @@ impl ClientError {
     }
 
     /// Whether no broker could be reached, or none responded.
-    #[must_use]
     pub fn is_unreachable(&self) -> bool {
         matches!(
             self,
@@ -160,7 +155,6 @@ impl ClientError {
 
     /// Whether the user lacks the permission for a request, or the broker does not serve it. A command can then
     /// continue without details that are optional.
-    #[must_use]
     pub fn is_denied(&self) -> bool {
         use ErrorCode::{ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed};
         match self {
@@ -175,7 +169,6 @@ impl ClientError {
     }
 
     /// Whether a broker was reached, but TLS failed, for example because one side rejected the other's certificate.
-    #[must_use]
     pub fn is_tls_failure(&self) -> bool {
         match self {
             Self::Connect { source, .. } | Self::Disconnected { source, .. } => {

@@ -96,7 +96,6 @@ impl std::fmt::Debug for GroupConsumer {
 
 impl GroupConsumer {
     /// Creates a member. It joins the group with the first [`poll`](Self::poll).
-    #[must_use]
     pub fn new(cluster: &Cluster, options: ConsumerOptions, subscription: Subscription) -> Self {
         let now = Instant::now();
         let impatient =
@@ -119,7 +118,6 @@ impl GroupConsumer {
         }
     }
 
-    #[must_use]
     pub fn assignment(&self) -> &BTreeSet<TopicPartition> {
         &self.owned
     }
@@ -133,7 +131,6 @@ impl GroupConsumer {
     }
 
     /// Why the coordinator cannot be reached at the moment.
-    #[must_use]
     pub fn coordinator_stall(&self) -> Option<&Stall> {
         self.stall.as_ref()
     }

@@ -2,7 +2,6 @@
 
 /// The partition for a key: the key's `MurmurHash2` (32 bits, seed 0x9747b28c) without the sign bit, modulo
 /// `partitions`.
-#[must_use]
 pub fn partition_of_key(key: &[u8], partitions: usize) -> usize {
     (murmur2(key) & 0x7fff_ffff) as usize % partitions.max(1)
 }

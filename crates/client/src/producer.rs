@@ -133,14 +133,12 @@ pub enum ProduceError {
 
 impl ProduceError {
     /// Whether the record was certainly not written.
-    #[must_use]
     pub fn is_definite(&self) -> bool {
         matches!(self, Self::Rejected { .. } | Self::Build { .. })
     }
 
     /// Whether a new attempt to send the record may succeed. The record may then be written twice, unless the error
     /// [is definite](Self::is_definite).
-    #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Rejected { error, .. } => error.is_retryable(),
@@ -182,7 +180,6 @@ struct Shared {
 
 impl Producer {
     /// Creates a producer. It connects with the first record.
-    #[must_use]
     pub fn new(cluster: Cluster, mut options: ProducerOptions) -> Self {
         options.in_flight_max = options.in_flight_max.clamp(1, IN_FLIGHT_MAX);
         options.buffer_bytes = options.buffer_bytes.clamp(1, BUFFER_BYTES_MAX);
@@ -217,7 +214,6 @@ impl Producer {
 
 impl OwnedRecord {
     /// A record with a value, but without a key or headers.
-    #[must_use]
     pub fn of_value(timestamp: Timestamp, value: Bytes) -> Self {
         Self { timestamp, key: None, value: Some(value), headers: Vec::new() }
     }

@@ -50,7 +50,6 @@ pub struct Leader {
 
 impl TopicView {
     /// Converts a topic of a Metadata response. Does not check its error code.
-    #[must_use]
     pub fn from_wire(topic: &MetadataResponseTopic) -> Self {
         let mut partitions: Vec<_> = topic.partitions.iter().map(PartitionView::from_wire).collect();
         partitions.sort_unstable_by_key(|partition| partition.partition);
@@ -62,7 +61,6 @@ impl TopicView {
         }
     }
 
-    #[must_use]
     pub fn partition(&self, partition: PartitionId) -> Option<&PartitionView> {
         let at = self.partitions.binary_search_by_key(&partition, |known| known.partition).ok()?;
         self.partitions.get(at)

@@ -44,7 +44,6 @@ pub struct Finding {
 
 impl Finding {
     /// A finding about no particular node.
-    #[must_use]
     pub fn new(code: &str, what: String, command: impl Into<String>) -> Self {
         Self {
             code: code.to_owned(),
@@ -59,7 +58,6 @@ impl Finding {
     }
 
     /// A finding that `what` could not be seen, so that nothing can be called healthy.
-    #[must_use]
     pub fn unseen(what: &str, reason: String) -> Self {
         let finding = Self::new("unseen", format!("{what} could not be seen"), "klamm cluster health");
         Self { evidence: vec![reason], ..finding }
@@ -76,7 +74,6 @@ impl Finding {
 
 impl Facts {
     /// All findings, each cause before those that it may have brought about.
-    #[must_use]
     pub fn findings(&self) -> Vec<Finding> {
         let mut findings = causes::find(self);
         effects::attach(self, &mut findings);

@@ -52,7 +52,6 @@ fn number(resolved: &Resolved) -> Option<i64> {
 }
 
 /// A group's setting as it was set, or the brokers' default for all groups.
-#[must_use]
 pub fn resolve_group(
     setting: &'static Setting,
     own: &dyn DynamicValues,
@@ -72,7 +71,6 @@ pub fn resolve_group(
 
 /// The effective value of a group's setting for its coordinator, clamped to the broker's current limits. `None` if
 /// there is no such setting, or it is `null`.
-#[must_use]
 pub fn effective_group_value(name: &str, own: &dyn DynamicValues, layers: BrokerLayers<'_>) -> Option<Value> {
     let setting = Table::Group.find(name)?;
     let value = setting.parse(&resolve_group(setting, own, layers).value?).ok()?;

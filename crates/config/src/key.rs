@@ -18,7 +18,6 @@ impl<T> Key<T> {
     }
 
     /// The name of the setting, as users write it.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         self.name
     }

@@ -13,7 +13,6 @@ pub enum OffsetReset {
 
 impl OffsetReset {
     /// Reads `latest`, `earliest` or `by_duration:PnDTnHnMn.nS`.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         match text {
             "latest" => Some(Self::Latest),

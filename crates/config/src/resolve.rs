@@ -96,7 +96,6 @@ pub struct BrokerLayers<'a> {
 impl BrokerLayers<'_> {
     /// A broker's setting, as in `DescribeConfigs`: the value under exactly this name, even if a setting in another
     /// unit takes effect instead (`log.retention.ms` is `null` if only `log.retention.hours` is set).
-    #[must_use]
     pub fn resolve(&self, setting: &'static Setting) -> Resolved {
         let found = self.found(setting, synonyms_of(setting));
         let own = found.iter().find(|(candidate, _)| candidate.name == setting.name);
@@ -141,7 +140,6 @@ impl BrokerLayers<'_> {
 /// A topic's setting: the topic's own value, else the brokers' under the setting's synonyms, else the default.
 ///
 /// A value that does not pass the check of the setting is ignored: it cannot have been accepted by this version.
-#[must_use]
 pub fn resolve_topic(
     setting: &'static Setting,
     own: &dyn DynamicValues,
@@ -163,7 +161,6 @@ pub fn resolve_topic(
 }
 
 /// A setting of a group or of a subscription to clients' metrics: its own value, else the default.
-#[must_use]
 pub fn resolve_own(setting: &'static Setting, own: &dyn DynamicValues) -> Resolved {
     let default = setting.default.map(|text| {
         let candidate =
@@ -198,7 +195,6 @@ pub struct TopicConfig {
 
 impl TopicConfig {
     /// The settings of a topic with the values `own`, on these brokers.
-    #[must_use]
     pub fn resolve(own: &dyn DynamicValues, brokers: BrokerLayers<'_>) -> Self {
         let resolved = Table::Topic.settings().iter().filter(|setting| !setting.internal);
         let values = resolved.filter_map(|s| Some((s.name, resolve_topic(s, own, brokers).value?)));
@@ -211,7 +207,6 @@ impl TopicConfig {
     }
 
     /// The value of one setting. `None` if there is no such setting.
-    #[must_use]
     pub fn get(&self, name: &str) -> Option<Value> {
         let at = self.values.binary_search_by_key(&name, |(name, _)| name).ok()?;
         let (name, text) = self.values.get(at)?;

@@ -70,7 +70,6 @@ pub struct Notice {
 
 impl Notice {
     /// Why `name` has no effect.
-    #[must_use]
     pub fn new(name: &str, reason: &'static str) -> Self {
         Self { name: name.to_owned(), reason: Cow::Borrowed(reason) }
     }
@@ -133,33 +132,28 @@ impl ServerSettings {
         self.hidden.insert(name.to_owned());
     }
 
-    #[must_use]
     pub fn is_hidden(&self, name: &str) -> bool {
         self.hidden.contains(name)
     }
 
     /// The names of settings that must be given and are not.
-    #[must_use]
     pub fn missing(&self) -> Vec<&'static str> {
         let missing = |setting: &&Setting| setting.required && !self.given.contains_key(setting.name);
         Table::Server.settings().iter().filter(missing).map(|setting| setting.name).collect()
     }
 
     /// The text that was given for a setting by just its own name.
-    #[must_use]
     pub fn given<T>(&self, key: Key<T>) -> Option<&str> {
         self.given_by_name(key.name())
     }
 
     /// Like [`given`](Self::given), for a name that comes from a table or a user.
-    #[must_use]
     pub fn given_by_name(&self, name: &str) -> Option<&str> {
         self.given.get(name).map(String::as_str)
     }
 
     /// The value of a setting for one listener only, and for one SASL mechanism there if one is given. `None` if it was not
     /// set so; then the setting without `listener.name` may count.
-    #[must_use]
     pub fn of_listener<T: FromValue>(
         &self,
         listener: &str,
@@ -185,13 +179,11 @@ impl ServerSettings {
     }
 
     /// The value: what was given, by its own name or a synonym, else the default.
-    #[must_use]
     pub fn get<T: FromValue>(&self, key: Key<T>) -> T {
         T::from_value(self.value(key.name())).expect("the type of a key is generated from its row")
     }
 
     /// A number that is never negative: what is below zero counts as zero.
-    #[must_use]
     pub fn unsigned(&self, key: Key<i64>) -> u64 {
         u64::try_from(self.get(key)).unwrap_or(0)
     }

@@ -109,7 +109,6 @@ pub struct Setting {
 
 impl Setting {
     /// Whether its value must not be shown.
-    #[must_use]
     pub fn is_sensitive(&self) -> bool {
         self.kind == Kind::Password
     }
@@ -121,13 +120,11 @@ impl Setting {
     }
 
     /// A value in Kafka's notation, regardless of its case and spaces. An invalid value is returned unchanged.
-    #[must_use]
     pub fn canonical(&self, text: &str) -> String {
         self.parse(text).map_or_else(|_| text.to_owned(), |value| value.text())
     }
 
     /// The default as a value. `None` if it is `null`.
-    #[must_use]
     pub fn default_value(&self) -> Option<Value> {
         self.default.and_then(|text| Value::read(self.kind, text))
     }
@@ -161,7 +158,6 @@ impl Setting {
     }
 
     /// The valid values, as the end of a sentence "must be ...".
-    #[must_use]
     pub fn allowed_text(&self) -> String {
         match &self.allowed {
             Allowed::Any => match self.kind {

@@ -57,19 +57,16 @@ impl Table {
     }
 
     /// All of its settings, in the order of their names.
-    #[must_use]
     pub fn settings(self) -> &'static [Setting] {
         &self.listing().settings
     }
 
-    #[must_use]
     pub fn find(self, name: &str) -> Option<&'static Setting> {
         let listing = self.listing();
         listing.by_name.get(name).and_then(|at| listing.settings.get(*at))
     }
 
     /// The known name that looks most like `name`: at most a third of it differs. `None` if none does.
-    #[must_use]
     pub fn nearest(self, name: &str) -> Option<&'static str> {
         self.nearest_with_edits(name).map(|(_, name)| name)
     }

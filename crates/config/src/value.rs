@@ -55,7 +55,6 @@ impl Value {
     }
 
     /// The value as Kafka writes it: `true`, `60000`, `0.5`, `delete,compact`.
-    #[must_use]
     pub fn text(&self) -> String {
         match self {
             Self::Boolean(value) => value.to_string(),
@@ -67,13 +66,11 @@ impl Value {
     }
 
     /// The number, if it is an integer.
-    #[must_use]
     pub fn as_i64(&self) -> Option<i64> {
         if let Self::Integer(number) = self { Some(*number) } else { None }
     }
 
     /// The number, if it is one. Integers above 2^53 are rounded.
-    #[must_use]
     pub fn as_f64(&self) -> Option<f64> {
         match self {
             Self::Double(number) => Some(*number),
@@ -87,7 +84,6 @@ impl Value {
     }
 
     /// The text, or the items of the list; empty for numbers.
-    #[must_use]
     pub fn texts(&self) -> Vec<&str> {
         match self {
             Self::Text(text) => vec![text],

@@ -47,7 +47,6 @@ pub struct ConsoleOptions {
 
 impl ConsoleOptions {
     /// For people on this machine, who may do everything.
-    #[must_use]
     pub fn open(bootstrap: Vec<NodeAddress>, listen: SocketAddr) -> Self {
         Self {
             bootstrap,
@@ -119,7 +118,6 @@ impl Console {
     }
 
     /// Where it listens.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }

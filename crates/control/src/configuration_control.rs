@@ -154,7 +154,6 @@ pub struct ConfigurationControl<'a> {
 
 impl<'a> ConfigurationControl<'a> {
     /// Decisions on the image of `control`, with the settings that `schema` defines.
-    #[must_use]
     pub fn new(control: ReplicationControl<'a>, schema: &'a dyn ConfigSchema) -> Self {
         Self { control, schema }
     }

@@ -94,7 +94,6 @@ pub struct FeatureControl<'a> {
 
 impl<'a> FeatureControl<'a> {
     /// Decisions on `image`, which must be the newest one. `config` lists the features that this binary supports.
-    #[must_use]
     pub fn new(image: &'a MetadataImage, config: &'a ControlConfig) -> Self {
         Self { image, config }
     }

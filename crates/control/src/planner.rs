@@ -79,7 +79,6 @@ impl Planner {
     }
 
     /// Whether `broker` has reported the sizes of all its partitions.
-    #[must_use]
     pub fn knows_load_of(&self, broker: BrokerId) -> bool {
         self.loads.disk(broker).is_some()
     }
@@ -118,7 +117,6 @@ impl Planner {
     }
 
     /// Everything that the steps from now on would do, if no load changed.
-    #[must_use]
     pub fn forecast(&self, control: ReplicationControl<'_>, now: Timestamp) -> Forecast {
         let situation = Situation::new(control, self, now);
         let mut draft = Draft::new(control.image);
@@ -223,7 +221,6 @@ fn unregister_if_stopped(draft: &mut Draft, situation: &Situation<'_>, broker: B
 }
 
 /// The name of a reason in the manual and in logs.
-#[must_use]
 pub fn reason_name(planned: &Move) -> &'static str {
     match planned.reason {
         None => "operator",
@@ -238,7 +235,6 @@ pub fn reason_name(planned: &Move) -> &'static str {
 }
 
 /// Whether the metadata can store wishes and marks.
-#[must_use]
 pub fn is_available(image: &MetadataImage) -> bool {
     image.features.level(METADATA_VERSION) >= PLANNER_LEVEL
 }

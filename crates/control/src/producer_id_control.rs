@@ -49,7 +49,6 @@ pub struct ProducerIdControl<'a> {
 
 impl<'a> ProducerIdControl<'a> {
     /// Decisions on `image`, which must be the newest one.
-    #[must_use]
     pub fn new(image: &'a MetadataImage) -> Self {
         Self { image }
     }

@@ -72,7 +72,6 @@ pub struct RestoreControl<'a> {
 
 impl<'a> RestoreControl<'a> {
     /// Decisions on `image`, which must be the newest one. Their records are appended at `next_offset`.
-    #[must_use]
     pub fn new(image: &'a MetadataImage, next_offset: Offset) -> Self {
         Self { image, next_offset }
     }

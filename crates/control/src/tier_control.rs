@@ -79,7 +79,6 @@ pub struct TierControl<'a> {
 }
 
 impl<'a> TierControl<'a> {
-    #[must_use]
     pub const fn new(image: &'a MetadataImage) -> Self {
         Self { image }
     }

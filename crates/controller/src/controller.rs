@@ -135,19 +135,16 @@ impl Controller {
     }
 
     /// The gRPC services of this controller, for the controller listener.
-    #[must_use]
     pub fn routes(&self) -> Routes {
         self.routes.clone()
     }
 
     /// The current status, and its changes.
-    #[must_use]
     pub fn status(&self) -> watch::Receiver<ControllerStatus> {
         self.status.clone()
     }
 
     /// The metrics of this controller, and of the cluster.
-    #[must_use]
     pub fn metrics(&self) -> ControllerMetrics {
         self.metrics.clone()
     }

@@ -79,7 +79,6 @@ impl fmt::Debug for ControllerMetrics {
 
 impl ControllerMetrics {
     /// The elections so far.
-    #[must_use]
     pub fn elections(&self) -> Elections {
         let counted = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let ElectionCounter { all, from_eligible, unclean, .. } = self.elections.as_ref();
@@ -87,7 +86,6 @@ impl ControllerMetrics {
     }
 
     /// The cluster according to the metadata committed here.
-    #[must_use]
     pub fn gauges(&self) -> ClusterGauges {
         // Cloning is cheap, and releases the lock before counting so that commits are not blocked.
         let image = self.committed.borrow().clone();

@@ -80,7 +80,6 @@ pub fn recovered_image(lost: &MetadataImage) -> Result<MetadataImage, klamm_cont
 }
 
 /// The first image of `quorum`, for a cluster that is [rebuilt from `backup`](RestoreControl::found_from_backup).
-#[must_use]
 pub fn restored_image(
     backup: &MetadataImage,
     quorum: QuorumId,

@@ -32,12 +32,10 @@ impl<K: Ord + Clone> Timers<K> {
         }
     }
 
-    #[must_use]
     pub fn deadline(&self, key: &K) -> Option<Timestamp> {
         self.by_key.get(key).copied()
     }
 
-    #[must_use]
     pub fn next(&self) -> Option<Timestamp> {
         self.by_time.keys().next().map(|(at, _)| *at)
     }

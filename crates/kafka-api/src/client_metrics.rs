@@ -53,7 +53,6 @@ impl fmt::Debug for ClientMetrics {
 
 impl ClientMetrics {
     /// `None` if the node does not collect the metrics of clients.
-    #[must_use]
     pub fn new(settings: &ServerSettings) -> Option<Arc<Self>> {
         if settings.get(keys::KLAMM_CLIENT_METRICS_EXPORT) == "none" {
             return None;
@@ -69,7 +68,6 @@ impl ClientMetrics {
     }
 
     /// All series, in version 0.0.4 of Prometheus' text format. This may take long, so it belongs on a blocking thread.
-    #[must_use]
     pub fn page(&self) -> String {
         let snapshot = self.instances.lock().snapshot(self.now_ms());
         page::write(&snapshot)

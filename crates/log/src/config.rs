@@ -277,7 +277,6 @@ impl LogConfig {
 
     /// Like [`from_broker_properties`](Self::from_broker_properties), for properties that are already in force:
     /// invalid ones are left out, as in [`from_overrides`](Self::from_overrides).
-    #[must_use]
     pub fn from_kept_broker_properties(properties: &BTreeMap<String, String>) -> (Self, Vec<ConfigError>) {
         let (mut config, mut errors) = (Self::default(), Vec::new());
         for def in definitions() {
@@ -304,7 +303,6 @@ impl LogConfig {
 
     /// After how many milliseconds a segment is sealed: in a compacted topic no later than its records have to be looked
     /// at, as the active segment is not compacted.
-    #[must_use]
     pub fn segment_ms_max(&self) -> i64 {
         match self.cleanup_policy.compact {
             true => self.segment_ms.min(self.max_compaction_lag_ms),
@@ -315,7 +313,6 @@ impl LogConfig {
     /// The codec and level for stored batches; `None` keeps the producer's compression.
     ///
     /// An invalid level, which is possible since the fields are public, means the codec's default.
-    #[must_use]
     pub fn compression(&self) -> Option<Compression> {
         let codec = self.compression_type?;
         let level = match codec {

@@ -109,13 +109,11 @@ impl LogReader {
     }
 
     /// Whether [`Log::examine_suspects`](crate::Log::examine_suspects) has work.
-    #[must_use]
     pub fn has_suspects(&self) -> bool {
         self.segments.read().iter().any(|segment| segment.condition.is_suspect())
     }
 
     /// Whether [`Log::repair`](crate::Log::repair) has work.
-    #[must_use]
     pub fn needs_repair(&self) -> bool {
         !self.damage.read().is_empty()
             || self.incomplete_from.lock().is_some()
@@ -123,7 +121,6 @@ impl LogReader {
     }
 
     /// Whether the leader epochs were rebuilt since the last call. A copy of them is wrong then.
-    #[must_use]
     pub fn take_rebuilt_epochs(&self) -> bool {
         self.has_rebuilt_epochs.swap(false, Ordering::AcqRel)
     }

@@ -25,7 +25,6 @@ pub struct StorageError {
 impl StorageError {
     /// Whether something ran out: room on the disk, open files, memory. Nothing is broken; the operation may succeed
     /// once there is some again.
-    #[must_use]
     pub fn is_full(&self) -> bool {
         let shortages = [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOMEM];
         let kind = matches!(self.source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
@@ -169,7 +168,6 @@ pub enum ProducerError {
 
 impl ProducerError {
     /// Whether batches before the rejected one are missing, so that it will be accepted after them.
-    #[must_use]
     pub fn is_gap(&self) -> bool {
         match *self {
             Self::OutOfOrderSequence { sequence, expected, .. } => comes_after(sequence, expected),

@@ -54,7 +54,6 @@ impl Log {
     }
 
     /// Waits at most `timeout` until the flushed end offset reaches `end`. Returns whether it has.
-    #[must_use]
     pub fn wait_flushed(&self, end: Offset, timeout: Duration) -> bool {
         let waiting =
             |_: &mut Unflushed| self.flushed_end_offset() < end && self.dir.log_dir().check().is_ok();
@@ -63,7 +62,6 @@ impl Log {
     }
 
     /// Whether the topic's `flush.messages` or `flush.ms` requires a flush now.
-    #[must_use]
     pub fn is_flush_due(&self, now: Timestamp) -> bool {
         let (flushed, end) = (self.flushed_end_offset(), self.log_end_offset());
         let config = self.config();

@@ -197,7 +197,6 @@ impl Log {
     }
 
     /// The state of each producer, by id.
-    #[must_use]
     pub fn producers(&self) -> Vec<(ProducerId, ProducerEntry)> {
         self.writer().state.producers.entries()
     }
@@ -211,7 +210,6 @@ impl Log {
     }
 
     /// The read-only part of the log, which can be shared.
-    #[must_use]
     pub fn reader(&self) -> &Arc<LogReader> {
         &self.reader
     }

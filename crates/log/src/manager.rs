@@ -72,7 +72,6 @@ pub struct ManagerOptions {
 
 impl ManagerOptions {
     /// Kafka's defaults, for a node that keeps its logs in `dirs`.
-    #[must_use]
     pub fn new(dirs: Vec<PathBuf>, node_id: BrokerId, cluster_id: &str) -> Self {
         Self {
             dirs,
@@ -169,31 +168,26 @@ pub enum ManagerError {
 }
 
 impl LogManager {
-    #[must_use]
     pub fn get(&self, partition: &TopicPartition) -> Option<Arc<Log>> {
         self.logs.read().get(partition).cloned()
     }
 
     /// All logs, by partition.
-    #[must_use]
     pub fn logs(&self) -> Vec<Arc<Log>> {
         self.logs.read().values().cloned().collect()
     }
 
     /// The number of logs.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.dirs.iter().map(|managed| managed.log_count.load(Ordering::Relaxed)).sum()
     }
 
     /// The queue for flushes of `log`.
-    #[must_use]
     pub fn flush_queue(&self, log: &Log) -> Option<&FlushQueue> {
         self.managed(log.log_dir()).map(|dir| dir.flusher.queue())
     }
 
     /// The directories that the manager started with, each with the failure that took it out of service, if any.
-    #[must_use]
     pub fn directories(&self) -> Vec<(&Arc<LogDir>, Result<(), DirOffline>)> {
         self.dirs.iter().map(|managed| (&managed.dir, managed.dir.check())).collect()
     }
@@ -382,7 +376,6 @@ impl LogManager {
     }
 
     /// How many files are open.
-    #[must_use]
     pub fn open_files(&self) -> usize {
         self.files.open_files()
     }
@@ -401,7 +394,6 @@ impl LogManager {
     }
 
     /// The identity of a directory.
-    #[must_use]
     pub fn properties(&self, dir: &Arc<LogDir>) -> Option<&MetaProperties> {
         self.managed(dir).map(|managed| &managed.properties)
     }

@@ -46,25 +46,21 @@ pub struct LogSlice {
 
 impl LogSlice {
     /// The open file. It stays readable even if the segment is deleted.
-    #[must_use]
     pub fn file(&self) -> &Arc<dyn LogFile> {
         &self.file
     }
 
     /// The start of the bytes in the file.
-    #[must_use]
     pub fn position(&self) -> u64 {
         self.position
     }
 
     /// How many bytes there are.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
     /// Whether there are none.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -180,7 +176,6 @@ impl LogReader {
     }
 
     /// Whether a read at `offset` reads and checks its batches, and so may wait for the disk.
-    #[must_use]
     pub fn is_checked_at(&self, offset: Offset) -> bool {
         let active_base = self.segments.read().last().map_or(offset, |active| active.base_offset());
         offset < active_base.max(self.recovery_point())

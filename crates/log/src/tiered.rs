@@ -66,13 +66,11 @@ impl Deref for Tiered<'_> {
 impl Offsets {
     /// The first offset on the local disk. It is above the log start only if the records in between are in the object
     /// store.
-    #[must_use]
     pub fn local_start_offset(&self) -> Offset {
         self.trimmed_end().max(self.log_start_offset())
     }
 
     /// The offsets that are only in the object store; `None` if there are none.
-    #[must_use]
     pub fn remote_offsets(&self) -> Option<Range<Offset>> {
         Some(self.log_start_offset()..self.trimmed_end()).filter(|offsets| !offsets.is_empty())
     }

@@ -81,7 +81,6 @@ pub enum RecordError {
 }
 
 /// Encodes the records of one entry.
-#[must_use]
 pub fn encode_batch(records: &[MetadataRecord]) -> Bytes {
     to_batch(records).encode_to_vec().into()
 }
@@ -96,7 +95,6 @@ pub fn decode_batch(bytes: Bytes) -> Result<Vec<MetadataRecord>, RecordError> {
 }
 
 /// The message of one entry, for a sender that wraps it in another message.
-#[must_use]
 pub fn to_batch(records: &[MetadataRecord]) -> pb::RecordBatch {
     pb::RecordBatch { records: records.iter().map(to_envelope).collect() }
 }
@@ -287,7 +285,6 @@ fn from_broker(message: pb::BrokerRegistered) -> Result<BrokerRegistration, Reco
 }
 
 /// An endpoint as records and registration requests carry it.
-#[must_use]
 pub fn endpoint_to_pb(endpoint: &Endpoint) -> pb::Endpoint {
     let security_protocol = match endpoint.security_protocol {
         SecurityProtocol::Plaintext => pb::SecurityProtocol::Plaintext,
@@ -320,7 +317,6 @@ pub fn endpoint_from_pb(message: pb::Endpoint) -> Result<Endpoint, RecordError> 
 }
 
 /// A feature range as records and registration requests carry it.
-#[must_use]
 pub fn feature_to_pb(range: &FeatureRange) -> pb::FeatureRange {
     pb::FeatureRange {
         name: range.name.clone(),
@@ -519,7 +515,6 @@ fn from_config_changed(message: pb::ConfigChanged) -> Result<MetadataRecord, Rec
 }
 
 /// A recovery state as records and proposals carry it.
-#[must_use]
 pub fn recovery_to_pb(recovery: LeaderRecovery) -> pb::LeaderRecovery {
     match recovery {
         LeaderRecovery::Recovered => pb::LeaderRecovery::Recovered,

@@ -120,7 +120,6 @@ pub struct MetadataDelta {
 
 impl MetadataDelta {
     /// A step from `base` that changes nothing yet.
-    #[must_use]
     pub fn new(base: MetadataImage) -> Self {
         Self {
             image: base.clone(),
@@ -138,7 +137,6 @@ impl MetadataDelta {
     }
 
     /// The step from `base` to an image that was not reached by replaying on top of it: one from a snapshot.
-    #[must_use]
     pub fn between(base: MetadataImage, image: MetadataImage) -> Self {
         let mut delta = Self::new(base);
         delta.skips_records = true;
@@ -342,19 +340,16 @@ impl MetadataDelta {
     }
 
     /// The image that the step started from.
-    #[must_use]
     pub fn base(&self) -> &MetadataImage {
         &self.base
     }
 
     /// The current image, with the provenance of the base.
-    #[must_use]
     pub fn image(&self) -> &MetadataImage {
         &self.image
     }
 
     /// Ends the step; `provenance` is the last entry that it includes.
-    #[must_use]
     pub fn apply(mut self, provenance: MetadataProvenance) -> MetadataImage {
         self.image.provenance = provenance;
         self.image
@@ -402,13 +397,11 @@ impl MetadataDelta {
     }
 
     /// Whether the step leads to a snapshot or a restored image. Then no record says that a missing replica was deleted.
-    #[must_use]
     pub fn skips_records(&self) -> bool {
         self.skips_records
     }
 
     /// Whether producer ids were allocated.
-    #[must_use]
     pub fn producer_ids_changed(&self) -> bool {
         self.producer_ids
     }

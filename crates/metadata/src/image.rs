@@ -72,7 +72,6 @@ pub struct MetadataImage {
 
 impl MetadataImage {
     /// The view of an empty log.
-    #[must_use]
     pub fn empty() -> Self {
         Self::default()
     }

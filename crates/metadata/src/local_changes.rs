@@ -45,7 +45,6 @@ pub struct ReplicaChange {
 impl ReplicaChange {
     /// Whether a new leader epoch has begun. If not, the replica keeps its role, possibly with another ISR. A replica
     /// that was removed and added again within one step also gets a new epoch.
-    #[must_use]
     pub fn is_new_leader_epoch(&self) -> bool {
         self.old.as_ref().is_none_or(|old| old.leader_epoch != self.new.leader_epoch)
     }
@@ -53,7 +52,6 @@ impl ReplicaChange {
 
 impl MetadataDelta {
     /// The changes for `broker`.
-    #[must_use]
     pub fn local_changes(&self, broker: BrokerId) -> LocalReplicaChanges {
         let mut changes = LocalReplicaChanges::default();
         for topic in self.deleted_topics() {
@@ -75,7 +73,6 @@ impl MetadataDelta {
 
 impl LocalReplicaChanges {
     /// Whether there is nothing to do.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.deletes.is_empty() && self.leaders.is_empty() && self.followers.is_empty()
     }

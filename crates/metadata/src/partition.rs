@@ -126,7 +126,6 @@ pub enum PartitionError {
 
 impl PartitionRegistration {
     /// A new partition whose ISR is `isr`, led by its first member.
-    #[must_use]
     pub fn new(replicas: Vec<BrokerId>, isr: Vec<BrokerId>) -> Self {
         Self {
             leader: isr.first().copied(),
@@ -146,44 +145,37 @@ impl PartitionRegistration {
     }
 
     /// The preferred leader: the first replica.
-    #[must_use]
     pub fn preferred_leader(&self) -> Option<BrokerId> {
         self.replicas.first().copied()
     }
 
     /// Whether replicas are being added or removed.
-    #[must_use]
     pub fn is_reassigning(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
     /// Whether the partition has no leader and no replica known to be complete (KIP-966).
-    #[must_use]
     pub fn is_lost(&self) -> bool {
         self.leader.is_none() && self.isr.is_empty() && self.elr.is_empty()
     }
 
     /// Whether brokers report their logs of the partition, so that the controller can choose its leader.
-    #[must_use]
     pub fn needs_log_reports(&self) -> bool {
         self.is_lost() || (self.isr.is_empty() && !self.unverified_elr.is_empty())
     }
 
     /// Whether the partition has had no leader since its metadata was restored. Only a restore sets the epoch of an
     /// unclean election without electing a leader.
-    #[must_use]
     pub fn is_restored_without_leader(&self) -> bool {
         self.is_lost() && self.last_unclean_epoch == Some(self.leader_epoch)
     }
 
     /// The replicas once the reassignment under way is complete, in order.
-    #[must_use]
     pub fn target_replicas(&self) -> Vec<BrokerId> {
         self.replicas.iter().copied().filter(|r| !self.removing.contains(r)).collect()
     }
 
     /// The configured minimum, limited to the number of replicas and at least one.
-    #[must_use]
     pub fn effective_min_isr(&self, configured: usize) -> usize {
         configured.min(self.replicas.len()).max(1)
     }

@@ -24,19 +24,16 @@ const CHUNK_ENTRIES_MAX: usize = 128;
 
 impl<K, V> PersistentMap<K, V> {
     /// An empty map.
-    #[must_use]
     pub fn new() -> Self {
         Self { root: Arc::default(), len: 0 }
     }
 
     /// The number of entries.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
     /// Whether there is no entry.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -57,7 +54,6 @@ impl<K, V> PersistentMap<K, V> {
     }
 
     /// Whether the two maps are one and the same copy: then they are equal, without a look at the entries.
-    #[must_use]
     pub fn is_same_copy(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.root, &other.root)
     }
@@ -65,7 +61,6 @@ impl<K, V> PersistentMap<K, V> {
 
 impl<K: Ord, V> PersistentMap<K, V> {
     /// The value under `key`.
-    #[must_use]
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -74,7 +69,6 @@ impl<K: Ord, V> PersistentMap<K, V> {
     }
 
     /// The entry for `key`, with the stored key.
-    #[must_use]
     pub fn get_key_value<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
     where
         K: Borrow<Q>,
@@ -85,7 +79,6 @@ impl<K: Ord, V> PersistentMap<K, V> {
     }
 
     /// Whether there is an entry under `key`.
-    #[must_use]
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,

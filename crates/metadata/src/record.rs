@@ -101,7 +101,6 @@ pub struct BrokerChanged {
 
 impl BrokerChanged {
     /// A change of this registration that changes nothing yet.
-    #[must_use]
     pub fn of(registration: &BrokerRegistration) -> Self {
         Self {
             broker: registration.id,
@@ -163,7 +162,6 @@ pub struct PartitionChanged {
 
 impl PartitionChanged {
     /// The change from `old` to `new`: the fields that differ, and the new epochs.
-    #[must_use]
     pub fn between(
         topic: TopicId,
         partition: PartitionId,
@@ -193,7 +191,6 @@ impl PartitionChanged {
     }
 
     /// The registration that follows `old`; the inverse of [`between`](Self::between).
-    #[must_use]
     pub fn merge_into(&self, old: &PartitionRegistration) -> PartitionRegistration {
         let merged = |new: &Option<Vec<BrokerId>>, old: &Vec<BrokerId>| new.as_ref().unwrap_or(old).clone();
         PartitionRegistration {
@@ -240,7 +237,6 @@ pub enum ConfigResource {
 
 impl ConfigResource {
     /// Whether older nodes cannot read it: those that know only levels below [`SECURITY_LEVEL`](crate::SECURITY_LEVEL).
-    #[must_use]
     pub const fn is_about_security(&self) -> bool {
         matches!(self, Self::User(_) | Self::Acls(_) | Self::Quota(_) | Self::DelegationToken(_))
     }

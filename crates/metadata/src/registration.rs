@@ -71,7 +71,6 @@ pub struct FeatureRange {
 
 impl FeatureRange {
     /// Whether a cluster at `level` can use the binary. Level 0, "off", is always supported.
-    #[must_use]
     pub fn supports(&self, level: u16) -> bool {
         level == 0 || (self.level_min..=self.level_max).contains(&level)
     }
@@ -112,18 +111,15 @@ pub struct BrokerRegistration {
 
 impl BrokerRegistration {
     /// Whether the broker may be elected and may join an ISR.
-    #[must_use]
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.shutting_down
     }
 
-    #[must_use]
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         self.endpoints.iter().find(|endpoint| endpoint.listener == listener)
     }
 
     /// The supported range of `feature`; `None` if the binary does not support it.
-    #[must_use]
     pub fn feature(&self, feature: &str) -> Option<&FeatureRange> {
         self.features.iter().find(|range| range.name == feature)
     }

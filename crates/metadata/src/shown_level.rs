@@ -13,7 +13,6 @@ const METADATA_SHIFT: i16 = 26;
 const SHARED_LEVEL: i16 = 7;
 
 /// Converts a level to the one that clients see.
-#[must_use]
 pub fn shown_level(feature: &str, level: u16) -> i16 {
     let level = i16::try_from(level).unwrap_or(i16::MAX);
     let is_shifted = feature == METADATA_VERSION && level > 0;
@@ -23,7 +22,6 @@ pub fn shown_level(feature: &str, level: u16) -> i16 {
 
 /// Converts a level from a request. `None` if the feature has no such level, for example if it is one of Kafka's
 /// levels of `metadata.version` that is older than any of ours.
-#[must_use]
 pub fn meant_level(feature: &str, level: i16) -> Option<u16> {
     let shift =
         METADATA_SHIFT - i16::from(level >= shown_level(METADATA_VERSION, SHARED_LEVEL.unsigned_abs()));

@@ -112,7 +112,6 @@ pub struct SnapshotWriter<'a> {
 
 impl<'a> SnapshotWriter<'a> {
     /// A writer of `image`.
-    #[must_use]
     pub fn new(image: &'a MetadataImage) -> Self {
         Self { image }
     }
@@ -150,7 +149,6 @@ pub struct SnapshotReader {
 
 impl SnapshotReader {
     /// A reader that expects a header.
-    #[must_use]
     pub fn new() -> Self {
         Self { delta: MetadataDelta::new(MetadataImage::empty()), header: None, records: 0, complete: false }
     }

@@ -84,7 +84,6 @@ pub enum NodeError {
 
 impl NodeError {
     /// Whether the settings must change.
-    #[must_use]
     pub fn is_configuration(&self) -> bool {
         matches!(
             self,

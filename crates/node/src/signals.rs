@@ -20,7 +20,6 @@ pub enum StopReason {
 
 impl StopReason {
     /// The name in the log.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Interrupt => "SIGINT",

@@ -33,7 +33,6 @@ pub struct StoredIdentity {
 }
 
 /// 16 random bytes in the form of Kafka's ids; none begins with a dash, which command lines would take for an option.
-#[must_use]
 pub fn random_cluster_id() -> String {
     loop {
         let id = klamm_types::TopicId(*Uuid::new_v4().as_bytes()).to_string();
@@ -127,7 +126,6 @@ pub(crate) fn keep_quorum(fs: &dyn LogFs, config: &NodeConfig, quorum_id: Quorum
 }
 
 /// The directory of the controller's log, separate from the partitions.
-#[must_use]
 pub fn controller_dir(config: &NodeConfig) -> PathBuf {
     let dir = &config.metadata_dir;
     if config.log_dirs.contains(dir) { dir.join(METADATA_DIR) } else { dir.clone() }

@@ -34,19 +34,16 @@ impl<'a> RecordBatch<'a> {
     }
 
     /// The decoded header.
-    #[must_use]
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
     /// The bytes of this batch, header included, and of no other.
-    #[must_use]
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
     /// The bytes after the header: the records, compressed by the codec of the attributes.
-    #[must_use]
     pub fn payload(&self) -> &'a [u8] {
         self.bytes.get(HEADER_LEN..).unwrap_or_default()
     }
@@ -79,13 +76,11 @@ pub struct Batches<'a> {
 
 impl<'a> Batches<'a> {
     /// Walks `bytes` from the start.
-    #[must_use]
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, position: 0, failed: false }
     }
 
     /// How many bytes the batches returned so far take: where the next one starts, or the broken one.
-    #[must_use]
     pub fn position(&self) -> usize {
         self.position
     }

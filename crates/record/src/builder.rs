@@ -25,7 +25,6 @@ pub struct NewRecord<'a> {
 
 impl<'a> NewRecord<'a> {
     /// A record without headers.
-    #[must_use]
     pub fn new(timestamp: Timestamp, key: Option<&'a [u8]>, value: Option<&'a [u8]>) -> Self {
         Self { timestamp, key, value, headers: &[] }
     }
@@ -90,7 +89,6 @@ pub struct BatchBuilder {
 
 impl BatchBuilder {
     /// An empty batch from offset 0, as a producer without idempotence would start it.
-    #[must_use]
     pub fn new(compression: Compression) -> Self {
         Self {
             compression,
@@ -155,19 +153,16 @@ impl BatchBuilder {
     }
 
     /// How many records have been appended.
-    #[must_use]
     pub fn record_count(&self) -> i32 {
         self.record_count
     }
 
     /// The batch's size in bytes so far, header included, uncompressed.
-    #[must_use]
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
 
     /// The [`size`](Self::size) after appending `record` at the next offset; saturates.
-    #[must_use]
     pub fn size_with(&self, record: &NewRecord<'_>) -> usize {
         let timestamp_delta = record.timestamp.millis_since(self.first_timestamp(record.timestamp));
         let headers = headers_size(record.headers);

@@ -50,7 +50,6 @@ impl Codec {
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
     /// The codec's name in configurations.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -63,7 +62,6 @@ impl Codec {
 
     /// The minimum, default and maximum level, as for Kafka's `compression.<codec>.level`; `None` for a codec without
     /// levels. For gzip, -1 means the library's default, and 0 is not allowed.
-    #[must_use]
     pub fn levels(self) -> Option<(i32, i32, i32)> {
         match self {
             Self::None | Self::Snappy => None,
@@ -102,13 +100,11 @@ impl Compression {
         }
     }
 
-    #[must_use]
     pub fn codec(self) -> Codec {
         self.codec
     }
 
     /// The level; 0 for a codec without levels.
-    #[must_use]
     pub fn level(self) -> i32 {
         self.level
     }

@@ -254,7 +254,6 @@ impl RecordCopy<'_> {
 /// `of_producer` also the producer and its sequences. Otherwise it has no producer and is not transactional.
 ///
 /// It is uncompressed, with base timestamp -1 and the max timestamp of the original.
-#[must_use]
 pub fn empty_batch(batch: &RecordBatch<'_>, of_producer: bool) -> [u8; HEADER_LEN] {
     let header = batch.bytes();
     let mut bytes: [u8; HEADER_LEN] = std::array::from_fn(|i| header.get(i).copied().unwrap_or_default());

@@ -75,7 +75,6 @@ impl Attributes {
     }
 
     /// Whether timestamps are from the producer or the broker.
-    #[must_use]
     pub fn timestamp_type(self) -> TimestampType {
         if self.0 & Self::LOG_APPEND_TIME == 0 {
             TimestampType::CreateTime
@@ -85,19 +84,16 @@ impl Attributes {
     }
 
     /// Whether the batch belongs to a transaction (KIP-98), which a control batch of the same producer ends.
-    #[must_use]
     pub fn is_transactional(self) -> bool {
         self.0 & Self::TRANSACTIONAL != 0
     }
 
     /// Whether the batch carries marks for the broker and the clients' libraries instead of data.
-    #[must_use]
     pub fn is_control(self) -> bool {
         self.0 & Self::CONTROL != 0
     }
 
     /// Whether the base timestamp is the time until which the cleaner must keep tombstones and markers (KIP-534).
-    #[must_use]
     pub fn has_delete_horizon(self) -> bool {
         self.0 & Self::DELETE_HORIZON != 0
     }
@@ -170,85 +166,71 @@ impl BatchHeader {
     }
 
     /// Length in bytes of the whole batch, the [`LOG_OVERHEAD`] included; at least [`HEADER_LEN`].
-    #[must_use]
     pub fn size(&self) -> usize {
         LOG_OVERHEAD + self.length as usize
     }
 
     /// The offset of the first record the batch was written with. Compaction may have removed that record.
-    #[must_use]
     pub fn base_offset(&self) -> Offset {
         self.base_offset
     }
 
     /// The offset of the last record the batch was written with. Compaction may have removed that record.
-    #[must_use]
     pub fn last_offset(&self) -> Offset {
         Offset(self.base_offset.0 + i64::from(self.last_offset_delta))
     }
 
     /// The offset that follows the batch.
-    #[must_use]
     pub fn next_offset(&self) -> Offset {
         Offset(self.last_offset().0 + 1)
     }
 
     /// The distance from base offset to last offset; at least 0.
-    #[must_use]
     pub fn last_offset_delta(&self) -> i32 {
         self.last_offset_delta
     }
 
     /// The epoch of the leader that appended the batch; -1 as a producer sends it.
-    #[must_use]
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
 
     /// The stored CRC-32C; see [`RecordBatch::verify_crc`](crate::RecordBatch::verify_crc).
-    #[must_use]
     pub fn crc(&self) -> u32 {
         self.crc
     }
 
     /// The attribute bits.
-    #[must_use]
     pub fn attributes(&self) -> Attributes {
         self.attributes
     }
 
     /// The base of the records' timestamp deltas; the delete horizon if that attribute bit is set.
-    #[must_use]
     pub fn base_timestamp(&self) -> Timestamp {
         self.base_timestamp
     }
 
     /// The largest timestamp of the records, as the writer claims.
-    #[must_use]
     pub fn max_timestamp(&self) -> Timestamp {
         self.max_timestamp
     }
 
     /// The producer id, or -1 if the producer is not idempotent.
-    #[must_use]
     pub fn producer_id(&self) -> ProducerId {
         self.producer_id
     }
 
     /// The producer epoch, or -1 if the producer is not idempotent.
-    #[must_use]
     pub fn producer_epoch(&self) -> ProducerEpoch {
         self.producer_epoch
     }
 
     /// The sequence number of the first record; -1 for none, as in control batches.
-    #[must_use]
     pub fn base_sequence(&self) -> i32 {
         self.base_sequence
     }
 
     /// The sequence number of the last record, or -1 if the batch has none. After 2^31 - 1 comes 0.
-    #[must_use]
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {
             return -1;
@@ -258,13 +240,11 @@ impl BatchHeader {
     }
 
     /// How many records the batch claims to hold. Unchecked: may be negative, or more than the payload has.
-    #[must_use]
     pub fn record_count(&self) -> i32 {
         self.record_count
     }
 
     /// Whether an idempotent producer wrote the batch.
-    #[must_use]
     pub fn has_producer_id(&self) -> bool {
         self.producer_id.0 >= 0
     }

@@ -25,13 +25,11 @@ pub struct Record<'a> {
 
 impl<'a> Record<'a> {
     /// The record's headers in order; keys may repeat. Decoded on demand.
-    #[must_use]
     pub fn headers(&self) -> Headers<'a> {
         Headers { left: self.header_count, bytes: self.headers }
     }
 
     /// How many headers the record has.
-    #[must_use]
     pub fn header_count(&self) -> u32 {
         self.header_count
     }

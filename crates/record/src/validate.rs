@@ -152,7 +152,6 @@ pub enum ValidationError {
 
 impl ValidationError {
     /// The Kafka error code for the producer.
-    #[must_use]
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::Batch(error) => error_code_of(error),
@@ -172,7 +171,6 @@ impl ValidationError {
     }
 
     /// The index of the invalid record, if the error is in a record.
-    #[must_use]
     pub fn record_index(&self) -> Option<u32> {
         match self {
             Self::Batch(BatchError::Record { index, .. })
@@ -184,7 +182,6 @@ impl ValidationError {
     }
 
     /// The positions of all records that are known to be at fault.
-    #[must_use]
     pub fn record_indexes(&self) -> Vec<u32> {
         match self {
             Self::KeyRequired { indexes } => indexes.to_vec(),

@@ -47,7 +47,6 @@ impl RegistryOptions {
     pub const TOPIC: &'static str = "_schemas";
 
     /// Without TLS and logins, for a cluster that has neither.
-    #[must_use]
     pub fn open(bootstrap: Vec<NodeAddress>) -> Self {
         let security = ClientSecurity::default();
         Self { bootstrap, security, topic: Self::TOPIC.to_owned(), tls: None, users: None, audit: None }
@@ -93,7 +92,6 @@ impl RegistryServer {
         Ok(server)
     }
 
-    #[must_use]
     pub fn monitor(&self) -> Monitor {
         self.monitor.clone()
     }

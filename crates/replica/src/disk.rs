@@ -74,26 +74,22 @@ pub struct DiskHealth {
 }
 
 impl DiskHealth {
-    #[must_use]
     pub fn is_hung(self) -> bool {
         self.symptom == Some(DiskSymptom::Hung)
     }
 
-    #[must_use]
     pub fn is_demoted(self) -> bool {
         self.demoted_for.is_some()
     }
 
     /// Whether a replica on this disk should leave an in-sync set of this size. Below the `minimum` producers would be
     /// rejected instead of delayed, so only a dead disk goes that far.
-    #[must_use]
     pub fn should_leave(self, in_sync: usize, minimum: usize) -> bool {
         self.is_demoted() && in_sync > if self.is_dead { 1 } else { minimum }
     }
 
     /// Whether a follower on this disk must not catch up with an in-sync set of this size, which it has left. It may
     /// if the set is too small without it.
-    #[must_use]
     pub fn should_stay_out(self, in_sync: usize, minimum: usize) -> bool {
         self.is_demoted() && (self.is_hung() || in_sync >= minimum)
     }
@@ -116,7 +112,6 @@ pub struct DiskMonitor {
 }
 
 impl DiskMonitor {
-    #[must_use]
     pub fn new(hang_timeout_ms: u32) -> Self {
         Self {
             interval_ms: (u64::from(hang_timeout_ms) / HANG).max(1),
@@ -132,7 +127,6 @@ impl DiskMonitor {
     }
 
     /// The time between two samples.
-    #[must_use]
     pub fn interval_ms(&self) -> u64 {
         self.interval_ms
     }
@@ -158,13 +152,11 @@ impl DiskMonitor {
     }
 
     /// Whether the caller should write and sync a small file, unless it is still doing so.
-    #[must_use]
     pub fn wants_probe(&self) -> bool {
         self.oldest_call >= DOUBT || (self.demoted_for.is_some() && self.now.is_multiple_of(PROBE))
     }
 
     /// Whether the caller should ask the other brokers for their latencies.
-    #[must_use]
     pub fn wants_comparison(&self) -> bool {
         match self.demoted_for {
             None => self.symptom().is_some(),
@@ -195,7 +187,6 @@ impl DiskMonitor {
 
     /// How long a sync takes: the median, or as long as the disk has been standing still. A demoted disk is no
     /// standard for others, so it has the highest value.
-    #[must_use]
     pub fn latency_micros(&self) -> u64 {
         if self.demoted_for.is_some() { u64::MAX } else { self.measured_micros() }
     }
@@ -206,12 +197,10 @@ impl DiskMonitor {
     }
 
     /// For how long a demoted disk must work before it returns.
-    #[must_use]
     pub fn probation_ms(&self) -> u64 {
         (PROBATION << self.relapses) * self.interval_ms
     }
 
-    #[must_use]
     pub fn health(&self) -> DiskHealth {
         DiskHealth { symptom: self.symptom(), demoted_for: self.demoted_for, is_dead: self.stalled() >= DEAD }
     }

@@ -169,7 +169,6 @@ impl Effects {
         &self.queue
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }

@@ -70,7 +70,6 @@ pub enum AppendError {
 
 impl AppendError {
     /// Whether it is certain that nothing was appended.
-    #[must_use]
     pub fn is_definite(&self) -> bool {
         match self {
             Self::NotLeader { .. }

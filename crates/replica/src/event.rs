@@ -110,7 +110,6 @@ pub struct FollowerFetch {
 
 impl FollowerFetch {
     /// Whether this is the fetch `earlier` with a higher flushed offset.
-    #[must_use]
     pub fn updates(&self, earlier: &Self) -> bool {
         let identity = |fetch: &Self| (fetch.broker, fetch.broker_epoch, fetch.leader_epoch, fetch.offset);
         identity(self) == identity(earlier) && self.flushed_offset > earlier.flushed_offset

@@ -87,7 +87,6 @@ pub(crate) enum ProposalOutcome {
 
 impl IsrState {
     /// The set in the metadata, as far as this leader knows.
-    #[must_use]
     pub fn committed(&self) -> &BTreeSet<BrokerId> {
         match self {
             Self::Committed(members) => members,
@@ -96,7 +95,6 @@ impl IsrState {
     }
 
     /// All brokers that are in the set before or after the pending change.
-    #[must_use]
     pub fn maximal(&self) -> &BTreeSet<BrokerId> {
         match self {
             Self::Committed(members) => members,
@@ -131,18 +129,15 @@ impl IsrState {
 
 impl PendingIsr {
     /// The kind of the change.
-    #[must_use]
     pub fn change(&self) -> IsrChange {
         self.change
     }
 
     /// The proposal as sent.
-    #[must_use]
     pub fn proposal(&self) -> &IsrProposal {
         &self.proposal
     }
 
-    #[must_use]
     pub fn delivery(&self) -> Delivery {
         self.delivery
     }

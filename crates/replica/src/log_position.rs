@@ -56,7 +56,6 @@ pub enum LogPositionError {
 
 impl LogPosition {
     /// An empty log that starts at offset 0.
-    #[must_use]
     pub fn empty() -> Self {
         Self {
             log_start_offset: Offset::ZERO,
@@ -106,37 +105,31 @@ impl LogPosition {
     }
 
     /// First offset kept.
-    #[must_use]
     pub fn log_start_offset(&self) -> Offset {
         self.log_start_offset
     }
 
     /// Exclusive end of what this replica knows to be committed. More may be committed.
-    #[must_use]
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
     /// Exclusive end of what is known to be on disk.
-    #[must_use]
     pub fn flushed_end_offset(&self) -> Offset {
         self.flushed_end_offset
     }
 
     /// Exclusive end of what is written.
-    #[must_use]
     pub fn log_end_offset(&self) -> Offset {
         self.log_end_offset
     }
 
     /// The history of leader epochs.
-    #[must_use]
     pub fn epochs(&self) -> &LeaderEpochCache {
         &self.epochs
     }
 
     /// How far this replica counts as having the log under `durability`.
-    #[must_use]
     pub fn held_end_offset(&self, durability: Durability) -> Offset {
         match durability {
             Durability::Flushed if !mutant!("unflushed-counts-as-held") => self.flushed_end_offset,
@@ -145,7 +138,6 @@ impl LogPosition {
     }
 
     /// The epoch of the record just before `offset`, or [`LeaderEpoch::NONE`] if the log holds none there.
-    #[must_use]
     pub fn epoch_before(&self, offset: Offset) -> LeaderEpoch {
         if offset <= self.log_start_offset {
             return LeaderEpoch::NONE;

@@ -74,7 +74,6 @@ impl Default for ReplicaConfig {
 impl Registration {
     /// The number of in-sync replicas that the high watermark needs to advance: `min.insync.replicas`, but at most
     /// the number of replicas, and at least one.
-    #[must_use]
     pub fn effective_min_in_sync_replicas(&self, config: &ReplicaConfig) -> usize {
         config.min_in_sync_replicas.min(self.replicas.len()).max(1)
     }

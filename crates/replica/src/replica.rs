@@ -55,14 +55,12 @@ pub struct Replica {
 
 impl Replica {
     /// The broker that it is on.
-    #[must_use]
     pub const fn broker(&self) -> BrokerId {
         self.partition.broker
     }
 
     /// A replica on this broker with its recovered log. It has no role before its first
     /// [`Event::RegistrationChanged`].
-    #[must_use]
     pub fn new(broker: BrokerId, broker_epoch: BrokerEpoch, config: ReplicaConfig, log: LogPosition) -> Self {
         let partition = Partition {
             broker,

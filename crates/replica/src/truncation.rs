@@ -16,7 +16,6 @@ use klamm_types::{EpochEndOffset, LeaderEpochCache, Offset, mutant};
 ///   leader  1 1 1 1 2 2 3 3 3          leader  1 1 1 2 2 5
 ///   (2, 6) -> 6                        (2, 5) -> 3, then it is settled
 /// ```
-#[must_use]
 pub fn truncation_target(
     ours: &LeaderEpochCache,
     log_end_offset: Offset,
@@ -54,7 +53,6 @@ impl CompactedLog {
     /// Compaction waits for the replicas that it knows of. A log that was restored from an old copy, or was not assigned
     /// for a while, may end before such a tombstone and have the value that it has deleted. A new copy ends before it
     /// too, but has taken over the leader's `removed_end` with its first records.
-    #[must_use]
     pub fn check(self, removed_end: Offset, high_watermark: Offset) -> RemovalCheck {
         let is_empty = self.local_start_offset == self.log_end_offset;
         if is_empty || removed_end <= self.log_end_offset.max(self.removed_end) {

@@ -56,7 +56,6 @@ pub struct ChannelPool {
 
 impl ChannelPool {
     /// A pool without channels.
-    #[must_use]
     pub fn new(config: ChannelConfig) -> Self {
         Self { config, channels: Arc::default() }
     }

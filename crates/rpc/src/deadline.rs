@@ -16,7 +16,6 @@ pub struct Deadline(Instant);
 
 impl Deadline {
     /// `timeout` from now.
-    #[must_use]
     pub fn after(timeout: Duration) -> Self {
         let now = Instant::now();
         // Longer than any caller waits, and far from an overflow of the clock.
@@ -24,30 +23,25 @@ impl Deadline {
         Self(now + timeout.min(furthest))
     }
 
-    #[must_use]
     pub const fn at(instant: Instant) -> Self {
         Self(instant)
     }
 
-    #[must_use]
     pub const fn instant(self) -> Instant {
         self.0
     }
 
     /// The remaining time; zero after the deadline.
-    #[must_use]
     pub fn remaining(self) -> Duration {
         self.0.saturating_duration_since(Instant::now())
     }
 
     /// Whether it has passed.
-    #[must_use]
     pub fn is_over(self) -> bool {
         self.remaining().is_zero()
     }
 
     /// A request that carries what is left as its `grpc-timeout`.
-    #[must_use]
     pub fn request<T>(self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         // The encoding has at most eight digits; some servers treat a timeout of zero as no timeout.

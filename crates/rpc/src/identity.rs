@@ -24,7 +24,6 @@ pub struct NodeIdentity {
 }
 
 impl NodeIdentity {
-    #[must_use]
     pub fn new(cluster_id: &str, node_id: BrokerId) -> Self {
         Self { cluster_id: Arc::from(cluster_id), node_id, quorum: KnownQuorum::default() }
     }
@@ -36,24 +35,20 @@ impl NodeIdentity {
     }
 
     /// The quorum that this node belongs to.
-    #[must_use]
     pub const fn quorum(&self) -> &KnownQuorum {
         &self.quorum
     }
 
-    #[must_use]
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
 
     /// This node's number.
-    #[must_use]
     pub const fn node_id(&self) -> BrokerId {
         self.node_id
     }
 
     /// The identity in calls to the active controller.
-    #[must_use]
     pub fn caller(&self) -> Caller {
         Caller {
             cluster_id: self.cluster_id.to_string(),
@@ -64,7 +59,6 @@ impl NodeIdentity {
     }
 
     /// The header of this controller's calls to the controller `to_node`.
-    #[must_use]
     pub fn raft_header(&self, to_node: u64) -> RaftHeader {
         RaftHeader {
             cluster_id: self.cluster_id.to_string(),
@@ -75,7 +69,6 @@ impl NodeIdentity {
     }
 
     /// A request to follow the metadata, except for the position.
-    #[must_use]
     pub fn follow_request(&self) -> FollowRequest {
         FollowRequest {
             cluster_id: self.cluster_id.to_string(),

@@ -41,20 +41,17 @@ pub struct ForeignQuorum {
 
 impl KnownQuorum {
     /// For a node whose directories have the id `quorum`.
-    #[must_use]
     pub fn new(quorum: Option<QuorumId>) -> Self {
         let lineage = Lineage { was_bound: quorum.is_some(), ..Lineage::default() };
         Self(Arc::new(watch::Sender::new(quorum)), Arc::new(Mutex::new(lineage)))
     }
 
     /// Whether the node belonged to a quorum when it started. That is the current one, or one that it has replaced.
-    #[must_use]
     pub fn was_bound_at_start(&self) -> bool {
         self.1.lock().was_bound
     }
 
     /// The quorum; `None` if this node has not applied any metadata yet.
-    #[must_use]
     pub fn get(&self) -> Option<QuorumId> {
         *self.0.borrow()
     }
@@ -105,7 +102,6 @@ impl KnownQuorum {
     }
 
     /// The lost quorums that this node's quorum has replaced, as far as its controller knows.
-    #[must_use]
     pub fn replaced(&self) -> Vec<QuorumId> {
         self.1.lock().replaced.clone()
     }

@@ -23,14 +23,12 @@ struct State {
 
 impl LogLimiter {
     /// One line per `interval`.
-    #[must_use]
     pub const fn new(interval: Duration) -> Self {
         Self { interval, state: Mutex::new(State { next: None, held_back: 0 }) }
     }
 
     /// Whether a line may be written now: returns how many were suppressed since the last one, or `None` to suppress
     /// this one.
-    #[must_use]
     pub fn take(&self) -> Option<u64> {
         self.take_at(Instant::now())
     }

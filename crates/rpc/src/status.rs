@@ -72,7 +72,6 @@ pub enum RpcError {
 
 impl RpcError {
     /// Whether the same call may succeed later, there or at another node.
-    #[must_use]
     pub const fn is_retryable(&self) -> bool {
         match self {
             Self::Unreachable { .. }
@@ -92,7 +91,6 @@ impl RpcError {
 
     /// Whether it is certain that the call had no effect, so that even a call that must not happen twice may be
     /// repeated.
-    #[must_use]
     pub const fn is_without_effect(&self) -> bool {
         match self {
             Self::Unreachable { .. }
@@ -176,7 +174,6 @@ pub struct ControllerLocation {
 }
 
 /// The status of a node that is not the active controller. It has executed nothing.
-#[must_use]
 pub fn not_active_controller(hint: Option<&ControllerLocation>) -> Status {
     let hint = match hint {
         Some(location) => ControllerHint {
@@ -201,7 +198,6 @@ fn hint_from(details: &[u8]) -> Option<ControllerLocation> {
 }
 
 /// The status for a caller of another cluster.
-#[must_use]
 pub fn foreign_cluster(theirs: &str, ours: &str) -> Status {
     // Do not echo more than the length of a cluster id.
     let theirs: String = theirs.chars().take(64).collect();
@@ -210,7 +206,6 @@ pub fn foreign_cluster(theirs: &str, ours: &str) -> Status {
 
 /// The status for a caller with the metadata of another quorum. One of the two quorums was created while the metadata
 /// of the other was lost or unreachable.
-#[must_use]
 pub fn foreign_quorum(theirs: QuorumId, ours: QuorumId) -> Status {
     Status::data_loss(format!(
         "this node belongs to quorum {ours}, the caller to {theirs}: one of them was created without the metadata of the other"
@@ -218,13 +213,11 @@ pub fn foreign_quorum(theirs: QuorumId, ours: QuorumId) -> Status {
 }
 
 /// The status for a call that is meant for another node.
-#[must_use]
 pub fn wrong_node(meant: u64, this: BrokerId) -> Status {
     Status::not_found(format!("this is node {this}, not {meant}"))
 }
 
 /// The status of a node that is overloaded. It has executed nothing.
-#[must_use]
 pub fn overloaded(what: &str) -> Status {
     Status::resource_exhausted(what)
 }

@@ -48,7 +48,6 @@ impl TrafficClass {
     /// All traffic classes.
     pub const ALL: [Self; 5] = [Self::Raft, Self::Control, Self::Bulk, Self::Replication, Self::Ping];
 
-    #[must_use]
     pub const fn limits(self) -> TrafficLimits {
         match self {
             Self::Control => TrafficLimits {

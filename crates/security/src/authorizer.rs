@@ -40,7 +40,6 @@ const EVERYONE: &str = "User:*";
 
 impl Authorizer {
     /// A denial that matches wins over everything but a super user; then a permission; without either, access is denied.
-    #[must_use]
     pub fn allows(&self, image: &MetadataImage, request: &AccessRequest<'_>) -> bool {
         let principal = request.principal.to_string();
         if self.super_users.contains(&principal) {
@@ -75,7 +74,6 @@ impl Authorizer {
     }
 
     /// Whether the principal may do `operation` to at least one resource of the kind (KIP-679).
-    #[must_use]
     pub fn allows_any(&self, image: &MetadataImage, request: &AccessRequest<'_>) -> bool {
         // No ACL names a resource with this character, so only wildcards and prefixes apply to a name that ends with it.
         let allows_below = |prefix: &str| {

@@ -117,7 +117,6 @@ impl ClientSecurity {
     }
 
     /// Whether a property of this name has had an effect.
-    #[must_use]
     pub fn uses(&self, name: &str) -> bool {
         name == "security.protocol"
             || (self.tls.is_some() && TLS_PROPERTIES.contains(&name))

@@ -33,7 +33,6 @@ pub struct TokenUsers {
 
 impl TokenUsers {
     /// Whether `user` may see, renew and expire the token.
-    #[must_use]
     pub fn contains(&self, user: &str) -> bool {
         self.owner == user || self.requester == user || self.renewers.iter().any(|renewer| renewer == user)
     }
@@ -57,7 +56,6 @@ pub struct DelegationToken {
 
 impl DelegationToken {
     /// The token with this id, expired or not.
-    #[must_use]
     pub fn find(image: &MetadataImage, id: &str) -> Option<Self> {
         let stored = image.configs.resource(&ConfigResource::DelegationToken(id.to_owned()))?;
         let terms = serde_json::from_str(stored.get(TERMS)?).ok()?;
@@ -80,12 +78,10 @@ impl DelegationToken {
         vec![self.stored_expiry()]
     }
 
-    #[must_use]
     pub fn creation(&self) -> StoredChange {
         vec![(TERMS.to_owned(), Some(serde_json::json!(self.terms).to_string())), self.stored_expiry()]
     }
 
-    #[must_use]
     pub fn removal() -> StoredChange {
         vec![(TERMS.to_owned(), None), (EXPIRY.to_owned(), None)]
     }
@@ -105,7 +101,6 @@ pub struct TokenIssuer {
 
 impl TokenIssuer {
     /// A new token. A lifetime that is not positive asks for the longest.
-    #[must_use]
     pub fn issue(
         &self,
         random: [u8; 16],
@@ -128,7 +123,6 @@ impl TokenIssuer {
     }
 
     /// The HMAC of a token. In base64, it is the password.
-    #[must_use]
     pub fn hmac(&self, id: &str) -> Secret {
         Secret::new(
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA512, self.secret_key.expose()), id.as_bytes()).as_ref(),

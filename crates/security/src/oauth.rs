@@ -46,7 +46,6 @@ pub struct TokenValidator {
 }
 
 impl TokenValidator {
-    #[must_use]
     pub fn new(rules: ClaimRules, keys: KeySet) -> Self {
         Self { rules, keys: RwLock::new(Arc::new(keys)), has_seen_unknown_key: AtomicBool::new(false) }
     }

@@ -13,19 +13,16 @@ impl Principal {
     /// The type that all principals have, as in Kafka.
     pub const TYPE: &'static str = "User";
 
-    #[must_use]
     pub fn user(name: &str) -> Self {
         Self { name: name.into() }
     }
 
     /// A client that did not authenticate.
-    #[must_use]
     pub fn anonymous() -> Self {
         Self::user("ANONYMOUS")
     }
 
     /// The name without the type.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }

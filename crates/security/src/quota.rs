@@ -33,7 +33,6 @@ impl QuotaKind {
     ];
 
     /// Kafka's name of the quota.
-    #[must_use]
     pub const fn key(self) -> &'static str {
         match self {
             Self::ProducerBytes => "producer_byte_rate",
@@ -53,7 +52,6 @@ pub enum EntityType {
 }
 
 impl EntityType {
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::User => "user",
@@ -131,7 +129,6 @@ impl QuotaEntity {
     }
 
     /// The name of the metadata resource.
-    #[must_use]
     pub fn stored_name(&self) -> String {
         stored_name(self.parts())
     }
@@ -166,7 +163,6 @@ impl fmt::Display for QuotaEntity {
 }
 
 /// One text for all spellings of an IP address.
-#[must_use]
 pub fn canonical_address(text: &str) -> Option<String> {
     text.parse::<IpAddr>().ok().map(|address| address.to_canonical().to_string())
 }
@@ -199,7 +195,6 @@ pub struct Quota<'a> {
 }
 
 /// The quotas of a client, one for each of `kinds`. The most specific entity wins, and users come before client ids.
-#[must_use]
 pub fn of_client<'a, const N: usize>(
     image: &MetadataImage,
     kinds: [QuotaKind; N],
@@ -227,7 +222,6 @@ pub fn of_client<'a, const N: usize>(
 }
 
 /// How many connections per second an address may open.
-#[must_use]
 pub fn of_address(image: &MetadataImage, address: IpAddr) -> Option<f64> {
     let address = address.to_canonical().to_string();
     [Some(address.as_str()), None].into_iter().find_map(|name| {

@@ -55,7 +55,6 @@ pub struct SaslConfig {
 
 impl SaslConfig {
     /// Whether the SCRAM user or the delegation token of a login still exists.
-    #[must_use]
     pub fn is_still_valid(&self, credential: &Credential, user: &str, now: Timestamp) -> bool {
         match credential {
             Credential::Plain | Credential::Bearer { .. } => true,
@@ -101,7 +100,6 @@ pub enum SaslExchange {
 }
 
 impl SaslExchange {
-    #[must_use]
     pub const fn new(mechanism: SaslMechanism) -> Self {
         match mechanism {
             SaslMechanism::Plain => Self::Plain,
@@ -160,7 +158,6 @@ impl SaslExchange {
         }
     }
 
-    #[must_use]
     pub const fn mechanism(&self) -> SaslMechanism {
         match self {
             Self::Plain => SaslMechanism::Plain,
@@ -186,7 +183,6 @@ fn plain(token: &[u8], users: &PlainUsers) -> Result<SaslStep, SaslError> {
 }
 
 /// The principal of a user that has logged in.
-#[must_use]
 pub fn principal_of(user: &str) -> Principal {
     Principal::user(user)
 }

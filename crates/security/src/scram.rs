@@ -30,7 +30,6 @@ pub struct ScramCredential {
 }
 
 impl ScramCredential {
-    #[must_use]
     pub fn of_password(
         mechanism: ScramMechanism,
         password: &str,
@@ -42,7 +41,6 @@ impl ScramCredential {
     }
 
     /// From what AlterUserScramCredentials carries.
-    #[must_use]
     pub fn of_salted_password(
         mechanism: ScramMechanism,
         salted: &[u8],
@@ -69,7 +67,6 @@ impl ScramCredential {
     /// A credential for a user that does not exist, which no password matches. Its salt depends only on `seed` and the
     /// name, and its iterations and the form of its salt are those of one of the `real` credentials. So a challenge does not show
     /// whether its user exists.
-    #[must_use]
     pub fn decoy(seed: &[u8], mechanism: ScramMechanism, user: &str, real: &[Self]) -> Self {
         /// Kafka's tools make salts of these characters.
         const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
@@ -91,7 +88,6 @@ impl ScramCredential {
     }
 
     /// The text that Kafka stores: `salt=...,stored_key=...,server_key=...,iterations=...`.
-    #[must_use]
     pub fn to_stored(&self) -> String {
         let Self { salt, stored_key, server_key, iterations } = self;
         let (salt, stored_key) = (BASE64.encode(salt), BASE64.encode(stored_key.expose()));
@@ -100,7 +96,6 @@ impl ScramCredential {
     }
 
     /// `None` if the text has another form.
-    #[must_use]
     pub fn from_stored(text: &str) -> Option<Self> {
         let field = |name: &str| {
             let fields = text.split(',').filter_map(|field| field.split_once('='));
@@ -198,7 +193,6 @@ pub(crate) fn decode_name(name: &str) -> Option<String> {
 }
 
 impl ScramExchange {
-    #[must_use]
     pub const fn new(mechanism: ScramMechanism) -> Self {
         Self { mechanism, state: State::Start }
     }

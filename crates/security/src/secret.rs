@@ -9,19 +9,16 @@ use subtle::ConstantTimeEq as _;
 pub struct Secret(Vec<u8>);
 
 impl Secret {
-    #[must_use]
     pub fn new(bytes: impl Into<Vec<u8>>) -> Self {
         Self(bytes.into())
     }
 
     /// The secret itself, for the computation that needs it.
-    #[must_use]
     pub fn expose(&self) -> &[u8] {
         &self.0
     }
 
     /// The time depends only on the length of `other`.
-    #[must_use]
     pub fn is(&self, other: &[u8]) -> bool {
         // `ct_eq` returns at once for slices of different lengths, which would show the length of the secret.
         let has_same_len = self.0.len() == other.len();

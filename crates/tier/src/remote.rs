@@ -54,7 +54,6 @@ pub enum RemoteError {
 
 impl RemoteError {
     /// Whether an object is missing or altered. Otherwise a later attempt may succeed.
-    #[must_use]
     pub fn is_damage(&self) -> bool {
         matches!(
             self,
@@ -96,7 +95,6 @@ struct Shared {
 }
 
 impl Remote {
-    #[must_use]
     pub fn new(store: Store, limits: &TierLimits) -> Self {
         let parts = Parts::new(store, usize::try_from(limits.cache_bytes).unwrap_or(usize::MAX));
         parts.set_quota(limits.fetch_bytes_per_second);
@@ -115,7 +113,6 @@ impl Remote {
         self.0.parts.set_quota(bytes_per_second);
     }
 
-    #[must_use]
     pub fn stats(&self) -> RemoteStats {
         RemoteStats { served_bytes: self.0.served_bytes.load(Relaxed), ..self.0.parts.stats() }
     }

@@ -46,7 +46,6 @@ pub struct LeaderEpochCache {
 
 impl LeaderEpochCache {
     /// An empty history.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -63,13 +62,11 @@ impl LeaderEpochCache {
     }
 
     /// The entries, oldest first.
-    #[must_use]
     pub fn entries(&self) -> &[EpochEntry] {
         &self.entries
     }
 
     /// The newest entry.
-    #[must_use]
     pub fn latest(&self) -> Option<EpochEntry> {
         self.entries.last().copied()
     }
@@ -94,7 +91,6 @@ impl LeaderEpochCache {
     /// - an epoch past the newest is unknown: `None`;
     /// - one between two cached ones ends where the next cached one starts;
     /// - one older than all ends where the oldest starts.
-    #[must_use]
     pub fn end_offset_for(&self, epoch: LeaderEpoch, log_end_offset: Offset) -> Option<EpochEndOffset> {
         let latest = self.latest()?;
         if epoch.0 < 0 || epoch > latest.epoch {
@@ -110,7 +106,6 @@ impl LeaderEpochCache {
     }
 
     /// The epoch that wrote `offset`, or `None` before the first entry.
-    #[must_use]
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let next = self.entries.partition_point(|entry| entry.start_offset <= offset);
         next.checked_sub(1).map(|floor| self.entries[floor].epoch)

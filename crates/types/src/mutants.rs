@@ -18,7 +18,6 @@ macro_rules! mutant {
 
 /// Called by `mutant!`. The environment is read only once, because some tests call this a million times.
 #[doc(hidden)]
-#[must_use]
 pub fn is_chosen_mutant(name: &str) -> bool {
     static CHOSEN: OnceLock<Option<String>> = OnceLock::new();
     #[expect(clippy::disallowed_methods, reason = "a switch for tests, not a setting")]

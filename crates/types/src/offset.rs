@@ -37,7 +37,6 @@ impl Offset {
     }
 
     /// The number of offsets in `self..end`; zero if `end` is not after `self`.
-    #[must_use]
     pub fn distance_to(self, end: Self) -> u64 {
         if end.0 > self.0 { end.0.abs_diff(self.0) } else { 0 }
     }

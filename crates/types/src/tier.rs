@@ -62,13 +62,11 @@ impl TierPointer {
     };
 
     /// Whether the store has no records of the partition.
-    #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.newest.is_none()
     }
 
     /// Whether the offsets fit each other and the newest segment.
-    #[must_use]
     pub fn is_valid(&self) -> bool {
         let fits = match self.newest {
             Some(newest) => self.start < self.end && newest.name.sequence <= self.sequence,

@@ -11,7 +11,6 @@ impl Timestamp {
     pub const NONE: Self = Self(-1);
 
     /// Milliseconds from `earlier` to this instant, clamped to the range of `i64`; negative if `earlier` is later.
-    #[must_use]
     pub fn millis_since(self, earlier: Self) -> i64 {
         self.0.saturating_sub(earlier.0)
     }

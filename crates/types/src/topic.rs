@@ -48,14 +48,12 @@ impl TopicName {
     }
 
     /// The name as text.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// Whether the two names differ only in `.` and `_`. Their metrics would have the same names, so Kafka does not
     /// allow both.
-    #[must_use]
     pub fn collides_with(&self, other: &Self) -> bool {
         let fold = |b: u8| if b == b'.' { b'_' } else { b };
         self.0.len() == other.0.len() && self.0.bytes().map(fold).eq(other.0.bytes().map(fold))
@@ -99,14 +97,12 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
-    #[must_use]
     pub fn new(topic: TopicName, partition: PartitionId) -> Self {
         Self { topic, partition }
     }
 
     /// Parses a directory name, `topic-partition`. `None` if it is not one: the number must be in canonical form (no
     /// sign, no leading zero), so that two directories never belong to the same partition.
-    #[must_use]
     pub fn parse_dir_name(name: &str) -> Option<Self> {
         let (topic, number) = name.rsplit_once('-')?;
         let partition: i32 = number.parse().ok()?;

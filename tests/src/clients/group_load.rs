@@ -41,7 +41,6 @@ pub struct GroupLoad {
 }
 
 impl GroupLoad {
-    #[must_use]
     pub fn new(client: Client, topic: &str) -> Self {
         Self { client, topic: topic.to_owned() }
     }

@@ -65,7 +65,6 @@ impl ShareMember {
     }
 
     /// A request that acknowledges these ranges of first offset, last offset and types, and waits for up to 500 records.
-    #[must_use]
     pub fn request(&self, max_wait_ms: i32, acknowledged: &[(i64, i64, &[i8])]) -> ShareFetchRequest {
         let ranges = acknowledged.iter().map(|&(first_offset, last_offset, types)| AcknowledgementBatch {
             first_offset,
@@ -105,7 +104,6 @@ impl ShareMember {
         .await
     }
 
-    #[must_use]
     pub fn connection(&self) -> &Connection {
         &self.leader
     }

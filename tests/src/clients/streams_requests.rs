@@ -4,7 +4,6 @@ use klamm_protocol::messages::StreamsGroupHeartbeatRequest;
 use klamm_protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo, Topology};
 
 /// A subtopology with lists of topics, each separated by spaces: sources, repartition sources, sinks, changelogs.
-#[must_use]
 pub fn subtopology(id: &str, [sources, repartition, sinks, changelogs]: [&str; 4]) -> Subtopology {
     let internal = |name: &str| TopicInfo { name: name.to_owned(), ..TopicInfo::default() };
     Subtopology {
@@ -18,7 +17,6 @@ pub fn subtopology(id: &str, [sources, repartition, sinks, changelogs]: [&str; 4
 }
 
 /// A heartbeat that reports no change.
-#[must_use]
 pub fn heartbeat(group: &str, member: &str, member_epoch: i32) -> StreamsGroupHeartbeatRequest {
     StreamsGroupHeartbeatRequest {
         group_id: group.to_owned(),
@@ -29,7 +27,6 @@ pub fn heartbeat(group: &str, member: &str, member_epoch: i32) -> StreamsGroupHe
 }
 
 /// The first heartbeat of a member that is a process of its own.
-#[must_use]
 pub fn join(group: &str, member: &str, subtopologies: Vec<Subtopology>) -> StreamsGroupHeartbeatRequest {
     StreamsGroupHeartbeatRequest {
         rebalance_timeout_ms: 300_000,

@@ -54,7 +54,6 @@ pub struct Writers {
 impl Writers {
     /// Starts a writer for each partition, which pauses between two records for `pause`, and otherwise writes as fast as
     /// it may.
-    #[must_use]
     pub fn start(
         cluster: &Cluster,
         options: &ProducerOptions,
@@ -65,7 +64,6 @@ impl Writers {
     }
 
     /// Like [`start`](Self::start), with values of at least this size in bytes.
-    #[must_use]
     pub fn with_values_of(
         len: usize,
         cluster: &Cluster,

@@ -43,7 +43,6 @@ impl Deployment {
     }
 
     /// The engine that runs it.
-    #[must_use]
     pub fn engine(&self) -> &Engine {
         &self.engine
     }
@@ -71,13 +70,11 @@ impl Deployment {
     }
 
     /// The bootstrap addresses on this machine: all nodes by id.
-    #[must_use]
     pub fn bootstrap(&self) -> Vec<NodeAddress> {
         PORTS.iter().map(|port| NodeAddress { host: "127.0.0.1".to_owned(), port: *port }).collect()
     }
 
     /// An administrator of the whole cluster.
-    #[must_use]
     pub fn admin(&self) -> Admin {
         Admin::new(Client::new(self.bootstrap(), ClientOptions::default()))
     }

@@ -84,7 +84,6 @@ impl Disk {
         run(administration("mount").args(["-o", &format!("remount,{options}")]).arg(&self.at))
     }
 
-    #[must_use]
     pub fn at(&self) -> &Path {
         &self.at
     }

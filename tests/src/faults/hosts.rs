@@ -40,7 +40,6 @@ impl Namespace {
     /// # Panics
     /// If the test fails.
     #[expect(clippy::disallowed_methods, reason = "the environment tells the two runs apart")]
-    #[must_use]
     pub fn enter() -> Option<Self> {
         let own = fs::read_link("/proc/self/ns/net").expect("Linux has network namespaces");
         if let Ok(outer) = env::var(OUTER_NAMESPACE) {
@@ -159,7 +158,6 @@ impl Hosts {
         run(pid, "link set dev lo up".to_owned())
     }
 
-    #[must_use]
     pub fn router(&self) -> &Router {
         &self.router
     }
@@ -170,13 +168,11 @@ impl Hosts {
         self.nodes.get_mut(&id).unwrap_or_else(|| panic!("there is no node {id}"))
     }
 
-    #[must_use]
     pub fn endpoint(&self, id: u16) -> NodeAddress {
         NodeAddress { host: address(id), port: 9092 }
     }
 
     /// A new client of all brokers.
-    #[must_use]
     pub fn client(&self) -> Client {
         Cluster::client_of(self.brokers.iter().map(|id| self.endpoint(*id)).collect())
     }

@@ -304,13 +304,11 @@ impl Cluster {
     }
 
     /// The directory of the cluster with those of its nodes. It is kept if a test fails.
-    #[must_use]
     pub fn path(&self) -> &Path {
         self.dir.as_ref().map_or(Path::new("."), TempDir::path)
     }
 
     /// One node's directory: properties, log, data.
-    #[must_use]
     pub fn home(&self, id: u16) -> PathBuf {
         self.path().join(format!("node{id}"))
     }
@@ -341,34 +339,29 @@ impl Cluster {
     }
 
     /// The bootstrap addresses: all nodes.
-    #[must_use]
     pub fn bootstrap(&self) -> Vec<NodeAddress> {
         self.ports.keys().map(|id| self.endpoint(*id)).collect()
     }
 
     /// The client address of one node.
-    #[must_use]
     pub fn endpoint(&self, id: u16) -> NodeAddress {
         let port = self.ports.get(&id).map_or(0, |ports| ports.client);
         NodeAddress { host: "127.0.0.1".to_owned(), port }
     }
 
     /// The HTTP address for metrics and health of one node.
-    #[must_use]
     pub fn admin_endpoint(&self, id: u16) -> NodeAddress {
         let port = self.ports.get(&id).map_or(0, |ports| ports.admin);
         NodeAddress { host: "127.0.0.1".to_owned(), port }
     }
 
     /// The address of one node's schema registry, if the cluster was started [with one](ClusterSpec::with_registry).
-    #[must_use]
     pub fn registry_endpoint(&self, id: u16) -> NodeAddress {
         let port = self.ports.get(&id).map_or(0, |ports| ports.registry);
         NodeAddress { host: "127.0.0.1".to_owned(), port }
     }
 
     /// The controller address of one node, for the other nodes.
-    #[must_use]
     pub fn controller_endpoint(&self, id: u16) -> NodeAddress {
         let port = self.ports.get(&id).map_or(0, |ports| ports.controller);
         NodeAddress { host: "127.0.0.1".to_owned(), port }
@@ -388,7 +381,6 @@ impl Cluster {
     }
 
     /// The links between the nodes. Cuts have an effect only [`ClusterSpec::with_network`].
-    #[must_use]
     pub fn network(&self) -> &Network {
         &self.network
     }
@@ -423,13 +415,11 @@ impl Cluster {
     }
 
     /// A client with short patience, so that a test sees a fault when it happens.
-    #[must_use]
     pub fn client(&self) -> Client {
         Self::client_of(self.bootstrap())
     }
 
     /// A client that knows only one node.
-    #[must_use]
     pub fn client_at(&self, id: u16) -> Client {
         Self::client_of(vec![self.endpoint(id)])
     }
@@ -449,7 +439,6 @@ impl Cluster {
     }
 
     /// An administrator of the whole cluster.
-    #[must_use]
     pub fn admin(&self) -> Admin {
         Admin::new(self.client())
     }

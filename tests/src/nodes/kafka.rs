@@ -32,13 +32,11 @@ pub struct KafkaSpec {
 
 impl KafkaSpec {
     /// Nodes that start soon and take little memory.
-    #[must_use]
     pub fn light(nodes: u16) -> Self {
         Self::with_machine_options(nodes, &["-Xmx512m", "-XX:TieredStopAtLevel=1"])
     }
 
     /// Nodes as Kafka's own start script runs them, with its 1 GiB of heap.
-    #[must_use]
     pub fn as_shipped(nodes: u16) -> Self {
         let options = [
             "-Xms1g",
@@ -113,7 +111,6 @@ impl Kafka {
     }
 
     /// The data directory of one node.
-    #[must_use]
     pub fn data(&self, id: u16) -> PathBuf {
         self.home(id).join("data")
     }
@@ -122,14 +119,12 @@ impl Kafka {
     ///
     /// # Panics
     /// If there is no such node, which is a bug in the test.
-    #[must_use]
     pub fn ports(&self, id: u16) -> KafkaPorts {
         let ports = usize::from(id).checked_sub(1).and_then(|index| self.ports.get(index));
         *ports.unwrap_or_else(|| panic!("there is no node {id}"))
     }
 
     /// The process ids of the nodes that run.
-    #[must_use]
     pub fn pids(&self) -> Vec<u32> {
         self.nodes.iter().flatten().map(Child::id).collect()
     }
@@ -138,7 +133,6 @@ impl Kafka {
     ///
     /// # Panics
     /// If there is no such node, which is a bug in the caller.
-    #[must_use]
     pub fn pid(&self, id: u16) -> Option<u32> {
         let slot = usize::from(id).checked_sub(1).and_then(|index| self.nodes.get(index));
         slot.unwrap_or_else(|| panic!("there is no node {id}")).as_ref().map(Child::id)
@@ -246,14 +240,12 @@ impl Kafka {
     }
 
     /// The bootstrap addresses: all nodes.
-    #[must_use]
     pub fn bootstrap(&self) -> Vec<NodeAddress> {
         let endpoint = |ports: &KafkaPorts| NodeAddress { host: "127.0.0.1".to_owned(), port: ports.client };
         self.ports.iter().map(endpoint).collect()
     }
 
     /// The directory with the files of all nodes.
-    #[must_use]
     pub fn path(&self) -> &Path {
         self.dir.path()
     }

@@ -78,25 +78,21 @@ impl NodeProcess {
     }
 
     /// The node's id.
-    #[must_use]
     pub fn id(&self) -> u16 {
         self.id
     }
 
     /// The node's directory: properties, log, data.
-    #[must_use]
     pub fn home(&self) -> &Path {
         &self.home
     }
 
     /// Whether it was started and not ended by the test.
-    #[must_use]
     pub fn is_started(&self) -> bool {
         self.child.is_some()
     }
 
     /// The process id, while it runs.
-    #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(|child| child.id())
     }
@@ -203,7 +199,6 @@ impl NodeProcess {
     }
 
     /// The last lines of its log.
-    #[must_use]
     pub fn log_end(&self, lines: usize) -> String {
         let text = std::fs::read(self.log_path()).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);

@@ -103,7 +103,6 @@ impl SingleNode {
     }
 
     /// A client with the default options. It connects with its first request.
-    #[must_use]
     pub fn client(&self) -> Client {
         let address = NodeAddress { host: "127.0.0.1".to_owned(), port: self.client_port };
         Client::new(vec![address], ClientOptions::default())
@@ -132,7 +131,6 @@ pub fn is_ready(admin_port: u16) -> bool {
 }
 
 /// Blocks until `condition` holds. Returns false if it does not within [`PATIENCE`].
-#[must_use]
 pub fn poll(mut condition: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + PATIENCE;
     while !condition() {

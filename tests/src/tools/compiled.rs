@@ -41,7 +41,6 @@ impl JavaProgram {
     }
 
     /// A command that runs it; add its arguments.
-    #[must_use]
     pub fn command(&self) -> Command {
         // Short runs are not worth the better of the two compilers, nor a collector with threads of its own.
         let options =
@@ -96,7 +95,6 @@ impl GoProgram {
     }
 
     /// A command that runs it; add its arguments.
-    #[must_use]
     pub fn command(&self) -> Command {
         Command::new(&self.binary)
     }

@@ -44,31 +44,26 @@ impl Jars {
     }
 
     /// The Java that runs them.
-    #[must_use]
     pub(super) fn java(&self) -> &Path {
         &self.java
     }
 
     /// The directory of the jars.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
     /// Every jar, as Java's `-cp` takes it.
-    #[must_use]
     pub fn class_path(&self) -> String {
         format!("{}/*", self.directory.display())
     }
 
     /// A command that runs `main_class` with every jar on the class path; add the program's arguments.
-    #[must_use]
     pub fn command(&self, main_class: &str) -> Command {
         self.command_with(&[], main_class)
     }
 
     /// Like [`command`](Self::command), with JVM options such as `-Xmx256m` or `-Dname=value`.
-    #[must_use]
     pub fn command_with(&self, machine_options: &[&str], main_class: &str) -> Command {
         let mut command = Command::new(&self.java);
         command.args(machine_options).arg("-cp").arg(self.class_path()).arg(main_class);

@@ -49,7 +49,6 @@ impl NodePackages {
     }
 
     /// A command that runs Node with these packages; add the script and its arguments.
-    #[must_use]
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.node);
         command.env("NODE_PATH", &self.modules).env_remove("NODE_OPTIONS");
@@ -57,7 +56,6 @@ impl NodePackages {
     }
 
     /// A command that runs a program of one of the packages.
-    #[must_use]
     pub fn program(&self, name: &str) -> Command {
         let mut command = self.command();
         command.arg(self.modules.join(".bin").join(name));

@@ -56,7 +56,6 @@ impl PythonEnvironment {
     }
 
     /// A command that runs the interpreter with these packages; add the script and its arguments.
-    #[must_use]
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.interpreter);
         // The user's own packages would make the outcome depend on the machine; byte code would litter the tree.
@@ -69,7 +68,6 @@ impl PythonEnvironment {
     }
 
     /// The directory of the environment.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }

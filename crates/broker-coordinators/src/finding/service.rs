@@ -19,7 +19,6 @@ pub(crate) struct CoordinatorService {
 
 impl CoordinatorService {
     /// The gRPC service of these coordinators, for the node's server.
-    #[must_use]
     pub(crate) fn server(
         groups: GroupCoordinator,
         transactions: TransactionCoordinator,

@@ -33,7 +33,6 @@ pub struct CoordinatorConfig {
 
 impl CoordinatorConfig {
     /// Kafka's defaults for a coordinator on `topic`.
-    #[must_use]
     pub fn new(topic: TopicName) -> Self {
         Self { topic, append_timeout: Duration::from_secs(5), queued_requests_max: 10_000, loads_max: 8 }
     }

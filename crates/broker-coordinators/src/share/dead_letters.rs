@@ -223,13 +223,11 @@ impl DeadLetters {
     }
 
     /// How many dead letters this broker has written since its start.
-    #[must_use]
     pub fn written(&self) -> u64 {
         self.0.written.get()
     }
 
     /// The alarm for the oldest write that keeps failing.
-    #[must_use]
     pub fn alarm(&self) -> Option<Alarm> {
         let failures = self.0.failures.lock();
         let mut lasting = failures.values().filter(|failure| !failure.message.is_empty());

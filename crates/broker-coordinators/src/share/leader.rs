@@ -81,7 +81,6 @@ impl fmt::Debug for SharePartitions {
 
 impl SharePartitions {
     /// The service must get each metadata image after `replicas`, as a [`MetadataPublisher`].
-    #[must_use]
     pub fn new(
         replicas: Arc<ReplicaManager>,
         store: Arc<dyn ShareStore>,
@@ -102,7 +101,6 @@ impl SharePartitions {
     }
 
     /// The member of a new share session. It must be [closed](ShareMember::close) before the next one with these ids.
-    #[must_use]
     pub fn open_member(&self, group: Arc<str>, member: Arc<str>) -> Arc<ShareMember> {
         ShareMember::new(Arc::clone(&self.0), group, member)
     }
@@ -113,13 +111,11 @@ impl SharePartitions {
         let _ = self.0.load(key, |_| ());
     }
 
-    #[must_use]
     pub fn metrics(&self) -> &ShareMetrics {
         &self.0.metrics
     }
 
     /// Counts the records of each share partition, and lists up to `listed_max` of them.
-    #[must_use]
     pub fn overview(&self, listed_max: usize) -> ShareOverview {
         ShareOverview::new(self.0.all(), listed_max)
     }

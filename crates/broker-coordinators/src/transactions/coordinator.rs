@@ -89,7 +89,6 @@ impl TransactionCoordinator {
         &self.runtime
     }
 
-    #[must_use]
     pub fn metrics(&self) -> &Arc<CoordinatorMetrics> {
         self.runtime.metrics()
     }
@@ -145,7 +144,6 @@ impl TransactionCoordinator {
     }
 
     /// `transaction.max.timeout.ms`.
-    #[must_use]
     pub fn timeout_max(&self) -> Duration {
         self.timeout_max
     }

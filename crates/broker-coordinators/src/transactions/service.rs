@@ -28,13 +28,11 @@ pub(crate) struct TransactionService {
 
 impl TransactionService {
     /// The service of this broker.
-    #[must_use]
     pub(crate) fn new(transactions: Transactions) -> Self {
         Self { transactions }
     }
 
     /// The gRPC service for the node's server.
-    #[must_use]
     pub(crate) fn server(&self) -> TransactionsServer<Self> {
         let limit = TrafficClass::Control.limits().message_bytes_max;
         TransactionsServer::new(self.clone())

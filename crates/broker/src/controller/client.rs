@@ -36,7 +36,6 @@ pub struct ControllerClientConfig {
 
 impl ControllerClientConfig {
     /// Default options with these controllers.
-    #[must_use]
     pub fn new(identity: NodeIdentity, quorum: Vec<NodeAddress>) -> Self {
         let pauses = (Duration::from_millis(5), Duration::from_millis(50));
         Self { identity, quorum, attempt_timeout: Duration::from_secs(1), pauses }
@@ -68,7 +67,6 @@ pub enum ControllerError {
 
 impl ControllerError {
     /// Whether it is certain that nothing was changed.
-    #[must_use]
     pub const fn is_without_effect(&self) -> bool {
         match self {
             Self::Rejected { .. } | Self::NotFound { .. } => true,
@@ -100,14 +98,12 @@ pub struct ControllerClient {
 
 impl ControllerClient {
     /// A client that looks for the active controller at the addresses of `config`.
-    #[must_use]
     pub fn new(config: ControllerClientConfig, pool: ChannelPool) -> Self {
         let quorum = Arc::new(Mutex::new(Quorum::new(config.quorum.clone())));
         Self { config: Arc::new(config), pool, quorum, active: Arc::default() }
     }
 
     /// The identity that this node sends with its calls.
-    #[must_use]
     pub fn identity(&self) -> &NodeIdentity {
         &self.config.identity
     }

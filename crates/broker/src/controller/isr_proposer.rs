@@ -75,7 +75,6 @@ impl IsrProposals for IsrProposer {
 
 impl IsrProposer {
     /// A proposer without proposals. They wait until [`run`](Self::run) takes them.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }

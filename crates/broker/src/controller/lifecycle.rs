@@ -149,7 +149,6 @@ pub struct NotReleased {
 impl BrokerLifecycle {
     /// Registers the broker and maintains its session, until the controller lets it exit or [`stop`](Self::stop) is
     /// called. Must be called within a tokio runtime.
-    #[must_use]
     pub fn start(options: LifecycleOptions) -> Self {
         let state = BrokerState { phase: BrokerPhase::Starting, epoch: BrokerEpoch::NONE };
         let shared = Arc::new(Shared {
@@ -169,7 +168,6 @@ impl BrokerLifecycle {
         Self { shared }
     }
 
-    #[must_use]
     pub fn state(&self) -> BrokerState {
         *self.shared.state.borrow()
     }

@@ -67,7 +67,6 @@ pub struct ProducerIds {
 
 impl ProducerIds {
     /// Ids out of `blocks`.
-    #[must_use]
     pub fn new(blocks: Arc<dyn ProducerIdBlocks>) -> Self {
         Self { blocks, left: Mutex::new((0, 0)) }
     }

@@ -42,13 +42,11 @@ impl Default for MetadataCache {
 }
 
 impl MetadataCache {
-    #[must_use]
     pub fn new() -> Self {
         Self::starting_with(MetadataImage::empty())
     }
 
     /// A cache that starts with an image, all of which counts as applied.
-    #[must_use]
     pub fn starting_with(image: MetadataImage) -> Self {
         let applied = watch::Sender::new(image.provenance.last_offset);
         Self {
@@ -60,19 +58,16 @@ impl MetadataCache {
     }
 
     /// The newest image. For a consistent view, call this once and use the result.
-    #[must_use]
     pub fn image(&self) -> Arc<MetadataImage> {
         self.image.load_full()
     }
 
     /// Whether any client quota is set. Unlike [`image`](Self::image), it writes to no memory that threads share.
-    #[must_use]
     pub fn has_quotas(&self) -> bool {
         self.image.load().configs.has_quotas()
     }
 
     /// The last offset of the metadata log that all parts of this node have applied; -1 for none.
-    #[must_use]
     pub fn applied_offset(&self) -> Offset {
         *self.applied.borrow()
     }
@@ -131,7 +126,6 @@ impl MetadataCache {
 
     /// The brokers that may be dead, and until when they are suspected. Excludes brokers that are fenced or have
     /// another epoch in the newest image.
-    #[must_use]
     pub fn suspected_brokers(&self) -> BTreeMap<BrokerId, Instant> {
         self.suspected_brokers.in_image(&self.image())
     }
@@ -146,7 +140,6 @@ impl MetadataCache {
     }
 
     /// Brokers that were fenced while they served, within the last ten seconds, and have not come back.
-    #[must_use]
     pub fn recently_fenced(&self) -> BTreeSet<BrokerId> {
         self.recently_fenced.in_image(&self.image())
     }

@@ -72,7 +72,6 @@ pub enum FeedError {
 impl FeedError {
     /// Whether the error is in the metadata itself, so that a retry cannot help. The node must stop, or it would serve
     /// wrong metadata.
-    #[must_use]
     pub fn is_fatal(&self) -> bool {
         match self {
             Self::Entry { .. } | Self::Replay { .. } | Self::Quorum(_) | Self::QuorumWentBack { .. } => true,

@@ -41,7 +41,6 @@ impl ImageFile {
         Ok(Self { cluster_id, image })
     }
 
-    #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let parts = SnapshotWriter::new(&self.image).parts().collect();
         let body = StoredImage { cluster_id: self.cluster_id.clone(), parts }.encode_to_vec();

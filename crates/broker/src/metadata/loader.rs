@@ -85,7 +85,6 @@ enum Ended {
 
 impl MetadataLoader {
     /// A loader that continues from the state of `cache`.
-    #[must_use]
     pub fn new(client: ControllerClient, cache: Arc<MetadataCache>) -> Self {
         let feed = Feed::new(cache.image());
         let (budget, foreign) = (LogLimiter::new(TOLD_INTERVAL), LogLimiter::new(FOREIGN_INTERVAL));

@@ -83,7 +83,6 @@ impl Waiting {
 
 impl PendingAppend {
     /// The result, if it is already known: after a rejection, with [`Acks::None`], and usually with [`Acks::Leader`].
-    #[must_use]
     pub fn known(&self) -> Option<&Result<Appended, AppendFailure>> {
         match &self.0 {
             Outcome::Known(outcome) => Some(outcome),

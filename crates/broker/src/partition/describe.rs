@@ -36,7 +36,6 @@ impl PartitionHandle {
 }
 
 impl PartitionReader {
-    #[must_use]
     pub fn describe(&self) -> PartitionDescription {
         let log = &self.log;
         let log_end_offset = log.log_end_offset();
@@ -50,13 +49,11 @@ impl PartitionReader {
 
     /// Whether an uncompressed batch is compressed before it is appended, according to the effective
     /// `compression.type`.
-    #[must_use]
     pub fn compresses(&self) -> bool {
         self.log.config().compression().is_some_and(|target| target.codec() != Codec::None)
     }
 
     /// `max.message.bytes` of the topic.
-    #[must_use]
     pub fn max_message_bytes(&self) -> u32 {
         self.log.config().max_message_bytes
     }

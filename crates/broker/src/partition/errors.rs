@@ -27,7 +27,6 @@ pub enum AppendFailure {
 
 impl AppendFailure {
     /// Whether nothing was appended, and never will be.
-    #[must_use]
     pub fn is_definite(&self) -> bool {
         match self {
             Self::Replica(error) => error.is_definite(),

@@ -10,7 +10,6 @@ impl PartitionHandle {
     ///
     /// A follower that is in sync keeps receiving the high watermark, so that its consumers make progress. One that
     /// is not may never advance.
-    #[must_use]
     pub fn furthest_follower(&self, offset: Offset, candidates: &[BrokerId]) -> Option<BrokerId> {
         // Followers serve no consumer without a session, and theirs has probably expired too.
         if self.now() >= self.context.lease.until() {

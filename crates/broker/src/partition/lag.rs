@@ -47,7 +47,6 @@ pub struct ReplicaLag {
 impl LeaderView {
     /// The lag of a follower. Until its first fetch, an in-sync follower is assumed to have only the committed records,
     /// and any other follower to have none.
-    #[must_use]
     pub fn lag_of(&self, follower: &FollowerView) -> ReplicaLag {
         let assumed_end = if follower.is_in_sync { self.high_watermark } else { self.log_start_offset };
         let end_offset = follower.end_offset.unwrap_or(assumed_end);

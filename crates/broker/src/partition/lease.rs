@@ -47,7 +47,6 @@ impl Default for SessionLease {
 
 impl SessionLease {
     /// No session: nothing is appended or served.
-    #[must_use]
     pub fn expired() -> Self {
         Self(Arc::new(Shared {
             session_until: AtomicI64::new(i64::MIN),
@@ -123,7 +122,6 @@ impl SessionLease {
     }
 
     /// When the lease expires.
-    #[must_use]
     pub fn until(&self) -> Timestamp {
         // In this order: after a pause, the session is interrupted before the limit is raised.
         let limit = self.0.limit.load(Ordering::Acquire);

@@ -149,7 +149,6 @@ impl PartitionReader {
     }
 
     /// The published bounds of the log, without records. Each is true, and they are in order.
-    #[must_use]
     pub fn bounds(&self) -> ReadOutcome {
         let log = &self.log;
         let log_end_offset = log.log_end_offset();

@@ -31,30 +31,25 @@ pub struct PartitionTraffic {
 }
 
 impl PartitionReader {
-    #[must_use]
     pub fn topic_id(&self) -> TopicId {
         self.topic
     }
 
-    #[must_use]
     pub fn traffic(&self) -> &PartitionTraffic {
         &self.traffic
     }
 
     /// The topic's name and the partition's number.
-    #[must_use]
     pub fn partition(&self) -> &TopicPartition {
         &self.partition
     }
 
     /// The leader and its epoch after the last step.
-    #[must_use]
     pub fn role(&self) -> Arc<Role> {
         self.role.load_full()
     }
 
     /// What the object store has of the partition, according to the last image; `None` if it was never tiered.
-    #[must_use]
     pub fn tier_pointer(&self) -> Option<TierPointer> {
         self.tier_pointer.load().as_deref().copied()
     }

@@ -21,7 +21,6 @@ pub enum Interest {
 pub struct PartitionWakeUp(Arc<Notify>);
 
 impl PartitionWakeUp {
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }

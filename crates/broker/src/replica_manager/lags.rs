@@ -31,7 +31,6 @@ impl ReplicaManager {
     /// Checks all partitions that this broker leads, and returns up to `named_max` followers that have lagged for
     /// longer than `lagging_after_ms`. A partition that is fully committed with all replicas in sync costs two atomic
     /// loads and no lock.
-    #[must_use]
     pub fn replica_lags(&self, lagging_after_ms: u64, named_max: usize) -> ReplicaLags {
         let mut lags = ReplicaLags::default();
         let mut lagging: Vec<(ReplicaLag, BrokerId, PartitionHandle)> = Vec::new();
@@ -65,7 +64,6 @@ impl ReplicaManager {
 
 /// How many replicas of a broker have yet to catch up with their leader. Those that cannot, because of their disk, and those
 /// that a move adds do not count.
-#[must_use]
 pub fn catching_up(manager: &ReplicaManager) -> usize {
     let image = manager.image();
     let node = manager.node_id();

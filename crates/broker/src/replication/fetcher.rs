@@ -160,7 +160,6 @@ struct Sessions {
 impl ReplicaFetchers {
     /// Fetchers without sessions; the first fetch to a leader begins one. Their tasks run on the runtime that this is
     /// called in.
-    #[must_use]
     pub fn new(
         identity: NodeIdentity,
         config: FetcherConfig,
@@ -209,7 +208,6 @@ impl ReplicaFetchers {
     }
 
     /// An alarm for each leader to which no stream can be opened.
-    #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
         let sessions: Vec<_> = self.shared.sessions().by_stream.clone().into_iter().collect();
         let failures =
@@ -226,7 +224,6 @@ impl ReplicaFetchers {
     }
 
     /// The number of pending fetches.
-    #[must_use]
     pub fn in_flight(&self) -> usize {
         self.shared.sessions().by_stream.values().map(|session| session.in_flight()).sum()
     }

@@ -157,7 +157,6 @@ struct Shared {
 
 impl ReplicaService {
     /// A service without sessions. Other brokers report this one if a ping has no response for `silence_timeout_ms`.
-    #[must_use]
     pub fn new(
         identity: NodeIdentity,
         hosted: Arc<dyn HostedPartitions>,
@@ -175,7 +174,6 @@ impl ReplicaService {
     }
 
     /// The gRPC service for the node's server.
-    #[must_use]
     pub fn server(&self) -> ReplicationServer<Self> {
         let limit = TrafficClass::Bulk.limits().message_bytes_max;
         ReplicationServer::new(self.clone()).max_decoding_message_size(limit).max_encoding_message_size(limit)

@@ -85,7 +85,6 @@ impl fmt::Debug for LogCleaner {
 
 impl LogCleaner {
     /// A cleaner without threads; they are started by the first [`set_config`](Self::set_config).
-    #[must_use]
     pub fn new(logs: Arc<LogManager>, clock: Clock, metrics: Arc<BrokerMetrics>) -> Self {
         let state = State {
             config: CleanerConfig { threads: 0, ..CleanerConfig::from_properties(&BTreeMap::new()) },
@@ -142,7 +141,6 @@ impl LogCleaner {
 
     /// For each other broker with replicas of compacted logs here, the number of logs in which expired tombstones or
     /// markers wait for it.
-    #[must_use]
     pub fn held_back(&self) -> BTreeMap<BrokerId, usize> {
         self.shared.lock().held_back.clone()
     }
@@ -156,7 +154,6 @@ impl LogCleaner {
     }
 
     /// The metrics of the compacted logs.
-    #[must_use]
     pub fn gauges(&self) -> CleanerGauges {
         let state = self.shared.lock();
         CleanerGauges {

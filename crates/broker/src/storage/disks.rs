@@ -76,12 +76,10 @@ pub(crate) fn of_config(fs: &mut Arc<dyn LogFs>, config: &BrokerConfig) -> io::R
 
 impl Disk {
     /// The log directory.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    #[must_use]
     pub fn health(&self) -> DiskHealth {
         let monitor = self.monitor.as_ref().filter(|_| self.is_troubled.load(Ordering::Relaxed));
         monitor.map(|monitor| monitor.lock().health()).unwrap_or_default()
@@ -92,13 +90,11 @@ impl Disk {
     }
 
     /// How often the disk was demoted since the start.
-    #[must_use]
     pub fn demotions(&self) -> u64 {
         self.demotions.load(Ordering::Relaxed)
     }
 
     /// One line for operators, if the disk is hung or demoted.
-    #[must_use]
     pub fn problem(&self) -> Option<String> {
         let health = self.health();
         let dir = self.path.display();

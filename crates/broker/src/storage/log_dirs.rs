@@ -116,19 +116,16 @@ impl LogDirs {
     }
 
     /// All directories, as they are now.
-    #[must_use]
     pub fn statuses(&self) -> Vec<LogDirStatus> {
         self.statuses.borrow().clone()
     }
 
     /// The logs in all directories.
-    #[must_use]
     pub fn logs(&self) -> Vec<Arc<Log>> {
         self.manager.logs()
     }
 
     /// The disks below all configured directories.
-    #[must_use]
     pub fn disks(&self) -> &[Arc<Disk>] {
         &self.disks
     }
@@ -151,7 +148,6 @@ impl LogDirs {
         }
     }
 
-    #[must_use]
     pub fn is_dir_cordoned(&self, path: &Path) -> bool {
         self.manager.directories().iter().any(|(dir, _)| dir.path() == path && dir.is_cordoned())
     }
@@ -184,7 +180,6 @@ impl LogDirs {
     }
 
     /// The directories with full disks, and how many bytes each lacks.
-    #[must_use]
     pub fn full(&self) -> BTreeMap<PathBuf, u64> {
         let dirs = self.manager.directories().into_iter();
         dirs.filter_map(|(dir, _)| Some((dir.path().to_owned(), dir.missing_room()?))).collect()
@@ -204,20 +199,17 @@ impl LogDirs {
     }
 
     /// The identity that the broker registers with: that of its first directory in service.
-    #[must_use]
     pub fn registration_id(&self) -> Option<DirectoryId> {
         self.statuses.borrow().iter().find(|dir| dir.failure.is_none()).and_then(|dir| dir.id)
     }
 
     /// The broker epoch of the last clean shutdown, if *every* directory has it (KIP-966): `None` after a crash, and
     /// at the first start.
-    #[must_use]
     pub fn previous_broker_epoch(&self) -> Option<BrokerEpoch> {
         self.previous_broker_epoch
     }
 
     /// The state at the start.
-    #[must_use]
     pub fn recovery_verdict(&self) -> RecoveryVerdict {
         self.recovery
     }

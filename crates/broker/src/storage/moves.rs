@@ -217,7 +217,6 @@ impl DirMoves {
     }
 
     /// The copy of `partition`, if that is moving.
-    #[must_use]
     pub fn future_of(manager: &ReplicaManager, partition: &PartitionHandle) -> Option<FutureReplica> {
         let moving = manager.moves.moves.lock().get(partition.partition()).cloned()?;
         let log = partition.log();
@@ -232,7 +231,6 @@ impl DirMoves {
     }
 
     /// Does not wait for a disk.
-    #[must_use]
     pub fn gauges(manager: &ReplicaManager) -> MoveGauges {
         let moves: Vec<_> = manager.moves.moves.lock().values().cloned().collect();
         let remaining_bytes = moves.iter().map(|moving| {

@@ -8,7 +8,6 @@ const LATE_INTERVALS: i64 = 2;
 
 impl Broker {
     /// How long a change of the metadata has been without a backup; 0 if there is none, or no object store.
-    #[must_use]
     pub fn backup_age_ms(&self) -> i64 {
         let since = self.backup_status().and_then(|status| status.pending_since);
         since.map_or(0, |since| self.clock().wall().millis_since(since).max(0))

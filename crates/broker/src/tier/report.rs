@@ -205,7 +205,6 @@ impl Reports {
 }
 
 impl TierService {
-    #[must_use]
     pub fn gauges(&self) -> TierGauges {
         self.reports.gauges(self.clock.now())
     }

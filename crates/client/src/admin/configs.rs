@@ -120,7 +120,6 @@ impl ConfigSource {
 }
 
 impl ConfigSource {
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Topic => "DYNAMIC_TOPIC_CONFIG",

@@ -69,7 +69,6 @@ type PerPartition = Vec<(TopicPartition, Result<(), ApiError>)>;
 
 impl CommittedOffset {
     /// The group's lag, given the number of offsets from this one to the end of the log.
-    #[must_use]
     pub fn lag(&self, offsets_to_end: u64) -> u64 {
         // The broker's number may include deleted records.
         self.unfinished.map_or(offsets_to_end, |unfinished| unfinished.min(offsets_to_end))

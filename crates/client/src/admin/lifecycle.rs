@@ -27,7 +27,6 @@ pub struct FeatureDescription {
 pub struct LifecycleAdmin(Admin);
 
 impl LifecycleAdmin {
-    #[must_use]
     pub fn new(admin: Admin) -> Self {
         Self(admin)
     }

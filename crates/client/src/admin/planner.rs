@@ -26,7 +26,6 @@ pub type WishChange = (String, Option<String>);
 pub struct PlannerAdmin(Admin);
 
 impl PlannerAdmin {
-    #[must_use]
     pub fn new(admin: Admin) -> Self {
         Self(admin)
     }

@@ -50,7 +50,6 @@ pub struct QuorumNode {
 
 impl QuorumDescription {
     /// Whether `voter` has not responded for some time: to the leader, or without one to the broker.
-    #[must_use]
     pub fn is_down(&self, voter: &QuorumReplica) -> bool {
         let leader = self.voters.iter().find(|known| Some(known.id) == self.leader);
         match (leader.map(|leader| leader.last_fetch), voter.last_fetch) {

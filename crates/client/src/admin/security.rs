@@ -37,7 +37,6 @@ pub struct UserDescription {
 pub struct SecurityAdmin<'a>(pub(super) &'a Admin);
 
 impl<'a> SecurityAdmin<'a> {
-    #[must_use]
     pub const fn new(admin: &'a Admin) -> Self {
         Self(admin)
     }

@@ -36,7 +36,6 @@ pub struct PartitionTiers {
 
 impl PartitionTiers {
     /// The number of committed offsets that are not uploaded yet.
-    #[must_use]
     pub fn pending(&self) -> u64 {
         self.remote.end.max(self.offsets.start).distance_to(self.offsets.end)
     }
@@ -65,7 +64,6 @@ pub struct VerifiedPart {
 pub struct TierAdmin(Admin);
 
 impl TierAdmin {
-    #[must_use]
     pub fn new(admin: Admin) -> Self {
         Self(admin)
     }

@@ -283,7 +283,6 @@ fn leaderless() -> ClientError {
 
 impl NewTopic {
     /// A topic with the broker's default settings.
-    #[must_use]
     pub fn named(name: &str) -> Self {
         Self { name: name.to_owned(), ..Self::default() }
     }

@@ -69,13 +69,11 @@ impl ShareConsumer {
         })
     }
 
-    #[must_use]
     pub fn has_assignment(&self) -> bool {
         !self.membership.assigned.is_empty()
     }
 
     /// Why the coordinator cannot be reached at the moment.
-    #[must_use]
     pub fn coordinator_stall(&self) -> Option<&Stall> {
         self.membership.stall.as_ref()
     }

@@ -50,7 +50,6 @@ They are accepted, with a notice in the log. So are the variables of the Apache 
 ";
 
 /// The reference as Markdown.
-#[must_use]
 pub fn configuration_reference() -> String {
     let mut text = HEAD.to_owned();
     let used = |table| public(table).filter(|setting| matches!(setting.treatment, Treatment::Used));

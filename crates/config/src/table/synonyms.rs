@@ -35,7 +35,6 @@ const FLUSH: &[Synonym] = &[same("log.flush.interval.ms"), same("log.flush.sched
 
 /// The settings of the server that are the default of a topic's setting, in order of precedence. Empty for a setting
 /// that only topics have.
-#[must_use]
 pub fn topic_synonyms(name: &str) -> &'static [Synonym] {
     match name {
         "cleanup.policy" => one!("log.cleanup.policy"),
@@ -76,7 +75,6 @@ pub fn topic_synonyms(name: &str) -> &'static [Synonym] {
 
 /// The names under which a setting of the server can be set, in order of precedence: its own, and those in other
 /// units. Empty for a setting with only one name.
-#[must_use]
 pub fn server_synonyms(name: &str) -> &'static [Synonym] {
     match name {
         "log.retention.ms" => RETENTION,

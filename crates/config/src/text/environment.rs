@@ -26,7 +26,6 @@ pub enum Variable {
 
 /// Determines the meaning of a variable. In names, the prefix `KAFKA_` is removed, letters become lower case, `_`
 /// becomes `.`, `__` becomes `_` and `___` becomes `-`; longer sequences, and those at an end, stay.
-#[must_use]
 pub fn read_variable(variable: &str, value: &str) -> Variable {
     const BITNAMI: &str = "KAFKA_CFG_";
     match variable {

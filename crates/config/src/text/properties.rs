@@ -77,7 +77,6 @@ fn read_line(text: &str, line: usize) -> Result<Property, PropertiesError> {
 }
 
 /// A value with its escapes resolved, as if it stood in a file. `None` if an escape is malformed.
-#[must_use]
 pub fn unescape_value(text: &str) -> Option<String> {
     unescape(text, 1).ok()
 }

@@ -147,7 +147,6 @@ impl HasErrorCode for LifecycleError {
 impl<'a> ClusterControl<'a> {
     /// Decisions on `image`, which must be the newest one, at `now` (monotonic). Their records are appended from
     /// `next_offset` on.
-    #[must_use]
     pub fn new(
         image: &'a MetadataImage,
         config: &'a ControlConfig,

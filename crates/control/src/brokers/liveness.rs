@@ -141,7 +141,6 @@ impl Session {
 impl Liveness {
     /// The state of a controller that becomes active at `now`: every registered, unfenced broker gets a full session.
     /// Evidence collected before must be passed in afterwards, and counts at once.
-    #[must_use]
     pub fn take_over(image: &MetadataImage, config: &ControlConfig, now: Timestamp) -> Self {
         let unfenced = image.cluster.brokers().filter(|broker| !broker.fenced);
         let sessions = unfenced.map(|broker| (broker.id, Session::new(broker.epoch, now))).collect();
@@ -352,7 +351,6 @@ impl Liveness {
     }
 
     /// Whether the session of `broker` has not expired and it is not known to be dead.
-    #[must_use]
     pub fn has_session(&self, broker: BrokerId, now: Timestamp) -> bool {
         let Some(session) = self.sessions.get(&broker) else { return false };
         let silence = now.millis_since(session.last_heartbeat);
@@ -368,7 +366,6 @@ impl Liveness {
     }
 
     /// The brokers that registered recently, as far as this controller has seen, in order.
-    #[must_use]
     pub fn newcomers(&self, now: Timestamp) -> Vec<BrokerId> {
         let is_newcomer =
             |session: &Session| session.registered.is_some_and(|at| now.millis_since(at) < NEWCOMER_MS);
@@ -377,7 +374,6 @@ impl Liveness {
 
     /// The session timeout of `broker`: the configured one, or four times its longest pause in the last ten minutes,
     /// up to the configured maximum.
-    #[must_use]
     pub fn session_timeout_ms(&self, broker: BrokerId, now: Timestamp) -> u32 {
         let pause = self.sessions.get(&broker).map_or(0, |session| session.longest_pause(now));
         let raised = u32::try_from(pause.saturating_mul(PAUSE_FACTOR)).unwrap_or(u32::MAX);
@@ -385,7 +381,6 @@ impl Liveness {
     }
 
     /// The metadata offset that `broker` last reported as applied.
-    #[must_use]
     pub fn applied(&self, broker: BrokerId) -> Option<Offset> {
         self.sessions.get(&broker).map(|session| session.applied)
     }

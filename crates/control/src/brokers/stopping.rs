@@ -26,7 +26,6 @@ impl Voters {
     }
 
     /// Why the quorum cannot go on without the vote of `node`.
-    #[must_use]
     pub fn obstacle_to_removal(&self, node: BrokerId) -> Option<String> {
         match self.all.len() - usize::from(self.all.contains(&node)) {
             _ if !self.all.contains(&node) => None,
@@ -75,7 +74,6 @@ pub struct StopRequests {
 
 impl StopRequests {
     /// The checks of all nodes for which a stop does harm. `now` is monotonic.
-    #[must_use]
     pub fn check(
         &self,
         control: ReplicationControl<'_>,

@@ -32,7 +32,6 @@ impl<T> ControlResult<T> {
     }
 
     /// The records of each log entry to append, and the response. No entry is empty.
-    #[must_use]
     pub fn into_entries(self) -> (Vec<Vec<MetadataRecord>>, T) {
         let Self { records, atomic, response } = self;
         let size = if atomic { records.len() } else { ENTRY_RECORDS_MAX };

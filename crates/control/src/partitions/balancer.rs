@@ -21,7 +21,6 @@ pub struct LeaderBalancer {
 }
 
 impl LeaderBalancer {
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }

@@ -148,7 +148,6 @@ impl ReplicationControl<'_> {
     }
 
     /// Whether `topic` allows unclean elections.
-    #[must_use]
     pub fn allows_unclean_election(&self, topic: &TopicName) -> bool {
         unclean_election_enabled(self.image, self.config, topic)
     }

@@ -51,7 +51,6 @@ pub(crate) enum Loss {
 
 impl<'a> ReplicationControl<'a> {
     /// Decisions on `image`, which must be the newest one, under `config`.
-    #[must_use]
     pub fn new(image: &'a MetadataImage, config: &'a ControlConfig) -> Self {
         Self { image, config }
     }

@@ -37,7 +37,6 @@ pub struct Move {
 
 impl Move {
     /// Whether it changes only the preferred leader.
-    #[must_use]
     pub fn only_reorders(&self) -> bool {
         self.from.len() == self.to.len() && self.to.iter().all(|broker| self.from.contains(broker))
     }

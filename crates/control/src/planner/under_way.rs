@@ -34,7 +34,6 @@ pub enum Obstacle {
 
 impl Obstacle {
     /// A stable name.
-    #[must_use]
     pub fn code(self) -> &'static str {
         match self {
             Self::NoTarget { .. } => "no-target",
@@ -48,7 +47,6 @@ impl Obstacle {
         }
     }
 
-    #[must_use]
     pub fn broker(self) -> Option<BrokerId> {
         match self {
             Self::NoTarget { .. } | Self::NoRoom { .. } | Self::NoLeader => None,

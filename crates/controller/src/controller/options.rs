@@ -49,7 +49,6 @@ impl RaftTiming {
     /// The timing for `controller.quorum.election.timeout.ms`: heartbeats every tenth of it, elections after two to
     /// four fifths. Lower values than [`Self::ELECTION_TIMEOUT_LEAST_MS`] are raised to it; the code that reads the
     /// setting must report that.
-    #[must_use]
     pub const fn of_election_timeout(millis: u32) -> Self {
         let least = Self::ELECTION_TIMEOUT_LEAST_MS;
         let millis = if millis < least { least } else { millis };
@@ -157,7 +156,6 @@ pub enum OptionsError {
 
 impl ControllerOptions {
     /// Options with defaults where possible.
-    #[must_use]
     pub fn new(
         cluster_id: impl Into<String>,
         node_id: BrokerId,

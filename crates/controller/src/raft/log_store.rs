@@ -47,7 +47,6 @@ pub struct LogStoreOptions {
 
 impl LogStoreOptions {
     /// The store in `log_dir`, with segments of 64 MiB.
-    #[must_use]
     pub fn new(log_dir: Arc<LogDir>) -> Self {
         Self { log_dir, segment_bytes: 64 << 20 }
     }
@@ -143,19 +142,16 @@ impl LogStore {
     }
 
     /// The underlying log, for tools and metrics. Only this store may change it.
-    #[must_use]
     pub fn log(&self) -> &Arc<Log> {
         &self.shared.log
     }
 
     /// The directory of the log and of the snapshots.
-    #[must_use]
     pub fn directory(&self) -> PathBuf {
         self.shared.log.log_dir().path().join(partition().to_string())
     }
 
     /// Whether the store has never contained a vote or an entry.
-    #[must_use]
     pub fn is_new(&self) -> bool {
         let state = self.shared.state();
         state.vote.is_none()
@@ -174,7 +170,6 @@ impl LogStore {
     }
 
     /// A reader of entries and the vote, which works concurrently with this store.
-    #[must_use]
     pub fn reader(&self) -> LogReader {
         LogReader::new(Arc::clone(&self.shared))
     }

@@ -65,7 +65,6 @@ pub enum Membership {
 }
 
 impl GroupShard {
-    #[must_use]
     pub fn new(config: Arc<GroupConfig>) -> Self {
         Self {
             config,

@@ -16,19 +16,16 @@ pub enum DeliveryState {
 
 impl DeliveryState {
     /// The state with Kafka's number `code`.
-    #[must_use]
     pub fn from_code(code: i8) -> Option<Self> {
         let all = [Self::Available, Self::Acquired, Self::Acknowledged, Self::Archiving, Self::Archived];
         all.into_iter().find(|state| state.code() == code)
     }
 
-    #[must_use]
     pub fn code(self) -> i8 {
         self as i8
     }
 
     /// Whether the start offset may move over the record.
-    #[must_use]
     pub fn is_final(self) -> bool {
         matches!(self, Self::Acknowledged | Self::Archived)
     }
@@ -47,7 +44,6 @@ pub struct StateBatch {
 
 impl StateBatch {
     /// Whether it has at least one offset, and only offsets and a count that can occur.
-    #[must_use]
     pub fn is_valid(&self) -> bool {
         Offset::ZERO <= self.first
             && self.first <= self.last
@@ -66,7 +62,6 @@ impl StateBatch {
 /// For each offset the higher count wins, then the higher state, then the later due time. So the result does not depend
 /// on the order of writes, or on how often one is repeated. `stored` must be ascending and without overlaps, as the result
 /// is; `written` may be any list. Adjacent batches in the same state become one.
-#[must_use]
 pub fn merge(stored: &[StateBatch], written: &[StateBatch], start_offset: Offset) -> Vec<StateBatch> {
     if !written.is_sorted_by(|earlier, later| earlier.last < later.first) {
         let (left, right) = written.split_at(written.len() / 2);

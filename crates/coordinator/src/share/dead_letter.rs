@@ -12,7 +12,6 @@ pub enum DeadLetterCause {
 
 impl DeadLetterCause {
     /// Kafka's text for the header `__dlq.errors.message`.
-    #[must_use]
     pub fn message(self) -> &'static str {
         match self {
             Self::Rejected => "Offset rejected by client.",

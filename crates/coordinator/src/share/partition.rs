@@ -92,7 +92,6 @@ impl SharePartition {
     ///
     /// If the state has no start offset, the group begins at `reset_offset`. That is written at once, and no fetch may
     /// be answered before [`latest_write`](Self::latest_write) is committed: the next leader would choose another one.
-    #[must_use]
     pub fn load(
         config: PartitionConfig,
         leader_epoch: LeaderEpoch,
@@ -150,7 +149,6 @@ impl SharePartition {
         }
     }
 
-    #[must_use]
     pub fn config(&self) -> &PartitionConfig {
         &self.config
     }
@@ -176,7 +174,6 @@ impl SharePartition {
     }
 
     /// Every record below this offset is final. The stored start offset follows with the next write.
-    #[must_use]
     pub fn start_offset(&self) -> Offset {
         let firsts = [self.pending.first_offset(), self.held.first_offset()];
         firsts.into_iter().flatten().min().unwrap_or(self.read_end_offset)
@@ -218,7 +215,6 @@ impl SharePartition {
     }
 
     /// When [`on_tick`](Self::on_tick) must be called, on the monotonic clock.
-    #[must_use]
     pub fn next_wakeup(&self, now: Now) -> Option<Timestamp> {
         let due = self.pending.earliest_due().filter(|due| *due > self.ticked_at.min(now.wall));
         let due = due.map(|due| now.monotonic.plus_millis(due.millis_since(now.wall).max(0)));
@@ -249,7 +245,6 @@ impl SharePartition {
     }
 
     /// Takes time in proportion to the number of waiting ranges.
-    #[must_use]
     pub fn stats(&self, now: Now) -> PartitionStats {
         PartitionStats {
             acquired: self.held.count(|hold| matches!(hold, Hold::Acquired { .. })),

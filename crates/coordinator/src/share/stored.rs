@@ -17,7 +17,6 @@ pub struct ShareKey {
 
 impl ShareKey {
     /// Reads the text form, `group:topicId:partition`. The group may have colons of its own.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (rest, partition) = text.rsplit_once(':')?;
         let (group, topic_id) = rest.rsplit_once(':').filter(|(group, _)| !group.trim().is_empty())?;
@@ -99,7 +98,6 @@ pub enum StateError {
 
 impl StateError {
     /// The code in responses of the share coordinator.
-    #[must_use]
     pub fn code(self) -> ErrorCode {
         match self {
             Self::FencedLeaderEpoch => ErrorCode::FencedLeaderEpoch,

@@ -39,7 +39,6 @@ pub struct MarkerFence(BTreeMap<BrokerId, MarkerGeneration>);
 
 impl MarkerFence {
     /// Whether [`advance_to`](Self::advance_to) would change the fence.
-    #[must_use]
     pub fn is_behind(&self, attempt: &MarkerAttempt) -> bool {
         self.0.get(&attempt.sender) < Some(&attempt.generation)
     }
@@ -52,7 +51,6 @@ impl MarkerFence {
     }
 
     /// Whether the marker may be appended in `leader_epoch`. The fence must not advance until it is.
-    #[must_use]
     pub fn admits(&self, attempt: &MarkerAttempt, leader_epoch: LeaderEpoch) -> bool {
         attempt.leader_epoch == leader_epoch && self.0.get(&attempt.sender) == Some(&attempt.generation)
     }

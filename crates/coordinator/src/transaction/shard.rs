@@ -75,7 +75,6 @@ pub struct TransactionShard {
 }
 
 impl TransactionShard {
-    #[must_use]
     pub fn new(config: TransactionConfig) -> Self {
         Self {
             config,
@@ -89,7 +88,6 @@ impl TransactionShard {
         }
     }
 
-    #[must_use]
     pub fn value(&self, id: &str) -> Option<Arc<TransactionValue>> {
         self.values.get(id).cloned().or_else(|| self.idle.get(id).map(|idle| Arc::new(idle.value())))
     }
@@ -113,7 +111,6 @@ impl TransactionShard {
 
     /// Counts transactions that should have ended more than `grace_ms` ago: their timeout has passed, and they are open
     /// or still lack markers.
-    #[must_use]
     pub fn overdue(&self, wall: Timestamp, grace_ms: i64) -> usize {
         let is_overdue = |value: &TransactionValue| {
             let is_open = value.state == TransactionState::Ongoing || value.state.is_prepared();

@@ -46,13 +46,11 @@ impl TransactionState {
         Self::CompleteAbort,
     ];
 
-    #[must_use]
     pub fn from_stored(number: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|state| *state as i8 == number)
     }
 
     /// The name that Kafka's tools show.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -65,7 +63,6 @@ impl TransactionState {
     }
 
     /// Whether the outcome is decided and markers are being written.
-    #[must_use]
     pub fn is_prepared(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }

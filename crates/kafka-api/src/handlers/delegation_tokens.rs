@@ -28,7 +28,6 @@ const EXPIRED_KEPT_MS: i64 = 3_600_000;
 const REMOVALS_MAX: usize = 100;
 
 /// `None` if delegation tokens are disabled.
-#[must_use]
 pub fn token_issuer(settings: &ServerSettings) -> Option<TokenIssuer> {
     Some(TokenIssuer {
         secret_key: Secret::new(

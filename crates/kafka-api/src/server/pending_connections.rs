@@ -30,7 +30,6 @@ pub struct PendingConnection {
 }
 
 impl PendingConnections {
-    #[must_use]
     pub fn new(max: usize) -> Self {
         Self { max, queue: Arc::default() }
     }

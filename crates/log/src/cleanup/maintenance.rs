@@ -91,7 +91,6 @@ impl Log {
     }
 
     /// Whether so many bytes were appended since the last checkpoint that recovery would take long.
-    #[must_use]
     pub fn bytes_since_checkpoint(&self) -> u64 {
         self.writer().state.bytes_since_checkpoint
     }

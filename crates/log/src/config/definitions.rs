@@ -90,12 +90,10 @@ const INT_MAX: i64 = i32::MAX as i64;
 
 impl TopicConfigDef {
     /// The setting of this name.
-    #[must_use]
     pub fn find(name: &str) -> Option<&'static Self> {
         definitions().iter().find(|def| def.name == name)
     }
 
-    #[must_use]
     pub fn kind(&self) -> ConfigKind {
         match self.slot {
             Slot::Flag { .. } => ConfigKind::Boolean,
@@ -108,7 +106,6 @@ impl TopicConfigDef {
     }
 
     /// The allowed values, as the end of a sentence "must be ...".
-    #[must_use]
     pub fn allowed(&self) -> String {
         match self.slot {
             Slot::Flag { .. } => "true or false".to_owned(),
@@ -123,7 +120,6 @@ impl TopicConfigDef {
     }
 
     /// Its value in `config`, as text.
-    #[must_use]
     pub fn value_in(&self, config: &LogConfig) -> String {
         match &self.slot {
             Slot::Flag { get, .. } => get(config).to_string(),
@@ -322,7 +318,6 @@ macro_rules! table {
 }
 
 /// All topic settings, sorted by name: those of Kafka 4.4, and `write.caching` of our own.
-#[must_use]
 pub fn definitions() -> &'static [TopicConfigDef] {
     DEFINITIONS
 }

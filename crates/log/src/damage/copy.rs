@@ -53,7 +53,6 @@ pub trait RepairSource {
 
 impl LogReader {
     /// Reads about 1 MiB from `offset` on for a replica that repairs its log.
-    #[must_use]
     pub fn read_range(&self, offset: Offset) -> RangeRead {
         let read =
             self.read_checked(offset, READ_BYTES).and_then(|slice| slice.map(|s| s.to_vec()).transpose());

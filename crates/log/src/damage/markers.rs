@@ -20,7 +20,6 @@ pub struct StableOffsets {
 
 impl LogReader {
     /// For [`Log::check_markers`] on another replica; `None` if damage may hide a transaction.
-    #[must_use]
     pub fn stable_offsets(&self) -> Option<StableOffsets> {
         // In this order: each only grows, and a later value of the other two claims less.
         let last_stable_offset = self.last_stable_offset();
@@ -34,7 +33,6 @@ impl LogReader {
     }
 
     /// Whether [`Log::check_markers`] has work. Never waits for the disk.
-    #[must_use]
     pub fn may_lack_marker(&self, peer: StableOffsets) -> bool {
         let has_all = self.high_watermark() >= peer.high_watermark;
         let ended = peer.log_start_offset.max(self.local_start_offset())..peer.last_stable_offset;

@@ -22,7 +22,6 @@ pub struct Freshness<'a>(pub &'a LogReader);
 
 impl Freshness<'_> {
     /// The end of the last tombstone or marker that compaction has removed, here or on a leader that this log follows.
-    #[must_use]
     pub fn removed_end(self) -> Offset {
         Offsets::load(&self.0.offsets.removed_end)
     }

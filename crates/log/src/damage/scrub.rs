@@ -28,7 +28,6 @@ pub struct ScrubPosition {
 
 impl ScrubPosition {
     /// The stored position; `None` if there is none, or it cannot be read.
-    #[must_use]
     pub fn load(dir: &LogDir) -> Option<Self> {
         let bytes = read_file(dir.fs().as_ref(), &dir.path().join(SCRUB_POSITION_FILE), 1024).ok()?;
         let mut fields = str::from_utf8(&bytes).ok()?.split_whitespace();

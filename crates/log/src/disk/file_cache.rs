@@ -20,13 +20,11 @@ pub struct FileCache {
 
 impl FileCache {
     /// A cache that keeps about `capacity` files open: more only while all of them are in use at once.
-    #[must_use]
     pub fn new(capacity: usize) -> Arc<Self> {
         Arc::new(Self { capacity: capacity.max(1), clock: Mutex::default() })
     }
 
     /// How many files are open.
-    #[must_use]
     pub fn open_files(&self) -> usize {
         let clock = self.clock.lock();
         clock.iter().filter_map(Weak::upgrade).filter(|file| file.is_open()).count()

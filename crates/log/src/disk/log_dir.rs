@@ -67,7 +67,6 @@ impl Drop for FailOnPanic<'_> {
 
 impl LogDir {
     /// The directory at `path`, whose open files count against `files`.
-    #[must_use]
     pub fn new(fs: Arc<dyn LogFs>, path: &Path, files: Arc<FileCache>) -> Arc<Self> {
         Arc::new(Self::with_room(fs, path, files, None))
     }
@@ -111,18 +110,15 @@ impl LogDir {
     }
 
     /// How many bytes the disk lacked for the last rejected records; `None` if there is enough space.
-    #[must_use]
     pub fn missing_room(&self) -> Option<u64> {
         let room = self.room.as_ref()?;
         Some(room.missing(self.fs.as_ref(), &self.path)).filter(|missing| *missing > 0)
     }
 
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    #[must_use]
     pub fn fs(&self) -> &Arc<dyn LogFs> {
         &self.fs
     }
@@ -162,7 +158,6 @@ impl LogDir {
         self.is_avoided.store(is_avoided, Ordering::Relaxed);
     }
 
-    #[must_use]
     pub fn is_avoided(&self) -> bool {
         self.is_avoided.load(Ordering::Relaxed)
     }
@@ -172,7 +167,6 @@ impl LogDir {
         self.is_cordoned.store(is_cordoned, Ordering::Relaxed);
     }
 
-    #[must_use]
     pub fn is_cordoned(&self) -> bool {
         self.is_cordoned.load(Ordering::Relaxed)
     }

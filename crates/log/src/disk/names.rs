@@ -27,7 +27,6 @@ impl FileKind {
     pub(crate) const OF_SEGMENT: [Self; 4] = [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TxnIndex];
 
     /// The ending of the file's name, with its dot.
-    #[must_use]
     pub fn suffix(self) -> &'static str {
         match self {
             Self::Log => ".log",
@@ -39,7 +38,6 @@ impl FileKind {
     }
 
     /// Parses a file name such as `00000000000000000042.log`. `None` if it is not one.
-    #[must_use]
     pub fn parse_name(name: &str) -> Option<(Offset, Self)> {
         let (digits, _) = name.split_once('.')?;
         let kind = Self::ALL.into_iter().find(|kind| name[digits.len()..] == *kind.suffix())?;
@@ -49,7 +47,6 @@ impl FileKind {
     }
 
     /// [`parse_name`](Self::parse_name) of the last part of `path`.
-    #[must_use]
     pub fn parse_path(path: &Path) -> Option<(Offset, Self)> {
         Self::parse_name(path.file_name()?.to_str()?)
     }
@@ -88,7 +85,6 @@ impl fmt::Display for Ending {
 }
 
 /// `base_offset` in twenty digits, then the ending of `kind`.
-#[must_use]
 pub fn segment_file_name(base_offset: Offset, kind: FileKind) -> String {
     format!("{:020}{}", base_offset.0, kind.suffix())
 }

@@ -114,7 +114,6 @@ impl Flusher {
     }
 
     /// The queue for requests.
-    #[must_use]
     pub fn queue(&self) -> &FlushQueue {
         &self.queue
     }
@@ -268,7 +267,6 @@ impl FlushQueue {
     }
 
     /// How long the flushes since the start took.
-    #[must_use]
     pub fn durations(&self) -> DurationCounts {
         self.0.durations.counts()
     }

@@ -41,7 +41,6 @@ struct PendingFlush<'a> {
 }
 
 impl GroupFlush {
-    #[must_use]
     pub fn new(journal: Arc<Journal>) -> Self {
         Self { journal, frame: Frame::default() }
     }

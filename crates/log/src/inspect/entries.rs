@@ -59,7 +59,6 @@ impl IndexFile {
     }
 
     /// The offset that relative offsets of the entries count from.
-    #[must_use]
     pub fn base_offset(&self) -> Offset {
         self.base_offset
     }

@@ -20,7 +20,6 @@ pub enum Severity {
 
 impl Severity {
     /// `note` or `error`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Note => "note",
@@ -278,7 +277,6 @@ const SNAPSHOT_WRONG: &str =
 
 impl Problem {
     /// A stable name in lower case with underscores, for programs.
-    #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
             Self::Unreadable { reason: InspectError::Damaged(_) } => "damaged_file",
@@ -332,7 +330,6 @@ impl Problem {
     }
 
     /// What the problem means, and what to do about it.
-    #[must_use]
     pub fn meaning(&self) -> &'static str {
         match self {
             Self::Unreadable { reason: InspectError::Damaged(_) } => {
@@ -429,7 +426,6 @@ impl VerifyReport {
     pub const FINDINGS_MAX: usize = 10_000;
 
     /// Whether there is no damage. There may be notes.
-    #[must_use]
     pub fn is_sound(&self) -> bool {
         self.errors == 0
     }

@@ -43,7 +43,6 @@ pub enum ContentKind {
 impl ContentKind {
     /// The kind of content by file name; `None` if no such file exists in a log. Ignores the suffixes `.deleted`,
     /// `.cleaned` and `.swap`.
-    #[must_use]
     pub fn of_name(name: &str) -> Option<Self> {
         let name = PASSING_SUFFIXES.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);
         match name {
@@ -69,13 +68,11 @@ impl ContentKind {
     }
 
     /// [`of_name`](Self::of_name) of the last part of `path`.
-    #[must_use]
     pub fn of_path(path: &Path) -> Option<Self> {
         Self::of_name(path.file_name()?.to_str()?)
     }
 
     /// The offset that the name of a segment's file, or of a producer snapshot, begins with; `None` for other names.
-    #[must_use]
     pub fn offset_of_path(path: &Path) -> Option<Offset> {
         let name = path.file_name()?.to_str()?;
         let name = PASSING_SUFFIXES.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);
@@ -83,7 +80,6 @@ impl ContentKind {
     }
 
     /// A stable name in lower case with underscores, for output that programs read.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Batches => "batches",

@@ -41,7 +41,6 @@ pub struct FoundBatch {
 
 impl FoundBatch {
     /// The start of the next batch in the file, in bytes.
-    #[must_use]
     pub fn end(&self) -> u64 {
         self.position + self.header.size() as u64
     }
@@ -69,25 +68,21 @@ impl SegmentFile {
         Ok(Self { path: path.to_owned(), file, len })
     }
 
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Its length in bytes, when it was opened.
-    #[must_use]
     pub fn len(&self) -> u64 {
         self.len
     }
 
     /// Whether it had no bytes when it was opened.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// The batches from the start of the file.
-    #[must_use]
     pub fn walk(&self) -> SegmentWalk<'_> {
         let expected = ContentKind::offset_of_path(&self.path).unwrap_or(Offset::ZERO);
         SegmentWalk {

@@ -71,7 +71,6 @@ pub struct LogMove {
 
 impl LogManager {
     /// Whether a partition's name leaves room for the suffix of a copy's directory.
-    #[must_use]
     pub fn can_name_copy(partition: &TopicPartition) -> bool {
         future_name(partition).len() <= NAME_LEN_MAX
     }
@@ -139,7 +138,6 @@ impl LogMove {
     }
 
     /// Whether a move copies the files of `log`. Compaction should wait, or the copy may never end.
-    #[must_use]
     pub fn is_copying(log: &Log) -> bool {
         log.dir.is_watched()
     }
@@ -150,13 +148,11 @@ impl LogMove {
         Ok(self.target.sync()?)
     }
 
-    #[must_use]
     pub fn log(&self) -> &Arc<Log> {
         &self.log
     }
 
     /// The log directory to which the log moves.
-    #[must_use]
     pub fn target(&self) -> &Arc<LogDir> {
         &self.target
     }
@@ -175,7 +171,6 @@ impl LogMove {
         Ok(MoveStep { bytes, ends_pass: self.pending.is_empty() })
     }
 
-    #[must_use]
     pub fn progress(&self) -> MoveProgress {
         let end = self.log.log_end_offset();
         let segments = self.log.segments();

@@ -21,13 +21,11 @@ impl BatchMetadata {
         Self { last_sequence: -1, offset_delta: 0, last_offset: Offset(-1), timestamp: Timestamp::NONE };
 
     /// The offset of its first record.
-    #[must_use]
     pub fn first_offset(&self) -> Offset {
         Offset(self.last_offset.0 - i64::from(self.offset_delta))
     }
 
     /// The sequence of its first record. Sequences wrap from 2^31 - 1 to 0.
-    #[must_use]
     pub fn first_sequence(&self) -> i32 {
         let first = i64::from(self.last_sequence) - i64::from(self.offset_delta);
         let wrapped = if first < 0 { first + (1 << 31) } else { first };
@@ -58,13 +56,11 @@ impl ProducerEntry {
     pub const BATCHES: usize = 5;
 
     /// The remembered batches, oldest first; at most five.
-    #[must_use]
     pub fn batches(&self) -> &[BatchMetadata] {
         &self.batches[..usize::from(self.len)]
     }
 
     /// The sequence of its last record; -1 if none is remembered in this epoch.
-    #[must_use]
     pub fn last_sequence(&self) -> i32 {
         self.batches().last().map_or(-1, |batch| batch.last_sequence)
     }

@@ -40,21 +40,18 @@ impl Offsets {
     pub(crate) const STABLE: i64 = i64::MAX;
 
     /// The first offset that is still there, on the disk or in the object store.
-    #[must_use]
     pub fn log_start_offset(&self) -> Offset {
         Self::load(&self.log_start)
     }
 
     /// The high watermark as last set by [`Log::advance_high_watermark`](crate::Log::advance_high_watermark): every in-sync
     /// replica has everything below it.
-    #[must_use]
     pub fn high_watermark(&self) -> Offset {
         Self::load(&self.high_watermark)
     }
 
     /// The end of what a `read_committed` consumer may read: the high watermark, or the start of the first
     /// transaction below it whose result is not final.
-    #[must_use]
     pub fn last_stable_offset(&self) -> Offset {
         // Read the high watermark first: a transaction that begins meanwhile starts at or after it.
         let high_watermark = self.high_watermark();
@@ -64,19 +61,16 @@ impl Offsets {
     }
 
     /// The offset that the next record gets.
-    #[must_use]
     pub fn log_end_offset(&self) -> Offset {
         Self::load(&self.log_end)
     }
 
     /// The end of what survives a power cut. Acknowledge nothing past it.
-    #[must_use]
     pub fn flushed_end_offset(&self) -> Offset {
         Self::load(&self.flushed_end)
     }
 
     /// The offset from which a recovery would look for damage.
-    #[must_use]
     pub fn recovery_point(&self) -> Offset {
         Self::load(&self.recovery_point)
     }

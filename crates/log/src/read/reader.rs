@@ -61,62 +61,52 @@ pub(crate) struct BoundPosition {
 }
 
 impl LogReader {
-    #[must_use]
     pub fn partition(&self) -> &TopicPartition {
         &self.dir.partition
     }
 
     /// The id of its topic, if its directory has it.
-    #[must_use]
     pub fn topic_id(&self) -> Option<TopicId> {
         self.topic_id
     }
 
     /// The log directory that contains it.
-    #[must_use]
     pub fn log_dir(&self) -> &Arc<LogDir> {
         self.dir.log_dir()
     }
 
     /// The settings in force.
-    #[must_use]
     pub fn config(&self) -> Arc<LogConfig> {
         Arc::clone(&self.config.read())
     }
 
     /// Bytes of all segments.
-    #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.segments().iter().map(|segment| segment.size()).sum()
     }
 
     /// How many segments there are; at least one.
-    #[must_use]
     pub fn segment_count(&self) -> usize {
         self.segments().len()
     }
 
     /// The damage that was found and has not been repaired.
-    #[must_use]
     pub fn damage(&self) -> Vec<DamagedRange> {
         self.damage.read().clone()
     }
 
     /// The newest leader epoch of the log.
-    #[must_use]
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
         let epochs = self.epochs.read();
         epochs.latest().map(|entry| entry.epoch)
     }
 
     /// The history of leader epochs.
-    #[must_use]
     pub fn leader_epochs(&self) -> LeaderEpochCache {
         self.epochs.read().clone()
     }
 
     /// The end of `epoch` in this log; see [`LeaderEpochCache::end_offset_for`].
-    #[must_use]
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<EpochEndOffset> {
         let epochs = self.epochs.read();
         epochs.end_offset_for(epoch, self.log_end_offset())

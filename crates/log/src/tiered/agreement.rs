@@ -19,7 +19,6 @@ pub enum Agreement {
 
 impl LogReader {
     /// Compares leader epochs, without reading the disk. Logs with the same epoch at an offset are equal up to there.
-    #[must_use]
     pub fn agreement(&self, tiered: &TierPointer) -> Agreement {
         // It has trimmed these offsets when it agreed, or has restarted after them.
         if self.local_start_offset() >= tiered.end {
@@ -52,7 +51,6 @@ impl LogReader {
 impl Tiered<'_> {
     /// Whether a replica may lead with this log as it is. It must agree, and have the marker of every transaction that
     /// began below the tiered end, since the store has recorded their outcomes.
-    #[must_use]
     pub fn continues_tiered(&self, tiered: &TierPointer) -> bool {
         // Damage may hide a marker that the repair brings back.
         let has_markers = || {

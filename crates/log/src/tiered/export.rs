@@ -145,7 +145,6 @@ impl Export {
     }
 
     /// The end of the batches that have been read.
-    #[must_use]
     pub fn position(&self) -> Offset {
         self.unread.start
     }

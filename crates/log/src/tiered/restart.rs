@@ -13,7 +13,6 @@ impl Tiered<'_> {
     /// The offsets at which a follower that asks for `offset` may restart with this log's state, the better one first.
     /// One is the local start, if the offset is remote. With `tiered`, the other is the last roll that the store has
     /// reached (KIP-1023). Reads nothing.
-    #[must_use]
     pub fn follower_starts(&self, offset: Offset, tiered: Option<&TierPointer>) -> [Option<Offset>; 2] {
         let local_start = self.remote_offsets().map(|remote| remote.end);
         let last_roll = tiered.filter(|_| self.config().trims_locally()).map(|tiered| {

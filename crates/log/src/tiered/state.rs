@@ -52,7 +52,6 @@ pub struct CutStateError {
 
 impl CutState {
     /// A state without producers. Epochs that start at `offset` or later are left out.
-    #[must_use]
     pub fn without_producers(offset: Offset, epochs: LeaderEpochCache) -> Self {
         Self::new(offset, epochs, &Producers::new(usize::MAX))
     }
@@ -69,19 +68,16 @@ impl CutState {
     }
 
     /// The end of the records that it describes.
-    #[must_use]
     pub fn offset(&self) -> Offset {
         self.offset
     }
 
     /// The leader epochs that start below [`offset`](Self::offset).
-    #[must_use]
     pub fn epochs(&self) -> &LeaderEpochCache {
         &self.epochs
     }
 
     /// The leader epoch of the offset before the cut; [`LeaderEpoch::NONE`] if there is none.
-    #[must_use]
     pub fn last_epoch(&self) -> LeaderEpoch {
         self.epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch)
     }
@@ -95,7 +91,6 @@ impl CutState {
         snapshot::load(producers, &self.producers).expect("the snapshot was checked when it was decoded");
     }
 
-    #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         let mut bytes = vec![VERSION];
         bytes.put_i64(self.offset.0);

@@ -32,7 +32,6 @@ impl Tiered<'_> {
 
     /// The offsets of the oldest segments, if their files are lost and the store has all of them. A repair may
     /// [leave them there](Self::trim_lost_start).
-    #[must_use]
     pub fn lost_tiered_start(&self, tiered: &TierPointer) -> Option<DamagedRange> {
         let segments = self.segments();
         let [first, next, ..] = &segments[..] else { return None };
@@ -81,7 +80,6 @@ impl Tiered<'_> {
     }
 
     /// Whether the leader epochs of remote offsets are lost: both files that have them were damaged.
-    #[must_use]
     pub fn lacks_remote_epochs(&self) -> bool {
         self.remote_offsets().is_some_and(|remote| self.epochs.read().epoch_at(remote.start).is_none())
     }

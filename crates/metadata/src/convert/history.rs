@@ -49,7 +49,6 @@ pub(super) fn from_image(batch: pb::RecordBatch) -> Result<MetadataRecord, Recor
 }
 
 /// A position as calls carry it.
-#[must_use]
 pub fn position_to_pb(position: HistoryPosition) -> pb::HistoryPosition {
     let HistoryPosition { timeline, sequence, records } = position;
     pb::HistoryPosition { timeline_id: to_bytes(timeline), sequence, records }

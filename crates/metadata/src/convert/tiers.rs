@@ -35,7 +35,6 @@ pub(super) fn from_tombstone(message: &pb::TierTombstone) -> Result<MetadataReco
 }
 
 /// A pointer as records and proposals carry it.
-#[must_use]
 pub fn pointer_to_pb(pointer: &TierPointer) -> pb::TierPointer {
     let newest = pointer.newest.map(|segment| pb::RemoteSegment {
         sequence: segment.name.sequence,

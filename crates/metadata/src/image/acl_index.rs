@@ -42,7 +42,6 @@ impl<'a> IndexedPattern<'a> {
 
 impl AclIndex {
     /// The pattern with exactly this name.
-    #[must_use]
     pub fn pattern<'a>(&'a self, name: &str) -> Option<IndexedPattern<'a>> {
         self.find(name.as_bytes(), Hash::of(name))
     }

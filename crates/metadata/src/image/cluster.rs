@@ -14,7 +14,6 @@ pub struct ClusterImage {
 }
 
 impl ClusterImage {
-    #[must_use]
     pub fn broker(&self, broker: BrokerId) -> Option<&Arc<BrokerRegistration>> {
         self.brokers.get(&broker)
     }
@@ -25,13 +24,11 @@ impl ClusterImage {
     }
 
     /// The number of registered brokers, fenced ones included.
-    #[must_use]
     pub fn broker_count(&self) -> usize {
         self.brokers.len()
     }
 
     /// Whether `broker` is registered, not fenced and not shutting down.
-    #[must_use]
     pub fn is_active(&self, broker: BrokerId) -> bool {
         self.broker(broker).is_some_and(|registration| registration.is_active())
     }

@@ -21,13 +21,11 @@ pub struct ConfigurationsImage {
 
 impl ConfigurationsImage {
     /// The value of `key` that `resource` itself has; no default of any kind is looked up.
-    #[must_use]
     pub fn value(&self, resource: &ConfigResource, key: &str) -> Option<&str> {
         self.resources.get(resource)?.get(key).map(String::as_str)
     }
 
     /// The settings of `resource`, ordered by name; `None` if it has none.
-    #[must_use]
     pub fn resource(&self, resource: &ConfigResource) -> Option<&Arc<BTreeMap<String, String>>> {
         self.resources.get(resource)
     }
@@ -51,13 +49,11 @@ impl ConfigurationsImage {
         acls.map(|((key, name), ())| (key.as_str(), name.as_str()))
     }
 
-    #[must_use]
     pub const fn acl_index(&self) -> &AclIndex {
         &self.acl_index
     }
 
     /// Whether any client quota is set. Takes constant time, since every request asks.
-    #[must_use]
     pub const fn has_quotas(&self) -> bool {
         self.quota_entities > 0
     }

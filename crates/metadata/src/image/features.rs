@@ -59,7 +59,6 @@ pub const PLANNER_LEVEL: u16 = 8;
 pub const TIER_LEVEL: u16 = 8;
 
 /// The features that this binary supports, for its registration, ordered by name.
-#[must_use]
 pub fn supported_features() -> Vec<FeatureRange> {
     let range =
         |name: &str, (level_min, level_max)| FeatureRange { name: name.to_owned(), level_min, level_max };
@@ -80,7 +79,6 @@ pub struct FeaturesImage {
 
 impl FeaturesImage {
     /// The level of `feature`; 0 if it is disabled.
-    #[must_use]
     pub fn level(&self, feature: &str) -> u16 {
         self.levels.get(feature).copied().unwrap_or(0)
     }

@@ -54,13 +54,11 @@ impl HistoryImage {
         self.past.iter().chain(&self.current)
     }
 
-    #[must_use]
     pub fn timeline(&self, id: [u8; 16]) -> Option<&Timeline> {
         self.timelines().rfind(|timeline| timeline.id == id)
     }
 
     /// The end of this history; `None` if it is empty.
-    #[must_use]
     pub fn position(&self) -> Option<HistoryPosition> {
         self.current.map(|Timeline { id, sequence, records, .. }| HistoryPosition {
             timeline: id,
@@ -70,14 +68,12 @@ impl HistoryImage {
     }
 
     /// The offset at which the newest timeline began.
-    #[must_use]
     pub fn current_start(&self) -> Option<Offset> {
         self.current.and_then(|current| current.started_at.or(current.restored_at))
     }
 
     /// Whether this history has everything up to `position`. A timeline that is too old to be remembered counts as
     /// included.
-    #[must_use]
     pub fn includes(&self, position: Option<HistoryPosition>) -> bool {
         position.is_none_or(|position| match self.timeline(position.timeline) {
             Some(known) => known.records >= position.records,
@@ -86,7 +82,6 @@ impl HistoryImage {
     }
 
     /// The offset of the first timeline that `other` lacks. The records from there on are only in this history.
-    #[must_use]
     pub fn diverged_at(&self, other: &Self) -> Option<Offset> {
         let start = |&Timeline { id, sequence, .. }: &Timeline| HistoryPosition {
             timeline: id,
@@ -97,13 +92,11 @@ impl HistoryImage {
     }
 
     /// The offset of the newest restored image. Entries before it may differ from those that a broker has applied.
-    #[must_use]
     pub fn restored_at(&self) -> Option<Offset> {
         self.timelines().rev().find_map(|timeline| timeline.restored_at)
     }
 
     /// The lost quorums that this one has replaced.
-    #[must_use]
     pub fn replaced_quorums(&self) -> Vec<QuorumId> {
         self.timelines().filter_map(|timeline| timeline.replaced_quorum).collect()
     }

@@ -15,18 +15,15 @@ pub struct OfflineReplicasImage {
 
 impl OfflineReplicasImage {
     /// Whether `broker` cannot serve its replica of the partition.
-    #[must_use]
     pub fn contains(&self, broker: BrokerId, topic: TopicId, partition: PartitionId) -> bool {
         !self.replicas.is_empty() && self.replicas.contains_key(&(broker, topic, partition))
     }
 
-    #[must_use]
     pub fn len(&self) -> usize {
         self.replicas.len()
     }
 
     /// Whether every broker serves all its replicas, as far as is known.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.replicas.is_empty()
     }

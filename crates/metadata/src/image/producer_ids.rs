@@ -12,13 +12,11 @@ pub struct ProducerIdsImage {
 
 impl ProducerIdsImage {
     /// The first id that is still free.
-    #[must_use]
     pub fn end(&self) -> ProducerId {
         self.newest.map_or(ProducerId(0), |(_, _, end)| end)
     }
 
     /// The newest allocation: broker, its epoch, exclusive end.
-    #[must_use]
     pub fn newest(&self) -> Option<(BrokerId, BrokerEpoch, ProducerId)> {
         self.newest
     }

@@ -18,7 +18,6 @@ pub struct TiersImage {
 }
 
 impl TiersImage {
-    #[must_use]
     pub fn pointer(&self, topic: TopicId, partition: PartitionId) -> Option<&TierPointer> {
         self.pointers.get(&(topic, partition))
     }
@@ -40,7 +39,6 @@ impl TiersImage {
         self.tombstones.keys().copied()
     }
 
-    #[must_use]
     pub fn has_tombstone(&self, topic: TopicId) -> bool {
         self.tombstones.contains_key(&topic)
     }
@@ -80,14 +78,12 @@ impl TiersImage {
 }
 
 /// Whether the topic's settings send its records to the object store.
-#[must_use]
 pub fn is_tiered(image: &MetadataImage, topic: &TopicName) -> bool {
     let value = image.configs.value(&ConfigResource::Topic(topic.clone()), REMOTE_STORAGE_ENABLE);
     value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 /// Whether a cluster with an object store copies the topic whatever its settings say, since a restore needs it.
-#[must_use]
 pub fn is_always_copied(topic: &TopicName) -> bool {
     matches!(topic.as_str(), "__consumer_offsets" | "_schemas")
 }

@@ -17,7 +17,6 @@ pub struct TopicImage {
 
 impl TopicImage {
     /// The partition numbered `partition`.
-    #[must_use]
     pub fn partition(&self, partition: PartitionId) -> Option<&Arc<PartitionRegistration>> {
         self.partitions.get(&partition)
     }
@@ -28,7 +27,6 @@ impl TopicImage {
     }
 
     /// The number of partitions; also the number of the next one.
-    #[must_use]
     pub fn partition_count(&self) -> usize {
         self.partitions.len()
     }
@@ -61,23 +59,19 @@ struct FoldedName(TopicName);
 
 impl TopicsImage {
     /// The topic with this identity.
-    #[must_use]
     pub fn topic(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.by_id.get(&id)
     }
 
-    #[must_use]
     pub fn topic_by_name(&self, name: &TopicName) -> Option<&Arc<TopicImage>> {
         self.topic_like(name).filter(|topic| topic.name == *name)
     }
 
     /// The topic with this name, or one whose name differs only in `.` and `_`. At most one exists.
-    #[must_use]
     pub fn topic_like(&self, name: &TopicName) -> Option<&Arc<TopicImage>> {
         self.topic(*self.ids_by_name.get(&FoldedName(name.clone()))?)
     }
 
-    #[must_use]
     pub fn partition(&self, topic: TopicId, partition: PartitionId) -> Option<&Arc<PartitionRegistration>> {
         self.topic(topic)?.partition(partition)
     }
@@ -100,19 +94,16 @@ impl TopicsImage {
     }
 
     /// The number of topics.
-    #[must_use]
     pub fn topic_count(&self) -> usize {
         self.by_id.len()
     }
 
     /// The number of partitions of all topics.
-    #[must_use]
     pub fn partition_count(&self) -> usize {
         self.partition_count
     }
 
     /// The load of `broker`.
-    #[must_use]
     pub fn load(&self, broker: BrokerId) -> BrokerLoad {
         self.loads.get(&broker).copied().unwrap_or_default()
     }

@@ -39,7 +39,6 @@ pub enum Wish {
 
 impl Wish {
     /// `None` unless the two are exactly what [`key`](Self::key) and [`value`](Self::value) return.
-    #[must_use]
     pub fn parse(key: &str, value: &str) -> Option<Self> {
         let broker = |text: &str| text.parse().ok().filter(|id| *id >= 0).map(BrokerId);
         let wish = match key.split_once('/') {
@@ -59,7 +58,6 @@ impl Wish {
         (wish.key() == key && wish.value() == value).then_some(wish)
     }
 
-    #[must_use]
     pub fn key(self) -> String {
         match self {
             Self::Node(id, _) => format!("node/{id}"),
@@ -69,7 +67,6 @@ impl Wish {
         }
     }
 
-    #[must_use]
     pub fn value(self) -> String {
         match self {
             Self::Node(_, wish) => wish.to_string(),
@@ -97,7 +94,6 @@ impl MetadataImage {
     }
 
     /// Whether `broker` is registered and may get new replicas: it is not cordoned, and not to be drained.
-    #[must_use]
     pub fn takes_replicas(&self, broker: BrokerId) -> bool {
         let has_wish = || {
             self.configs.value(&ConfigResource::Planner, &Wish::Node(broker, NodeWish::Drain).key()).is_some()

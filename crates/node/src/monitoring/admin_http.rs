@@ -64,7 +64,6 @@ impl AdminListener {
     }
 
     /// The bound address, with the actual port.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }

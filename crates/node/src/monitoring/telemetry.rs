@@ -132,7 +132,6 @@ impl Levels {
     }
 
     /// Whether something logs under this name, or it has a level.
-    #[must_use]
     pub fn knows(&self, name: &str) -> bool {
         let part = name.split("::").next().unwrap_or(name);
         name == ROOT
@@ -142,7 +141,6 @@ impl Levels {
     }
 
     /// All known loggers with their effective levels, by name.
-    #[must_use]
     pub fn all(&self) -> Vec<(String, String)> {
         let mut all: BTreeMap<&str, LevelFilter> = PARTS.iter().map(|part| (*part, self.root)).collect();
         all.extend(self.own.iter().map(|(name, level)| (name.as_str(), *level)));
@@ -172,7 +170,6 @@ pub struct Telemetry {
 impl Telemetry {
     /// Sends all further log output to standard error. If the process already has another logger, as in tests, that
     /// one stays.
-    #[must_use]
     pub fn start(format: LogFormat, levels: Levels) -> Self {
         let (filter, handle) = reload::Layer::new(levels.filter());
         let lines = match format {
@@ -186,7 +183,6 @@ impl Telemetry {
     }
 
     /// The levels that hold.
-    #[must_use]
     pub fn levels(&self) -> Levels {
         self.levels.lock().clone()
     }

@@ -93,7 +93,6 @@ impl CheckedSettings {
     }
 
     /// Settings without effect, or with another effect than written, one line each.
-    #[must_use]
     pub fn notices(&self) -> Vec<String> {
         let all = self.loaded.unknown.iter().chain(&self.derived.notices).chain(&self.loaded.notices);
         all.map(|(origin, notice)| format!("{origin}: {}: {}", notice.name, notice.reason)).collect()

@@ -382,7 +382,6 @@ fn silence_timeout_ms(settings: &ServerSettings) -> Option<u32> {
 const HANG_TIMEOUT_LEAST_MS: u32 = 120;
 
 /// The settings of the broker of a node.
-#[must_use]
 pub(crate) fn broker(config: &NodeConfig, cluster_id: &str, open_files_max: usize) -> BrokerConfig {
     let settings = &config.settings;
     BrokerConfig {
@@ -402,7 +401,6 @@ pub(crate) fn broker(config: &NodeConfig, cluster_id: &str, open_files_max: usiz
 }
 
 /// How long a broker tries to register before it gives up.
-#[must_use]
 pub(crate) fn registration_timeout(settings: &ServerSettings) -> Duration {
     Duration::from_millis(settings.unsigned(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS))
 }

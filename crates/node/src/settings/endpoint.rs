@@ -17,7 +17,6 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// Parses one item of `listeners` or `advertised.listeners`. `None` if it is malformed.
-    #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         let (name, address) = text.trim().split_once("://")?;
         let is_name = !name.is_empty()
@@ -27,13 +26,11 @@ impl Endpoint {
     }
 
     /// Whether it means all addresses of the machine.
-    #[must_use]
     pub fn is_every_address(&self) -> bool {
         matches!(self.host.as_str(), "" | "0.0.0.0" | "::")
     }
 
     /// Whether only this machine can connect to it.
-    #[must_use]
     pub fn is_loopback(&self) -> bool {
         let as_address = self.host.parse::<std::net::IpAddr>();
         self.host == "localhost" || as_address.is_ok_and(|address| address.is_loopback())
@@ -48,7 +45,6 @@ impl fmt::Display for Endpoint {
 }
 
 /// `host:port`, the host of IPv6 in brackets; the host may be empty.
-#[must_use]
 pub fn host_and_port(text: &str) -> Option<NodeAddress> {
     let (host, port) = text.trim().rsplit_once(':')?;
     let host = match host.strip_prefix('[') {
@@ -78,7 +74,6 @@ pub struct Voter {
 
 impl Voter {
     /// Parses one item of `controller.quorum.voters`. `None` if it is malformed.
-    #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         let (id, address) = text.trim().split_once('@')?;
         let id = id.parse().ok().filter(|id| *id >= 0)?;

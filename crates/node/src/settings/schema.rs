@@ -19,7 +19,6 @@ pub struct TableSchema {
 
 impl TableSchema {
     /// The table, with the settings that this controller was started with as the defaults of lists.
-    #[must_use]
     pub fn new(started_with: Arc<ServerSettings>) -> Self {
         Self { started_with }
     }

@@ -274,7 +274,6 @@ impl LoadedSettings {
     }
 
     /// The source of a setting.
-    #[must_use]
     pub fn origin(&self, name: &str) -> Origin {
         self.origins.get(name).cloned().unwrap_or(Origin::Default)
     }

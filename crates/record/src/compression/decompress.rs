@@ -123,7 +123,6 @@ impl<'a> Decompressor<'a> {
     }
 
     /// The piece that [`advance`](Self::advance) produced last; empty before the first and after the last.
-    #[must_use]
     pub fn chunk(&self) -> &[u8] {
         match self.piece {
             Piece::Input(bytes) => bytes,
@@ -133,13 +132,11 @@ impl<'a> Decompressor<'a> {
     }
 
     /// How many bytes all pieces so far have together.
-    #[must_use]
     pub fn produced(&self) -> u64 {
         self.produced
     }
 
     /// Stops the decompression, finished or not, and returns its buffers for the next one.
-    #[must_use]
     pub fn into_memory(self) -> CodecMemory {
         let zstd = match self.engine {
             Engine::Zstd(decoder) => Some(decoder.into_context()),

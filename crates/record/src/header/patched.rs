@@ -22,7 +22,6 @@ pub struct PatchedHeader {
 
 impl PatchedHeader {
     /// The header of `batch`, not changed yet.
-    #[must_use]
     pub fn of(batch: &RecordBatch<'_>) -> Self {
         let bytes = batch.bytes();
         // A batch has all of its header.
@@ -31,13 +30,11 @@ impl PatchedHeader {
     }
 
     /// The header as patched so far.
-    #[must_use]
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
     /// The bytes to write instead of the batch's own header.
-    #[must_use]
     pub fn bytes(&self) -> &[u8; HEADER_LEN] {
         &self.bytes
     }
@@ -111,13 +108,11 @@ impl<'a> RecordBatchMut<'a> {
     }
 
     /// The header as patched so far.
-    #[must_use]
     pub fn header(&self) -> &BatchHeader {
         self.patched.header()
     }
 
     /// The batch as patched so far.
-    #[must_use]
     pub fn as_batch(&self) -> RecordBatch<'_> {
         RecordBatch::from_parts(*self.header(), self.bytes)
     }

@@ -22,7 +22,6 @@ pub struct BrokerUsers {
 
 impl BrokerUsers {
     /// Of `security` only TLS is used.
-    #[must_use]
     pub fn new(bootstrap: Vec<NodeAddress>, security: ClientSecurity) -> Self {
         Self { bootstrap, security }
     }

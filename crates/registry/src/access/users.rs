@@ -31,7 +31,6 @@ impl Credentials {
     }
 
     /// The SASL logins that these may stand for. One of them must succeed.
-    #[must_use]
     pub fn logins(&self) -> Vec<Login> {
         match self {
             Self::Basic { user, password } => {

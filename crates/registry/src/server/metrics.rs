@@ -69,12 +69,10 @@ impl Monitor {
     }
 
     /// Whether the topic is loaded, and can be read.
-    #[must_use]
     pub fn is_ready(&self) -> bool {
         self.store.status().is_current
     }
 
-    #[must_use]
     pub fn samples(&self) -> Vec<Sample> {
         let gauge = |name, help, value| Sample { name, help, kind: SampleKind::Gauge, value };
         let counter = |name, help, value| Sample { name, help, kind: SampleKind::Counter, value };

@@ -38,13 +38,11 @@ impl FollowerProgress {
     }
 
     /// The last fetch, if there was one in this leader epoch.
-    #[must_use]
     pub fn fetched(&self) -> Option<Fetched> {
         self.fetched
     }
 
     /// When the follower last had all of the leader's records.
-    #[must_use]
     pub fn caught_up_at(&self) -> Option<Timestamp> {
         self.caught_up_at
     }
@@ -92,7 +90,6 @@ impl FollowerProgress {
 
     /// Whether the follower has everything, or had it at most `lag_max_ms` ago. A follower that has everything of an
     /// idle partition never lags, so idle partitions need no timer.
-    #[must_use]
     pub fn is_caught_up(&self, now: Timestamp, leader_end_offset: Offset, lag_max_ms: i64) -> bool {
         self.holds_all(leader_end_offset)
             || self.caught_up_at.is_some_and(|at| now.millis_since(at) <= lag_max_ms)
@@ -124,7 +121,6 @@ impl FollowerProgress {
     }
 
     /// Whether the follower has everything before `leader_end_offset`.
-    #[must_use]
     pub fn holds_all(&self, leader_end_offset: Offset) -> bool {
         self.fetched.is_some_and(|fetched| fetched.end_offset >= leader_end_offset)
     }

@@ -8,13 +8,11 @@ use crate::partition::Step;
 
 impl Replica {
     /// Whether this replica is elected, and its log must first be brought in line with the object store.
-    #[must_use]
     pub fn awaits_tiered_records(&self) -> bool {
         matches!(self.role, Role::Follower(_)) && self.partition.awaited_epoch == Some(self.leader_epoch())
     }
 
     /// The value of the last [`Event::TieredCompared`](crate::Event::TieredCompared).
-    #[must_use]
     pub fn continues_tiered(&self) -> bool {
         self.partition.continues_tiered
     }

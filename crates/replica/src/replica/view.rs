@@ -18,7 +18,6 @@ impl Replica {
     /// When the next [`Event::Tick`](crate::Event::Tick) is due if nothing else happens; `None` if time alone changes
     /// nothing. A late tick only delays, an early one does nothing. `ticked_at` is the time of the last tick: what it
     /// could not change is not due again. A result in the past means that the tick is due at once.
-    #[must_use]
     pub fn next_wakeup(&self, ticked_at: Timestamp) -> Option<Timestamp> {
         match &self.role {
             Role::Leader(leader) => leader.next_wakeup(&self.partition, ticked_at),
@@ -45,53 +44,44 @@ impl Replica {
     }
 
     /// A token for a flush that begins now, for a caller that flushes on its own schedule (`write.caching=true`).
-    #[must_use]
     pub fn flush_token(&self) -> FlushToken {
         self.partition.flush_token()
     }
 
-    #[must_use]
     pub fn log(&self) -> &LogPosition {
         &self.partition.log
     }
 
     /// The newest registration that this replica knows, including accepted proposals.
-    #[must_use]
     pub fn registration(&self) -> Option<&Registration> {
         self.partition.registration.as_ref()
     }
 
     /// The leader epoch, [`LeaderEpoch::NONE`] before the first registration.
-    #[must_use]
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.partition.leader_epoch()
     }
 
-    #[must_use]
     pub fn broker_epoch(&self) -> BrokerEpoch {
         self.partition.broker_epoch
     }
 
     /// Whether this replica accepts writes.
-    #[must_use]
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }
 
     /// Whether the log is out of service.
-    #[must_use]
     pub fn is_failed(&self) -> bool {
         matches!(self.role, Role::Failed)
     }
 
     /// Whether this follower has stopped because its leader lacks committed records that it has.
-    #[must_use]
     pub fn is_halted(&self) -> bool {
         matches!(&self.role, Role::Follower(follower) if follower.fetch == FetchState::Halted)
     }
 
     /// The in-sync set and its pending change, if this replica is leader.
-    #[must_use]
     pub fn isr(&self) -> Option<&IsrState> {
         match &self.role {
             Role::Leader(leader) => Some(&leader.isr),
@@ -100,7 +90,6 @@ impl Replica {
     }
 
     /// The replicas whose confirmations can replace the session with the controller; `None` if none can.
-    #[must_use]
     pub fn witnesses(&self) -> Option<Witnesses> {
         match &self.role {
             Role::Leader(leader) => leader.witnesses(&self.partition),
@@ -109,19 +98,16 @@ impl Replica {
     }
 
     /// The registration of a broker with a replica; `None` if it has none.
-    #[must_use]
     pub fn broker_state(&self, broker: BrokerId) -> Option<BrokerState> {
         self.partition.brokers.get(broker).copied()
     }
 
     /// The brokers of the last [`Event::ReachabilityChanged`](crate::Event::ReachabilityChanged).
-    #[must_use]
     pub fn unreachable(&self) -> &BTreeSet<BrokerId> {
         &self.partition.unreachable
     }
 
     /// A follower's progress, if this replica is leader.
-    #[must_use]
     pub fn follower(&self, broker: BrokerId) -> Option<&FollowerProgress> {
         match &self.role {
             Role::Leader(leader) => leader.followers.get(broker),
@@ -130,7 +116,6 @@ impl Replica {
     }
 
     /// The number of pending `acks=all` appends.
-    #[must_use]
     pub fn pending_append_count(&self) -> usize {
         match &self.role {
             Role::Leader(leader) => leader.acks.len(),

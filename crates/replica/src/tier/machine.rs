@@ -69,7 +69,6 @@ struct Retry {
 }
 
 impl Tiering {
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -114,7 +113,6 @@ impl Tiering {
     }
 
     /// Whether the running task can no longer be of use. The caller may then end it, and report a failure.
-    #[must_use]
     pub fn is_task_obsolete(&self) -> bool {
         self.running.as_ref().is_some_and(|(epoch, task)| {
             let sequence = self.seen.map_or(0, |seen| seen.pointer.sequence);
@@ -124,7 +122,6 @@ impl Tiering {
     }
 
     /// The next time after `now` at which a backoff ends.
-    #[must_use]
     pub fn retry_at(&self, now: Timestamp) -> Option<Timestamp> {
         let Leadership { proposing, retaining, collecting, uploading, .. } = self.leadership.as_ref()?;
         let failing =
@@ -133,7 +130,6 @@ impl Tiering {
         ends.filter(|at| *at > now).min()
     }
 
-    #[must_use]
     pub const fn status(&self) -> &TierStatus {
         &self.status
     }

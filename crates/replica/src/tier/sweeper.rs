@@ -58,7 +58,6 @@ struct Tombstone {
 }
 
 impl TopicSweeper {
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }

@@ -40,7 +40,6 @@ pub struct TierSettings {
 
 impl TierSettings {
     /// The defaults of a broker, for a topic without limits.
-    #[must_use]
     pub const fn new(mode: TierMode) -> Self {
         Self {
             mode,
@@ -125,7 +124,6 @@ pub struct TierView<'a> {
 
 impl TierView<'_> {
     /// The first offset that is kept and not in the store.
-    #[must_use]
     pub fn pending_start(&self) -> Offset {
         self.pointer.map_or(Offset::ZERO, |pointer| pointer.end).max(self.log.log_start_offset)
     }

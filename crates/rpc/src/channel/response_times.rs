@@ -38,14 +38,12 @@ impl ResponseTimes {
     }
 
     /// After this time a packet of the call was probably lost, or its connection is dead.
-    #[must_use]
     pub fn hedge_interval(&self) -> Duration {
         RETRANSMISSION + self.shortest * 2
     }
 
     /// `timeout`, raised for a link that is long or loses packets. TCP doubles its pause with each loss, so three losses
     /// in a row take eight round trips, or about six times as long as a call with one loss.
-    #[must_use]
     pub fn patience(&self, timeout: Duration) -> Duration {
         (timeout + self.recent * 8).max(self.long * 6).min(PATIENCE_MAX).max(timeout)
     }

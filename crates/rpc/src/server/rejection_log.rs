@@ -44,7 +44,6 @@ impl Default for RejectionLog {
 }
 
 impl RejectionLog {
-    #[must_use]
     pub fn new() -> Self {
         let budgets =
             Budgets { malformed: LogLimiter::new(INTERVAL), misdirected: LogLimiter::new(INTERVAL) };

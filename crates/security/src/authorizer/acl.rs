@@ -17,23 +17,19 @@ macro_rules! kafka_enum {
             pub const ALL: &'static [Self] = &[$(Self::$variant,)*];
 
             /// The number on the wire.
-            #[must_use]
             pub const fn code(self) -> i8 {
                 match self { $(Self::$variant => $code,)* }
             }
 
-            #[must_use]
             pub const fn from_code(code: i8) -> Option<Self> {
                 match code { $($code => Some(Self::$variant),)* _ => None }
             }
 
             /// Kafka's name in capitals.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $text,)* }
             }
 
-            #[must_use]
             pub fn from_name(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|value| value.name() == name)
             }
@@ -90,7 +86,6 @@ kafka_enum! {
 
 impl Operation {
     /// Whether permission for `self` includes `wanted`. A denial covers less: only `wanted` itself, or `ALL`.
-    #[must_use]
     pub fn implies(self, wanted: Self) -> bool {
         self == Self::All
             || self == wanted
@@ -118,13 +113,11 @@ impl ResourcePattern {
     pub const EVERY: &'static str = "*";
 
     /// The name under which the metadata stores its entries.
-    #[must_use]
     pub fn stored_name(&self) -> String {
         stored_name(self.resource, self.pattern, &self.name)
     }
 
     /// The pattern with this stored name; `None` if it has another form.
-    #[must_use]
     pub fn from_stored_name(stored: &str) -> Option<Self> {
         let mut parts = stored.splitn(3, '/');
         let resource = ResourceType::from_name(parts.next()?)?;
@@ -132,7 +125,6 @@ impl ResourcePattern {
         Some(Self { resource, pattern, name: parts.next()?.to_owned() })
     }
 
-    #[must_use]
     pub fn matches(&self, name: &str) -> bool {
         match self.pattern {
             PatternType::Literal => self.name == name || self.name == Self::EVERY,
@@ -161,7 +153,6 @@ impl AclEntry {
     pub(crate) const SEPARATOR: char = '\0';
 
     /// The key under which the metadata stores it.
-    #[must_use]
     pub fn stored_key(&self) -> String {
         let Self { principal, host, operation, permission } = self;
         let separator = Self::SEPARATOR;
@@ -169,7 +160,6 @@ impl AclEntry {
     }
 
     /// The entry with this stored key; `None` if it has another form.
-    #[must_use]
     pub fn from_stored_key(key: &str) -> Option<Self> {
         let mut parts = key.split(Self::SEPARATOR);
         Some(Self {

@@ -23,7 +23,6 @@ impl QuotaWindow {
     }
 
     /// The time after which earlier usage has no effect.
-    #[must_use]
     pub fn retention(self) -> Duration {
         self.length().saturating_add(THROTTLE_MAX)
     }

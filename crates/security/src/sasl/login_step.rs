@@ -44,7 +44,6 @@ pub enum Credential {
 }
 
 impl Credential {
-    #[must_use]
     pub const fn expires(&self) -> Option<Timestamp> {
         match self {
             Self::Plain | Self::Scram(_) => None,

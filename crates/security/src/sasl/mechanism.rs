@@ -15,7 +15,6 @@ impl SaslMechanism {
     pub const ALL: [Self; 3] =
         [Self::Plain, Self::Scram(ScramMechanism::Sha256), Self::Scram(ScramMechanism::Sha512)];
 
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
@@ -24,7 +23,6 @@ impl SaslMechanism {
         }
     }
 
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().chain([Self::OAuthBearer]).find(|mechanism| mechanism.name() == name)
     }
@@ -40,7 +38,6 @@ pub enum ScramMechanism {
 impl ScramMechanism {
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Sha256 => "SCRAM-SHA-256",
@@ -48,13 +45,11 @@ impl ScramMechanism {
         }
     }
 
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }
 
     /// The number in AlterUserScramCredentials.
-    #[must_use]
     pub const fn code(self) -> i8 {
         match self {
             Self::Sha256 => 1,
@@ -62,7 +57,6 @@ impl ScramMechanism {
         }
     }
 
-    #[must_use]
     pub fn from_code(code: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.code() == code)
     }

@@ -10,7 +10,6 @@ use crate::sasl::mechanism::ScramMechanism;
 use crate::secret::Secret;
 
 /// What AlterUserScramCredentials carries in place of a password.
-#[must_use]
 pub fn salted_password(
     mechanism: ScramMechanism,
     password: &Secret,

@@ -103,7 +103,6 @@ pub fn own_certificate(settings: &TlsSettings) -> Result<CertificateDer<'static>
 }
 
 /// The subject of a certificate as Java prints it; `None` if the certificate is malformed.
-#[must_use]
 pub fn subject_of(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     Some(name_rules::distinguished_name(certificate.subject()))

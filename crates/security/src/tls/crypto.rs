@@ -25,7 +25,6 @@ static P521_SHA512: Ecdsa = Ecdsa { curve: Curve::P521, hash: &SHA512, id: alg_i
 
 /// The order of the key exchange groups matters only to clients. A server of rustls takes P-384 whenever it is offered,
 /// so a client that starts with X25519 only adds a round trip. See `docs/internals/decisions/0017-ring-and-webpki.md`.
-#[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         #[expect(

@@ -141,7 +141,6 @@ impl NameRules {
     }
 
     /// The user's name; `None` if no rule matches, and then the client is refused.
-    #[must_use]
     pub fn apply(&self, name: &str) -> Option<String> {
         self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(name.to_owned()),

@@ -132,7 +132,6 @@ impl NodeTls {
     }
 
     /// The node id in a verified certificate.
-    #[must_use]
     pub fn node_of(certificate: &CertificateDer<'_>) -> Option<BrokerId> {
         subject_of(certificate)?.strip_prefix("CN=node-")?.parse().ok().map(BrokerId)
     }
@@ -155,7 +154,6 @@ fn usages_of_caller(settings: &TlsSettings) -> &'static [Usage] {
 pub struct LinkPassword(hmac::Key);
 
 impl LinkPassword {
-    #[must_use]
     pub fn new(password: &Secret) -> Self {
         const ITERATIONS: NonZeroU32 = NonZeroU32::new(16_384).unwrap();
         let mut key = [0; 32];
@@ -169,7 +167,6 @@ impl LinkPassword {
         Self(hmac::Key::new(hmac::HMAC_SHA256, &key))
     }
 
-    #[must_use]
     pub fn sign(&self, challenge: &[u8]) -> Vec<u8> {
         hmac::sign(&self.0, challenge).as_ref().to_vec()
     }

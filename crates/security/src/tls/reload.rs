@@ -32,7 +32,6 @@ pub struct StoreWatch {
 
 impl StoreWatch {
     /// To be created before the stores are loaded, so that a write in between is detected.
-    #[must_use]
     pub fn new(settings: &TlsSettings) -> Self {
         Self { fingerprint: Mutex::new(fingerprint(settings)) }
     }

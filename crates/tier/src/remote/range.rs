@@ -24,7 +24,6 @@ impl RemoteRange {
     }
 
     /// The size in bytes.
-    #[must_use]
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
@@ -43,7 +42,6 @@ impl RemoteRange {
     }
 
     /// `None` if the chunk was evicted. The result does not count against the cache, so drop it soon.
-    #[must_use]
     pub fn cached(&self) -> Option<Bytes> {
         Some(Bytes::from_owner(Uncounted(self.loan.chunk.upgrade()?)).slice(self.bytes.clone()))
     }

@@ -39,7 +39,6 @@ impl Remote {
     }
 
     /// The partitions that may have damage. A read may also have missed an object that retention had just deleted.
-    #[must_use]
     pub fn suspected_partitions(&self) -> BTreeSet<PartitionKey> {
         self.0.suspects.offsets.lock().iter().map(|(partition, _)| *partition).collect()
     }

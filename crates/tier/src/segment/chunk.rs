@@ -48,7 +48,6 @@ pub enum ChunkSlice {
 
 impl Selection {
     /// Batches as they are stored, and at least one.
-    #[must_use]
     pub fn all(offsets: Range<Offset>, bytes_max: usize) -> Self {
         Self { offsets, bytes_max, at_least_one: true, for_consumer: false }
     }
@@ -78,30 +77,25 @@ impl Chunk {
         Ok(Self { bytes, marks, end: entry.end, aborted: overlapping(&index.aborted, start..entry.end) })
     }
 
-    #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
     /// The offset after its last batch.
-    #[must_use]
     pub fn end(&self) -> Offset {
         self.end
     }
 
     /// The memory that it takes.
-    #[must_use]
     pub fn weight(&self) -> usize {
         self.bytes.len() + size_of_val(self.marks.as_slice()) + size_of_val(self.aborted.as_slice())
     }
 
     /// The aborted transactions that overlap `offsets`, by first offset.
-    #[must_use]
     pub fn aborted_in(&self, offsets: Range<Offset>) -> Vec<AbortedTxn> {
         overlapping(&self.aborted, offsets)
     }
 
-    #[must_use]
     pub fn select(&self, selection: &Selection) -> ChunkSlice {
         let is_hidden = |batch: &RecordBatch<'_>| selection.for_consumer && batch.record_count() == 0;
         let mut batches = self.batches(selection.offsets.clone()).peekable();

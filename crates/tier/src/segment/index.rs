@@ -31,7 +31,6 @@ pub struct SegmentIndex {
 
 impl ChunkEntry {
     /// Its bytes in the segment.
-    #[must_use]
     pub fn bytes(&self) -> Range<u64> {
         self.position..self.position + u64::from(self.len)
     }
@@ -91,7 +90,6 @@ impl SegmentIndex {
     }
 
     /// The number of the first chunk with a batch that ends above `offset`. `None` if compaction left none.
-    #[must_use]
     pub fn chunk_for(&self, offset: Offset) -> Option<usize> {
         let number = self.chunks.partition_point(|chunk| chunk.end <= offset);
         (number < self.chunks.len()).then_some(number)

@@ -23,32 +23,27 @@ pub struct PieceRange {
 }
 
 impl PartitionKey {
-    #[must_use]
     pub fn new(topic: TopicId, partition: PartitionId) -> Self {
         Self { topic, partition }
     }
 
     /// What the keys of all partitions of `topic` begin with.
-    #[must_use]
     pub fn topic_prefix(topic: TopicId) -> String {
         format!("{topic}/")
     }
 
     /// What the keys of this partition begin with.
-    #[must_use]
     pub fn prefix(&self) -> String {
         format!("{self}/")
     }
 
     /// The key of a piece. The sequence is padded, so that a listing is in the order of the uploads.
-    #[must_use]
     pub fn key(&self, name: SegmentName, piece: u64) -> String {
         let SegmentName { sequence, leader_epoch, nonce } = name;
         format!("{self}/{sequence:012}-{leader_epoch}-{nonce:016x}.{piece}")
     }
 
     /// The inverse of [`key`](Self::key). `None` for any key that it does not produce.
-    #[must_use]
     pub fn parse(key: &str) -> Option<(Self, SegmentName, u64)> {
         let (topic, rest) = key.split_once('/')?;
         let (partition, rest) = rest.split_once('/')?;
@@ -66,7 +61,6 @@ impl PartitionKey {
     }
 
     /// Where the `bytes` of a segment are, in order.
-    #[must_use]
     pub fn locate(&self, name: SegmentName, bytes: Range<u64>) -> Vec<PieceRange> {
         let mut ranges = Vec::new();
         let mut position = bytes.start;

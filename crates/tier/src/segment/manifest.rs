@@ -62,13 +62,11 @@ pub struct PageNeeded(pub SegmentRef);
 
 impl SegmentEntry {
     /// The bytes of the segment that [`SegmentIndex::decode`](super::SegmentIndex::decode) takes.
-    #[must_use]
     pub fn index_bytes(&self) -> Range<u64> {
         self.segment.batches_len..self.segment.batches_len + u64::from(self.index_len)
     }
 
     /// The time from which its age counts. As in Kafka, that is when it was written if no record has a timestamp.
-    #[must_use]
     pub fn retention_timestamp(&self) -> Timestamp {
         if self.max_timestamp.0 >= 0 { self.max_timestamp } else { self.written_at }
     }
@@ -149,7 +147,6 @@ impl Manifest {
     }
 
     /// The memory that it takes.
-    #[must_use]
     pub fn weight(&self) -> usize {
         size_of_val(self.pages.as_slice()) + size_of_val(self.recent.as_slice())
     }
@@ -177,13 +174,11 @@ impl Manifest {
     }
 
     /// The page that has the first segment that ends above `offset`; `None` if that segment is a recent one.
-    #[must_use]
     pub fn page_for(&self, offset: Offset) -> Option<&PageEntry> {
         self.pages.get(self.pages.partition_point(|page| page.end <= offset))
     }
 
     /// The recent segment that contains `offset`.
-    #[must_use]
     pub fn recent_for(&self, offset: Offset) -> Option<&SegmentEntry> {
         let entry = self.recent.get(self.recent.partition_point(|entry| entry.end <= offset));
         entry.filter(|entry| entry.start <= offset)

@@ -18,7 +18,6 @@ pub struct Retention {
 
 impl Retention {
     /// Whether [`Manifest::retain`] may change `pointer`. If not, its manifest need not be read.
-    #[must_use]
     pub fn may_change(&self, pointer: &TierPointer) -> bool {
         pointer.newest.is_some()
             && (self.log_start > pointer.start

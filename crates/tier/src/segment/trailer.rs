@@ -18,7 +18,6 @@ pub struct Trailer {
 
 impl Trailer {
     /// The bytes of `segment` that [`decode`](Self::decode) takes.
-    #[must_use]
     pub fn bytes(segment: SegmentRef) -> Range<u64> {
         segment.batches_len..segment.batches_len + u64::from(segment.trailer_len)
     }

@@ -64,7 +64,6 @@ pub struct SegmentWriter {
 impl SegmentWriter {
     /// Begins a segment at `start`, which may lie inside its first batch. The sequence of `name` is that of the next
     /// pointer.
-    #[must_use]
     pub fn new(partition: PartitionKey, name: SegmentName, start: Offset) -> Self {
         Self {
             partition,
@@ -121,7 +120,6 @@ impl SegmentWriter {
     }
 
     /// The size of the batches so far.
-    #[must_use]
     pub fn batches_len(&self) -> u64 {
         self.chunks.last().map_or(0, |last| last.bytes().end)
     }

@@ -55,7 +55,6 @@ fn floor(bucket: usize) -> u64 {
 
 impl<T> Histogram<T> {
     /// One that has seen nothing.
-    #[must_use]
     pub fn new() -> Self {
         Self { counts: Box::new([0; BUCKETS]), samples: 0, kind: PhantomData }
     }
@@ -74,7 +73,6 @@ impl<T> Histogram<T> {
     }
 
     /// The percentiles; all zero if nothing was counted.
-    #[must_use]
     pub fn percentile_stats(&self) -> PercentileStats {
         let at = |per_mille| self.at(per_mille);
         PercentileStats {
@@ -140,7 +138,6 @@ pub struct AsciiChart {
 
 impl AsciiChart {
     /// One without lines.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }

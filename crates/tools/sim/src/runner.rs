@@ -61,7 +61,6 @@ pub fn run_seed(seed: u64) -> Result<Outcome, Violation> {
 }
 
 /// Everything that happens under a seed, line by line, up to the violation if there is one.
-#[must_use]
 pub fn trace_of(seed: u64) -> String {
     let mut world = World::new(seed, true);
     let report = catch_unwind(AssertUnwindSafe(|| world.run()));

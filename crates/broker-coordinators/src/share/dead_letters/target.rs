@@ -37,7 +37,6 @@ fn is_true(text: &str) -> bool {
 }
 
 /// The name of the dead-letter topic of `group`. `None` if it has none, or `share.version` is too low.
-#[must_use]
 pub fn dead_letter_topic<'a>(image: &'a MetadataImage, group: &str) -> Option<&'a str> {
     let name = image.configs.value(&ConfigResource::Group(group.to_owned()), GROUP_TOPIC)?.trim();
     (!name.is_empty() && image.features.level(SHARE_VERSION) >= DEAD_LETTERS_LEVEL).then_some(name)

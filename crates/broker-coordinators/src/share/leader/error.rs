@@ -38,7 +38,6 @@ pub enum ShareError {
 }
 
 impl ShareError {
-    #[must_use]
     pub fn code(self) -> ErrorCode {
         match self {
             Self::NotLeader | Self::Reset => ErrorCode::NotLeaderOrFollower,

@@ -80,7 +80,6 @@ impl ShareFetch {
     }
 
     /// Acquires records, or returns `None` if the fetch should wait. Its partitions take turns in their order.
-    #[must_use]
     pub fn try_now(&self) -> Option<Vec<FetchedPartition>> {
         match self.look(0, false) {
             Look::Found(found) => Some(found),

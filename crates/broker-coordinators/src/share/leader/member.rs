@@ -52,7 +52,6 @@ impl ShareMember {
     }
 
     /// Prepares a fetch from these partitions, and begins to load those that are not loaded.
-    #[must_use]
     pub fn fetch(self: &Arc<Self>, partitions: &[TopicIdPartition], limits: FetchLimits) -> ShareFetch {
         let mut uses = self.uses.lock();
         uses.retain(|_, used| !used.lease.served.is_unloaded());
@@ -103,7 +102,6 @@ impl ShareMember {
     }
 
     /// The group's `share.record.lock.duration.ms`.
-    #[must_use]
     pub fn lock_duration_ms(&self) -> i64 {
         let version = self.service.settings_version.load(Ordering::Acquire);
         let mut known = self.lock_duration_ms.lock();

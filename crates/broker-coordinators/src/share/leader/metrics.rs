@@ -31,7 +31,6 @@ pub struct ShareMetrics {
 
 impl ShareMetrics {
     /// The share sessions that are open now.
-    #[must_use]
     pub fn sessions(&self) -> usize {
         self.sessions.load(Ordering::Relaxed)
     }

@@ -100,7 +100,6 @@ impl ShareCoordinator {
         &self.runtime
     }
 
-    #[must_use]
     pub fn metrics(&self) -> &Arc<CoordinatorMetrics> {
         self.runtime.metrics()
     }

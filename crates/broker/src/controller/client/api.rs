@@ -131,7 +131,6 @@ pub struct QuorumDescription {
 
 impl QuorumDescription {
     /// A quorum without a leader. In each of `views`, `leader` is the controller that reported it.
-    #[must_use]
     pub fn from_own_views(views: Vec<Self>) -> Self {
         let own = |view: &Self| view.voters.iter().find(|voter| voter.node == view.leader).cloned();
         let reported: Vec<_> = views.iter().filter_map(own).collect();

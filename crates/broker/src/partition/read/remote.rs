@@ -38,12 +38,10 @@ pub struct RemoteReader {
 }
 
 impl RemoteReader {
-    #[must_use]
     pub fn new(tier: &Arc<Tier>) -> Self {
         Self { tier: Arc::clone(tier), waiter: LoadWaiter::default(), held_bytes: AtomicUsize::new(0) }
     }
 
-    #[must_use]
     pub fn limits(&self) -> Arc<TierLimits> {
         self.tier.limits()
     }

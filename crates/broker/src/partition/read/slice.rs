@@ -19,7 +19,6 @@ pub enum RecordSlice {
 
 impl RecordSlice {
     /// The size in bytes.
-    #[must_use]
     pub fn size(&self) -> usize {
         match self {
             Self::Local(slice) => slice.len(),

@@ -24,7 +24,6 @@ pub struct CleanerConfig {
 impl CleanerConfig {
     /// Reads the settings from a broker's properties. An invalid value is replaced by the default; it was rejected
     /// when it was set.
-    #[must_use]
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Self {
         let mut settings = ServerSettings::default();
         for (name, value) in properties.iter().filter(|(name, _)| name.starts_with("log.cleaner.")) {

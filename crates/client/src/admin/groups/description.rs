@@ -65,12 +65,10 @@ impl GroupDescription {
         if is_missing(&other) { first } else { other }
     }
 
-    #[must_use]
     pub fn is_share(&self) -> bool {
         self.kind == ShareGroup::KIND
     }
 
-    #[must_use]
     pub fn is_streams(&self) -> bool {
         self.kind == streams::KIND
     }

@@ -34,7 +34,6 @@ pub struct PartitionLag {
 
 impl PartitionLag {
     /// The number of unread offsets. `None` without a committed offset or a response from the leader.
-    #[must_use]
     pub fn records(&self) -> Option<u64> {
         let log = LogRange { start: self.log_start?, end: self.log_end? };
         let committed = self.committed.as_ref()?;
@@ -42,7 +41,6 @@ impl PartitionLag {
     }
 
     /// The age of the next unread record in milliseconds; 0 if there is none.
-    #[must_use]
     pub fn millis(&self, now: Timestamp) -> Option<u64> {
         match self.records()? {
             0 => Some(0),

@@ -61,7 +61,6 @@ impl<'a> ShareGroup<'a> {
     /// The group type.
     pub const KIND: &'static str = "share";
 
-    #[must_use]
     pub fn new(admin: &'a Admin, id: &'a str) -> Self {
         Self { admin, id }
     }

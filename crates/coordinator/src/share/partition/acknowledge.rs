@@ -49,7 +49,6 @@ impl Acknowledgement<'_> {
         Ok(())
     }
 
-    #[must_use]
     pub fn has_renewal(&self) -> bool {
         self.types.contains(&RENEW)
     }
@@ -83,7 +82,6 @@ pub enum AcknowledgeError {
 }
 
 impl AcknowledgeError {
-    #[must_use]
     pub fn code(self) -> ErrorCode {
         match self {
             Self::NotAscending

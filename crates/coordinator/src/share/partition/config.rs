@@ -67,14 +67,12 @@ pub struct Delays {
 
 impl Delays {
     /// The due time of a record with this timestamp and this value of [`DELIVER_AT_HEADER`]. `None` means at once.
-    #[must_use]
     pub fn due_by_header(&self, timestamp: Timestamp, value: &[u8]) -> Option<Timestamp> {
         let wanted = Timestamp(str::from_utf8(value).ok()?.parse().ok()?);
         (self.delivery_delay_max_ms > 0)
             .then(|| wanted.min(timestamp.plus_millis(self.delivery_delay_max_ms)))
     }
 
-    #[must_use]
     pub fn is_any_set(&self) -> bool {
         self.retry_backoff_ms > 0 || self.delivery_delay_ms > 0 || self.delivery_delay_max_ms > 0
     }

@@ -42,7 +42,6 @@ pub struct LogBatch<'a> {
 
 impl LogBatch<'_> {
     /// Stands for offsets, at least one, at which the log has no batch any more.
-    #[must_use]
     pub fn missing(offsets: Range<Offset>) -> Self {
         let last = offsets.end.plus(-1);
         Self {
@@ -85,7 +84,6 @@ pub struct Fetch {
 }
 
 impl Fetch {
-    #[must_use]
     pub fn new(member: Arc<str>, mode: AcquireMode, records_max: u64) -> Self {
         Self {
             member,
@@ -98,19 +96,16 @@ impl Fetch {
         }
     }
 
-    #[must_use]
     pub fn is_resumed(&self) -> bool {
         self.resumed_end.is_some()
     }
 
     /// How many offsets it has acquired.
-    #[must_use]
     pub fn records(&self) -> u64 {
         self.records
     }
 
     /// Ascending.
-    #[must_use]
     pub fn acquired(&self) -> &[AcquiredRange] {
         &self.acquired
     }
@@ -137,7 +132,6 @@ impl Fetch {
 
 impl SharePartition {
     /// Whether a new fetch would have a batch to read. See [`next_offset`](Self::next_offset) for `log_end_offset`.
-    #[must_use]
     pub fn is_fetchable(&self, now: Now, log_end_offset: Offset) -> bool {
         self.find_offset(now, Offset::ZERO..log_end_offset).is_some()
     }
@@ -157,7 +151,6 @@ impl SharePartition {
 
     /// The offsets that the ended pass has not reached, if due records are among them. They never include new records,
     /// so a series of passes that [resume](Self::resume) each other comes to an end.
-    #[must_use]
     pub fn unvisited(&self, now: Now, fetch: &Fetch) -> Option<Range<Offset>> {
         let end = fetch.resumed_end.unwrap_or(self.read_end_offset);
         self.pending.next_due(fetch.ahead.start..end, now.wall).map(|due| due.offsets.start..end)
@@ -174,7 +167,6 @@ impl SharePartition {
     }
 
     /// Whether one of these records waits or is available.
-    #[must_use]
     pub fn has_pending(&self, offsets: Range<Offset>) -> bool {
         self.pending.next(offsets).is_some()
     }
@@ -206,7 +198,6 @@ impl SharePartition {
     }
 
     /// Whether [`acquire`](Self::acquire) needs the `due_times` of the batch from `first` to `last`. That is so once for each.
-    #[must_use]
     pub fn needs_due_times(&self, first: Offset, last: Offset) -> bool {
         let is_unread = || last >= self.read_end_offset || self.next_unread(first..last.next()).is_some();
         self.config.delays.delivery_delay_max_ms > 0 && is_unread()

@@ -90,14 +90,12 @@ impl Writes {
 
 impl SharePartition {
     /// The write after which all changes up to now are stored.
-    #[must_use]
     pub fn latest_write(&self) -> WriteId {
         let has_changes =
             !self.writes.changes.is_empty() || self.writes.start_offset != Some(self.start_offset());
         if has_changes { self.writes.next() } else { self.writes.taken }
     }
 
-    #[must_use]
     pub fn is_committed(&self, write: WriteId) -> bool {
         write <= self.writes.committed
     }

@@ -113,7 +113,6 @@ fn unpack_chunk(chunk: &[u8]) -> Vec<StateBatch> {
 }
 
 /// Encodes batches as differences from their predecessors, in about 5 bytes each. Brokers send this form to each other.
-#[must_use]
 pub fn pack_batches(batches: &[StateBatch]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(batches.len() * 6);
     let mut last = 0;
@@ -133,7 +132,6 @@ pub fn pack_batches(batches: &[StateBatch]) -> Vec<u8> {
 }
 
 /// Decodes the result of [`pack_batches`]. `None` if the bytes are malformed or a batch is invalid.
-#[must_use]
 pub fn unpack_batches(mut bytes: &[u8]) -> Option<Vec<StateBatch>> {
     let mut batches = Vec::with_capacity(bytes.len() / 4);
     let mut last = 0_i64;

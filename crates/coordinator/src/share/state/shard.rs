@@ -82,7 +82,6 @@ pub struct ShareShard {
 }
 
 impl ShareShard {
-    #[must_use]
     pub fn new(config: StateConfig) -> Self {
         Self {
             config,
@@ -94,18 +93,15 @@ impl ShareShard {
     }
 
     /// The offset before which the log is not needed to rebuild this state.
-    #[must_use]
     pub fn prunable_to(&self) -> Offset {
         self.entries.values().map(|entry| entry.needed_from).min().unwrap_or(self.end_offset)
     }
 
     /// The state of a share partition, without fencing any leader.
-    #[must_use]
     pub fn state(&self, key: &ShareKey) -> Option<ShareState> {
         self.live_entry(key).map(Entry::state)
     }
 
-    #[must_use]
     pub fn summary(&self, key: &ShareKey) -> Option<StateSummary> {
         self.live_entry(key).map(Entry::summary)
     }

@@ -70,7 +70,6 @@ impl std::fmt::Debug for Cleaner {
 impl Cleaner {
     /// A cleaner with up to `map_bytes_max` bytes for key digests and offsets, filled up to `load_factor`, and a few
     /// megabytes of buffers.
-    #[must_use]
     pub fn new(map_bytes_max: usize, load_factor: f64) -> Self {
         Self {
             map: OffsetMap::new(map_bytes_max, load_factor),

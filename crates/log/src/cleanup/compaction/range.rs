@@ -39,7 +39,6 @@ pub struct CleanableRange {
 
 impl CleanableRange {
     /// The dirty fraction of the cleanable part, from 0 to 1.
-    #[must_use]
     pub fn dirty_ratio(&self) -> f64 {
         match self.clean_bytes + self.dirty_bytes {
             0 => 0.0,
@@ -107,7 +106,6 @@ impl Log {
 
     /// The offset up to which the log was compacted at the last call of [`cleanable_range`](Self::cleanable_range).
     /// Never waits for the disk.
-    #[must_use]
     pub fn cleaned_offset(&self) -> Offset {
         Offsets::load(&self.offsets.cleaned).min(self.high_watermark())
     }

@@ -105,7 +105,6 @@ impl CleanerSchedule {
     }
 
     /// [`CleanerStats::first_retained`] of the last pass over a log.
-    #[must_use]
     pub fn first_retained(&self, partition: &TopicPartition) -> Option<Offset> {
         self.logs.get(partition)?.first_retained
     }
@@ -129,7 +128,6 @@ impl CleanerSchedule {
     }
 
     /// The logs that cannot be compacted for now, and why.
-    #[must_use]
     pub fn uncleanable(&self, now: Timestamp) -> Vec<Uncleanable> {
         let uncleanable = |(partition, state): (&TopicPartition, &LogState)| {
             let (reason, since) = match (&state.failure, state.held_since) {

@@ -81,7 +81,6 @@ struct MemoryLock {
 
 impl MemoryFs {
     /// An empty disk without faults or limits.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -106,13 +105,11 @@ impl MemoryFs {
     }
 
     /// How often `operation` was called on this disk, whether it succeeded or not.
-    #[must_use]
     pub fn calls(&self, operation: Operation) -> u64 {
         self.state().faults.calls(operation)
     }
 
     /// How many calls went wrong by a rule.
-    #[must_use]
     pub fn faults_injected(&self) -> u64 {
         self.state().faults.injected()
     }
@@ -124,7 +121,6 @@ impl MemoryFs {
     }
 
     /// The space that files take, in bytes: whole blocks.
-    #[must_use]
     pub fn space_used(&self) -> u64 {
         self.state().used
     }
@@ -145,7 +141,6 @@ impl MemoryFs {
     }
 
     /// How many changes and barriers there were so far.
-    #[must_use]
     pub fn journal_position(&self) -> u64 {
         self.state().disk.position()
     }
@@ -157,7 +152,6 @@ impl MemoryFs {
     }
 
     /// Every instant since [`record`](Self::record) was called; without it, only the present one.
-    #[must_use]
     pub fn crash_points(&self) -> CrashPoints {
         let state = self.state();
         let (start, changes) = match &state.recording {
@@ -168,7 +162,6 @@ impl MemoryFs {
     }
 
     /// The current state of the disk, as a point at which it can crash.
-    #[must_use]
     pub fn crash_point(&self) -> CrashPoint {
         let state = self.state();
         CrashPoint::new(state.disk.clone(), state.capacity)

@@ -34,13 +34,11 @@ const PROTOCOLS: Key<String> = keys::LISTENER_SECURITY_PROTOCOL_MAP;
 
 impl ListenerPlan {
     /// Whether clients of the listener need neither TLS nor a login.
-    #[must_use]
     pub fn is_plain(&self, listener: &Endpoint) -> bool {
         self.protocols.get(&listener.name) == Some(&SecurityProtocol::Plaintext)
     }
 
     /// Whether clients of the listener log in, but need no TLS.
-    #[must_use]
     pub fn has_plain_login(&self, listener: &Endpoint) -> bool {
         self.protocols.get(&listener.name) == Some(&SecurityProtocol::SaslPlaintext)
     }

@@ -35,7 +35,6 @@ impl TopicRegex {
             })
     }
 
-    #[must_use]
     pub fn is_match(&self, name: &str) -> bool {
         self.0.is_match(name.as_bytes())
     }

@@ -17,7 +17,6 @@ impl CrashPoint {
     }
 
     /// How many operations the journal had then.
-    #[must_use]
     pub fn position(&self) -> u64 {
         self.disk.position()
     }
@@ -29,14 +28,12 @@ impl CrashPoint {
     }
 
     /// The disk as the next boot finds it after a power cut at this point with this plan.
-    #[must_use]
     pub fn power_cut(&self, plan: &CrashPlan) -> MemoryFs {
         MemoryFs::from_disk(self.disk.after_power_cut(&self.pending, plan), self.capacity)
     }
 
     /// The disk as the next process finds it if this one is killed here: all is visible, and what was pending still
     /// is.
-    #[must_use]
     pub fn process_kill(&self) -> MemoryFs {
         MemoryFs::from_disk(self.disk.after_process_kill(), self.capacity)
     }

@@ -30,32 +30,27 @@ pub struct CrashPlan {
 
 impl CrashPlan {
     /// Only what a barrier covers survives.
-    #[must_use]
     pub fn nothing_pending() -> Self {
         Self { fates: Vec::new(), rest: Fate::Lost }
     }
 
     /// All survives, except what a failed sync lost.
-    #[must_use]
     pub fn everything_pending() -> Self {
         Self { fates: Vec::new(), rest: Fate::Kept }
     }
 
     /// The first `count` pending operations survive.
-    #[must_use]
     pub fn first(count: usize) -> Self {
         Self { fates: vec![Fate::Kept; count], rest: Fate::Lost }
     }
 
     /// The pending operations whose bit in `mask` is set survive; those after the 64th are lost.
-    #[must_use]
     pub fn masked(mask: u64) -> Self {
         let fate = |bit: u32| if mask >> bit & 1 == 1 { Fate::Kept } else { Fate::Lost };
         Self { fates: (0..u64::BITS).map(fate).collect(), rest: Fate::Lost }
     }
 
     /// The given fates, then `rest` for all further operations.
-    #[must_use]
     pub fn chosen(fates: Vec<Fate>, rest: Fate) -> Self {
         Self { fates, rest }
     }
@@ -71,7 +66,6 @@ impl CrashPlan {
     }
 
     /// The fate of the pending operation `index`.
-    #[must_use]
     pub fn fate(&self, index: usize) -> Fate {
         self.fates.get(index).copied().unwrap_or(self.rest)
     }

@@ -90,13 +90,11 @@ pub struct FaultRule {
 
 impl FaultRule {
     /// The `nth` call of `operation`, from 1, fails once, whatever its path.
-    #[must_use]
     pub fn once(operation: Operation, nth: u64, kind: FaultKind) -> Self {
         Self { operation, path_contains: String::new(), first: nth, repeats: false, kind }
     }
 
     /// Every call of `operation` fails.
-    #[must_use]
     pub fn always(operation: Operation, kind: FaultKind) -> Self {
         Self { operation, path_contains: String::new(), first: 1, repeats: true, kind }
     }
