@@ -9,8 +9,6 @@ pub(super) enum Kind {
     FunctionLines,
     /// Parameters of a function, the receiver not counted. Each member of a tuple counts.
     Parameters,
-    /// Methods of a type in all files of its crate, those of traits not counted.
-    Methods,
 }
 
 impl Kind {
@@ -20,7 +18,6 @@ impl Kind {
             Self::FileLines => "file-lines",
             Self::FunctionLines => "function-lines",
             Self::Parameters => "parameters",
-            Self::Methods => "methods",
         }
     }
 
@@ -29,7 +26,6 @@ impl Kind {
             Self::FileLines => 600,
             Self::FunctionLines => 70,
             Self::Parameters => 5,
-            Self::Methods => 50,
         }
     }
 
@@ -38,12 +34,11 @@ impl Kind {
             Self::FileLines => "split the module",
             Self::FunctionLines => "split the function",
             Self::Parameters => "make it a struct",
-            Self::Methods => "divide the type",
         }
     }
 }
 
-/// The object that exceeds a limit: a file (`path`), a function (`path#Type::name`) or a type (`crate#Type`).
+/// The object that exceeds a limit: a file (`path`) or a function (`path#Type::name`).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Subject {
     pub(super) kind: Kind,

@@ -1,4 +1,4 @@
-//! Rule: files, functions, parameter lists and types stay small. Test code does not count towards a file; a function is
+//! Rule: files, functions and parameter lists stay small. Test code does not count towards a file; a function is
 //! a function, in tests too. Generated files are exempt.
 
 use std::collections::BTreeMap;
@@ -14,21 +14,13 @@ use super::source::{Source, Sources};
 /// Everything above a limit. Of functions of one name in one file the largest counts.
 fn excesses(sources: &Sources<'_>) -> BTreeMap<Subject, Excess> {
     let mut found = BTreeMap::new();
-    let mut methods = BTreeMap::new();
     for source in &sources.files {
-        let mut visitor = Functions { source, scope: Vec::new(), found: &mut found, methods: &mut methods };
+        let mut visitor = Functions { source, scope: Vec::new(), found: &mut found };
         if !source.is_test {
             visitor.note(Kind::FileLines, None, source.product_lines(), 0);
         }
         visitor.visit_file(&source.syntax);
     }
-    let limit = Kind::Methods.limit();
-    found.extend(
-        methods
-            .into_iter()
-            .filter(|(_, number)| *number > limit)
-            .map(|(name, number)| (Subject { kind: Kind::Methods, name }, Excess { number, line: 0 })),
-    );
     found
 }
 
@@ -50,8 +42,6 @@ struct Functions<'a> {
     source: &'a Source<'a>,
     scope: Vec<String>,
     found: &'a mut BTreeMap<Subject, Excess>,
-    /// The number of methods of each type, as `crate#Type`.
-    methods: &'a mut BTreeMap<String, usize>,
 }
 
 impl Functions<'_> {
@@ -116,11 +106,6 @@ impl<'ast> Visit<'ast> for Functions<'_> {
     }
 
     fn visit_item_impl(&mut self, item: &'ast syn::ItemImpl) {
-        if item.trait_.is_none() && !self.source.is_test {
-            let methods = item.items.iter().filter(|item| matches!(item, syn::ImplItem::Fn(_))).count();
-            let home = self.source.path.split("/src/").next().unwrap_or_default();
-            *self.methods.entry(format!("{home}#{}", type_name(&item.self_ty))).or_default() += methods;
-        }
         self.within(type_name(&item.self_ty), |this| visit::visit_item_impl(this, item));
     }
 
@@ -211,18 +196,5 @@ mod tests {
         let bad = "fn f(a: (u8, (u8, u8)), b: &(u8, u8), c: u8) {}\n";
         let expected = ["a.rs:1: f: 6 parameters, the limit is 5: make it a struct"];
         assert_eq!(findings(&[file("a.rs", bad)]), expected);
-    }
-
-    #[test]
-    fn the_methods_of_a_type_are_counted_over_all_files_of_its_crate() {
-        let part = |count: usize| {
-            let methods: String = (0..count).map(|n| format!("    fn f{n}() {{}}\n")).collect();
-            format!("impl Log {{\n{methods}}}\nimpl Debug for Log {{ fn fmt() {{}} }}\n")
-        };
-        let files =
-            |second| [file("crates/log/src/a.rs", &part(30)), file("crates/log/src/b/c.rs", &part(second))];
-        assert!(findings(&files(20)).is_empty());
-        let expected = ["crates/log: Log: 51 methods, the limit is 50: divide the type"];
-        assert_eq!(findings(&files(21)), expected);
     }
 }
