@@ -4,8 +4,8 @@
 cluster.py make  KLAMM ARCHIVE    write a three-node cluster's data with the program KLAMM into ARCHIVE (.tar.gz)
 cluster.py check KLAMM ARCHIVE    start KLAMM on a copy of it, on other ports, and compare everything with what was written
 
-ARCHIVE holds node-1..3 (log.dirs) and expected.json. Needs kafka-python, its codecs (lz4, python-snappy, zstandard) and confluent-kafka.
-Exit status 0 only if every record, topic, setting, group offset, transaction, user, ACL and quota is as it was, and the cluster takes new records.
+ARCHIVE holds node-1..3 (log.dirs), expected.json and, from format 3 on, the object store. Needs kafka-python, its codecs (lz4, python-snappy, zstandard) and confluent-kafka.
+Exit status 0 only if every record, topic, setting, group offset, transaction, user, ACL, quota, schema and queue is as it was, and the cluster takes new records.
 """
 import hashlib
 import json
@@ -18,6 +18,7 @@ import sys
 import tarfile
 import tempfile
 import time
+import urllib.request
 from pathlib import Path
 
 VOTERS = "1@127.0.0.1:{0},2@127.0.0.1:{1},3@127.0.0.1:{2}"
@@ -36,10 +37,12 @@ def free_ports(count):
 class Cluster:
     def __init__(self, klamm, root):
         self.klamm, self.root, self.nodes = klamm, root, []
+        self.store = os.path.join(root, "store")
 
     def start(self, ports=None):
         # Controllers keep their ports: their addresses are part of the quorum's membership.
-        free = [p for p in free_ports(12) if p not in (ports or ())]
+        free = [p for p in free_ports(13) if p not in (ports or ())]
+        self.registry = f"127.0.0.1:{free[9]}"
         client, self.login, self.control = free[:3], free[3:6], ports or free[6:9]
         for i in (1, 2, 3):
             path = os.path.join(self.root, f"node-{i}.properties")
@@ -53,6 +56,10 @@ class Cluster:
                 f.write("default.replication.factor=3\nmin.insync.replicas=2\n")
                 # The archive ages: nothing in it may expire.
                 f.write("log.retention.ms=-1\noffsets.retention.minutes=2147483647\n")
+                if os.path.isdir(self.store):
+                    f.write(f"klamm.remote.url=file://{self.store}\nklamm.remote.backup.interval.ms=5000\n")
+                    f.write("log.retention.check.interval.ms=500\nlog.initial.task.delay.ms=0\nremote.log.manager.task.interval.ms=500\n")
+                    f.write("share.coordinator.state.topic.num.partitions=2\nproducer.id.expiration.ms=2147483647\n")
             with open(os.path.join(self.root, f"node-{i}.log"), "w") as log:
                 self.nodes.append(subprocess.Popen([self.klamm, "server", "--config", path, "--ignore-environment"], stdout=log, stderr=log))
         self.boot = [f"127.0.0.1:{p}" for p in client]
@@ -62,6 +69,9 @@ class Cluster:
                 break
             o = subprocess.run([self.klamm, "cluster", "brokers", "--bootstrap-server", ",".join(self.boot)], capture_output=True, text=True, check=False)
             if o.returncode == 0 and o.stdout.count("active") == 3:
+                if os.path.isdir(self.store):
+                    with open(os.path.join(self.root, "registry.log"), "w") as log:
+                        self.nodes.append(subprocess.Popen([self.klamm, "registry", "--bootstrap-server", ",".join(self.boot), "--listen", self.registry], stdout=log, stderr=log))
                 return self
             time.sleep(0.2)
         tail = [Path(self.root, f"node-{i}.log").read_text()[-400:] for i in (1, 2, 3)]
@@ -169,6 +179,69 @@ def read_state(cl):
     return state
 
 
+def registry(cl, path, body=None, method=None):
+    data = body and json.dumps(body).encode()
+    request = urllib.request.Request("http://" + cl.registry + path, data, {"Content-Type": "application/json"}, method=method)
+    deadline = time.time() + 60
+    while True:
+        try:
+            return json.load(urllib.request.urlopen(request, timeout=60))
+        except OSError as error:  # the registry listens a little later than the broker
+            if getattr(error, "code", 500) < 500 or time.time() > deadline:
+                raise
+            time.sleep(0.2)
+
+
+def write_format_3(cl):
+    """Schemas of each format, a queue that is partly done, and a topic that is mostly in the store alone."""
+    fields = [{"name": "id", "type": "long"}, {"name": "note", "type": "string", "default": ""}]
+    for n in (1, 2):
+        registry(cl, "/subjects/orders-value/versions", {"schema": json.dumps({"type": "record", "name": "Order", "fields": fields[:n]})})
+    registry(cl, "/subjects/money.proto/versions", {"schemaType": "PROTOBUF", "schema": 'syntax = "proto3"; message Money { int64 cents = 1; }'})
+    registry(cl, "/subjects/payments-value/versions", {"schemaType": "PROTOBUF", "schema": 'syntax = "proto3"; import "money.proto"; message Payment { Money sum = 1; }',
+                                                       "references": [{"name": "money.proto", "subject": "money.proto", "version": 1}]})
+    registry(cl, "/subjects/gone-value/versions", {"schemaType": "JSON", "schema": '{"type": "object"}'})
+    registry(cl, "/subjects/gone-value", method="DELETE")
+    registry(cl, "/config/orders-value", {"compatibility": "FULL_TRANSITIVE"}, "PUT")
+    cli(cl, "topic", "create", "jobs", "-p", "1")
+    cli(cl, "topic", "produce", "jobs", stdin="".join(f"job {n}\n" for n in range(5)))
+    cli(cl, "config", "set", "group/workers", "share.auto.offset.reset=earliest")
+    cli(cl, "topic", "consume", "jobs", "--share", "workers", "--count", "3")
+    cli(cl, "topic", "create", "history", "-p", "1", "-c", "remote.storage.enable=true", "-c", "retention.ms=-1", "-c", "local.retention.bytes=1", "-c", "segment.bytes=1048576")
+    for part in range(4):
+        cli(cl, "topic", "produce", "history", stdin="".join(f"{part} {n} {'x' * 1000}\n" for n in range(900)))
+    deadline = time.time() + 120
+    while any(os.path.exists(os.path.join(cl.root, f"node-{i}", "history-0", "0" * 20 + ".log")) for i in (1, 2, 3)):
+        assert time.time() < deadline, "the first segment of history stays on a disk"
+        time.sleep(1)
+
+
+def read_schemas(cl):
+    subjects = {s: registry(cl, f"/subjects/{s}/versions?deleted=true") for s in registry(cl, "/subjects?deleted=true")}
+    versions = {s: [registry(cl, f"/subjects/{s}/versions/{v}?deleted=true") for v in vs] for s, vs in subjects.items()}
+    return {"live": sorted(registry(cl, "/subjects")), "versions": versions, "config": registry(cl, "/config/orders-value")}
+
+
+def check_format_3(cl, schemas):
+    bad, now = [], read_schemas(cl)
+    if not within(schemas, now):
+        bad.append(f"schemas: were {schemas}, are {now}")
+    jobs = cli(cl, "topic", "consume", "jobs", "--share", "workers", "--count", "2").splitlines()
+    if sorted(jobs) != ["job 3", "job 4"]:
+        bad.append(f"the queue goes on with {jobs}")
+    return bad
+
+
+def restorable(klamm, root):
+    """The plan of a restore from the store as the released build left it."""
+    path = os.path.join(root, "restore.properties")
+    with open(path, "w") as f:
+        f.write("process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2\ncontroller.listener.names=CONTROLLER\n")
+        f.write(f"controller.quorum.voters=1@127.0.0.1:2\nlog.dirs={root}/restored\nklamm.remote.url=file://{root}/store\n")
+    o = subprocess.run([klamm, "restore", "--config", path, "--dry-run"], capture_output=True, text=True, check=False)
+    return [] if o.returncode == 0 and "history" in o.stdout and "_schemas" in o.stdout else ["restore: " + o.stdout + o.stderr]
+
+
 def committed_payments(cl):
     """Fences the producer of the open transaction, commits one more record, and returns what a read_committed consumer gets."""
     from confluent_kafka import Consumer, TopicPartition
@@ -198,6 +271,7 @@ def make(klamm, archive):
     from kafka import KafkaProducer
     from kafka.admin import KafkaAdminClient, NewPartitions, NewTopic
     root = tempfile.mkdtemp()
+    os.mkdir(os.path.join(root, "store"))
     cl = Cluster(klamm, root).start()
     a = KafkaAdminClient(bootstrap_servers=cl.boot)
     plain = {"orders": {}, "audit.log": {"retention.ms": "-1", "segment.bytes": "1048576"}, "cached": {"write.caching": "true"},
@@ -219,16 +293,18 @@ def make(klamm, archive):
     for i in range(100):
         p.send("orders", value=b"later %d" % i, partition=i % 5, timestamp_ms=1766000001000 + i)
     p.flush(); p.close(); a.close()
+    write_format_3(cl)
     still_open = write_state(cl)  # noqa: F841 (its transaction must stay open)
     state = read_state(cl)
     time.sleep(20)  # for the first compaction
-    want = {t: digest(cl.boot, t) for t in plain if t != "gone"}
+    want = {t: digest(cl.boot, t) for t in (*plain, "jobs", "history") if t != "gone"}
+    schemas = read_schemas(cl)
     set_ = settings(cl.boot, want)
     cl.stop(signal.SIGKILL)  # recovery is part of what must go on working
     with open(os.path.join(root, "expected.json"), "w") as f:
-        json.dump({"controllers": cl.control, "topics": want, "settings": set_, "state": state}, f, indent=1, sort_keys=True)
+        json.dump({"controllers": cl.control, "topics": want, "settings": set_, "state": state, "schemas": schemas}, f, indent=1, sort_keys=True)
     with tarfile.open(archive, "w:gz") as t:
-        for name in ("node-1", "node-2", "node-3", "expected.json"):
+        for name in ("node-1", "node-2", "node-3", "store", "expected.json"):
             t.add(os.path.join(root, name), name)
     shutil.rmtree(root)
     print(f"{archive}: {os.path.getsize(archive)} bytes, {sum(p[2] for t in want.values() for p in t.values())} records")
@@ -240,7 +316,8 @@ def check(klamm, archive):
     with tarfile.open(archive) as t:
         t.extractall(root)
     want = json.loads(Path(os.path.join(root, "expected.json")).read_text())
-    cl, bad = Cluster(klamm, root).start(want["controllers"]), []
+    bad = restorable(klamm, root) if "schemas" in want else []
+    cl = Cluster(klamm, root).start(want["controllers"])
     try:
         names = set(KafkaConsumer(bootstrap_servers=cl.boot).topics())
         if {n for n in names if not n.startswith("_")} - {"payments"} != set(want["topics"]):
@@ -260,6 +337,8 @@ def check(klamm, archive):
             values = committed_payments(cl)
             if values != ["committed 1", "committed 2", "committed 3"]:
                 bad.append(f"committed records of payments: {values}")
+        if "schemas" in want:
+            bad += check_format_3(cl, want["schemas"])
         p = KafkaProducer(bootstrap_servers=cl.boot, acks="all")
         at = p.send("orders", b"a new record", partition=4).get(20).offset
         if at != want["topics"]["orders"]["4"][1]:

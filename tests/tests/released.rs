@@ -1,38 +1,58 @@
 //! Promises to users: this build opens the data of every released build, and offers all of its interface.
 //!
 //! Each release leaves an archive of a cluster's data and a list of commands, flags, metrics and routes in
-//! `tests/released`, beside the scripts that check them. A folder `../shared/released` beside the checkout may have more.
+//! `tests/released`, beside the scripts that check them. A folder `../shared/released` beside the checkout may have newer
+//! releases.
 
 #![allow(clippy::unwrap_used, reason = "a test may unwrap")]
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
 
 use klamm_tests::tools::{self, PythonEnvironment};
 use klamm_tests::{node_process, skip};
 
-/// The end of a file's name, and the script that checks such a file.
-const CHECKS: [(&str, &str); 2] = [(".tar.gz", "cluster.py"), (".json", "interface.py")];
+/// Stored controllers need the ports that they had. In a network namespace of their own no other test has taken them,
+/// and outgoing connections get lower ones.
+const IN_NAMESPACE: &str =
+    r#"ip link set lo up && echo 10000 30000 >/proc/sys/net/ipv4/ip_local_port_range && exec "$@""#;
 
 #[test]
-fn data_and_interface_of_released_builds_still_work() {
+fn the_data_of_every_release_opens_whole() {
+    check("the_data_of_every_release_opens_whole", "cluster.py", ".tar.gz");
+}
+
+#[test]
+fn the_interface_of_every_release_is_still_there() {
+    check("the_interface_of_every_release_is_still_there", "interface.py", ".json");
+}
+
+/// Checks each file with that suffix by the script beside it.
+fn check(test: &str, script: &str, suffix: &str) {
     let packages: Vec<_> = include_str!("../interop/requirements.txt").lines().collect();
-    let python = PythonEnvironment::with("clients", &packages);
-    let Some(python) = skip::unless("data_and_interface_of_released_builds_still_work", python) else {
-        return;
-    };
+    let namespaces = tools::on_path("unshare").and(tools::administration("ip"));
+    let python = namespaces.and_then(|_| PythonEnvironment::with("clients", &packages));
+    let Some(python) = skip::unless(test, python) else { return };
+    let python = python.command();
     let klamm = node_process::binary().unwrap();
-    let beside = Some(tools::workspace().join("../shared/released")).filter(|folder| folder.is_dir());
-    for folder in [tools::workspace().join("tests/released")].into_iter().chain(beside) {
-        for (suffix, script) in CHECKS {
-            let script = folder.join(script);
-            let files = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
-            let files: Vec<_> = files.filter(|file| file.to_string_lossy().ends_with(suffix)).collect();
-            assert!(!files.is_empty(), "{} has no file *{suffix}", folder.display());
-            for file in files {
-                let output =
-                    python.command().arg(&script).arg("check").args([&klamm, &file]).output().unwrap();
-                assert!(output.status.success(), "{}: {output:?}", file.display());
-            }
-        }
+    let files = files_of_releases(suffix);
+    assert!(files.len() >= 3, "releases are missing: {files:?}");
+    for file in files {
+        let mut command = Command::new("unshare");
+        command.args(["--net", "--map-root-user", "sh", "-c", IN_NAMESPACE, "sh"]);
+        command.arg(python.get_program()).arg(file.with_file_name(script));
+        command.envs(python.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        let output = command.arg("check").args([&klamm, &file]).output().unwrap();
+        assert!(output.status.success(), "{}: {output:?}", file.display());
     }
+}
+
+/// One file for each release. That of the repository counts if both folders have one.
+fn files_of_releases(suffix: &str) -> Vec<PathBuf> {
+    let folders = ["../shared/released", "tests/released"].map(|folder| tools::workspace().join(folder));
+    let entries = folders.iter().filter_map(|folder| fs::read_dir(folder).ok()).flatten().map(Result::unwrap);
+    let by_name: BTreeMap<_, _> = entries.map(|entry| (entry.file_name(), entry.path())).collect();
+    by_name.into_values().filter(|file| file.to_string_lossy().ends_with(suffix)).collect()
 }
