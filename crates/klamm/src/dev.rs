@@ -41,6 +41,11 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 pub(crate) fn run(args: &DevArgs) -> Result<(), DevError> {
     let stop = klamm_node::stop_requests()?;
     let layout = Layout::plan(args)?;
+    if cfg!(debug_assertions) {
+        // A closed stderr is no reason to stop the cluster.
+        let _ =
+            writeln!(io::stderr(), "this build is for trying; build with --release to serve or to measure");
+    }
     print_text(&layout.head())?;
     let mut cluster = DevCluster { nodes: Vec::new(), stop };
     for plan in layout.nodes() {
