@@ -1,7 +1,7 @@
 //! Reports skipped tests.
 //!
 //! A skipped test passes for the test harness, so it must be reported separately: a line on standard error that the
-//! harness does not capture, and a line in the file that `KLAMM_SKIP_FILE` names. `cargo xtask ci` sets that variable
+//! harness does not capture, and a line in the file that `KLAMM_SKIP_FILE` names. `cargo xtask` sets that variable
 //! and prints every skip in its summary. With `KLAMM_NO_SKIPS=1`, as in continuous integration, a skip is a panic.
 
 use std::env;

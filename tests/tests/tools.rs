@@ -36,3 +36,51 @@ fn a_pom_brings_its_transitive_jars() {
     names.sort();
     assert_eq!(names, ["slf4j-api-1.7.36.jar", "slf4j-simple-1.7.36.jar"]);
 }
+
+/// `cargo xtask system` runs these before all tests that have timeouts, which then find their clients installed.
+mod install {
+    use std::path::PathBuf;
+
+    use klamm_tests::stores::Minio;
+    use klamm_tests::tools::{GoProgram, Jars, JavaProgram, NodePackages, PythonEnvironment};
+
+    use super::*;
+
+    fn client(name: &str) -> PathBuf {
+        tools::workspace().join("tests/clients").join(name)
+    }
+
+    #[test]
+    fn go_programs() {
+        for name in ["franz-go", "go-groups", "franz-go-sr"] {
+            skip::unless("go_programs", GoProgram::build(name, &client(name)));
+        }
+    }
+
+    #[test]
+    fn java_programs() {
+        let pom = tools::workspace().join("tests/interop/java/pom.xml");
+        let Some(jars) = skip::unless("java_programs", Jars::of_pom("interop", &pom)) else { return };
+        for name in ["AdminDriver", "ClientDriver", "GroupDriver", "LoginDriver", "SteadyProducer"] {
+            let source = client("java").join(name).with_extension("java");
+            skip::unless("java_programs", JavaProgram::compile(jars.clone(), &source));
+        }
+    }
+
+    #[test]
+    fn node_packages() {
+        for name in ["kafkajs", "browser", "schemaregistry", "azurite"] {
+            skip::unless("node_packages", NodePackages::of_lock(name, &client(name)));
+        }
+    }
+
+    #[test]
+    fn python_packages_kcat_and_minio() {
+        let test = "python_packages_kcat_and_minio";
+        let packages: Vec<_> = include_str!("../interop/requirements.txt").lines().collect();
+        skip::unless(test, PythonEnvironment::with("clients", &packages));
+        skip::unless(test, PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.1"]));
+        skip::unless(test, tools::kcat());
+        skip::unless(test, Minio::program());
+    }
+}

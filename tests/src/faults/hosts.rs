@@ -52,7 +52,6 @@ impl Namespace {
         let test = thread::current().name().expect("the thread has the name of its test").to_owned();
         skip::unless(&test, prerequisites())?;
         let program = binary().expect("the program is built");
-        let _turn = cluster::take_turn().expect("the lock of all clusters");
         let output = Command::new("unshare")
             .args(["--net", "--map-root-user"])
             .arg(env::current_exe().expect("the test program"))

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -217,9 +217,6 @@ pub struct Cluster {
     network: Network,
     // Must be dropped after the nodes, whose files it contains.
     dir: Option<TempDir>,
-    /// Only one cluster runs at a time, because two would slow each other down. The lock is released when the file is
-    /// closed.
-    turn: File,
 }
 
 impl Cluster {
@@ -230,19 +227,6 @@ impl Cluster {
 
     /// Starts a cluster of another build than the one under test.
     pub async fn start_program(spec: &ClusterSpec, program: PathBuf) -> Result<Self, HarnessError> {
-        let turn = tokio::task::spawn_blocking(take_turn).await;
-        let turn = turn.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()));
-        let turn = turn.map_err(HarnessError::io("wait for the turn of this test"))?;
-        Self::start_in_turn(spec, program, turn).await
-    }
-
-    /// Starts another cluster of `program`, which runs at the same time as this one.
-    pub async fn start_beside(&self, spec: &ClusterSpec, program: PathBuf) -> Result<Self, HarnessError> {
-        let turn = self.turn.try_clone().map_err(HarnessError::io("share the turn of a cluster"))?;
-        Self::start_in_turn(spec, program, turn).await
-    }
-
-    async fn start_in_turn(spec: &ClusterSpec, program: PathBuf, turn: File) -> Result<Self, HarnessError> {
         let dir = TempDir::with_prefix("klamm-cluster-").map_err(HarnessError::io("make a directory"))?;
         let ids = 1..=spec.nodes;
         let mut ports = BTreeMap::new();
@@ -256,7 +240,6 @@ impl Cluster {
             lower_disks: BTreeMap::new(),
             network: Network::default(),
             dir: Some(dir),
-            turn,
         };
         for id in ids {
             let home = cluster.home(id);
@@ -497,13 +480,6 @@ impl Cluster {
 pub(crate) fn fill(value: &str, id: u16, client: u16, controller: u16) -> String {
     let value = value.replace("{node}", &id.to_string()).replace("{client}", &client.to_string());
     value.replace("{controller}", &controller.to_string())
-}
-
-/// Waits until no other test of this machine runs a cluster, in this process or another.
-pub(crate) fn take_turn() -> io::Result<File> {
-    let file = File::create(std::env::temp_dir().join("klamm-cluster-tests.lock"))?;
-    file.lock()?;
-    Ok(file)
 }
 
 /// Whether a node sees what a ready cluster shows.

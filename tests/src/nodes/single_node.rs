@@ -1,6 +1,4 @@
 //! One node that is broker and controller, for tests without a runtime.
-//!
-//! Unlike a [`Cluster`](crate::cluster::Cluster) it does not wait for its turn, so these tests run side by side.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};

@@ -59,7 +59,8 @@ pub struct GoProgram {
 }
 
 impl GoProgram {
-    /// Builds the module in `source` (`go.mod`, `go.sum`, and sources without directories) into `target/tools/go/NAME`, with caches that are removed then.
+    /// Builds the module in `source` (`go.mod`, `go.sum`, and sources without directories) into
+    /// `target/tools/go/NAME`. All programs share their caches, so the standard library is compiled once.
     ///
     /// # Errors
     /// Without Go 1.26; if a file cannot be read, a module fetched, or the program built.
@@ -82,14 +83,9 @@ impl GoProgram {
             command.args(["build", "-mod=readonly", "-modcacherw", "-trimpath", "-gcflags=all=-N -l", "-o"]);
             command.arg(into.join("program"));
             command.arg(".").current_dir(source).env("CGO_ENABLED", "0").env("GOTOOLCHAIN", "local");
-            command.env("GOMODCACHE", into.join("modules")).env("GOCACHE", into.join("cache"));
-            run(&mut command).map_err(|error| installation.not_installed(&error))?;
-            // Hundreds of megabytes, of use to a next build only, which would begin with an empty directory.
-            for cache in ["modules", "cache"] {
-                let removed = fs::remove_dir_all(into.join(cache));
-                removed.map_err(|error| installation.not_installed(&error))?;
-            }
-            Ok(())
+            let caches = directory().join("go-caches");
+            command.env("GOMODCACHE", caches.join("modules")).env("GOCACHE", caches.join("builds"));
+            run(&mut command).map_err(|error| installation.not_installed(&error))
         })?;
         Ok(Self { binary: target.join("program") })
     }

@@ -12,7 +12,6 @@ mod queues;
 mod shell;
 
 use klamm_tests::cluster::{Cluster, ClusterSpec};
-use klamm_tests::node_process::binary;
 use klamm_tests::ports;
 use klamm_tests::stores::TestStore;
 
@@ -29,7 +28,7 @@ async fn the_commands_of_each_page_succeed() {
         .fold(ClusterSpec::default(), |spec, (name, value)| spec.with(name, value));
     let cluster = Cluster::start(&spec).await.unwrap();
     let one_node = ClusterSpec { nodes: 1, ..ClusterSpec::default() };
-    let old_cluster = cluster.start_beside(&one_node, binary().unwrap()).await.unwrap();
+    let old_cluster = Cluster::start(&one_node).await.unwrap();
     let bootstrap = cluster.endpoint(1).to_string();
     let admin = cluster.admin_endpoint(1);
     let addresses = [

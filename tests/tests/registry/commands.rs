@@ -42,7 +42,7 @@ async fn schemas_are_managed_and_used_on_the_command_line() {
     bytes_stay_exact_where_they_must(&terminal).await;
     settings_are_changed_and_subjects_deleted(&terminal).await;
 
-    let without_registry = cluster.start_beside(&one_node(), binary().unwrap()).await.unwrap();
+    let without_registry = Cluster::start(&one_node()).await.unwrap();
     let other = Terminal::new(&without_registry.endpoint(1));
     other.klamm("schema list").await.assert(1, &["no schema registry", "klamm.registry.listener"]);
     other.klamm("topic create orders").await.text();
@@ -209,7 +209,7 @@ async fn settings_are_changed_and_subjects_deleted(terminal: &Terminal) {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_keeps_ids_versions_deletions_and_settings() {
     let source = start(one_node()).await;
-    let target = source.start_beside(&one_node().with_registry(), binary().unwrap()).await.unwrap();
+    let target = Cluster::start(&one_node().with_registry()).await.unwrap();
     Api::of(&target, 1).wait_ready().await;
     let old = terminal(&source);
     let new = terminal(&target);
@@ -263,7 +263,7 @@ async fn an_import_keeps_ids_versions_deletions_and_settings() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_names_broken_subjects_before_it_changes_anything() {
     let source = start(one_node()).await;
-    let target = source.start_beside(&one_node().with_registry(), binary().unwrap()).await.unwrap();
+    let target = Cluster::start(&one_node().with_registry()).await.unwrap();
     Api::of(&target, 1).wait_ready().await;
     terminal(&source).klamm("schema register a-value first.avsc").await.text();
     let dangling = json!([{"name": "Gone", "subject": "gone", "version": 1}]);

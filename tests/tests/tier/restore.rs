@@ -243,7 +243,7 @@ async fn a_replaced_cluster_that_still_runs_deletes_nothing_that_the_new_one_nee
         produce(&old, at, 0..100).await;
         until_uploaded(&old, at, 100).await;
     }
-    let mut new = old.start_beside(&nodes(1, &store), binary().unwrap()).await.unwrap();
+    let mut new = Cluster::start(&nodes(1, &store)).await.unwrap();
     until_logged(&mut new, "belongs to another cluster").await;
     new.node(1).kill().unwrap();
     let (code, text) = restore(&new, &["--yes"]);

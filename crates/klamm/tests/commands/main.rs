@@ -14,12 +14,14 @@ use serde_json::Value;
 
 mod client_files;
 mod console_tools;
+mod failover;
 mod fixture;
 mod groups;
 mod kafka_names;
 mod log;
 mod queues;
 mod server;
+mod simulation;
 mod waiting;
 mod without_broker;
 

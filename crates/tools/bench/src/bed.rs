@@ -115,7 +115,7 @@ impl Bed {
         let (mut baseline, mut kafka) = (None, None);
         if let Some(program) = spec.baseline {
             baseline =
-                Some(klamm.start_beside(&ours, program.to_owned()).await.context("start the baseline")?);
+                Some(Cluster::start_program(&ours, program.to_owned()).await.context("start the baseline")?);
         }
         if let Some(jars) = spec.kafka {
             kafka = Some(Kafka::start(jars, &theirs).await.context("start Kafka")?);

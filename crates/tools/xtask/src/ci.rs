@@ -1,33 +1,28 @@
-//! `cargo xtask ci`: the test command. Closes with a summary of times and skips.
+//! `cargo xtask check`, `system` and `ci`: run the steps of their tiers, and close with a summary of times and skips.
 //!
-//! Tests with nodes mostly wait, and fail if they get too little of the processors. Everything else only computes. So
-//! after the first steps two lanes run side by side, and the one that computes takes what the other leaves.
+//! One step runs at a time, so that no test with a timeout shares the processors with a compiler.
 
 mod fuzz;
+mod nextest;
 mod skips;
 mod steps;
-mod test;
 
-use std::path::PathBuf;
-use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use clap::Args;
 
 use self::skips::Skips;
-use self::steps::{Lane, STEPS, Step};
-use crate::command;
+use self::steps::{NODES, STEPS, Step, Tier};
 use crate::workspace::Workspace;
 
-/// The command line of `ci`.
+/// The options of all three commands.
 #[derive(Args)]
 pub(crate) struct Options {
     /// Treat a test that is skipped because of a missing tool as a failure
     #[arg(long)]
     no_skips: bool,
-    /// Only these steps, in their usual order (fmt tidy build nodes services mutants unit clippy doc sim bench fuzz)
+    /// Only these steps, in their usual order
     #[arg(long, value_name = "STEP", value_delimiter = ',', value_parser = steps::parse_name)]
     only: Vec<&'static str>,
     /// How long to fuzz, in seconds, over all targets
@@ -35,52 +30,97 @@ pub(crate) struct Options {
     fuzz_seconds: u64,
 }
 
-/// The context of the steps.
+/// The command line of `system`.
+#[derive(Args)]
+pub(crate) struct SystemOptions {
+    /// Test programs of `tests/`, such as `cluster` or `tier`, or steps, such as `mutants`; all if none is given
+    #[arg(value_name = "AREA", conflicts_with = "only")]
+    areas: Vec<String>,
+    #[command(flatten)]
+    options: Options,
+}
+
+/// What a step needs to run.
 struct Context<'a> {
     workspace: &'a Workspace,
     skips: Skips,
     fuzz_time: Duration,
-    /// The path of this program, taken before a build can replace it.
-    program: PathBuf,
+    /// The test programs that the step `nodes` runs; all if empty.
+    programs: Vec<&'a str>,
 }
 
-/// How a step went.
 enum Outcome {
     Passed(Duration),
     Failed(Duration, anyhow::Error),
     NotRun,
 }
 
-/// Runs the chosen steps.
-pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
-    let context = Context {
-        workspace,
-        skips: Skips::new(workspace, options.no_skips)?,
-        fuzz_time: Duration::from_secs(options.fuzz_seconds),
-        program: std::env::current_exe()?,
+/// `cargo xtask check`.
+pub(crate) fn check(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
+    run(workspace, options, &choose(&[Tier::Check], &options.only), Vec::new())
+}
+
+/// `cargo xtask system`.
+pub(crate) fn system(workspace: &Workspace, system: &SystemOptions) -> anyhow::Result<()> {
+    let known = workspace.package(nextest::NODE_TESTS).into_iter();
+    let known: Vec<_> = known.flat_map(|package| package.targets_of_kind("test")).collect();
+    let (mut only, programs) = sort_areas(&system.areas, &known)?;
+    only.extend(&system.options.only);
+    run(workspace, &system.options, &choose(&[Tier::System], &only), programs)
+}
+
+/// `cargo xtask ci`: `cargo test`, `check` and `system`.
+pub(crate) fn all(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
+    run(workspace, options, &choose(&[Tier::Test, Tier::Check, Tier::System], &options.only), Vec::new())
+}
+
+/// The steps of these tiers, or the named ones of any tier.
+fn choose(tiers: &[Tier], only: &[&str]) -> Vec<&'static Step> {
+    let is_chosen = |step: &&Step| match only {
+        [] => tiers.contains(&step.tier),
+        _ => only.contains(&step.name),
     };
-    let is_chosen = |step: &&Step| options.only.is_empty() || options.only.contains(&step.name);
-    let lane = |lane| STEPS.iter().filter(is_chosen).filter(move |step| step.lane == lane);
-    let mut outcomes: Vec<(&Step, Outcome)> = Vec::new();
-    outcomes.extend(lane(Lane::First).map(|step| (step, run_step(step, &context))));
-    if outcomes.iter().any(|(_, outcome)| matches!(outcome, Outcome::Failed(..))) {
-        outcomes.extend(lane(Lane::Waiting).chain(lane(Lane::Computing)).map(|step| (step, Outcome::NotRun)));
-    } else if lane(Lane::Waiting).next().is_none() {
-        outcomes.extend(lane(Lane::Computing).map(|step| (step, run_step(step, &context))));
-    } else {
-        thread::scope(|scope| {
-            let in_background = |step| (step, timed(|| run_in_background(step, &context)));
-            let computing = scope.spawn(move || lane(Lane::Computing).map(in_background).collect::<Vec<_>>());
-            outcomes.extend(lane(Lane::Waiting).map(|step| (step, run_step(step, &context))));
-            outcomes.extend(computing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
-        });
+    STEPS.iter().filter(is_chosen).collect()
+}
+
+/// The steps that these areas need, and the areas that are test programs.
+fn sort_areas<'a>(areas: &'a [String], known: &[&str]) -> anyhow::Result<(Vec<&'static str>, Vec<&'a str>)> {
+    let of_system: Vec<_> = choose(&[Tier::System], &[]).iter().map(|step| step.name).collect();
+    let mut steps = Vec::new();
+    let mut programs = Vec::new();
+    for area in areas {
+        if known.contains(&area.as_str()) {
+            steps.extend(NODES);
+            programs.push(area.as_str());
+        } else {
+            let step = of_system.iter().find(|step| *step == area);
+            ensure!(step.is_some(), "no area {area}; there are {}", [known, &of_system].concat().join(", "));
+            steps.extend(step);
+        }
+    }
+    Ok((steps, programs))
+}
+
+fn run<'a>(
+    workspace: &'a Workspace,
+    options: &Options,
+    steps: &[&Step],
+    programs: Vec<&'a str>,
+) -> anyhow::Result<()> {
+    let skips = Skips::new(workspace, options.no_skips)?;
+    let context =
+        Context { workspace, skips, fuzz_time: Duration::from_secs(options.fuzz_seconds), programs };
+    let mut outcomes = Vec::new();
+    let mut goes_on = true;
+    for step in steps {
+        let outcome = if goes_on { run_step(step, &context) } else { Outcome::NotRun };
+        goes_on &= !(step.name == steps::BUILD && matches!(outcome, Outcome::Failed(..)));
+        outcomes.push((step.name, outcome));
     }
     let skipped = context.skips.read()?;
-    if outcomes.len() > 1 {
-        print!("\n{}", summary(&outcomes, &skipped));
-    }
-    let failures = outcomes.into_iter().filter_map(|(step, outcome)| match outcome {
-        Outcome::Failed(_, error) => Some(format!("step {}: {error:#}", step.name)),
+    print!("\n{}", summary(&outcomes, &skipped));
+    let failures = outcomes.into_iter().filter_map(|(name, outcome)| match outcome {
+        Outcome::Failed(_, error) => Some(format!("step {name}: {error:#}")),
         Outcome::Passed(_) | Outcome::NotRun => None,
     });
     let failures: Vec<_> = failures.collect();
@@ -91,30 +131,17 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
 
 fn run_step(step: &Step, context: &Context<'_>) -> Outcome {
     println!("\n==> {}: {}", step.name, step.what);
-    timed(|| (step.run)(context))
-}
-
-/// Runs the step in another process of this program, whose low priority all that it starts inherits.
-fn run_in_background(step: &Step, context: &Context<'_>) -> anyhow::Result<()> {
-    let mut command = Command::new(&context.program);
-    command.args(["ci", "--only", step.name, "--fuzz-seconds", &context.fuzz_time.as_secs().to_string()]);
-    command.args(context.skips.forbidden.then_some("--no-skips"));
-    command::run(&mut command::in_background(context.skips.pass_to(&mut command)))
-}
-
-fn timed(work: impl FnOnce() -> anyhow::Result<()>) -> Outcome {
     #[expect(clippy::disallowed_methods, reason = "the summary shows how long a step took")]
     let start = Instant::now();
-    match work() {
+    match (step.run)(context) {
         Ok(()) => Outcome::Passed(start.elapsed()),
         Err(error) => Outcome::Failed(start.elapsed(), error),
     }
 }
 
-fn summary(outcomes: &[(&Step, Outcome)], skipped: &[String]) -> String {
+fn summary(outcomes: &[(&str, Outcome)], skipped: &[String]) -> String {
     let mut text = String::from("summary\n");
-    for (step, outcome) in outcomes {
-        let name = step.name;
+    for (name, outcome) in outcomes {
         text += &match outcome {
             Outcome::Passed(time) => format!("  {name:<8} {:>7.1} s\n", time.as_secs_f64()),
             Outcome::Failed(time, _) => format!("  {name:<8} {:>7.1} s  FAILED\n", time.as_secs_f64()),
@@ -134,15 +161,30 @@ mod tests {
     #[test]
     fn the_summary_names_times_failures_and_skips() {
         let outcomes = [
-            (&STEPS[0], Outcome::Passed(Duration::from_millis(1234))),
-            (&STEPS[1], Outcome::Failed(Duration::from_secs(61), anyhow::anyhow!("no"))),
-            (&STEPS[2], Outcome::NotRun),
+            ("fmt", Outcome::Passed(Duration::from_millis(1234))),
+            ("build", Outcome::Failed(Duration::from_secs(61), anyhow::anyhow!("no"))),
+            ("nodes", Outcome::NotRun),
         ];
         let text = summary(&outcomes, &["reads_java needs java 17".to_owned()]);
         let expected = concat!(
-            "summary\n  fmt          1.2 s\n  tidy        61.0 s  FAILED\n",
-            "  build          -    not run\nskipped: reads_java needs java 17\n"
+            "summary\n  fmt          1.2 s\n  build       61.0 s  FAILED\n",
+            "  nodes          -    not run\nskipped: reads_java needs java 17\n"
         );
         assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn named_steps_run_in_their_usual_order_whatever_their_tier() {
+        let chosen = choose(&[Tier::Check], &["fuzz", "fmt"]);
+        assert_eq!(chosen.iter().map(|step| step.name).collect::<Vec<_>>(), ["fmt", "fuzz"]);
+    }
+
+    #[test]
+    fn an_area_is_a_test_program_or_a_step() {
+        let areas = ["tier", "mutants"].map(str::to_owned);
+        let sorted = sort_areas(&areas, &["cluster", "tier"]).unwrap();
+        assert_eq!(sorted, (vec!["install", "nodes", "mutants"], vec!["tier"]));
+        let refusal = sort_areas(&areas, &["cluster"]).unwrap_err().to_string();
+        assert!(refusal.starts_with("no area tier; there are cluster, "), "{refusal}");
     }
 }

@@ -35,22 +35,6 @@ pub(crate) fn like_cargo(program: impl Into<OsString>, root: &Path) -> Command {
     command
 }
 
-/// The same command at the lowest priority, so that it takes only idle time of the processors.
-pub(crate) fn in_background(command: &Command) -> Command {
-    let mut nice = Command::new("nice");
-    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
-    for (name, value) in command.get_envs() {
-        match value {
-            Some(value) => nice.env(name, value),
-            None => nice.env_remove(name),
-        };
-    }
-    if let Some(directory) = command.get_current_dir() {
-        nice.current_dir(directory);
-    }
-    nice
-}
-
 /// Runs `command` with our standard output and error. Any exit code other than 0 is an error.
 pub(crate) fn run(command: &mut Command) -> anyhow::Result<()> {
     let line = line(command);

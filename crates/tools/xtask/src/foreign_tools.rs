@@ -17,14 +17,25 @@ pub(crate) fn python(workspace: &Workspace, packages: &[&str]) -> anyhow::Result
     Ok(directory.join("bin"))
 }
 
-/// The program of a crate from the registry.
+/// The program of a crate. It comes from conda-forge if the machine has `micromamba`; otherwise it is compiled, which
+/// takes minutes.
 pub(crate) fn rust(workspace: &Workspace, name: &str, version: &str) -> anyhow::Result<PathBuf> {
     let directory = workspace.target.join("tools").join(format!("{name}-{version}"));
-    fill_once(&directory, |into| {
+    let root = directory.join("root");
+    fill_once(&directory, |_| {
+        if let Some(micromamba) = command::on_path("micromamba") {
+            let mut create = Command::new(micromamba);
+            create.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"]);
+            return command::run(create.arg("--prefix").arg(&root).arg(format!("{name}=={version}")));
+        }
         let mut install = command::cargo(&workspace.root);
-        command::run(install.args(["install", "--locked", name, "--version", version, "--root"]).arg(into))
+        command::run(install.args(["install", "--locked", name, "--version", version, "--root"]).arg(&root))
     })?;
-    Ok(directory.join("bin").join(name))
+    Ok(root.join("bin").join(name))
+}
+
+pub(crate) fn nextest(workspace: &Workspace) -> anyhow::Result<PathBuf> {
+    rust(workspace, "cargo-nextest", "0.9.132")
 }
 
 /// The root of a tree with the files of `packages`, in the versions of this machine's Debian.

@@ -1,20 +1,20 @@
 //! The maintenance commands of this workspace, run as `cargo xtask COMMAND`.
 //!
-//! **For:** the one test command (`ci`), the long campaigns (`soak`), the rules that no compiler checks (`tidy`), the
-//! check that the tests catch known bugs (`mutants`), the comparison with Kafka (`bench`), the package (`dist`), the
-//! builds for other systems (`cross`), the test of what is shipped (`deploy-test`), known faults of dependencies (`advisories`),
-//! and the commands that change sources (`fix`, `codegen`).
+//! **For:** the tiers of tests above `cargo test` (`check`, `system`, `soak`), the rules that no compiler checks
+//! (`tidy`), the check that the tests catch known bugs (`mutants`), the comparison with Kafka (`bench`), the package
+//! (`dist`), the builds for other systems (`cross`), the test of what is shipped (`deploy-test`), known faults of
+//! dependencies (`advisories`), and the commands that change sources (`fix`, `codegen`).
 //!
 //! **Not for:** anything a user runs. It depends on no product crate, only on `klamm-codegen`.
 //!
 //! **Called by:** developers and `.ci/run`. **Calls:** cargo, git, and what cargo built.
 
-mod advisories;
 mod bench;
 mod ci;
 mod codegen;
 mod command;
 mod cross;
+mod dependencies;
 mod deploy_test;
 mod dist;
 mod fix;
@@ -46,12 +46,16 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Compares Klamm with Apache Kafka: `cargo xtask bench -- --help`, `cargo xtask bench -- list`
-    Bench(bench::Options),
-    /// Runs every check that a change must pass; changes no source
+    /// Runs the linters, the tests of all crates that `cargo test` leaves out, and some clusters
+    Check(ci::Options),
+    /// Runs the tests with others' clients and a browser, the mutants and the fuzzers
+    System(ci::SystemOptions),
+    /// Runs `cargo test`, `check` and `system`; changes no source
     Ci(ci::Options),
     /// Runs the long campaigns that have not passed on these sources, and prints one table
     Soak(soak::Options),
+    /// Compares Klamm with Apache Kafka: `cargo xtask bench -- --help`, `cargo xtask bench -- list`
+    Bench(bench::Options),
     /// Looks for security advisories and yanked crates among the dependencies; needs the internet
     Advisories,
     /// Applies clippy's automatic fixes, then formats
@@ -64,7 +68,7 @@ enum Verb {
     DeployTest(deploy_test::Options),
     /// Regenerates the code of the wire protocol's messages from its listing
     Codegen(codegen::Options),
-    /// Checks layers, purity, sizes, names, texts and manifests
+    /// Checks layers, purity, cycles, sizes, names, texts and manifests
     Tidy,
     /// Runs the tests with known bugs, one at a time, and checks that they fail
     Mutants(mutants::Options),
@@ -84,9 +88,11 @@ fn main() -> ExitCode {
 fn run(verb: Verb) -> anyhow::Result<()> {
     let workspace = Workspace::load()?;
     match verb {
-        Verb::Advisories => advisories::run(&workspace),
+        Verb::Advisories => dependencies::check_advisories(&workspace),
         Verb::Bench(options) => bench::run(&workspace, &options),
-        Verb::Ci(options) => ci::run(&workspace, &options),
+        Verb::Check(options) => ci::check(&workspace, &options),
+        Verb::System(options) => ci::system(&workspace, &options),
+        Verb::Ci(options) => ci::all(&workspace, &options),
         Verb::Cross(options) => cross::run(&workspace, &options),
         Verb::DeployTest(options) => deploy_test::run(&workspace, &options),
         Verb::Dist(options) => dist::run(&workspace, &options),

@@ -49,17 +49,14 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
         }
         return Ok(());
     }
-    let packages: BTreeSet<_> = chosen.iter().map(|mutant| mutant.package).collect();
-    // All packages are built as `ci` does it. A single one has other features of its dependencies.
-    let packages = if options.only.is_empty() { Vec::new() } else { packages.into_iter().collect() };
-    let programs = test_programs::build(workspace, &packages)?;
+    let programs = test_programs::build(workspace)?;
     check_without_mutant(&programs, &chosen)?;
     check_with_mutants(workspace, &programs, &chosen)
 }
 
-/// The step of `ci`: all mutants. Earlier steps have shown that the tests pass without one.
+/// The step of `system`: all mutants. Earlier steps have shown that the tests pass without one.
 pub(crate) fn run_all(workspace: &Workspace) -> anyhow::Result<()> {
-    let programs = test_programs::build(workspace, &[])?;
+    let programs = test_programs::build(workspace)?;
     check_with_mutants(workspace, &programs, &MUTANTS.iter().collect::<Vec<_>>())
 }
 

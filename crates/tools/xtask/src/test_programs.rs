@@ -1,4 +1,4 @@
-//! The test programs of the workspace: building them as `cargo test` does, and running chosen tests in them.
+//! The test programs of the workspace: building them, and running chosen tests in them for the mutants.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -13,9 +13,6 @@ use crate::workspace::Workspace;
 
 /// How long one test program may run with a mutant. If the mutant makes it hang, that is no proof.
 const RUN_TIME_MAX: Duration = Duration::from_secs(300);
-
-/// The package whose tests start nodes and foreign clients.
-const WITH_NODES: &str = "klamm-tests";
 
 /// A choice of tests of a package.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -38,11 +35,11 @@ impl fmt::Display for Tests {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct TestProgram {
     /// The package it tests.
-    pub(crate) package: String,
+    package: String,
     /// Whether it is an integration test target. Unit tests are sorted first.
     is_integration: bool,
     /// The name of its target.
-    pub(crate) name: String,
+    name: String,
     file: PathBuf,
     /// The directory in which cargo would run it.
     directory: PathBuf,
@@ -72,42 +69,11 @@ struct Target {
     kind: Vec<String>,
 }
 
-/// Builds the test programs of these packages, or of the whole workspace if there are none, with the options that
-/// `ci` uses, so that nothing is compiled twice. Compiler errors go to standard error.
-pub(crate) fn build(workspace: &Workspace, packages: &[&str]) -> anyhow::Result<Vec<TestProgram>> {
+/// Builds all test programs. Compiler errors go to standard error.
+pub(crate) fn build(workspace: &Workspace) -> anyhow::Result<Vec<TestProgram>> {
     let mut command = cargo(&workspace.root);
-    command.args(["test", "--tests", "--no-run", "--locked", "--message-format=json-render-diagnostics"]);
-    if packages.is_empty() {
-        command.arg("--workspace");
-    }
-    for package in packages {
-        command.args(["--package", package]);
-    }
-    let programs = programs_in(workspace, &stdout_of(&mut command)?)?;
-    ensure!(!programs.is_empty(), "no test programs");
-    Ok(programs)
-}
-
-/// Builds `klamm` and the test programs that start it, and nothing else that can wait.
-pub(crate) fn build_with_nodes(workspace: &Workspace) -> anyhow::Result<Vec<TestProgram>> {
-    let mut command = cargo(&workspace.root);
-    // With the whole workspace, dependencies get the features that they have in the later builds.
-    command.args([
-        "build",
-        "--workspace",
-        "--bin",
-        "klamm",
-        "--locked",
-        "--message-format=json-render-diagnostics",
-    ]);
-    let package = workspace.packages.iter().filter(|package| package.name == WITH_NODES);
-    for name in package.flat_map(|package| package.targets_of_kind("test")) {
-        command.args(["--test", name]);
-    }
-    let mut programs = programs_in(workspace, &stdout_of(&mut command)?)?;
-    programs.retain(TestProgram::starts_nodes);
-    ensure!(!programs.is_empty(), "no test programs");
-    Ok(programs)
+    command.args(["test", "--workspace", "--tests", "--no-run", "--locked"]);
+    programs_in(workspace, &stdout_of(command.arg("--message-format=json-render-diagnostics"))?)
 }
 
 /// Runs the chosen tests of a package, one program after the other up to and including the first that fails.
@@ -138,29 +104,11 @@ pub(crate) fn run(
     Ok(runs)
 }
 
-impl fmt::Display for TestProgram {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.package, self.name)
-    }
-}
-
 impl TestProgram {
-    /// Whether it is one of those that [`build_with_nodes`] builds.
-    pub(crate) fn starts_nodes(&self) -> bool {
-        self.package == WITH_NODES && self.is_integration
-    }
-
     /// The command that runs it as cargo would.
-    pub(crate) fn command(&self) -> Command {
+    fn command(&self) -> Command {
         let mut command = Command::new(&self.file);
         command.current_dir(&self.directory).env("CARGO_MANIFEST_DIR", &self.directory).env_remove(MUTANT);
-        // Tests that start nodes would otherwise ask cargo for the program, one by one.
-        let server = self.file.ancestors().nth(2).map(|profile| profile.join("klamm"));
-        if let Some(server) =
-            server.filter(|server| server.is_file() && std::env::var_os("KLAMM_BIN").is_none())
-        {
-            command.env("KLAMM_BIN", server);
-        }
         // A failing property must not leave its counterexample in the sources.
         command.env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");
         command
@@ -197,12 +145,18 @@ mod tests {
 
     fn workspace() -> Workspace {
         let package = Package {
+            id: String::new(),
             name: "klamm-log".to_owned(),
             manifest_path: PathBuf::from("/w/log/Cargo.toml"),
             dependencies: Vec::new(),
             targets: Vec::new(),
         };
-        Workspace { root: PathBuf::from("/w"), target: PathBuf::from("/w/target"), packages: vec![package] }
+        Workspace {
+            root: PathBuf::from("/w"),
+            target: PathBuf::from("/w/target"),
+            packages: vec![package],
+            default_ids: Vec::new(),
+        }
     }
 
     fn artifact(name: &str, kind: &str, is_test: bool, executable: &str) -> String {

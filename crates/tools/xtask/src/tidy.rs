@@ -3,7 +3,9 @@
 //! Each rule is a pure function from texts to [`Finding`]s, in a file of its own. This module gathers the texts
 //! (all files that git tracks), runs the rules and prints what they found, one line each.
 
-mod dependencies;
+mod cycles;
+mod features;
+mod imports;
 mod layers;
 mod limits;
 mod links;
@@ -48,17 +50,13 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Whether the package is one of those without a runtime, files, sockets, clocks or randomness.
-pub(crate) fn is_pure(package: &str) -> bool {
-    layers::PURE.contains(&package)
-}
-
 /// Checks every rule. Prints each finding; an error if there is any.
 pub(crate) fn check(workspace: &Workspace) -> anyhow::Result<()> {
     let files = tracked::files(&workspace.root)?;
     let (sources, mut findings) = Sources::parse(&files);
     findings.extend(layers::check(workspace));
     findings.extend(purity::check(workspace, &sources));
+    findings.extend(cycles::check(&sources));
     findings.extend(sizes::check(&sources));
     findings.extend(names::check(&files, &sources));
     findings.extend(text::check(&files));
@@ -66,7 +64,7 @@ pub(crate) fn check(workspace: &Workspace) -> anyhow::Result<()> {
     findings.extend(top_level::check(&files));
     findings.extend(manifests::check(workspace, &files));
     findings.extend(mutant_names::check(&files));
-    findings.extend(dependencies::check(&workspace.root)?);
+    findings.extend(features::check(&workspace.root)?);
     findings.sort();
     findings.dedup();
     for finding in &findings {

@@ -18,11 +18,15 @@ pub(crate) struct Workspace {
     pub(crate) target: PathBuf,
     /// The members, in cargo's order.
     pub(crate) packages: Vec<Package>,
+    /// The ids of the default members.
+    #[serde(rename = "workspace_default_members")]
+    pub(crate) default_ids: Vec<String>,
 }
 
 /// A member of the workspace.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Package {
+    pub(crate) id: String,
     /// Its name in the manifest.
     pub(crate) name: String,
     /// Its manifest, absolute.
@@ -72,6 +76,16 @@ impl Workspace {
     /// The member of that name.
     pub(crate) fn package(&self, name: &str) -> Option<&Package> {
         self.packages.iter().find(|package| package.name == name)
+    }
+
+    /// The members that plain `cargo test` tests.
+    pub(crate) fn default_members(&self) -> impl Iterator<Item = &Package> {
+        self.packages.iter().filter(|package| self.default_ids.contains(&package.id))
+    }
+
+    /// Where the profile `dev` puts the program of that name.
+    pub(crate) fn program(&self, name: &str) -> PathBuf {
+        self.target.join("debug").join(name)
     }
 
     /// The names of all targets of one kind, sorted.

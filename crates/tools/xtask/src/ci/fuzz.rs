@@ -51,8 +51,6 @@ impl Run {
 /// The step: builds all targets, then fuzzes each for its share of the time.
 pub(super) fn run(context: &Context<'_>) -> anyhow::Result<()> {
     let workspace = context.workspace;
-    let manifest = workspace.root.join(MANIFEST);
-    ensure!(manifest.is_file(), "{MANIFEST} is missing");
     if on_path("g++").is_none() {
         return context.skips.add("fuzz", "g++");
     }

@@ -14,18 +14,13 @@ const FILE_VARIABLE: &str = "KLAMM_SKIP_FILE";
 /// Collects what was skipped.
 pub(crate) struct Skips {
     file: PathBuf,
-    /// Whether this process has made the file, and so removes it.
-    is_own: bool,
     /// Whether a skip is a failure.
-    pub(crate) forbidden: bool,
+    forbidden: bool,
 }
 
 impl Skips {
-    /// Starts with none, or adds to those of the run that has started this process.
+    /// Starts with no skips.
     pub(crate) fn new(workspace: &Workspace, forbidden: bool) -> anyhow::Result<Self> {
-        if let Some(file) = std::env::var_os(FILE_VARIABLE) {
-            return Ok(Self { file: file.into(), is_own: false, forbidden });
-        }
         let directory = workspace.target.join("xtask");
         fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
         Self::in_file(directory.join(format!("skips-{}", process::id())), forbidden)
@@ -33,7 +28,7 @@ impl Skips {
 
     fn in_file(file: PathBuf, forbidden: bool) -> anyhow::Result<Self> {
         fs::write(&file, "").with_context(|| file.display().to_string())?;
-        Ok(Self { file, is_own: true, forbidden })
+        Ok(Self { file, forbidden })
     }
 
     /// Configures where the tests run by `command` report skips, and whether skips are allowed.
@@ -61,8 +56,7 @@ impl Skips {
 
 impl Drop for Skips {
     fn drop(&mut self) {
-        if self.is_own
-            && let Err(error) = fs::remove_file(&self.file)
+        if let Err(error) = fs::remove_file(&self.file)
             && error.kind() != ErrorKind::NotFound
         {
             eprintln!("warning: {}: {error}", self.file.display());

@@ -1,52 +1,61 @@
-//! The steps of the test command, in order.
+//! The steps of the three tiers, in order.
 
 use std::process::Command;
 
 use anyhow::ensure;
 
-use self::Lane::{Computing, First, Waiting};
-use super::{Context, fuzz, test};
+use self::Tier::{Check, System, Test};
+use super::{Context, fuzz, nextest};
 use crate::command::{cargo, run};
-use crate::{mutants, test_programs, tidy};
+use crate::{dependencies, mutants, test_programs, tidy};
 
 pub(super) struct Step {
     /// Its name for `--only`.
     pub(super) name: &'static str,
-    pub(super) lane: Lane,
+    pub(super) tier: Tier,
     /// Its description in one line.
     pub(super) what: &'static str,
     pub(super) run: fn(&Context<'_>) -> anyhow::Result<()>,
 }
 
-/// When a step runs.
+/// The command that runs a step.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lane {
-    /// Before all others, which do not run if it fails.
-    First,
-    /// It has timeouts, and so needs the processors when it asks for them.
-    Waiting,
-    /// Beside those that wait, at the lowest priority.
-    Computing,
+pub(super) enum Tier {
+    /// `cargo test`.
+    Test,
+    /// `cargo xtask check`.
+    Check,
+    /// `cargo xtask system`.
+    System,
 }
 
-pub(super) const STEPS: [Step; 12] = [
-    Step { name: "fmt", lane: First, what: "sources are formatted", run: fmt },
+/// If this step fails, the later ones do not run.
+pub(super) const BUILD: &str = "build";
+
+/// The steps that run the test programs of `tests/`.
+pub(super) const NODES: [&str; 2] = ["install", "nodes"];
+
+pub(super) const STEPS: [Step; 15] = [
+    Step { name: "unit", tier: Test, what: "the README's test command", run: unit },
+    Step { name: "fmt", tier: Check, what: "sources are formatted", run: fmt },
+    Step { name: "tidy", tier: Check, what: "layers, purity, cycles, sizes, names, texts, links", run: tidy },
+    Step { name: "deny", tier: Check, what: "licences and sources of dependencies", run: deny },
+    Step { name: BUILD, tier: Check, what: "all programs and tests compile", run: build },
+    Step { name: "clippy", tier: Check, what: "no warnings", run: clippy },
+    Step { name: "doc", tier: Check, what: "the other crates' documentation tests", run: doc },
+    Step { name: "services", tier: Check, what: "the other crates' tests", run: nextest::services },
+    Step { name: "clusters", tier: Check, what: "some tests with nodes", run: nextest::clusters },
+    Step { name: "sim", tier: Check, what: "simulated clusters under faults", run: sim },
+    Step { name: "install", tier: System, what: "others' clients are installed", run: nextest::install },
     Step {
-        name: "tidy",
-        lane: First,
-        what: "layers, purity, sizes, names, texts, links, licences",
-        run: tidy,
+        name: "nodes",
+        tier: System,
+        what: "nodes with others' clients and a browser",
+        run: nextest::nodes,
     },
-    Step { name: "build", lane: First, what: "the program, and the tests that start it", run: build },
-    Step { name: "nodes", lane: Waiting, what: "tests that start nodes and clients", run: test::nodes },
-    Step { name: "services", lane: Waiting, what: "tests of services in one process", run: test::services },
-    Step { name: "mutants", lane: Waiting, what: "known bugs are caught", run: mutants },
-    Step { name: "unit", lane: Computing, what: "tests that do not depend on time", run: test::unit },
-    Step { name: "clippy", lane: Computing, what: "no warnings", run: clippy },
-    Step { name: "doc", lane: Computing, what: "documentation tests", run: doc },
-    Step { name: "sim", lane: Computing, what: "simulated clusters under faults, short form", run: sim },
-    Step { name: "bench", lane: Computing, what: "every benchmark runs once", run: bench },
-    Step { name: "fuzz", lane: Computing, what: "fuzzing within a time budget", run: fuzz::run },
+    Step { name: "mutants", tier: System, what: "known bugs are caught", run: mutants },
+    Step { name: "bench", tier: System, what: "every benchmark runs once", run: bench },
+    Step { name: "fuzz", tier: System, what: "fuzzing within a time budget", run: fuzz::run },
 ];
 
 /// Reads a value of `--only`.
@@ -58,13 +67,26 @@ pub(super) fn parse_name(name: &str) -> Result<&'static str, String> {
     })
 }
 
+fn unit(context: &Context<'_>) -> anyhow::Result<()> {
+    run(context.skips.pass_to(cargo(&context.workspace.root).args(["test", "--locked"])))
+}
+
 fn fmt(context: &Context<'_>) -> anyhow::Result<()> {
     let root = &context.workspace.root;
     run(cargo(root).args(["fmt", "--all", "--check"]))?;
-    if root.join(fuzz::MANIFEST).is_file() {
-        run(cargo(root).args(["fmt", "--check", "--manifest-path", fuzz::MANIFEST]))?;
-    }
-    Ok(())
+    run(cargo(root).args(["fmt", "--check", "--manifest-path", fuzz::MANIFEST]))
+}
+
+fn tidy(context: &Context<'_>) -> anyhow::Result<()> {
+    tidy::check(context.workspace)
+}
+
+fn deny(context: &Context<'_>) -> anyhow::Result<()> {
+    dependencies::check_policy(context.workspace)
+}
+
+fn build(context: &Context<'_>) -> anyhow::Result<()> {
+    test_programs::build(context.workspace).map(drop)
 }
 
 fn clippy(context: &Context<'_>) -> anyhow::Result<()> {
@@ -72,27 +94,22 @@ fn clippy(context: &Context<'_>) -> anyhow::Result<()> {
     run(command.args(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]))
 }
 
-fn tidy(context: &Context<'_>) -> anyhow::Result<()> {
-    tidy::check(context.workspace)
-}
-
-fn build(context: &Context<'_>) -> anyhow::Result<()> {
-    test_programs::build_with_nodes(context.workspace).map(drop)
-}
-
 fn doc(context: &Context<'_>) -> anyhow::Result<()> {
     let mut command = cargo(&context.workspace.root);
-    command.args(["test", "--workspace", "--doc", "--locked"]);
+    command.args(["test", "--workspace", "--doc", "--locked", "--quiet"]);
+    for package in context.workspace.default_members() {
+        command.args(["--exclude", &package.name]);
+    }
     run(context.skips.pass_to(&mut command))
 }
 
-/// How many seeds the short form of the simulation runs.
-const SIM_SEEDS: &str = "3000";
+/// How many seeds of the simulation run before each stop. The soak runs many more.
+const SIM_SEEDS: &str = "300";
 
 fn sim(context: &Context<'_>) -> anyhow::Result<()> {
-    // Cargo has built the program for the tests of its package.
-    test_programs::build(context.workspace, &[])?;
-    run(Command::new(context.workspace.target.join("debug/klamm-sim")).args(["--seeds", SIM_SEEDS]))
+    // Cargo builds the program for the tests of its package.
+    test_programs::build(context.workspace)?;
+    run(Command::new(context.workspace.program("klamm-sim")).args(["--seeds", SIM_SEEDS]))
 }
 
 fn mutants(context: &Context<'_>) -> anyhow::Result<()> {
@@ -118,7 +135,7 @@ mod tests {
     fn a_step_is_known_by_name() {
         assert_eq!(parse_name("clippy"), Ok("clippy"));
         let refusal = parse_name("clipy").unwrap_err();
-        assert!(refusal.contains("fmt, tidy, build"), "{refusal}");
+        assert!(refusal.contains("fmt, tidy, "), "{refusal}");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The table of long campaigns.
 
 /// The last release, from which the rolling upgrade starts.
-pub(super) const RELEASED_COMMIT: &str = "bff0b4a";
+pub(super) const RELEASED_COMMIT: &str = "7376100";
 
 pub(super) struct Campaign {
     /// Its name for `--only`.

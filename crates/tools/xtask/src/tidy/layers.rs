@@ -180,9 +180,11 @@ fn check_package(package: &Package, members: &BTreeSet<&str>) -> Vec<Finding> {
 }
 
 fn may_use(row: &Row, name: &str, is_dev: bool) -> bool {
-    // The tests package is where all crates meet. The tests of the program start nodes with its harness.
-    let tests_may_use =
-        TESTS_MAY_USE.contains(&name) || row.package == TESTS || (row.package, name) == (KLAMM, TESTS);
+    // The tests package is where all crates meet. The tests of the program start nodes with its harness, and run
+    // some seeds of the simulation.
+    let tests_may_use = TESTS_MAY_USE.contains(&name)
+        || row.package == TESTS
+        || (row.package == KLAMM && [TESTS, CLIENT, SIM].contains(&name));
     row.may_use.contains(&name) || (is_dev && tests_may_use)
 }
 
@@ -200,7 +202,13 @@ mod tests {
             path: Some(PathBuf::from(name)),
         };
         let dependencies = dependencies.iter().map(dependency).collect();
-        Package { name: name.to_owned(), manifest_path: PathBuf::new(), dependencies, targets: Vec::new() }
+        Package {
+            id: String::new(),
+            name: name.to_owned(),
+            manifest_path: PathBuf::new(),
+            dependencies,
+            targets: Vec::new(),
+        }
     }
 
     fn findings(package: &Package) -> Vec<String> {

@@ -227,7 +227,13 @@ mod tests {
             dependency("tempfile", Some("dev")),
         ];
         let name = "klamm-replica".to_owned();
-        let package = Package { name, manifest_path: PathBuf::new(), dependencies, targets: Vec::new() };
+        let package = Package {
+            id: String::new(),
+            name,
+            manifest_path: PathBuf::new(),
+            dependencies,
+            targets: Vec::new(),
+        };
         let found: Vec<_> = check_dependencies(&package).iter().map(ToString::to_string).collect();
         assert_eq!(found.len(), 2, "{found:?}");
         assert!(found[0].contains("tokio-stream") && found[1].contains("rand_core"), "{found:?}");

@@ -6,9 +6,10 @@ use super::Finding;
 use super::tracked::TrackedFile;
 
 /// The required entries at the top level.
-const ALLOWED: [&str; 18] = [
+const ALLOWED: [&str; 19] = [
     ".cargo",
     ".ci",
+    ".config",
     ".gitattributes",
     ".github",
     ".gitignore",
