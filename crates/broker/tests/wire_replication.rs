@@ -368,7 +368,7 @@ async fn a_compacted_replica_that_has_missed_its_removal_is_copied_again() {
         };
         cluster.until_committed(&[2], 3).await;
         assert_eq!(cluster.read_all(2), ["kept"], "down: {is_down}");
-        let removed_end = klamm_log::Freshness(cluster.partition(2).log()).removed_end();
+        let removed_end = cluster.partition(2).log().removed_end();
         assert_eq!(removed_end, Offset(2), "as a leader it must find old copies too");
     }
 }

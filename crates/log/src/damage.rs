@@ -28,37 +28,23 @@ mod transactions;
 pub(crate) use checked_read::Checked;
 pub(crate) use copy::empty_batch;
 pub use copy::{RangeRead, RepairSource};
-pub(crate) use fingerprint::{Fingerprint, FirstBatch, SegmentFiles, set_aside};
+pub(crate) use fingerprint::{Fingerprint, SegmentFiles, set_aside};
 pub(crate) use gaps::{GapCheck, GapIndex};
 pub use markers::StableOffsets;
 pub(crate) use opening::{FoundList, StoredStarts, restore_first_segment};
-pub use outdated::Freshness;
 pub use repair::{RepairError, Repaired};
 pub use scrub::{SCRUB_POSITION_FILE, ScrubPosition};
 pub(crate) use transactions::TxnDigest;
 
-use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use klamm_types::Offset;
 use parking_lot::Mutex;
 
-use crate::log::Log;
 use crate::producers::Replayed;
 use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
 use crate::segment::floor_segment;
-
-/// The steps that examine and repair a log.
-pub(crate) struct Repairer<'a>(pub(crate) &'a Log);
-
-impl Deref for Repairer<'_> {
-    type Target = Log;
-
-    fn deref(&self) -> &Log {
-        self.0
-    }
-}
 
 /// What is known about the state of a segment's files.
 #[derive(Debug, Default)]

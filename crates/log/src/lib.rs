@@ -40,8 +40,7 @@ pub use cleanup::compaction::{
 };
 pub use config::*;
 pub use damage::{
-    Freshness, RangeRead, RepairError, RepairSource, Repaired, SCRUB_POSITION_FILE, ScrubPosition,
-    StableOffsets,
+    RangeRead, RepairError, RepairSource, Repaired, SCRUB_POSITION_FILE, ScrubPosition, StableOffsets,
 };
 pub use disk::file_cache::FileCache;
 pub use disk::log_dir::{
@@ -66,6 +65,6 @@ pub use read::{FetchIsolation, LogSlice, ReadOutcome, TimestampedOffset};
 pub use recovery::{FlushPoint, OpenOptions, RecoveryReport};
 pub use segment::index::{AbortedTxn, OffsetEntry, TimeEntry};
 pub use tiered::{
-    Agreement, CutState, CutStateError, Export, ExportError, Exported, LocalSegment, TakeoverError, Tiered,
+    Agreement, CutState, CutStateError, Export, ExportError, Exported, LocalSegment, TakeoverError,
 };
 pub use write::append::{AppendInfo, AppendOrigin, Duplicate, PreparedAppend};

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use klamm_record::BatchHeader;
 use klamm_types::{Offset, Timestamp};
 
-use crate::damage::{Checked, Freshness};
+use crate::damage::Checked;
 use crate::disk::fs::{LogFile, read_up_to_at};
 use crate::error::{Describe as _, ReadError};
 use crate::read::reader::{BoundPosition, BoundPositions, LogReader};
@@ -116,7 +116,7 @@ impl LogReader {
         bytes_max: usize,
         isolation: FetchIsolation,
     ) -> Result<ReadOutcome, ReadError> {
-        Freshness(self).check_read(offset)?;
+        self.check_not_outdated(offset)?;
         self.read_even_if_outdated(offset, bytes_max, isolation)
     }
 

@@ -24,9 +24,7 @@ use klamm_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 use crate::config::LogConfig;
 use crate::damage::segment_list::{SegmentList, StoredList};
-use crate::damage::{
-    FoundList, Freshness, Repairer, SegmentFiles, StoredStarts, restore_first_segment, set_aside,
-};
+use crate::damage::{FoundList, SegmentFiles, StoredStarts, restore_first_segment, set_aside};
 use crate::disk::checkpoint::{LEADER_EPOCH_FILE, write_epochs};
 use crate::disk::log_dir::{LogDir, OffsetKind};
 use crate::disk::partition_dir::PartitionDir;
@@ -37,7 +35,6 @@ use crate::read::offsets::{DamagedRange, Offsets};
 use crate::read::reader::LogReader;
 use crate::segment::scan::BatchScanner;
 use crate::segment::{MaxTimestamp, Segment};
-use crate::tiered::Tiered;
 use crate::tiered::local_start::FoundStart;
 use crate::write::active_segment::ActiveSegment;
 
@@ -178,11 +175,11 @@ impl Log {
         Offsets::store(&log.offsets.sparse_end, tail.sparse_end);
         finish_opening(&log, list, &replays, is_new)?;
         if !start.is_recorded_in(&listing.local_starts) {
-            Tiered(&log).rewrite_local_start()?;
+            log.rewrite_local_start()?;
         }
         // A last batch that is newer than the stored epochs was reported as damage.
         if let Some(offset) = tail.foreign_batch.or(report.damage.last().map(|range| range.start)) {
-            Repairer(&log).check_stored_epochs(offset)?;
+            log.check_stored_epochs(offset)?;
         }
         report.damage = log.damage();
         report.lacks_committed = options.high_watermark > tail.log_end;
@@ -212,13 +209,13 @@ fn finish_opening(log: &Log, list: FoundList, replays: &[Replayed], is_new: bool
         FoundList::Sound(list) => {
             listed_end = list.flushed_end();
             log.flush.segment_list.lock().content = Some(Box::new(list.clone()));
-            Repairer(log).compare_with(&list)?;
+            log.compare_with(&list)?;
         }
-        FoundList::Lost => Repairer(log).examine_without_list()?,
+        FoundList::Lost => log.examine_without_list()?,
         FoundList::Absent => {}
     }
-    Repairer(log).learn_fingerprint()?;
-    Freshness(log).compare_with_cleaner(listed_end);
+    log.learn_fingerprint()?;
+    log.compare_with_cleaner(listed_end);
     for replayed in replays {
         log.note_skipped(replayed);
         log.note_replay(replayed.from);
@@ -226,7 +223,7 @@ fn finish_opening(log: &Log, list: FoundList, replays: &[Replayed], is_new: bool
     if is_new && log.log_end_offset() > log.log_start_offset() {
         log.flush()?;
     }
-    Ok(Repairer(log).store_segment_list()?)
+    Ok(log.store_segment_list()?)
 }
 
 /// The files of the log, with an empty segment in place of a lost first one, and the list of those that it should have.

@@ -30,12 +30,11 @@ pub(crate) use state::OpenTransaction;
 pub use state::{CutState, CutStateError};
 pub use takeover::TakeoverError;
 
-use std::ops::{Deref, Range};
+use std::ops::Range;
 
 use klamm_types::{Offset, Timestamp};
 
 use crate::error::ReadError;
-use crate::log::Log;
 use crate::read::offsets::Offsets;
 use crate::read::reader::LogReader;
 
@@ -49,18 +48,6 @@ pub struct LocalSegment {
     pub max_timestamp: Timestamp,
     /// Whether it has been rolled.
     pub is_sealed: bool,
-}
-
-/// What a log does for tiered storage.
-#[derive(Clone, Copy, Debug)]
-pub struct Tiered<'a>(pub &'a Log);
-
-impl Deref for Tiered<'_> {
-    type Target = Log;
-
-    fn deref(&self) -> &Log {
-        self.0
-    }
 }
 
 impl Offsets {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klamm_log::fs::{CrashPlan, LogFs as _, MemoryFs, Operation, read_file, write_file};
-use klamm_log::{AppendOrigin, Freshness, Log, LogManager, ManagerOptions};
+use klamm_log::{AppendOrigin, Log, LogManager, ManagerOptions};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_types::{
     BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId,
@@ -129,12 +129,12 @@ fn the_checkpoint_of_a_small_log_empties_an_old_index_and_updates_the_segment_li
     let times = Path::new("/a/orders-0/00000000000000000000.timeindex");
     write_file(&fs, times, &[1; 12]).unwrap();
     append(&log, 100);
-    Freshness(&log).note_removed(Offset(1));
+    log.note_removed(Offset(1));
     manager.shut_down(BrokerEpoch(1)).unwrap();
     let fs = power_cut(&fs);
     assert!(read_file(&fs, times, 100).unwrap().is_empty());
     let manager = open(&fs, &["/a"]);
-    assert_eq!(Freshness(&manager.get(&partition(0)).unwrap()).removed_end(), Offset(1));
+    assert_eq!(manager.get(&partition(0)).unwrap().removed_end(), Offset(1));
 }
 
 #[test]

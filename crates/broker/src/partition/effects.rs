@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use klamm_log::{
-    AppendError as LogAppendError, AppendInfo, AppendOrigin, CutState, Freshness, LogError, PreparedAppend,
+    AppendError as LogAppendError, AppendInfo, AppendOrigin, CutState, LogError, PreparedAppend,
 };
 use klamm_replica::{
     Acknowledged, Acks, Alarm, AppendError, AppendId, DeletionError, DeletionId, Effect, Effects, Event,
@@ -227,7 +227,7 @@ impl PartitionHandle {
         }
         match appended {
             Ok(info) => {
-                Freshness(log).note_removed(io.removed_end);
+                log.note_removed(io.removed_end);
                 self.context.metrics.replication_bytes_in.add(records.len() as u64);
                 Event::AppendedAsFollower { log_end_offset: info.last_offset.next() }
             }

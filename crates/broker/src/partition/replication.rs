@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use klamm_log::{FetchIsolation, Freshness, LogSlice, ReadError};
+use klamm_log::{FetchIsolation, LogSlice, ReadError};
 use klamm_record::{BatchError, Batches};
 use klamm_replica::{
     CompactedLog, Event, FetchBounds, FetchError, FetchId, FetchResponse, FetchedRecords, FollowerFetch,
@@ -158,7 +158,7 @@ fn compacted(partition: &PartitionHandle) -> CompactedLog {
     CompactedLog {
         local_start_offset: log.local_start_offset(),
         log_end_offset: log.log_end_offset(),
-        removed_end: Freshness(log).removed_end(),
+        removed_end: log.removed_end(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Replaces a log by what the object store has: that of a follower with its leader's state, and that of an elected
 //! replica which lacks tiered records.
 
-use klamm_log::{CutState, Log, LogError, TakeoverError, Tiered};
+use klamm_log::{CutState, Log, LogError, TakeoverError};
 use klamm_replica::{Event, FetchResponse, TieredStart};
 use klamm_types::{LeaderEpoch, Offset, TierPointer, Timestamp};
 
@@ -83,7 +83,7 @@ pub(super) fn restart_with_state(partition: &PartitionHandle, log_start: Offset,
     let Some(state) = io.state.take() else { return Event::FollowerAppendDropped };
     let log = &partition.shared.log;
     let before = (log.log_start_offset(), log.log_end_offset());
-    match Tiered(log).restart_with_state(log_start, &state, partition.wall()) {
+    match log.restart_with_state(log_start, &state, partition.wall()) {
         Ok(()) => {
             tracing::info!(
                 partition = %partition.partition, offset = %state.offset(), %log_start,
@@ -113,9 +113,8 @@ pub(super) fn apply_registration(partition: &PartitionHandle, state: &mut State,
     let may_elect = matches!(&event, Event::RegistrationChanged { registration, .. }
         if registration.leader == Some(partition.context.node)
             && (!replica.is_leader() || registration.leader_epoch > replica.leader_epoch()));
-    let continues = || {
-        partition.tier_pointer().is_none_or(|tiered| Tiered(&partition.shared.log).continues_tiered(&tiered))
-    };
+    let continues =
+        || partition.tier_pointer().is_none_or(|tiered| partition.shared.log.continues_tiered(&tiered));
     let Some(continues) =
         may_elect.then(continues).filter(|continues| *continues != replica.continues_tiered())
     else {

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_log::{CleaningError, DamagedRange, LogDir, RepairError, Repaired, Tiered};
+use klamm_log::{CleaningError, DamagedRange, LogDir, RepairError, Repaired};
 use klamm_types::{PartitionId, TopicId};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -200,7 +200,7 @@ impl Shared {
         let remote = self.replicas.tier().map(|tier| tier.remote());
         let mut sources = Sources::new(peers, partition, remote, &self.stop);
         if let Some((lost, tiered)) = sources.trimmed_elsewhere()
-            && Tiered(log).trim_lost_start(&tiered, self.clock.wall()).is_ok_and(|is_trimmed| is_trimmed)
+            && log.trim_lost_start(&tiered, self.clock.wall()).is_ok_and(|is_trimmed| is_trimmed)
         {
             tracing::info!(partition = %name, offsets = %lost, "repaired log: the lost offsets stay in the object store");
         }

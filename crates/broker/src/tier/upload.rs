@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_log::{Export, ExportError, Freshness, Log};
+use klamm_log::{Export, ExportError, Log};
 use klamm_metadata::is_always_copied;
 use klamm_replica::tier::Upload;
 use klamm_tier::segment::{Manifest, Piece, SegmentEnd, SegmentWriter, WrittenSegment};
@@ -101,10 +101,7 @@ impl Source {
     ) -> Result<Box<Self>, TaskError> {
         let export = Export::begin(log, upload.offsets.clone())?;
         // The export notices later removals itself.
-        if upload
-            .previous
-            .is_some_and(|pointer| pointer.is_copy && Freshness(log).removed_end() > pointer.end)
-        {
+        if upload.previous.is_some_and(|pointer| pointer.is_copy && log.removed_end() > pointer.end) {
             return Err(ExportError::Changed.into());
         }
         Ok(Box::new(Self { export, writer, previous }))

@@ -1,6 +1,6 @@
 //! Shows a replica to its state machine, and carries out the effects on its log.
 
-use klamm_log::{Freshness, Log, LogError, Tiered};
+use klamm_log::{Log, LogError};
 use klamm_metadata::{METADATA_VERSION, TIER_LEVEL, is_always_copied};
 use klamm_replica::tier::{
     TierEffect, TierLog, TierMode, TierSegment, TierSettings, TierTask, TierView, Tiering,
@@ -72,7 +72,7 @@ pub(super) fn poll(service: &TierService, partition: &PartitionHandle, machine: 
                     partition.advance_log_start(leader_epoch, offset);
                 }
                 TierEffect::Trim(pointer) => {
-                    polled.log_error = Tiered(log).trim_local(&pointer, service.clock.wall()).err();
+                    polled.log_error = log.trim_local(&pointer, service.clock.wall()).err();
                 }
                 TierEffect::FindBackup => service.bucket.find_backup(),
                 TierEffect::Start(task) => polled.task = Some(task),
@@ -136,5 +136,5 @@ fn segments(log: &Log) -> Result<Vec<TierSegment>, LogError> {
 /// The log knows what it has removed only since its start. Before that, it may have been anything that is cleaned.
 fn compacted_end(log: &Log, wall: Timestamp) -> Result<Offset, LogError> {
     let cleaned = log.cleanable_range(wall)?.map_or(Offset::ZERO, |range| range.first_dirty_offset);
-    Ok(cleaned.max(Freshness(log).removed_end()))
+    Ok(cleaned.max(log.removed_end()))
 }

@@ -201,7 +201,7 @@ async fn answer(theirs: &PartitionHandle, fetch: &FollowerFetch) -> Result<Fetch
     let records = slice.map(|slice| slice.to_vec().unwrap()).unwrap_or_default().into();
     let (high_watermark, log_start_offset) = (bounds.high_watermark, bounds.log_start_offset);
     let log_end_offset = Some(bounds.log_end_offset);
-    let removed_end = klamm_log::Freshness(theirs.log()).removed_end();
+    let removed_end = theirs.log().removed_end();
     Ok(FetchOutcome::Records { records, high_watermark, log_start_offset, log_end_offset, removed_end })
 }
 

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use klamm_types::{Offset, Timestamp};
 
-use crate::damage::Repairer;
 use crate::disk::fs::write_file;
 use crate::disk::names::{FileKind, segment_file_name};
 use crate::error::{Describe as _, LogError, StorageError};
@@ -65,7 +64,7 @@ impl Log {
         self.flush()?;
         if needs_no_snapshot {
             // A flush updates the list only together with a snapshot or a roll.
-            Repairer(self).store_segment_list()?;
+            self.store_segment_list()?;
         }
         if !self.flush.lock().sealed.is_empty() {
             // The disk had no room for an index of a sealed segment (or one was sealed just now): recovery must

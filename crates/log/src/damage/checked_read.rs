@@ -7,7 +7,6 @@ use std::ops::Range;
 use klamm_record::{BatchError, BatchHeader, HEADER_LEN, RecordBatch};
 use klamm_types::{LeaderEpochCache, Offset};
 
-use crate::damage::FirstBatch;
 use crate::disk::fs::{LogFile, read_up_to_at};
 use crate::error::{Describe as _, ReadError};
 use crate::read::offsets::DamagedRange;
@@ -44,7 +43,7 @@ impl LogReader {
         bound: Offset,
     ) -> Result<Checked, ReadError> {
         let file = segment.open_log()?;
-        FirstBatch(segment).check(file.as_ref())?;
+        segment.check_fingerprint(file.as_ref())?;
         let left = usize::try_from(segment.size().saturating_sub(first.position)).unwrap_or(usize::MAX);
         // With the header after the last batch.
         let end = first.position + (len + HEADER_LEN).min(left) as u64;

@@ -9,8 +9,8 @@ use std::vec::IntoIter;
 use klamm_record::{BatchError, BatchHeader};
 use klamm_types::{EpochEntry, LeaderEpoch, LeaderEpochCache, Offset};
 
+use super::GapCheck;
 use super::checked_read::has_epoch_of;
-use super::{FirstBatch, GapCheck, Repairer};
 use crate::cleanup::compaction::{CleaningError, Throttle};
 use crate::disk::fs::LogFile;
 use crate::error::{Describe as _, LogError, StorageError};
@@ -51,12 +51,12 @@ impl Log {
     /// # Errors
     /// The segment is examined again after the next failed read.
     pub fn examine_suspects(&self) -> Result<(), CleaningError> {
-        Repairer(self).examine_all_suspects(false)?;
-        Ok(Repairer(self).store_segment_list()?)
+        self.examine_all_suspects(false)?;
+        Ok(self.store_segment_list()?)
     }
 }
 
-impl Repairer<'_> {
+impl Log {
     /// Has the next flush write the leader epochs, and the replica take them over.
     pub(crate) fn note_rebuilt_epochs(&self) {
         self.has_rebuilt_epochs.store(true, Ordering::Release);
@@ -196,7 +196,7 @@ fn scan(
         walk.findings.needs_rewrite |= !segment.confirm_gap_index()?;
     }
     if let Some(file) = file {
-        if FirstBatch(segment).compare(file.as_ref())?.is_some() {
+        if segment.compare_fingerprint(file.as_ref())?.is_some() {
             walk.is_in_damage = true;
             return Ok(walk.finish(extent));
         }

@@ -83,39 +83,35 @@ fn none_if_unreadable(error: io::Error) -> io::Result<Option<Fingerprint>> {
     }
 }
 
-/// The fingerprint of one segment.
-#[derive(Clone, Copy)]
-pub(crate) struct FirstBatch<'a>(pub(crate) &'a Segment);
-
-impl FirstBatch<'_> {
-    pub(crate) fn known(self) -> Option<Fingerprint> {
-        *self.0.condition.fingerprint.lock()
+impl Segment {
+    pub(crate) fn fingerprint(&self) -> Option<Fingerprint> {
+        *self.condition.fingerprint.lock()
     }
 
-    pub(crate) fn set(self, fingerprint: Option<Fingerprint>) {
-        *self.0.condition.fingerprint.lock() = fingerprint;
+    pub(crate) fn set_fingerprint(&self, fingerprint: Option<Fingerprint>) {
+        *self.condition.fingerprint.lock() = fingerprint;
     }
 
     /// The known fingerprint and the one in `file`, if the file is of another log. A segment that Kafka or an older
     /// version wrote gets its fingerprint here.
-    pub(super) fn compare(
-        self,
+    pub(super) fn compare_fingerprint(
+        &self,
         file: &dyn LogFile,
     ) -> Result<Option<(Fingerprint, Fingerprint)>, StorageError> {
         // Locked during the read, or a truncation and an append in between would look like another file.
-        let mut stored = self.0.condition.fingerprint.lock();
+        let mut stored = self.condition.fingerprint.lock();
         let found =
-            Fingerprint::read(file, self.0.size(), *stored).describe_with("read", || self.0.log().path())?;
+            Fingerprint::read(file, self.size(), *stored).describe_with("read", || self.log().path())?;
         *stored = stored.or(found);
         Ok(stored.zip(found).filter(|(known, found)| found.contradicts(*known)))
     }
 
     /// Fails if `file` is of another log.
-    pub(crate) fn check(self, file: &dyn LogFile) -> Result<(), ReadError> {
-        let Some((known, found)) = self.compare(file)? else { return Ok(()) };
-        self.0.condition.suspect();
+    pub(crate) fn check_fingerprint(&self, file: &dyn LogFile) -> Result<(), ReadError> {
+        let Some((known, found)) = self.compare_fingerprint(file)? else { return Ok(()) };
+        self.condition.suspect();
         let reason = BatchError::Crc { stored: known.crc, computed: found.crc };
-        Err(ReadError::Corrupt { path: self.0.log().path(), position: 0, reason })
+        Err(ReadError::Corrupt { path: self.log().path(), position: 0, reason })
     }
 }
 
@@ -125,7 +121,7 @@ impl Fingerprint {
         let segments = log.segments();
         let recovery_point = log.recovery_point();
         let segment = segments.iter().rev().find(|segment| segment.base_offset() < recovery_point)?;
-        let fingerprint = FirstBatch(segment).known().filter(|first| first.offset < recovery_point)?;
+        let fingerprint = segment.fingerprint().filter(|first| first.offset < recovery_point)?;
         Some(fingerprint.pack(log.topic_id))
     }
 

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use klamm_types::Offset;
 
 use super::segment_list::SegmentList;
-use super::{FirstBatch, GapIndex, Repairer, TxnDigest};
+use super::{GapIndex, TxnDigest};
 use crate::cleanup::compaction::CleaningError;
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::LogError;
+use crate::log::Log;
 use crate::read::offsets::Offsets;
 use crate::segment::{Segment, floor_segment};
 
@@ -58,7 +59,7 @@ pub(crate) fn restore_first_segment(
     Ok(Some(base))
 }
 
-impl Repairer<'_> {
+impl Log {
     /// Examines the segments that differ from `list`, or in which it records damage.
     pub(crate) fn compare_with(&self, list: &SegmentList) -> Result<(), LogError> {
         let segments = self.segments();
@@ -72,7 +73,7 @@ impl Repairer<'_> {
             if let Some(first) = list.fingerprints.get(&listed.base_offset)
                 && segment.base_offset() == listed.base_offset
             {
-                FirstBatch(segment).set(Some(*first));
+                segment.set_fingerprint(Some(*first));
             }
             if (segment.base_offset(), segment.size()) == (listed.base_offset, listed.size) {
                 segment.set_max_timestamp(listed.max_timestamp);
@@ -116,7 +117,7 @@ impl Repairer<'_> {
         let segments = self.segments();
         let last = segments.iter().rev().find(|segment| segment.base_offset() < self.recovery_point());
         let Some(segment) = last.filter(|segment| segment.size() > 0) else { return Ok(()) };
-        match FirstBatch(segment).compare(segment.open_log()?.as_ref())? {
+        match segment.compare_fingerprint(segment.open_log()?.as_ref())? {
             Some(_) => uninterrupted(self.examine(segment, true, &mut ())),
             None => Ok(()),
         }

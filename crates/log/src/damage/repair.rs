@@ -6,7 +6,6 @@ use std::sync::Arc;
 use klamm_types::{Offset, Timestamp};
 
 use super::copy::{Copier, RangeRead, RepairSource};
-use super::{Freshness, Repairer};
 use crate::cleanup::compaction::CleaningError;
 use crate::cleanup::retention::into_log_error;
 use crate::disk::log_dir::OffsetKind;
@@ -86,19 +85,18 @@ impl Log {
         let mut stuck_at = self.rewriting.try_lock().ok_or(CleaningError::Changed)?;
         let is_whole = self.config().cleanup_policy.compact && !self.damage().is_empty();
         let truncations = self.truncations();
-        let repairer = Repairer(self);
         let mut result = Ok(());
         if is_whole {
             // Before the roll, which would otherwise be repeated with every attempt.
-            repairer.probe(
+            self.probe(
                 &mut Copier::new(self, source, false, now),
                 Offset::ZERO..self.log_end_offset(),
                 *stuck_at,
             )?;
         }
-        repairer.seal_for_repair(is_whole, now)?;
+        self.seal_for_repair(is_whole, now)?;
         let segments = self.segments();
-        for replaced in repairer.plan(&segments, is_whole) {
+        for replaced in self.plan(&segments, is_whole) {
             let offsets = segments[replaced.start].base_offset()..segments[replaced.end].base_offset();
             let job = Job {
                 log: self,
@@ -109,7 +107,7 @@ impl Log {
                 prefers_peers: is_whole,
                 now,
             };
-            let probed = repairer.probe(&mut Copier::new(self, source, false, now), offsets, *stuck_at);
+            let probed = self.probe(&mut Copier::new(self, source, false, now), offsets, *stuck_at);
             let mut repaired = probed.and_then(|()| job.run(source, done));
             // No checksum covers a base offset, and next to other damage a wrong one may pass. The peers' batches then
             // do not fit between the own ones.
@@ -126,13 +124,13 @@ impl Log {
             Err(RepairError::NoSoundCopy(range) | RepairError::PeersUnavailable(range)) => Some(range.start),
             _ => None,
         };
-        repairer.complete_producers()?;
-        repairer.store_segment_list()?;
+        self.complete_producers()?;
+        self.store_segment_list()?;
         result
     }
 }
 
-impl Repairer<'_> {
+impl Log {
     /// Fails early, before a gibibyte is copied, if damage in `offsets` has no copy at its start, or where the last
     /// attempt ended.
     fn probe(
@@ -197,11 +195,11 @@ impl Job<'_> {
         let offsets = self.offsets();
         self.log.set_damage_in(offsets.start, offsets.end, &[]);
         if self.is_whole {
-            Freshness(self.log).on_copied_again();
+            self.log.on_copied_again();
         }
         // Only now, since the batches of damaged offsets are ignored.
         if copier.has_wrong_epochs {
-            Repairer(self.log).rebuild_epochs()?;
+            self.log.rebuild_epochs()?;
         }
         done.segments += self.replaced.len();
         done.fetched_bytes += copier.fetched_bytes;
@@ -221,11 +219,11 @@ impl Job<'_> {
         let start = self.offsets().start;
         let (before, snapshots) = match self.is_whole {
             true => (&[][..], Vec::new()),
-            false => (&self.segments[..self.replaced.start], Repairer(self.log).snapshots_for(start)?),
+            false => (&self.segments[..self.replaced.start], self.log.snapshots_for(start)?),
         };
         let all = [before, written].concat();
         let (aborted, replayed) =
-            Repairer(self.log).replay_aborted(&all, snapshots, &mut Producers::new(usize::MAX))?;
+            self.log.replay_aborted(&all, snapshots, &mut Producers::new(usize::MAX))?;
         let writer = self.log.writer();
         if self.log.truncations() != self.truncations {
             return Err(CleaningError::Changed.into());
@@ -235,7 +233,7 @@ impl Job<'_> {
             self.log.note_replay(replayed.from);
         }
         drop(writer);
-        Ok(Repairer(self.log).distribute_txns(written, &aborted)?)
+        Ok(self.log.distribute_txns(written, &aborted)?)
     }
 
     /// Puts the new segments into the log, and takes those out of `written`.

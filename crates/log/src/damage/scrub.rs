@@ -4,7 +4,6 @@ use std::num::NonZeroU64;
 
 use klamm_types::{Offset, Timestamp, TopicPartition};
 
-use super::Repairer;
 use crate::cleanup::compaction::{Aborted, CleaningError, Throttle};
 use crate::disk::fs::{LogFile, read_file, write_file};
 use crate::disk::log_dir::LogDir;
@@ -74,10 +73,10 @@ impl Log {
         let file = segment.log().open_existing()?;
         let mut evicting = Evicting { file: file.as_deref(), throttle, read: 0 };
         evicting.evict(None);
-        let examined = Repairer(self).examine(segment, false, &mut evicting);
+        let examined = self.examine(segment, false, &mut evicting);
         evicting.evict(None);
         match examined {
-            Ok(()) => Repairer(self).store_segment_list()?,
+            Ok(()) => self.store_segment_list()?,
             // Its records were removed, or read and written again.
             Err(CleaningError::Changed) => {}
             Err(error) => return Err(error),

@@ -30,11 +30,12 @@ use std::path::Path;
 
 use klamm_types::{Offset, PartitionId, Timestamp, TopicId};
 
-use super::{Fingerprint, FirstBatch, Repairer, TxnDigest};
+use super::{Fingerprint, TxnDigest};
 use crate::disk::checkpoint::{PARTITION_METADATA_FILE, render_topic_id};
 use crate::disk::fs::{LogFs, OpenMode, put_file, read_file};
 use crate::error::{Describe as _, LogError, StorageError};
 use crate::flush::LogFlusher;
+use crate::log::Log;
 use crate::read::offsets::{DamagedRange, Offsets};
 use crate::segment::MaxTimestamp;
 
@@ -193,7 +194,7 @@ impl SegmentList {
     }
 }
 
-impl Repairer<'_> {
+impl Log {
     /// Brings the segment list up to date. Durable on return.
     pub(crate) fn store_segment_list(&self) -> Result<(), StorageError> {
         let _running = self.flush.exclude();
@@ -305,8 +306,7 @@ impl LogFlusher<'_> {
                 size: pair[0].size(),
                 max_timestamp: pair[0].max_timestamp()?,
             });
-            list.fingerprints
-                .extend(FirstBatch(&pair[0]).known().map(|first| (pair[0].base_offset(), first)));
+            list.fingerprints.extend(pair[0].fingerprint().map(|first| (pair[0].base_offset(), first)));
             list.gaps.extend(pair[0].gap_checksum().map(|checksum| (pair[0].base_offset(), checksum)));
         }
         for segment in segments.iter() {

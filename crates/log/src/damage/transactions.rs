@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use klamm_types::Offset;
 
-use super::Repairer;
 use super::examine::or_none_if_unreadable;
 use crate::cleanup::compaction::CleaningError;
 use crate::disk::log_dir::OffsetKind;
 use crate::error::{LogError, ReadError, StorageError};
+use crate::log::Log;
 use crate::producers::{Producers, ReplayStart, Replayed, replay_producers};
 use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
@@ -108,7 +108,7 @@ impl LogReader {
     }
 }
 
-impl Repairer<'_> {
+impl Log {
     /// The producer snapshots from which batches at `offset` and later can be replayed.
     pub(crate) fn snapshots_for(&self, offset: Offset) -> Result<Vec<Offset>, LogError> {
         // Compaction may have removed the marker of a transaction that is open in an earlier snapshot.

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use klamm_record::RecordBatch;
 use klamm_types::{Offset, Timestamp};
 
-use crate::damage::{FirstBatch, GapCheck};
+use crate::damage::GapCheck;
 use crate::error::{Describe as _, ReadError};
 use crate::read::TimestampedOffset;
 use crate::read::reader::LogReader;
@@ -109,7 +109,7 @@ fn first_record(
     let size = segment.size();
     let Some(first) = segment.locate(from, size)? else { return Ok(None) };
     let file = segment.open_log()?;
-    FirstBatch(segment).check(file.as_ref())?;
+    segment.check_fingerprint(file.as_ref())?;
     let mut scanner = BatchScanner::new(file.as_ref(), first.position, size, BatchScanner::LOOKUP_BUFFER);
     let mut gaps = GapCheck::new(segment);
     while let Some(batch) = scanner.next().map_err(|e| segment.read_error(e))? {

@@ -3,7 +3,7 @@
 use klamm_record::BatchHeader;
 use klamm_types::Offset;
 
-use crate::damage::{Fingerprint, FirstBatch};
+use crate::damage::Fingerprint;
 use crate::error::StorageError;
 use crate::segment::Segment;
 use crate::segment::index::{OffsetEntry, TimeEntry};
@@ -19,7 +19,7 @@ pub(crate) fn index_batch(
     interval: u64,
 ) -> Result<(), StorageError> {
     if position == 0 {
-        FirstBatch(segment).set(Fingerprint::of(header));
+        segment.set_fingerprint(Fingerprint::of(header));
     }
     let mut result = Ok(());
     let follows_gap = segment.condition.gap_index.lock().as_mut().is_some_and(|index| index.on_batch(header));
@@ -52,7 +52,7 @@ pub(crate) fn index_batch(
 /// Drops the index entries that point at or past `position`, or to offsets at or past `end`.
 pub(crate) fn truncate_indexes(segment: &Segment, position: u64, end: Offset) -> Result<(), StorageError> {
     if position == 0 {
-        FirstBatch(segment).set(None);
+        segment.set_fingerprint(None);
     }
     let relative_end = end.0.saturating_sub(segment.base_offset().0);
     segment.offsets.truncate_where(|e| {

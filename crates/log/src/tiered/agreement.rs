@@ -2,8 +2,8 @@
 
 use klamm_types::{Offset, TierPointer};
 
-use super::Tiered;
 use crate::error::ReadError;
+use crate::log::Log;
 use crate::read::reader::LogReader;
 
 /// How a log relates to the tiered records.
@@ -48,7 +48,7 @@ impl LogReader {
     }
 }
 
-impl Tiered<'_> {
+impl Log {
     /// Whether a replica may lead with this log as it is. It must agree, and have the marker of every transaction that
     /// began below the tiered end, since the store has recorded their outcomes.
     pub fn continues_tiered(&self, tiered: &TierPointer) -> bool {

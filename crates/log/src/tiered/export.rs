@@ -7,8 +7,7 @@ use bytes::Bytes;
 use klamm_record::Batches;
 use klamm_types::Offset;
 
-use super::{CutState, Tiered};
-use crate::damage::Freshness;
+use super::CutState;
 use crate::error::{LogError, ReadError};
 use crate::log::Log;
 use crate::segment::index::AbortedTxn;
@@ -87,7 +86,7 @@ impl Export {
     pub fn begin(log: &Arc<Log>, mut offsets: Range<Offset>) -> Result<Self, ExportError> {
         let hold = CompactionHold::new(log, offsets.clone());
         let truncations = log.truncations();
-        let removed_end = Freshness(log).removed_end();
+        let removed_end = log.removed_end();
         let last_stable_offset = log.last_stable_offset();
         if offsets.end > last_stable_offset {
             return Err(ExportError::NotStable { offset: offsets.end, last_stable_offset });
@@ -116,7 +115,7 @@ impl Export {
         if self.unread.is_empty() {
             return Ok(None);
         }
-        Freshness(&self.log).check_read(self.unread.start)?;
+        self.log.check_not_outdated(self.unread.start)?;
         let slice = self.log.read_checked(self.unread.start, bytes_max)?.ok_or(ExportError::Changed)?;
         let mut bytes = slice.to_vec()?;
         let mut len = 0;
@@ -152,7 +151,7 @@ impl Export {
     /// Ends the export at [`position`](Self::position), which is the end of the range once all batches are read.
     pub fn finish(mut self) -> Result<Exported, ExportError> {
         let end = self.position();
-        let state = Tiered(&self.log).state_at(end)?;
+        let state = self.log.state_at(end)?;
         self.check_unchanged()?;
         self.aborted.retain(|txn| txn.first_offset < end);
         Ok(Exported { aborted: self.aborted, state })
@@ -160,7 +159,7 @@ impl Export {
 
     fn check_unchanged(&self) -> Result<(), ExportError> {
         // A record that was read may have lost its tombstone or its marker.
-        let has_removed = Freshness(&self.log).removed_end() > self.removed_end.max(self.start);
+        let has_removed = self.log.removed_end() > self.removed_end.max(self.start);
         match has_removed || self.log.truncations() != self.truncations {
             true => Err(ExportError::Changed),
             false => Ok(()),

@@ -2,14 +2,15 @@
 
 use klamm_types::{Offset, TierPointer, Timestamp};
 
+use super::CutState;
 use super::local_start::LocalStart;
-use super::{CutState, Tiered};
 use crate::error::LogError;
+use crate::log::Log;
 use crate::read::offsets::Offsets;
 use crate::segment::{Segment, floor_segment};
 use crate::write::writer::LogWriter;
 
-impl Tiered<'_> {
+impl Log {
     /// The offsets at which a follower that asks for `offset` may restart with this log's state, the better one first.
     /// One is the local start, if the offset is remote. With `tiered`, the other is the last roll that the store has
     /// reached (KIP-1023). Reads nothing.

@@ -12,11 +12,11 @@ use klamm_types::{
     CoordinatorEpoch, EpochEntry, LeaderEpoch, LeaderEpochCache, Offset, ProducerEpoch, ProducerId,
 };
 
+use super::ExportError;
 use super::local_start::LocalStart;
-use super::{ExportError, Tiered};
-use crate::damage::Repairer;
 use crate::disk::names::{FileKind, segment_file_name};
 use crate::error::{Describe as _, LogError, ReadError};
+use crate::log::Log;
 use crate::producers::{Producers, replay_batch, snapshot};
 use crate::read::offsets::DamagedRange;
 use crate::segment::scan::BatchScanner;
@@ -135,7 +135,7 @@ impl CutState {
     }
 }
 
-impl Tiered<'_> {
+impl Log {
     /// The state at `offset`, which must be the start of a local segment or the end of a local batch. At a roll this
     /// reads one file; elsewhere it also reads the batches since the last producer snapshot. Appends do not wait.
     pub fn state_at(&self, offset: Offset) -> Result<CutState, ExportError> {
@@ -179,7 +179,7 @@ impl Tiered<'_> {
         producers: &mut Producers,
     ) -> Result<Offset, LogError> {
         let first = segments[0].base_offset();
-        for at in Repairer(self).snapshots_for(offset)?.into_iter().rev().take_while(|at| *at >= first) {
+        for at in self.snapshots_for(offset)?.into_iter().rev().take_while(|at| *at >= first) {
             let path = self.dir.file(&segment_file_name(at, FileKind::Snapshot));
             match snapshot::read(producers, self.dir.fs(), &path) {
                 Ok(()) => return Ok(at),

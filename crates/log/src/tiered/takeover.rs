@@ -1,14 +1,15 @@
 //! Tiered is final: brings the log of an elected replica in line with the object store, before it leads.
 //!
-//! Each step may be interrupted by a crash. The log then does not [continue](Tiered::continues_tiered) the tiered records,
+//! Each step may be interrupted by a crash. The log then does not [continue](Log::continues_tiered) the tiered records,
 //! and the next election begins again.
 
 use klamm_record::{BatchError, BatchHeader, BuildError, EndTxnMarker, TransactionResult};
 use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, TierPointer, Timestamp};
 
-use super::{CutState, OpenTransaction, Tiered};
-use crate::damage::{Freshness, empty_batch};
+use super::{CutState, OpenTransaction};
+use crate::damage::empty_batch;
 use crate::error::{AppendError, LogError};
+use crate::log::Log;
 use crate::producers::Producers;
 use crate::segment::index::AbortedTxn;
 use crate::write::append::AppendOrigin;
@@ -28,7 +29,7 @@ pub enum TakeoverError {
     Marker(#[from] BuildError),
 }
 
-impl Tiered<'_> {
+impl Log {
     /// Removes all records, and continues at the tiered end. `state` is that of the newest remote segment; `None` if
     /// retention has left none.
     pub fn restart_after_tiered(
@@ -72,7 +73,7 @@ impl Tiered<'_> {
             self.append_as_follower(&empty_batch(Offset(tiered.end.0 - 1), 0, tiered.last_epoch, now), now)?;
         }
         // Followers with older records must copy this log again: it is unknown which tombstones the copy lacks.
-        Freshness(self).note_removed(self.log_end_offset());
+        self.note_removed(self.log_end_offset());
         self.advance_high_watermark(end);
         self.advance_log_start(tiered.start.min(self.high_watermark()))?;
         Ok(())

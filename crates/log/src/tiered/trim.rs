@@ -3,15 +3,15 @@
 use klamm_types::{LeaderEpochCache, Offset, TierPointer, Timestamp};
 
 use super::local_start::LocalStart;
-use super::{Agreement, CutState, ExportError, Tiered};
+use super::{Agreement, CutState, ExportError};
 use crate::cleanup::retention::into_log_error;
 use crate::config::LogConfig;
-use crate::damage::Repairer;
 use crate::error::LogError;
+use crate::log::Log;
 use crate::read::offsets::{DamagedRange, Offsets};
 use crate::segment::Segment;
 
-impl Tiered<'_> {
+impl Log {
     /// Removes the segments that `local.retention.ms` and `local.retention.bytes` no longer keep, as far as `tiered`
     /// has them and this log [agrees](crate::LogReader::agreement) with it. The log start stays. An active segment that has
     /// expired is rolled, also if it has not been uploaded, so call this with an empty pointer too. Returns the number
@@ -100,7 +100,7 @@ impl Tiered<'_> {
             return Ok(());
         }
         *self.epochs.write() = epochs;
-        Repairer(self).note_rebuilt_epochs();
+        self.note_rebuilt_epochs();
         drop(writer);
         self.rewrite_local_start()?;
         self.flush().map(drop)

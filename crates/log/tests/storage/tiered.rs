@@ -12,7 +12,7 @@ use std::sync::Arc;
 use klamm_log::fs::{LogFs, MemoryFs};
 use klamm_log::{
     Agreement, AppendOrigin, CutState, Duplicate, Export, ExportError, Exported, FetchIsolation, Log,
-    LogConfig, LogManager, ManagerOptions, ProducerEntry, ReadError, RemoteConfig, Tiered,
+    LogConfig, LogManager, ManagerOptions, ProducerEntry, ReadError, RemoteConfig,
 };
 use klamm_record::{BatchHeader, Batches};
 use klamm_types::{
@@ -58,7 +58,7 @@ fn pointer(log: &Log, end: Offset) -> TierPointer {
 /// Trims the first `count` segments, and returns the local start.
 fn trim(log: &Log, count: usize) -> Offset {
     let end = roll(log, count);
-    assert_eq!(Tiered(log).trim_local(&pointer(log, end), LATER).unwrap(), count);
+    assert_eq!(log.trim_local(&pointer(log, end), LATER).unwrap(), count);
     end
 }
 
@@ -141,7 +141,7 @@ fn an_export_refuses_what_is_undecided_inside_a_batch_or_truncated_meanwhile() {
     let long = batches.iter().map(|batch| header(batch)).find(|batch| batch.record_count() > 1).unwrap();
     let mut inside = Export::begin(log, long.base_offset()..long.last_offset()).unwrap();
     assert!(matches!(inside.next_batches(1 << 20), Err(ExportError::InsideBatch { .. })));
-    assert!(matches!(Tiered(log).state_at(long.last_offset()), Err(ExportError::InsideBatch { .. })));
+    assert!(matches!(log.state_at(long.last_offset()), Err(ExportError::InsideBatch { .. })));
     // A log start may lie inside a batch.
     let (bytes, _) = export(log, long.last_offset()..long.next_offset());
     assert_eq!(header(&bytes), long);
@@ -175,7 +175,7 @@ fn an_export_never_has_a_batch_with_a_flipped_bit() {
 #[test]
 fn a_state_is_read_as_written_or_not_at_all() {
     let (replica, _) = whole(3);
-    let state = Tiered(&replica.log).state_at(roll(&replica.log, 4)).unwrap();
+    let state = replica.log.state_at(roll(&replica.log, 4)).unwrap();
     let bytes = state.to_bytes().to_vec();
     assert_eq!(CutState::from_bytes(&bytes), Ok(state));
     for at in 0..bytes.len() {
@@ -192,9 +192,9 @@ fn a_log_that_restarts_with_a_state_is_like_one_that_copied_everything() {
     let (leader, batches) = whole(4);
     for batch in &batches {
         let cut = header(batch).next_offset();
-        let state = CutState::from_bytes(&Tiered(&leader.log).state_at(cut).unwrap().to_bytes()).unwrap();
+        let state = CutState::from_bytes(&leader.log.state_at(cut).unwrap().to_bytes()).unwrap();
         let follower = Replica::with_batches(&batches[..3], &config());
-        Tiered(&follower.log).restart_with_state(Offset::ZERO, &state, NOW).unwrap();
+        follower.log.restart_with_state(Offset::ZERO, &state, NOW).unwrap();
         assert_eq!(follower.log.high_watermark(), cut);
         let follower = follower.restarted(|_| ());
         append_from(&follower.log, &batches, cut);
@@ -207,8 +207,8 @@ fn a_log_that_restarts_with_a_state_is_like_one_that_copied_everything() {
 fn a_retry_of_a_remote_batch_is_a_duplicate() {
     let (leader, batches) = whole(4);
     let follower = Replica::open(MemoryFs::new(), &config());
-    let state = Tiered(&leader.log).state_at(leader.log.log_end_offset()).unwrap();
-    Tiered(&follower.log).restart_with_state(Offset::ZERO, &state, NOW).unwrap();
+    let state = leader.log.state_at(leader.log.log_end_offset()).unwrap();
+    follower.log.restart_with_state(Offset::ZERO, &state, NOW).unwrap();
     let mut last = batches.iter().rfind(|batch| header(batch).producer_id().0 == 0).unwrap().clone();
     let base_offset = header(&last).base_offset();
     last[..8].fill(0);
@@ -276,18 +276,18 @@ fn only_what_is_committed_uploaded_and_of_the_same_history_is_trimmed() {
     let copy = TierPointer { is_copy: true, ..tiered };
     let later_start = TierPointer { start: Offset(1), ..tiered };
     for refused in [TierPointer::EMPTY, diverged, ahead, copy, later_start] {
-        assert_eq!(Tiered(log).trim_local(&refused, LATER).unwrap(), 0, "{refused:?}");
+        assert_eq!(log.trim_local(&refused, LATER).unwrap(), 0, "{refused:?}");
     }
-    assert_eq!(Tiered(log).trim_local(&tiered, NOW).unwrap(), 0, "too young");
+    assert_eq!(log.trim_local(&tiered, NOW).unwrap(), 0, "too young");
     log.set_config(Arc::new(replicas::config(700)));
-    assert_eq!(Tiered(log).trim_local(&tiered, LATER).unwrap(), 0, "not enabled");
+    assert_eq!(log.trim_local(&tiered, LATER).unwrap(), 0, "not enabled");
     log.set_config(Arc::new(config()));
-    assert_eq!(Tiered(log).trim_local(&tiered, LATER).unwrap(), 3);
+    assert_eq!(log.trim_local(&tiered, LATER).unwrap(), 3);
 
     let follower = Replica::open(MemoryFs::new(), &config());
     append_from(&follower.log, &batches, Offset::ZERO);
     follower.log.advance_high_watermark(roll(&follower.log, 2).plus(-1));
-    assert_eq!(Tiered(&follower.log).trim_local(&tiered, LATER).unwrap(), 1);
+    assert_eq!(follower.log.trim_local(&tiered, LATER).unwrap(), 1);
 }
 
 #[test]
@@ -296,7 +296,7 @@ fn local_retention_by_size_keeps_at_least_that_much() {
     let log = &replica.log;
     let remote = RemoteConfig { local_retention_ms: -1, local_retention_bytes: 2_000, ..config().remote };
     log.set_config(Arc::new(LogConfig { remote, ..config() }));
-    assert!(Tiered(log).trim_local(&pointer(log, log.log_end_offset()), LATER).unwrap() > 0);
+    assert!(log.trim_local(&pointer(log, log.log_end_offset()), LATER).unwrap() > 0);
     assert!((2_000..2_700).contains(&log.size_bytes()), "{}", log.size_bytes());
 }
 
@@ -307,9 +307,9 @@ fn an_idle_log_is_rolled_and_leaves_the_disk_entirely() {
     let (replica, _) = whole(7);
     let log = &replica.log;
     let end = log.log_end_offset();
-    assert_eq!(Tiered(log).trim_local(&TierPointer::EMPTY, LATER).unwrap(), 0);
+    assert_eq!(log.trim_local(&TierPointer::EMPTY, LATER).unwrap(), 0);
     assert_eq!(log.local_segments().unwrap().last().unwrap().base_offset, end);
-    Tiered(log).trim_local(&pointer(log, end), LATER).unwrap();
+    log.trim_local(&pointer(log, end), LATER).unwrap();
     assert_eq!((log.size_bytes(), log.segment_count()), (0, 1));
     assert_tail_of(&replica.restarted(|_| ()).log, &original.log, end);
 }
@@ -327,8 +327,8 @@ fn a_timestamp_in_the_future_does_not_keep_a_segment() {
     let future = DataBatch { records: 1, value_len: 5, timestamp: i64::MAX / 2, producer: None };
     log.append_as_follower(&future.build_at(0, 0, &mut SplitMix64::new(0)), NOW).unwrap();
     log.advance_high_watermark(Offset(1));
-    assert_eq!(Tiered(log).trim_local(&pointer(log, Offset(1)), NOW).unwrap(), 0);
-    assert_eq!(Tiered(log).trim_local(&pointer(log, Offset(1)), Timestamp(i64::MAX / 4)).unwrap(), 1);
+    assert_eq!(log.trim_local(&pointer(log, Offset(1)), NOW).unwrap(), 0);
+    assert_eq!(log.trim_local(&pointer(log, Offset(1)), Timestamp(i64::MAX / 4)).unwrap(), 1);
 }
 
 #[test]
@@ -369,16 +369,13 @@ fn a_follower_starts_at_the_local_start_or_at_the_last_tiered_roll() {
     let log = &replica.log;
     let last_roll = roll(log, 4);
     let tiered = pointer(log, last_roll.next());
-    assert_eq!(Tiered(log).follower_starts(Offset::ZERO, None), [None, None]);
-    assert_eq!(Tiered(log).follower_starts(Offset::ZERO, Some(&tiered)), [Some(last_roll), None]);
-    assert_eq!(Tiered(log).follower_starts(Offset::ZERO, Some(&TierPointer::EMPTY)), [None, None]);
+    assert_eq!(log.follower_starts(Offset::ZERO, None), [None, None]);
+    assert_eq!(log.follower_starts(Offset::ZERO, Some(&tiered)), [Some(last_roll), None]);
+    assert_eq!(log.follower_starts(Offset::ZERO, Some(&TierPointer::EMPTY)), [None, None]);
     let local_start = trim(log, 2);
-    assert_eq!(
-        Tiered(log).follower_starts(Offset::ZERO, Some(&tiered)),
-        [Some(last_roll), Some(local_start)]
-    );
-    assert_eq!(Tiered(log).follower_starts(local_start.plus(-1), None), [None, Some(local_start)]);
-    assert_eq!(Tiered(log).follower_starts(local_start, None), [None, None]);
+    assert_eq!(log.follower_starts(Offset::ZERO, Some(&tiered)), [Some(last_roll), Some(local_start)]);
+    assert_eq!(log.follower_starts(local_start.plus(-1), None), [None, Some(local_start)]);
+    assert_eq!(log.follower_starts(local_start, None), [None, None]);
 }
 
 /// KAFKA-16711

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use klamm_log::{LogSlice, ReadError, Tiered};
+use klamm_log::{LogSlice, ReadError};
 use klamm_record::Batches;
 use klamm_replica::{FetchBounds, FetchError, FollowerFetch};
 
@@ -31,14 +31,13 @@ pub(super) fn read_state(
 ) -> Result<Option<(FetchBounds, Bytes)>, FetchError> {
     let log = partition.log();
     let tiered = partition.tier_pointer().filter(|_| skips_tiered);
-    let mut starts =
-        Tiered(log).follower_starts(fetch.offset, tiered.as_ref()).into_iter().flatten().peekable();
+    let mut starts = log.follower_starts(fetch.offset, tiered.as_ref()).into_iter().flatten().peekable();
     if starts.peek().is_none() {
         return Ok(None);
     }
     let bounds = partition.check_follower_fetch(fetch)?;
     let state = starts.find_map(|offset| {
-        let state = Tiered(log).state_at(offset);
+        let state = log.state_at(offset);
         let name = partition.partition();
         state.inspect_err(|error| tracing::debug!(partition = %name, %error, "no state for a follower")).ok()
     });

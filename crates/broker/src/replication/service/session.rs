@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::{HashMap, HashMapExt as _};
-use klamm_log::Freshness;
 use klamm_pb::replication::v1 as pb;
 use klamm_record::Batches;
 use klamm_replica::{FetchBounds, FetchError, FollowerFetch};
@@ -438,7 +437,7 @@ impl FollowerSession {
         match read {
             Ok(Some((bounds, batches))) => {
                 // After the read: compaction raises it before it replaces a segment.
-                let removed_end = Freshness(followed.partition.log()).removed_end();
+                let removed_end = followed.partition.log().removed_end();
                 let bytes = batches.len();
                 if self.context.is_throttled(&followed.partition, self.follower) {
                     self.context.throttle.take(bytes);

@@ -1,6 +1,6 @@
 //! The object store as the last source of a repair.
 
-use klamm_log::{DamagedRange, RangeRead, RepairSource, Tiered};
+use klamm_log::{DamagedRange, RangeRead, RepairSource};
 use klamm_tier::Remote;
 use klamm_tier::segment::Selection;
 use klamm_types::{Offset, TierPointer};
@@ -39,7 +39,7 @@ impl<'a> Sources<'a> {
     /// trimmed them, so this one need not download them.
     pub(super) fn trimmed_elsewhere(&mut self) -> Option<(DamagedRange, TierPointer)> {
         let (_, tiered) = self.store?;
-        let lost = Tiered(self.partition.log()).lost_tiered_start(&tiered)?;
+        let lost = self.partition.log().lost_tiered_start(&tiered)?;
         let peers = self.peers.peers();
         let first =
             (0..=peers).find(|source| matches!(self.read(*source, lost.start), RangeRead::Batches(_)));

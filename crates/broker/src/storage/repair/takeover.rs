@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_log::{Agreement, CutState, CutStateError, Log, LogError, ReadError, TakeoverError, Tiered};
+use klamm_log::{Agreement, CutState, CutStateError, Log, LogError, ReadError, TakeoverError};
 use klamm_tier::segment::{PartitionKey, Selection};
 use klamm_tier::{Remote, RemoteError, RemoteRead, with_retries};
 use klamm_types::{PartitionId, TierPointer, Timestamp, TopicId};
@@ -107,9 +107,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
             Some(_) => shared.replicas.partitions(),
             None => Vec::new(),
         };
-        partitions.retain(|partition| {
-            Takeover::of(partition).is_some() || Tiered(partition.log()).lacks_remote_epochs()
-        });
+        partitions
+            .retain(|partition| Takeover::of(partition).is_some() || partition.log().lacks_remote_epochs());
         if partitions.iter().any(|partition| Takeover::of(partition).is_some()) {
             // The partition is unavailable until its takeover ends, and an idle broker would delay the retries.
             shared.replicas.idleness.wake();
@@ -146,7 +145,7 @@ async fn restore_epochs(partition: &PartitionHandle, remote: Option<Remote>) -> 
     let trailer = remote.ok_or(Error::NoStore)?.trailer(remote_key(partition), newest).await?;
     let state = CutState::from_bytes(&trailer.state)?;
     let log = Arc::clone(partition.log());
-    Ok(spawn_blocking(move || Tiered(&log).restore_remote_epochs(state.epochs())).await??)
+    Ok(spawn_blocking(move || log.restore_remote_epochs(state.epochs())).await??)
 }
 
 struct Attempt<'a> {
@@ -175,10 +174,10 @@ impl Attempt<'_> {
         }
         self.change(move |log, now| {
             if agreement != Agreement::Agrees && !is_copied {
-                Tiered(log).restart_after_tiered(&tiered, stored.as_ref().map(|(state, _)| state), now)?;
+                log.restart_after_tiered(&tiered, stored.as_ref().map(|(state, _)| state), now)?;
             }
             if let Some((state, aborted)) = &stored {
-                Tiered(log).end_tiered_transactions(&tiered, state, aborted, epoch, now)?;
+                log.end_tiered_transactions(&tiered, state, aborted, epoch, now)?;
             }
             Ok(Progress::Complete)
         })
@@ -200,9 +199,9 @@ impl Attempt<'_> {
             let RemoteRead { records, end, .. } = with_retries(read).await?;
             self.change(move |log, now| {
                 if next == tiered.start {
-                    Tiered(log).begin_copy(&tiered, &records, now)?;
+                    log.begin_copy(&tiered, &records, now)?;
                 }
-                Tiered(log).append_copy(&tiered, &records, end, now).map(|()| Progress::Partial)
+                log.append_copy(&tiered, &records, end, now).map(|()| Progress::Partial)
             })
             .await?;
             if end >= tiered.end {

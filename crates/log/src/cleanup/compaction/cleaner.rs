@@ -16,7 +16,6 @@ use super::rules::{BatchOutcome, CleaningRules, NeededBatches};
 use super::survivors::Survivors;
 use super::transactions::{AbortedTransactions, RemainingTransactions};
 use super::{CleaningError, Throttle};
-use crate::damage::Freshness;
 use crate::disk::log_dir::OffsetKind;
 use crate::error::{LogError, ReadError};
 use crate::log::Log;
@@ -158,7 +157,7 @@ impl Cleaner {
             done.bytes_before += bytes_before;
             done.bytes_after += new.as_ref().map_or(bytes_before, |new| new.size());
             if let Some(new) = new {
-                Freshness(pass.log).note_removed(rules.removed_end);
+                pass.log.note_removed(rules.removed_end);
                 let swapped = pass.log.swap_segments(old, &new, pass.truncations, pass.now);
                 if let Err(CleaningError::Changed) = swapped {
                     // The segment is not part of the log yet, so nothing else refers to its files.

@@ -4,7 +4,7 @@ use klamm_record::{BatchError, BatchHeader, HEADER_LEN, RecordBatch};
 use klamm_types::Offset;
 
 use super::{CleaningError, Throttle};
-use crate::damage::{FirstBatch, GapCheck};
+use crate::damage::GapCheck;
 use crate::disk::fs::{LogFile, read_up_to_at};
 use crate::error::{Describe as _, ReadError};
 use crate::segment::Segment;
@@ -66,7 +66,7 @@ impl<'a> BatchReader<'a> {
             return Ok(None);
         }
         if !std::mem::replace(&mut self.is_identified, true) {
-            FirstBatch(self.segment).check(self.file)?;
+            self.segment.check_fingerprint(self.file)?;
         }
         let position = self.position;
         self.fill(HEADER_LEN, CHUNK, throttle)?;

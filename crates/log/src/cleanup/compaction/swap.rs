@@ -14,7 +14,6 @@ use std::sync::Arc;
 use klamm_types::Timestamp;
 
 use super::CleaningError;
-use crate::damage::Repairer;
 use crate::disk::names::Ending;
 use crate::log::Log;
 use crate::segment::Segment;
@@ -57,6 +56,6 @@ impl Log {
         // Without the writer's lock: appends need not wait for it. If a truncation comes first, it syncs the directory
         // itself.
         self.dir.sync().map_err(log_error)?;
-        Repairer(self).store_segment_list().map_err(log_error)
+        self.store_segment_list().map_err(log_error)
     }
 }

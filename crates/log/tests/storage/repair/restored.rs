@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use klamm_log::fs::{LogFs, MemoryFs, read_file, write_file};
 use klamm_log::inspect::verify;
-use klamm_log::{Cleaner, CleanupPolicy, FetchIsolation, Freshness, LogConfig};
+use klamm_log::{Cleaner, CleanupPolicy, FetchIsolation, LogConfig};
 use klamm_types::{Offset, SplitMix64};
 
 use super::replicas::{
@@ -176,12 +176,12 @@ fn a_compacted_directory_from_before_a_removed_tombstone_is_copied_again() {
     let leader = Replica::with_batches(&batches, &config);
     leader.log.set_cleaned_by_others(Offset(30));
     for pass in 0..2 {
-        assert_eq!(Freshness(&leader.log).removed_end(), Offset::ZERO);
+        assert_eq!(leader.log.removed_end(), Offset::ZERO);
         Cleaner::new(1 << 16, 0.9).clean(&leader.log, NOW.plus_millis(pass), &mut ()).unwrap();
     }
     leader.close();
     let leader = leader.restarted(|_| ());
-    assert_eq!(Freshness(&leader.log).removed_end(), Offset(21));
+    assert_eq!(leader.log.removed_end(), Offset(21));
 
     let old = Replica::with_batches(&batches[..20], &config);
     old.close();

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use klamm_log::fs::{FaultKind, FaultRule, MemoryFs, Operation};
-use klamm_log::{Log, LogError, Tiered};
+use klamm_log::{Log, LogError};
 use klamm_types::{Offset, SplitMix64};
 
 use super::{
@@ -86,7 +86,7 @@ fn crash_trims(seed: u64, effort: Effort, depth: usize) -> usize {
     trim(node.log(), 2);
     trim(node.log(), 1);
     node.log().remove_deleted(LATER.plus_millis(1_000_000)).unwrap();
-    Tiered(node.log()).trim_local(&pointer(node.log(), end), LATER).unwrap();
+    node.log().trim_local(&pointer(node.log(), end), LATER).unwrap();
     after_each_crash(&fs, effort, depth, &|log, is_done| {
         assert_eq!(log.log_end_offset(), end);
         assert!(!is_done || log.local_start_offset() == end);
@@ -102,9 +102,9 @@ fn crash_restart(seed: u64, (batches, trimmed): (usize, usize), effort: Effort, 
         trim(node.log(), trimmed);
     }
     let cut = truth.roll(5);
-    let state = Tiered(&truth.replica.log).state_at(cut).unwrap();
+    let state = truth.replica.log.state_at(cut).unwrap();
     fs.record();
-    Tiered(node.log()).restart_with_state(Offset::ZERO, &state, NOW).unwrap();
+    node.log().restart_with_state(Offset::ZERO, &state, NOW).unwrap();
     after_each_crash(&fs, effort, depth, &|log, is_done| {
         assert!(!is_done || (log.local_start_offset(), log.log_end_offset()) == (cut, cut));
         truth.check(log);
@@ -173,16 +173,14 @@ fn fail_each_call(truth: &Truth, batches: usize, work: &dyn Fn(&Log) -> Result<(
 fn a_trim_survives_the_failure_of_any_call() {
     let truth = Truth::new(3);
     let tiered = pointer(&truth.replica.log, truth.roll(3));
-    assert!(fail_each_call(&truth, 35, &|log| Tiered(log).trim_local(&tiered, LATER).map(drop)) > 20);
+    assert!(fail_each_call(&truth, 35, &|log| log.trim_local(&tiered, LATER).map(drop)) > 20);
 }
 
 #[test]
 fn a_restart_survives_the_failure_of_any_call() {
     let truth = Truth::new(3);
-    let state = Tiered(&truth.replica.log).state_at(truth.roll(5)).unwrap();
-    assert!(
-        fail_each_call(&truth, 16, &|log| Tiered(log).restart_with_state(Offset::ZERO, &state, NOW)) > 20
-    );
+    let state = truth.replica.log.state_at(truth.roll(5)).unwrap();
+    assert!(fail_each_call(&truth, 16, &|log| log.restart_with_state(Offset::ZERO, &state, NOW)) > 20);
 }
 
 #[test]
@@ -198,7 +196,7 @@ fn a_full_disk_is_trimmed() {
         fs.set_capacity(Some(1));
         fs.record();
         let local_start = roll(log, 2);
-        assert_eq!(Tiered(log).trim_local(&pointer(log, local_start), LATER).unwrap(), 2);
+        assert_eq!(log.trim_local(&pointer(log, local_start), LATER).unwrap(), 2);
         log.remove_deleted(LATER.plus_millis(1_000_000)).unwrap();
         assert!(fs.space_used() < used);
         fs.set_capacity(None);

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use klamm_log::fs::{LogFs, MemoryFs, read_file, write_file};
 use klamm_log::inspect::{Severity, verify};
-use klamm_log::{DamagedRange, FetchIsolation, RangeRead, ReadError, RepairError, Tiered};
+use klamm_log::{DamagedRange, FetchIsolation, RangeRead, ReadError, RepairError};
 use klamm_types::{Offset, SplitMix64};
 
 use super::{LATER, assert_tail_of, config, local_start_files, pointer, roll, trim, whole};
@@ -103,9 +103,9 @@ fn without_both_records_trimmed_offsets_are_damage_that_the_store_can_take() {
     let lost = DamagedRange { start: Offset::ZERO, end: local_start };
     assert_eq!((log.damage(), log.remote_offsets()), (vec![lost], None));
     assert!(matches!(damaged.repair(&mut Peers::new([&replica])), Err(RepairError::NoSoundCopy(_))));
-    assert!(!Tiered(log).trim_lost_start(&pointer(&peer.log, local_start.plus(-1)), LATER).unwrap());
-    assert_eq!(Tiered(log).lost_tiered_start(&pointer(&peer.log, local_start)), Some(lost));
-    assert!(Tiered(log).trim_lost_start(&pointer(&peer.log, local_start), LATER).unwrap());
+    assert!(!log.trim_lost_start(&pointer(&peer.log, local_start.plus(-1)), LATER).unwrap());
+    assert_eq!(log.lost_tiered_start(&pointer(&peer.log, local_start)), Some(lost));
+    assert!(log.trim_lost_start(&pointer(&peer.log, local_start), LATER).unwrap());
     damaged.repair(&mut Peers::new([&replica])).unwrap();
     assert_tail_of(log, &peer.log, local_start);
     assert_tail_of(&damaged.restarted(|_| ()).log, &peer.log, local_start);
@@ -136,12 +136,10 @@ fn lost_epochs_of_remote_offsets_come_back_from_the_store() {
         remove_local_start(fs);
         remove(fs, "leader-epoch-checkpoint");
     });
-    assert!(Tiered(&damaged.log).lacks_remote_epochs());
-    assert!(Tiered(&damaged.log).continues_tiered(&pointer(&peer.log, local_start)));
-    Tiered(&damaged.log)
-        .restore_remote_epochs(Tiered(&peer.log).state_at(roll(&peer.log, 5)).unwrap().epochs())
-        .unwrap();
-    assert!(!Tiered(&damaged.log).lacks_remote_epochs() && damaged.log.take_rebuilt_epochs());
+    assert!(damaged.log.lacks_remote_epochs());
+    assert!(damaged.log.continues_tiered(&pointer(&peer.log, local_start)));
+    damaged.log.restore_remote_epochs(peer.log.state_at(roll(&peer.log, 5)).unwrap().epochs()).unwrap();
+    assert!(!damaged.log.lacks_remote_epochs() && damaged.log.take_rebuilt_epochs());
     assert_tail_of(&damaged.restarted(|_| ()).log, &peer.log, local_start);
 }
 

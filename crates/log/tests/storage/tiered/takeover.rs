@@ -3,9 +3,7 @@
 use std::path::Path;
 
 use klamm_log::fs::{MemoryFs, write_file};
-use klamm_log::{
-    Agreement, Cleaner, CleanupPolicy, Export, FetchIsolation, LogConfig, TakeoverError, Tiered,
-};
+use klamm_log::{Agreement, Cleaner, CleanupPolicy, Export, FetchIsolation, LogConfig, TakeoverError};
 use klamm_record::{ControlRecord, RecordBatch, TransactionResult};
 use klamm_types::{LeaderEpoch, Offset, SplitMix64, TierPointer};
 
@@ -40,15 +38,15 @@ fn transactions_that_are_open_at_the_tiered_end_get_their_recorded_outcome() {
             let elected = Replica::with_batches(&batches[..kept], &config());
             let log = &elected.log;
             if log.confirmed_agreement(&tiered).unwrap() != Agreement::Agrees {
-                assert!(!Tiered(log).continues_tiered(&tiered));
-                Tiered(log).restart_after_tiered(&tiered, Some(&exported.state), NOW).unwrap();
+                assert!(!log.continues_tiered(&tiered));
+                log.restart_after_tiered(&tiered, Some(&exported.state), NOW).unwrap();
             }
-            let continued = Tiered(log).continues_tiered(&tiered);
-            let ended = Tiered(log)
+            let continued = log.continues_tiered(&tiered);
+            let ended = log
                 .end_tiered_transactions(&tiered, &exported.state, &exported.aborted, ELECTED, NOW)
                 .unwrap();
             assert_eq!((continued, log.log_end_offset()), (ended == 0, end.plus(ended as i64)));
-            assert!(Tiered(log).continues_tiered(&tiered));
+            assert!(log.continues_tiered(&tiered));
             log.advance_high_watermark(log.log_end_offset());
             assert_eq!(
                 (log.log_start_offset(), log.last_stable_offset()),
@@ -77,14 +75,12 @@ fn a_diverged_log_is_replaced_also_if_it_is_longer() {
     let other = DataBatch { records: 200, value_len: 1, timestamp: NOW.0, producer: None };
     log.append_as_follower(&other.build_at(log.log_end_offset().0, 0, &mut SplitMix64::new(0)), NOW).unwrap();
     assert_eq!(log.confirmed_agreement(&tiered).unwrap(), Agreement::Diverged);
-    let wrong = Tiered(&leader.log).state_at(roll(&leader.log, 3)).unwrap();
+    let wrong = leader.log.state_at(roll(&leader.log, 3)).unwrap();
     assert!(matches!(
-        Tiered(log).restart_after_tiered(&tiered, Some(&wrong), NOW),
+        log.restart_after_tiered(&tiered, Some(&wrong), NOW),
         Err(TakeoverError::WrongState { .. })
     ));
-    Tiered(log)
-        .restart_after_tiered(&tiered, Some(&Tiered(&leader.log).state_at(end).unwrap()), NOW)
-        .unwrap();
+    log.restart_after_tiered(&tiered, Some(&leader.log.state_at(end).unwrap()), NOW).unwrap();
     assert_eq!((log.remote_offsets(), log.log_end_offset()), (Some(Offset(2)..end), end));
     assert_eq!(log.agreement(&tiered), Agreement::Agrees);
 }
@@ -93,13 +89,10 @@ fn a_diverged_log_is_replaced_also_if_it_is_longer() {
 fn offsets_are_not_used_again_after_all_tiered_records_have_expired() {
     let elected = Replica::open(MemoryFs::new(), &config());
     let tiered = TierPointer { sequence: 7, start: Offset(90), end: Offset(90), ..TierPointer::EMPTY };
-    assert!(
-        Tiered(&elected.log).continues_tiered(&TierPointer::EMPTY)
-            && !Tiered(&elected.log).continues_tiered(&tiered)
-    );
-    Tiered(&elected.log).restart_after_tiered(&tiered, None, NOW).unwrap();
+    assert!(elected.log.continues_tiered(&TierPointer::EMPTY) && !elected.log.continues_tiered(&tiered));
+    elected.log.restart_after_tiered(&tiered, None, NOW).unwrap();
     assert_eq!((elected.log.log_start_offset(), elected.log.log_end_offset()), (Offset(90), Offset(90)));
-    assert!(Tiered(&elected.log).continues_tiered(&tiered));
+    assert!(elected.log.continues_tiered(&tiered));
 }
 
 #[test]
@@ -134,11 +127,11 @@ fn the_copy_of_a_compacted_log_replaces_an_older_one() {
     let mut copy = Export::begin(&leader.log, Offset::ZERO..end).unwrap();
     let mut bytes = 0;
     while let Some(batches) = copy.next_batches(200).unwrap() {
-        assert!(!Tiered(&elected.log).continues_tiered(&tiered));
+        assert!(!elected.log.continues_tiered(&tiered));
         if bytes == 0 {
-            Tiered(&elected.log).begin_copy(&tiered, &batches, NOW).unwrap();
+            elected.log.begin_copy(&tiered, &batches, NOW).unwrap();
         }
-        Tiered(&elected.log).append_copy(&tiered, &batches, offsets_of(&batches).end, NOW).unwrap();
+        elected.log.append_copy(&tiered, &batches, offsets_of(&batches).end, NOW).unwrap();
         bytes += batches.len();
     }
     assert!(bytes < batches.concat().len());
@@ -147,6 +140,6 @@ fn the_copy_of_a_compacted_log_replaces_an_older_one() {
     elected.log.checkpoint().unwrap();
     let restarted = elected.restarted(|_| ());
     restarted.log.advance_high_watermark(end);
-    assert!(Tiered(&restarted.log).continues_tiered(&tiered) && restarted.log.remote_offsets().is_none());
+    assert!(restarted.log.continues_tiered(&tiered) && restarted.log.remote_offsets().is_none());
     assert_eq!(records_from(&restarted.log, Offset::ZERO), records_from(&leader.log, Offset::ZERO));
 }

@@ -1,6 +1,6 @@
 //! What a replica of a tiered topic does with its log: it trims, restarts with a state, and takes over tiered records.
 
-use klamm_log::{Agreement, CutState, TakeoverError, Tiered};
+use klamm_log::{Agreement, CutState, TakeoverError};
 use klamm_replica::tier::{TierEffect, TierLog, TierSegment, TierSettings, TierView, Tiering};
 use klamm_replica::{
     DeletionRequest, Event, FetchBounds, FetchResponse, FollowerFetchId, Registration, TieredStart,
@@ -65,7 +65,7 @@ impl Hosted {
                 false
             }
             TierEffect::Trim(pointer) => {
-                if Tiered(&self.log).trim_local(pointer, now).is_err() {
+                if self.log.trim_local(pointer, now).is_err() {
                     self.fail(now, out);
                 }
                 false
@@ -83,8 +83,7 @@ impl Hosted {
     pub(super) fn comparison(&self, registration: &Registration) -> Option<Event> {
         let may_elect = registration.leader == Some(self.broker)
             && (!self.replica.is_leader() || registration.leader_epoch > self.replica.leader_epoch());
-        let continues =
-            self.tiered.pointer.is_none_or(|pointer| Tiered(&self.log).continues_tiered(&pointer));
+        let continues = self.tiered.pointer.is_none_or(|pointer| self.log.continues_tiered(&pointer));
         (may_elect && continues != self.replica.continues_tiered())
             .then_some(Event::TieredCompared { continues })
     }
@@ -103,17 +102,11 @@ impl Hosted {
         let state =
             trailer.map(|trailer| CutState::from_bytes(&trailer.state).expect("a stored state is sound"));
         if self.log.agreement(&pointer) != Agreement::Agrees {
-            Tiered(&self.log).restart_after_tiered(&pointer, state.as_ref(), now)?;
+            self.log.restart_after_tiered(&pointer, state.as_ref(), now)?;
         }
         if let Some((trailer, state)) = trailer.zip(state) {
             let epoch = self.replica.leader_epoch();
-            Tiered(&self.log).end_tiered_transactions(
-                &pointer,
-                &state,
-                &trailer.index.aborted,
-                epoch,
-                now,
-            )?;
+            self.log.end_tiered_transactions(&pointer, &state, &trailer.index.aborted, epoch, now)?;
         }
         Ok(())
     }
@@ -128,10 +121,8 @@ impl Hosted {
     ) -> bool {
         let Some(held) = self.held.get(&id) else { return false };
         let skips = held.from.0 % 2 == 0 && held.fetch.offset == held.fetch.log_start_offset;
-        let starts =
-            Tiered(&self.log).follower_starts(bounds.offset, self.tiered.pointer.as_ref().filter(|_| skips));
-        let Some(state) =
-            starts.into_iter().flatten().find_map(|offset| Tiered(&self.log).state_at(offset).ok())
+        let starts = self.log.follower_starts(bounds.offset, self.tiered.pointer.as_ref().filter(|_| skips));
+        let Some(state) = starts.into_iter().flatten().find_map(|offset| self.log.state_at(offset).ok())
         else {
             return false;
         };
@@ -143,7 +134,7 @@ impl Hosted {
 
     pub(super) fn restart_with_state(&mut self, now: Timestamp, log_start: Offset, out: &mut Vec<Request>) {
         let state = CutState::from_bytes(&self.arriving).expect("the response has a state");
-        let restarted = Tiered(&self.log).restart_with_state(log_start, &state, now).map(|()| state.offset());
+        let restarted = self.log.restart_with_state(log_start, &state, now).map(|()| state.offset());
         self.truncated(now, restarted, out);
     }
 }
