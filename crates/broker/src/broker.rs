@@ -34,7 +34,7 @@ use crate::controller::lifecycle::{BrokerLifecycle, NotReleased};
 use crate::controller::producer_ids::ProducerIds;
 use crate::metadata::{ImageStore, LoaderFault, MetadataCache};
 use crate::partition::SessionLease;
-use crate::peers::links::PeerLinks;
+use crate::peers::BrokerPeers;
 use crate::peers::silence::Isolation;
 use crate::replica_manager::ReplicaManager;
 use crate::replication::fetcher::{FetcherConfig, MoveThrottle, ReplicaFetchers};
@@ -125,7 +125,7 @@ pub struct Broker {
     replicas: Arc<ReplicaManager>,
     lifecycle: BrokerLifecycle,
     producer_ids: Arc<ProducerIds>,
-    peer_links: PeerLinks,
+    pub(crate) peers: BrokerPeers,
     service: ReplicaService,
     fetchers: ReplicaFetchers,
     pub(crate) repairs: Repairs,
@@ -200,7 +200,7 @@ impl Broker {
 
     /// The alarms about links to other brokers.
     pub(crate) fn link_alarms(&self) -> Vec<Alarm> {
-        [self.peer_links.alarms(), self.fetchers.alarms()].concat()
+        [self.peers.links.alarms(), self.fetchers.alarms()].concat()
     }
 
     /// Whether the broker is fenced because a hung disk blocks the threads that serve clients. Their connections must

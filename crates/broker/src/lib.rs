@@ -21,7 +21,6 @@ pub mod broker;
 pub mod clock;
 pub mod config;
 pub mod controller;
-pub mod idle;
 pub mod metadata;
 pub mod metrics;
 pub mod partition;

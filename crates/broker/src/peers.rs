@@ -5,10 +5,9 @@ pub(crate) mod silence;
 
 use std::sync::Arc;
 
-use klamm_rpc::{ChannelPool, NodeAddress, NodeIdentity};
+use klamm_rpc::{ChannelPool, NodeAddress, NodeIdentity, TrafficClass};
 use klamm_types::{BrokerEpoch, BrokerId};
 
-use crate::idle::Idleness;
 use crate::metadata::MetadataCache;
 
 pub use links::PeerLinks;
@@ -22,7 +21,6 @@ pub struct BrokerPeers {
     /// `inter.broker.listener.name`.
     pub(crate) listener: Arc<str>,
     pub links: PeerLinks,
-    pub idleness: Idleness,
 }
 
 impl BrokerPeers {
@@ -37,5 +35,14 @@ impl BrokerPeers {
         let image = self.metadata.image();
         let others = image.cluster.brokers().filter(|broker| broker.id != self.identity.node_id());
         others.filter(|broker| broker.is_active()).map(|broker| (broker.id, broker.epoch)).collect()
+    }
+
+    /// Closes the connections for occasional calls, whose keep-alives are much of an idle broker's work.
+    /// Calls in progress go on, and the next call connects again.
+    pub(crate) fn close_unused_connections(&self) {
+        for address in self.other_active().iter().filter_map(|peer| self.address(peer.0)) {
+            self.channels.forget(&address, TrafficClass::Control);
+            self.channels.forget(&address, TrafficClass::Bulk);
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 mod apply;
 mod demotion;
+mod idleness;
 mod lags;
 mod maintenance;
 mod offline;
@@ -21,7 +22,6 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use crate::config::BrokerConfig;
-use crate::idle::Idleness;
 use crate::metrics::{BrokerMetrics, PartitionGauges};
 use crate::partition::{PartitionContext, PartitionHandle, PartitionTimers};
 use crate::storage::cleaner::LogCleaner;
@@ -32,8 +32,8 @@ use crate::tier::Tier;
 
 pub(crate) use apply::delete_removed_log;
 pub(crate) use demotion::{is_applying, leave_in_sync_sets};
+use idleness::Idleness;
 pub use lags::{LaggingReplica, ReplicaLags, catching_up};
-pub(crate) use maintenance::rest_before_scan;
 pub(crate) use offline::UnreportedReplica;
 use removed::RemovedLogs;
 pub(crate) use scan_pause::{ScanPause, rare_scan_pause};
@@ -104,7 +104,7 @@ impl ReplicaManager {
     pub fn new(config: BrokerConfig, dirs: Arc<LogDirs>, context: PartitionContext) -> Arc<Self> {
         Arc::new(Self {
             timers: PartitionTimers::new(context.clock),
-            idleness: Idleness::new(Arc::clone(&context.metrics)),
+            idleness: Idleness::new(),
             cleaner: Arc::new(LogCleaner::new(
                 Arc::clone(&dirs.manager),
                 context.clock,

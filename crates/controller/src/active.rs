@@ -22,7 +22,6 @@ mod appender;
 mod controller;
 mod deferred_responses;
 mod handle;
-mod idle_brokers;
 mod leadership;
 mod quorum;
 mod sessions;

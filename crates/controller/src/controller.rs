@@ -85,7 +85,6 @@ impl Controller {
             handle: handle.clone(),
             committed: committed.clone(),
             status: status_sender.clone(),
-            idle: Arc::clone(&transport.idle),
             leading: None,
         };
         let watch_task = LeaderWatch {
@@ -104,7 +103,6 @@ impl Controller {
         let tasks = vec![
             parts.spawn("the active controller", active.run(mailboxes, shutdown.clone())),
             parts.spawn("the watch on the leader", watch_task.run()),
-            parts.spawn("the ticks", Arc::clone(&transport.idle).run(raft.clone(), options.timing)),
             parts.spawn("the recovery of the voter", recover_voter(recovery, status_sender.clone())),
             parts
                 .spawn("the quorum's id", settle(identity.clone(), committed.clone(), status_sender.clone())),
@@ -295,7 +293,6 @@ fn transport(
         channels: options.channels.clone(),
         timeouts: call_timeouts(options.timing),
         dead_leader: Arc::clone(dead_leader),
-        idle: Arc::default(),
         foreign: Arc::new(LogLimiter::new(FOREIGN_INTERVAL)),
     }
 }
@@ -314,7 +311,6 @@ fn active_settings(options: &ControllerOptions) -> ActiveSettings {
         leader_rebalance_interval: options.leader_rebalance_interval,
         leaderless_election_interval: options.leaderless_election_interval,
         lease: options.timing.election_timeout_max() * 2,
-        idle_lease: options.timing.idle_lease(),
     }
 }
 

@@ -5,14 +5,12 @@
 //! either: a wrong detection costs one election.
 
 mod contact;
-mod idle;
 mod leader_watch;
 mod probe;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(crate) use contact::{LastContact, is_acknowledged_within};
-pub(crate) use idle::IdleQuorum;
 pub(crate) use leader_watch::LeaderWatch;
 pub(crate) use probe::{Probe, is_refused_twice, probe, probe_dying};
 

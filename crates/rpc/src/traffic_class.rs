@@ -40,8 +40,8 @@ const MIB: u32 = 1 << 20;
 const PROBE_INTERVAL: Duration = Duration::from_millis(400);
 /// Just above the default interval of heartbeats, which then replace the pings.
 const CONTROL_INTERVAL: Duration = Duration::from_millis(550);
-/// That of connections whose users send something themselves, unless the cluster is idle. It is just below the server's,
-/// so that only one side pings.
+/// The keep-alive interval of connections whose users send something themselves. It is just below the
+/// server's interval, so that only one side pings.
 const QUIET_INTERVAL: Duration = Duration::from_millis(1_900);
 
 impl TrafficClass {

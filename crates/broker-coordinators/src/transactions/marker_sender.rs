@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
-use klamm_broker::idle::Idleness;
 use klamm_broker::peers::BrokerPeers;
 use klamm_coordinator::transaction::{
     MarkerAttempt, MarkerGeneration, PendingMarkers, Producer, TransactionRequest, TransactionalId,
@@ -22,8 +21,6 @@ use super::{Marker, MarkerOutcome, Transactions};
 
 /// The check interval if no marker is missing. A new decision wakes this task at once.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
-/// The same in an idle cluster.
-const REST_INTERVAL: Duration = Duration::from_secs(4);
 /// The check interval while markers are missing: a partition without a leader may have one again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a leader may take for its markers.
@@ -185,13 +182,6 @@ struct Delivery {
     is_lost: bool,
 }
 
-/// Waits for the next check.
-async fn pause(idleness: &Idleness, interval: Duration) {
-    if interval < IDLE_INTERVAL || !idleness.rest(REST_INTERVAL).await {
-        tokio::time::sleep(interval).await;
-    }
-}
-
 /// The task that sends markers and reports the written ones to the coordinator.
 pub(crate) struct MarkerSender {
     transactions: Transactions,
@@ -238,7 +228,7 @@ impl MarkerSender {
                     }
                 }
                 () = self.transactions.coordinator.decided() => {}
-                () = pause(&self.transactions.peers.idleness, self.interval) => {}
+                () = tokio::time::sleep(self.interval) => {}
             }
             self.send_missing().await;
         }

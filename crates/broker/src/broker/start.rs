@@ -84,7 +84,7 @@ impl StartingBroker {
         let shutdown = CancellationToken::new();
         let mut tasks = JoinSet::new();
         tasks.spawn(essential("the maintenance of replicas", Arc::clone(&replicas).run()));
-        let probing = fetchers.clone().probe_streams(replicas.idleness.clone());
+        let probing = fetchers.clone().probe_streams();
         tasks.spawn(essential("the probes of replication streams", probing));
         let proposing = proposer.run(controller.clone(), shutdown.clone().cancelled_owned());
         tasks.spawn_on(essential("the ISR proposer", proposing), &options.control);
@@ -158,9 +158,9 @@ impl StartingBroker {
             status
         });
         let peers = links.peers(&options);
-        let Links { identity, clock, controller, metadata, replicas, peer_links } = links;
+        let Links { identity, clock, controller, metadata, replicas, .. } = links;
         let service = ReplicaService::new(identity, Arc::clone(&replicas) as _, options.silence_timeout_ms);
-        let repairs = Repairs::start(Arc::clone(&replicas), peers, clock);
+        let repairs = Repairs::start(Arc::clone(&replicas), peers.clone(), clock);
         let tiering = TierService::new(&replicas, &metadata, &store, &controller);
         if let Some(tiering) = &tiering {
             tasks.spawn(essential("the uploads to the object store", Arc::clone(tiering).run()));
@@ -172,7 +172,7 @@ impl StartingBroker {
             replicas,
             lifecycle,
             producer_ids,
-            peer_links,
+            peers,
             service,
             fetchers,
             repairs,
@@ -225,7 +225,6 @@ impl Links {
             metadata: Arc::clone(&self.metadata),
             listener: options.inter_broker_listener.as_str().into(),
             links: self.peer_links.clone(),
-            idleness: self.replicas.idleness.clone(),
         }
     }
 
@@ -243,7 +242,6 @@ impl Links {
             incarnations: Box::new(Arc::clone(&self.replicas)),
             clock: self.clock,
             lease,
-            idleness: self.replicas.idleness.clone(),
         })
     }
 

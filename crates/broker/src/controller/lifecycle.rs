@@ -33,7 +33,6 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::controller::client::{ControllerClient, ControllerError};
-use crate::idle::Idleness;
 use crate::metadata::MetadataCache;
 use crate::partition::SessionLease;
 use crate::supervision::essential;
@@ -101,8 +100,6 @@ pub struct LifecycleOptions {
     pub clock: Clock,
     /// The lease that the session extends.
     pub lease: SessionLease,
-    /// Heartbeats report it, and their responses change it.
-    pub idleness: Idleness,
 }
 
 /// The state changes that the broker requests with its heartbeats.

@@ -65,7 +65,6 @@ impl Broker {
             incarnations: Box::new(begun.clone()),
             clock,
             lease: lease.clone(),
-            idleness: Idleness::new(Arc::default()),
         });
         Self { lifecycle, lease, clock, cache, begun }
     }

@@ -14,14 +14,13 @@ use tokio::time::Instant;
 
 use crate::ReplicaManager;
 use crate::broker::Broker;
-use crate::idle::Activity;
 use crate::replica_manager::rare_scan_pause;
 
 /// The time between two complete reports.
 const COMPLETE_INTERVAL: Duration = Duration::from_secs(10);
 /// The time between two reports while replicas move.
 const MOVING_INTERVAL: Duration = Duration::from_secs(1);
-/// The time between two searches of all replicas for alarms, in an idle cluster.
+/// The time between two searches of all replicas for alarms on an idle broker.
 const IDLE_ALARMS_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout of a report, including the search for a controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -63,9 +62,10 @@ pub async fn report_loads(
         if is_complete {
             complete_due = last.at + COMPLETE_INTERVAL;
         }
-        let is_idle = broker.replicas().idleness.activity() == Activity::Idle;
+        let is_idle = broker.replicas().idleness.is_idle();
         if is_idle {
             broker.controller().close_standby_connections();
+            broker.peers.close_unused_connections();
         }
         let alarms_interval = if is_idle { IDLE_ALARMS_INTERVAL } else { Duration::ZERO };
         let alarms_interval = alarms_interval.max(rare_scan_pause(image.topics.load(node).replicas as usize));

@@ -14,7 +14,7 @@ use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{ResponseTimes, RpcError, TrafficClass};
 use klamm_types::{BrokerEpoch, BrokerId, Timestamp};
 use tokio::sync::watch;
-use tokio::time::{Instant, Interval, MissedTickBehavior};
+use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::alarms::{Alarm, AlarmCode};
 use crate::partition::{SessionLease, set_unreachable};
@@ -23,8 +23,6 @@ use crate::{Clock, ReplicaManager};
 
 /// The time between two pings of a broker.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
-/// The same in an idle cluster.
-const IDLE_PING_INTERVAL: Duration = Duration::from_millis(1_800);
 /// How long a ping may take on a short link without losses.
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// A link is dead when its pings have failed for this long.
@@ -136,7 +134,6 @@ impl LinkMonitor {
         let mut pings = FuturesUnordered::new();
         let mut ticks = tokio::time::interval(PING_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut last_round = Instant::now();
         loop {
             let applied = self.brokers.metadata.applied_offset();
             let active = self.brokers.other_active();
@@ -155,8 +152,7 @@ impl LinkMonitor {
                     links.values_mut().for_each(|link| link.on_time(self.clock.now()));
                 }
                 _ = self.brokers.metadata.applied_past(applied), if active.is_empty() => {}
-                () = self.next_round(&mut ticks, last_round), if !active.is_empty() => {
-                    last_round = Instant::now();
+                _ = ticks.tick(), if !active.is_empty() => {
                     for &peer in &active {
                         let link = links.entry(peer).or_default();
                         if !std::mem::replace(&mut link.is_ping_pending, true) {
@@ -165,21 +161,6 @@ impl LinkMonitor {
                     }
                 }
             }
-        }
-    }
-
-    async fn next_round(&self, ticks: &mut Interval, last_round: Instant) {
-        if self.brokers.idleness.rest_until(last_round + IDLE_PING_INTERVAL).await {
-            self.close_unused_connections();
-        }
-        ticks.tick().await;
-    }
-
-    /// Their keep-alives would be most of an idle broker's work. Calls in progress go on, and the next one connects again.
-    fn close_unused_connections(&self) {
-        for address in self.brokers.other_active().iter().filter_map(|peer| self.brokers.address(peer.0)) {
-            self.brokers.channels.forget(&address, TrafficClass::Control);
-            self.brokers.channels.forget(&address, TrafficClass::Bulk);
         }
     }
 
@@ -212,7 +193,6 @@ impl LinkMonitor {
         match result {
             Some(Ok(took)) => link.on_response(took),
             Some(Err(error)) => {
-                self.brokers.idleness.wake();
                 let address = self.brokers.address(broker).map(|at| format!(" at {at}")).unwrap_or_default();
                 link.on_failure(
                     sent,

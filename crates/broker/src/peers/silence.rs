@@ -3,8 +3,6 @@
 //! Each broker pings a few others. It reports one that does not respond, and the controller fences that one if it
 //! misses its heartbeats too. A broker that may have been fenced in this way stops leading by itself: if it was paused
 //! for the silence timeout, or if none of the others responds.
-//!
-//! All of this rests while the cluster is idle.
 
 mod detector;
 
@@ -14,7 +12,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1::{DeathEvidence, ReportDeathRequest};
-use klamm_pb::replication::v1::PingResponse;
 use klamm_rpc::{NodeAddress, RpcError};
 use klamm_types::BrokerId;
 use tokio::sync::watch;
@@ -25,7 +22,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::Clock;
 use crate::controller::client::ControllerClient;
 use crate::controller::lifecycle::BrokerLifecycle;
-use crate::idle::Activity;
 use crate::partition::SessionLease;
 use crate::peers::BrokerPeers;
 use crate::peers::links::{PING_TIMEOUT, ping};
@@ -51,8 +47,8 @@ pub(crate) struct SilenceWatch {
 /// The calls in progress. Dropping them ends them.
 #[derive(Default)]
 struct Calls {
-    /// Each yields the peer's response and the time that it took, or nothing after an error.
-    pings: JoinSet<(PeerId, Option<(PingResponse, Duration)>)>,
+    /// Each yields the peer's silence timeout and the time that it took, or nothing after an error.
+    pings: JoinSet<(PeerId, Option<(u32, Duration)>)>,
     reports: BTreeMap<PeerId, DropGuard>,
 }
 
@@ -65,12 +61,7 @@ impl SilenceWatch {
             // Responses are collected here, which saves a wake-up for each.
             while let Some(ended) = calls.pings.try_join_next() {
                 match ended {
-                    Ok((peer, Some((PingResponse { is_idle: true, .. }, took)))) => {
-                        detector.on_response(peer, timeout_ms);
-                        detector.note_response_time(peer, took);
-                        detector.forbid_reports(peer);
-                    }
-                    Ok((peer, Some((PingResponse { silence_timeout_ms: timeout_ms, .. }, took)))) => {
+                    Ok((peer, Some((timeout_ms, took)))) => {
                         if timeout_ms > 0 && !detector.may_report(peer) {
                             tracing::debug!(broker = %peer.0, "broker responds to pings; it is reported if it stops");
                         }
@@ -87,42 +78,20 @@ impl SilenceWatch {
             let applied = self.brokers.metadata.applied_offset();
             let watched = peers(&self.brokers.metadata.image(), self.brokers.identity.node_id());
             let now = self.clock.now();
-            let activity = self.brokers.idleness.activity();
-            if activity != Activity::Busy {
-                for peer in &watched {
-                    detector.forbid_reports(*peer);
-                }
-            }
             for action in detector.tick(now, &watched) {
                 self.carry_out(action, &detector, &mut calls);
             }
             self.lease.limit(detector.lease_limit());
-            // Reports are permitted only once the lease has its limit.
-            self.brokers.idleness.set_forbids_reports(activity != Activity::Busy);
             self.lifecycle.set_hears_no_peer(detector.hears_no_peer(now));
             calls.reports.retain(|peer, _| detector.is_silent(*peer));
             // If a controller has renewed the lease, then it is the others that are cut off.
             let isolation = if self.lease.until() <= now { detector.isolation(now) } else { Isolation::None };
             self.isolation.send_if_modified(|was| std::mem::replace(was, isolation) != isolation);
-            if detector.has_late_ping(now) {
-                self.brokers.idleness.wake();
-            } else if activity == Activity::Idle {
-                self.rest(&mut detector, &mut calls).await;
-                continue;
-            }
             match detector.next_tick() {
                 Some(at) => tokio::time::sleep_until(self.clock.instant(at)).await,
                 None => _ = self.brokers.metadata.applied_past(applied).await,
             }
         }
-    }
-
-    /// Waits for as long as the cluster is idle. No broker may report this one then, so its pauses do not matter.
-    async fn rest(&self, detector: &mut SilenceDetector, calls: &mut Calls) {
-        detector.rest();
-        *calls = Calls::default();
-        self.lease.limit(None);
-        self.brokers.idleness.until_awake().await;
     }
 
     fn carry_out(&self, action: Action, detector: &SilenceDetector, calls: &mut Calls) {
@@ -134,7 +103,7 @@ impl SilenceWatch {
                     let begin = Instant::now();
                     let result =
                         ping(&brokers, peer.0, times.hedge_interval(), times.patience(PING_TIMEOUT)).await;
-                    (peer, result.ok().map(|response| (response, begin.elapsed())))
+                    (peer, result.ok().map(|response| (response.silence_timeout_ms, begin.elapsed())))
                 });
             }
             Action::Suspect((broker, epoch)) => self.brokers.metadata.suspect_silent(broker, epoch),

@@ -31,6 +31,7 @@ impl ReplicaManager {
             maintain_logs(&self),
             self.maintain_replicas(),
             self.watch_dirs(),
+            self.track_idleness(),
             moves::run(&self)
         );
     }
@@ -141,15 +142,9 @@ async fn repeat_blocking(
     }
 }
 
-/// Waits while the cluster is idle, until the replicas are to be scanned. Returns whether it was idle until then.
-pub(crate) async fn rest_before_scan(manager: &ReplicaManager) -> bool {
-    let replicas = manager.hosted.read().len();
-    manager.idleness.rest_before_scan(replicas).await
-}
-
 async fn next_turn(manager: &ReplicaManager, ticks: &mut Interval) {
-    // The flush for `flush.ms` must not wait for the end of a rest.
-    if manager.has_flush_limits.load(Ordering::Relaxed) || !rest_before_scan(manager).await {
+    // The flush for `flush.ms` must not wait for the next scan of an idle broker.
+    if manager.has_flush_limits.load(Ordering::Relaxed) || !manager.wait_while_idle().await {
         ticks.tick().await;
     }
     // Before the first image a log may have other settings than its topic's: retention must not act on them.

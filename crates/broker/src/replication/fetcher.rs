@@ -37,7 +37,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::alarms::{Alarm, AlarmCode};
-use crate::idle::Idleness;
 use crate::partition::{FollowerFetches, PartitionHandle};
 use crate::supervision::essential;
 
@@ -47,7 +46,7 @@ use session::{Session, SessionTask};
 use throttle::{Admission, Throttle};
 use wire::PartitionKey;
 
-/// The longest time for which a stream sends nothing, unless the cluster is idle.
+/// The longest time for which a stream sends nothing.
 const PROBE_INTERVAL: Duration = Duration::from_millis(400);
 
 /// Information about other brokers for the fetchers, and reports of broken streams.
@@ -195,11 +194,10 @@ impl ReplicaFetchers {
         self.shared.sessions().by_stream.clear();
     }
 
-    /// Probes the connections of all streams, unless the cluster is idle. Never completes.
-    pub(crate) async fn probe_streams(self, idleness: Idleness) {
+    /// Probes the connections of all streams. Never completes.
+    pub(crate) async fn probe_streams(self) {
         loop {
             tokio::time::sleep(PROBE_INTERVAL).await;
-            idleness.until_awake().await;
             let sessions: Vec<_> = self.shared.sessions().by_stream.values().cloned().collect();
             for session in sessions {
                 session.probe();

@@ -72,11 +72,6 @@ pub trait HostedPartitions: Send + Sync + fmt::Debug {
     fn disks(&self) -> Vec<Arc<Disk>> {
         Vec::new()
     }
-
-    /// Whether this broker must not be reported as unresponsive, because the cluster is idle.
-    fn forbids_reports(&self) -> bool {
-        false
-    }
 }
 
 /// State shared by all sessions.
@@ -122,10 +117,6 @@ impl HostedPartitions for ReplicaManager {
 
     fn image(&self) -> Arc<MetadataImage> {
         Self::image(self)
-    }
-
-    fn forbids_reports(&self) -> bool {
-        self.idleness.forbids_reports()
     }
 
     fn leader_rate(&self) -> Option<u64> {
@@ -232,9 +223,9 @@ impl Replication for ReplicaService {
     async fn ping(&self, request: Request<pb::PingRequest>) -> Result<Response<pb::PingResponse>, Status> {
         let (peer, request) = LinkPeer::split(request);
         self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
-        let is_idle = self.shared.context.hosted.forbids_reports();
-        let silence_timeout_ms = self.shared.silence_timeout_ms.filter(|_| !is_idle).unwrap_or(0);
-        Ok(Response::new(pb::PingResponse { silence_timeout_ms, is_idle }))
+        Ok(Response::new(pb::PingResponse {
+            silence_timeout_ms: self.shared.silence_timeout_ms.unwrap_or(0),
+        }))
     }
 
     async fn cleaned_offsets(

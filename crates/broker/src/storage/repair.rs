@@ -26,7 +26,7 @@ use crate::alarms::{Alarm, AlarmCode};
 use crate::clock::Clock;
 use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
-use crate::replica_manager::{ReplicaManager, ScanPause, rest_before_scan};
+use crate::replica_manager::{ReplicaManager, ScanPause};
 use crate::supervision::essential;
 
 use peers::{PeerReplicas, ReplicaCalls};
@@ -134,7 +134,7 @@ impl Shared {
     /// Waits for the next tick; false if the broker stops.
     async fn tick(&self) -> bool {
         let pause = async {
-            if !rest_before_scan(&self.replicas).await {
+            if !self.replicas.wait_while_idle().await {
                 tokio::time::sleep(TICK).await;
             }
         };

@@ -1,6 +1,5 @@
 //! The task of the active controller: follows the leadership, handles requests, runs timers.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_control::Evidence;
@@ -20,13 +19,11 @@ use super::settings::ActiveSettings;
 use crate::ControllerError;
 use crate::clock::{Clock, wall_clock};
 use crate::controller::status::ControllerStatus;
-use crate::detection::{IdleQuorum, Probe, is_acknowledged_within, probe_dying};
+use crate::detection::{Probe, is_acknowledged_within, probe_dying};
 use crate::raft::{LogId, Raft, ServerMetrics, WatchReceiver as _};
 
 /// How often expired sessions are checked; `klamm-control` requires at least every 200 ms.
 const TICK: Duration = Duration::from_millis(50);
-/// The same in an idle cluster.
-const IDLE_TICK: Duration = Duration::from_millis(150);
 /// Pause before a broker is probed again if its last probes were not refused.
 const PROBE_AGAIN: Duration = Duration::from_millis(250);
 /// Limit for a change of voters, which blocks all other requests.
@@ -39,7 +36,6 @@ pub(crate) struct ActiveController {
     pub(crate) handle: ControllerHandle,
     pub(crate) committed: watch::Receiver<MetadataImage>,
     pub(crate) status: watch::Sender<ControllerStatus>,
-    pub(crate) idle: Arc<IdleQuorum>,
     pub(crate) leading: Option<Leadership>,
 }
 
@@ -70,7 +66,7 @@ impl ActiveController {
                 }
                 () = sleep_until(next_tick), if ticks => {
                     self.on_tick().await;
-                    next_tick = Instant::now() + if self.idle.is_leading() { IDLE_TICK } else { TICK };
+                    next_tick = Instant::now() + TICK;
                 }
                 Some(command) = mailboxes.lifecycle.recv() => self.on_command(command).await,
                 Some(command) = mailboxes.changes.recv() => self.on_command(command).await,
@@ -140,7 +136,6 @@ impl ActiveController {
         if let Some(mut leading) = self.leading.take() {
             tracing::info!(term = leading.term, "no longer the active controller");
             leading.deferred.fail(&ControllerError::Interrupted);
-            self.idle.set_leading(false);
             self.status.send_modify(|status| status.is_active = false);
         }
     }
@@ -163,17 +158,15 @@ impl ActiveController {
         }
         let now = self.now();
         let Some(leading) = &mut self.leading else { return };
-        let is_idle = leading.is_cluster_idle(&self.settings.control, now);
-        self.idle.set_leading(is_idle && is_acknowledged_within(&self.raft, self.settings.idle_lease));
         leading.caught_up.observe(&self.raft.metrics().borrow_watched(), wall_clock());
         let outcome = leading.tick(&self.settings, now).await;
         self.keep_step(outcome);
-        self.plan(is_idle).await;
+        self.plan().await;
     }
 
-    async fn plan(&mut self, is_idle: bool) {
+    async fn plan(&mut self) {
         let now = self.now();
-        let Some(leading) = self.leading.as_mut().filter(|leading| leading.is_plan_due(now, is_idle)) else {
+        let Some(leading) = self.leading.as_mut().filter(|leading| leading.is_plan_due(now)) else {
             return;
         };
         let quorum = view(&self.raft.metrics().borrow_watched(), &leading.caught_up, wall_clock());

@@ -8,7 +8,6 @@ use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 
-use super::idle_brokers::IdleBrokers;
 use super::quorum::{QuorumView, VoterChange};
 use super::sessions::{LastHeard, SessionEvent};
 use crate::ControllerError;
@@ -30,7 +29,6 @@ pub(crate) struct DecisionContext<'a> {
     pub(crate) liveness: &'a mut Liveness,
     /// When each broker last sent a heartbeat.
     pub(crate) heard: &'a mut LastHeard,
-    pub(crate) idle_brokers: &'a mut IdleBrokers,
     /// Brokers' reports about the logs of partitions without a possible leader.
     pub(crate) log_reports: &'a mut LogReports,
     pub(crate) planner: &'a mut Planner,

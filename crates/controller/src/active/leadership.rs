@@ -14,7 +14,6 @@ use klamm_types::{BrokerEpoch, BrokerId, Offset, QuorumId, Timestamp};
 use super::appender::{Appender, NotAppended};
 use super::deferred_responses::DeferredResponses;
 use super::handle::{DecisionContext, PreparedEntries, Request};
-use super::idle_brokers::IdleBrokers;
 use super::quorum::{CaughtUp, QuorumView};
 use super::sessions::{LastHeard, Sessions};
 use super::settings::ActiveSettings;
@@ -29,7 +28,6 @@ pub(crate) struct Leadership {
     pub(crate) sessions: Sessions,
     pub(crate) liveness: Liveness,
     pub(crate) heard: LastHeard,
-    idle_brokers: IdleBrokers,
     log_reports: LogReports,
     pub(crate) caught_up: CaughtUp,
     balancer: LeaderBalancer,
@@ -60,7 +58,7 @@ const BRAKED_MS: i64 = 1_000;
 /// The time between two steps of the planner: while it has work or the metadata changes, and otherwise.
 const PLAN_BUSY_MS: i64 = 500;
 const PLAN_IDLE_MS: i64 = 2_000;
-/// A step looks at all partitions. In an idle cluster, the time to the next one is a millisecond for this many.
+/// A step looks at all partitions, so a planner without work waits a millisecond for this many of them.
 const PLAN_PARTITIONS_PER_MS: usize = 5;
 
 /// A broker to probe.
@@ -82,7 +80,6 @@ impl Leadership {
             sessions: Sessions::default(),
             liveness,
             heard: LastHeard::default(),
-            idle_brokers: IdleBrokers::default(),
             log_reports: LogReports::default(),
             caught_up: CaughtUp::default(),
             balancer: LeaderBalancer::new(),
@@ -167,7 +164,6 @@ impl Leadership {
             schema: settings.schema.as_ref(),
             liveness: &mut self.liveness,
             heard: &mut self.heard,
-            idle_brokers: &mut self.idle_brokers,
             log_reports: &mut self.log_reports,
             planner: &mut self.planner,
             stops: &mut self.stops,
@@ -247,16 +243,12 @@ impl Leadership {
         Ok(())
     }
 
-    pub(crate) fn is_cluster_idle(&self, control: &ControlConfig, now: Timestamp) -> bool {
-        self.idle_brokers.is_cluster_idle(self.appender.latest(), control, now)
-    }
-
-    pub(crate) fn is_plan_due(&self, now: Timestamp, is_cluster_idle: bool) -> bool {
+    pub(crate) fn is_plan_due(&self, now: Timestamp) -> bool {
         let (at, offset, was_busy) = self.last_planned;
         let is_busy = was_busy || offset != self.appender.last_offset();
-        let partitions = if is_cluster_idle { self.appender.latest().topics.partition_count() } else { 0 };
-        let rest_ms = i64::try_from(partitions / PLAN_PARTITIONS_PER_MS).unwrap_or(i64::MAX);
-        now.millis_since(at) >= if is_busy { PLAN_BUSY_MS } else { rest_ms.max(PLAN_IDLE_MS) }
+        let partitions = self.appender.latest().topics.partition_count();
+        let spacing_ms = i64::try_from(partitions / PLAN_PARTITIONS_PER_MS).unwrap_or(i64::MAX);
+        now.millis_since(at) >= if is_busy { PLAN_BUSY_MS } else { spacing_ms.max(PLAN_IDLE_MS) }
     }
 
     /// Runs one step of the planner. Returns the voter that is to be removed.

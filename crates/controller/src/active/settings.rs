@@ -15,6 +15,4 @@ pub(crate) struct ActiveSettings {
     pub(crate) leaderless_election_interval: Duration,
     /// How long a leader stays active without an acknowledgement by a quorum.
     pub(crate) lease: Duration,
-    /// See [`RaftTiming::idle_lease`](crate::RaftTiming::idle_lease).
-    pub(crate) idle_lease: Duration,
 }

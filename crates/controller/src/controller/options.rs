@@ -59,16 +59,6 @@ impl RaftTiming {
         }
     }
 
-    /// How often the leader of an idle cluster sends heartbeats.
-    pub(crate) fn idle_heartbeat_interval(self) -> Duration {
-        Duration::from_millis(3 * u64::from(self.heartbeat_interval_ms))
-    }
-
-    /// How recently a quorum must have responded to a leader that says that the cluster is idle.
-    pub(crate) fn idle_lease(self) -> Duration {
-        Duration::from_millis(4 * u64::from(self.heartbeat_interval_ms))
-    }
-
     pub(crate) fn election_timeout_max(self) -> Duration {
         Duration::from_millis(u64::from(self.election_timeout_max_ms))
     }

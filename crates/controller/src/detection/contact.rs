@@ -21,15 +21,6 @@ impl LastContact {
         self.0.lock().is_some_and(|last| last.elapsed() <= duration)
     }
 
-    /// Waits until there has been no message for `duration`.
-    pub(crate) async fn until_missed(&self, duration: Duration) {
-        loop {
-            let end = self.0.lock().map(|last| last + duration);
-            let Some(end) = end.filter(|end| *end > Instant::now()) else { return };
-            tokio::time::sleep_until(end).await;
-        }
-    }
-
     pub(crate) fn is_after(&self, other: &Self) -> bool {
         let other = *other.0.lock();
         *self.0.lock() > other

@@ -164,8 +164,6 @@ impl LeaderWatch {
             }
             self.response_times.lock().note(begin.elapsed());
             tokio::time::sleep(silence / 3).await;
-            // The leader of an idle cluster says in its heartbeats that it receives.
-            self.transport.idle.until_awake().await;
         }
     }
 

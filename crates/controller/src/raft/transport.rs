@@ -27,7 +27,7 @@ use tonic::transport::Channel;
 
 use super::types::{ControllerNode, TypeConfig, Vote};
 use super::wire::{self, WireError};
-use crate::detection::{DeadLeader, IdleQuorum};
+use crate::detection::DeadLeader;
 
 /// How many parts of a snapshot are encoded in advance of the network.
 const SNAPSHOT_PARTS_AHEAD: usize = 2;
@@ -50,8 +50,6 @@ pub(crate) struct RaftTransport {
     pub(crate) timeouts: CallTimeouts,
     /// Whether this node knows that the leader is dead; included in its vote requests.
     pub(crate) dead_leader: Arc<DeadLeader>,
-    /// Whether this node leads an idle cluster; included in its appends.
-    pub(crate) idle: Arc<IdleQuorum>,
     /// Limits log lines about controllers of another cluster or quorum, since every call to them fails.
     pub(crate) foreign: Arc<LogLimiter>,
 }
@@ -229,8 +227,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let timeouts = self.transport.timeouts;
         let timeout = if request.entries.is_empty() { timeouts.short } else { timeouts.append };
-        let mut message = wire::append_request_to_pb(request, self.header());
-        message.cluster_is_idle = self.transport.idle.is_leading();
+        let message = wire::append_request_to_pb(request, self.header());
         let deadline = Deadline::after(timeout);
         let answer = deadline.run(client.append(deadline.request(message))).await;
         let answer = answer.map_err(|error| self.failed(&error))?;

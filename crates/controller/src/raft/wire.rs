@@ -141,7 +141,6 @@ pub(crate) fn append_request_to_pb(
         previous_log_id: request.prev_log_id.map(log_id_to_pb),
         entries: request.entries.into_iter().map(entry_to_pb).collect(),
         committed: request.leader_commit.map(log_id_to_pb),
-        cluster_is_idle: false,
     }
 }
 

@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use futures_util::{FutureExt as _, Stream};
 use klamm_control::{
-    ClusterControl, ControlResult, Evidence, HeartbeatRequest, LostLog, LostLogs, OfflineReplica,
-    OfflineReport, Recovered, RecoveryKind, RecoveryVerdict, RegisterRequest, ReplicationControl,
+    ClusterControl, ControlResult, Evidence, HeartbeatRequest, HeartbeatResponse, LifecycleError, LostLog,
+    LostLogs, OfflineReplica, OfflineReport, Recovered, RecoveryKind, RecoveryVerdict, RegisterRequest,
+    ReplicationControl,
 };
 use klamm_metadata::{DirectoryId, IncarnationId, RecordError, endpoint_from_pb, feature_from_pb};
 use klamm_pb::controller::v1 as pb;
@@ -275,7 +276,6 @@ impl Session {
         let broker = self.dependencies.admit(self.peer, message.caller.as_ref())?;
         let epoch = BrokerEpoch(message.broker_epoch);
         let hears_no_peer = message.hears_no_peer;
-        let is_idle = message.is_idle;
         let request = HeartbeatRequest {
             broker,
             epoch,
@@ -296,16 +296,12 @@ impl Session {
             context.heard.note(broker, wall_clock());
             let control =
                 ClusterControl::new(context.image, context.config, context.next_offset, context.now);
-            let decided = match hears_no_peer {
+            outcome(match hears_no_peer {
                 true => control.heartbeat_of_isolated(context.liveness, &request),
                 false => control.heartbeat(context.liveness, &request),
-            };
-            context.idle_brokers.on_heartbeat(broker, is_idle && decided.is_ok(), context.now);
-            let cluster_is_idle =
-                context.idle_brokers.is_cluster_idle(context.image, context.config, context.now);
-            outcome(decided).map(|outcome| (outcome, cluster_is_idle))
+            })
         });
-        let (_, (outcome, cluster_is_idle)) = decided.await?;
+        let (_, outcome): (_, Result<HeartbeatResponse, LifecycleError>) = decided.await?;
         until_confirmed(&self.dependencies).await?;
         let result = match outcome {
             Ok(response) => R::Accepted(pb::HeartbeatAccepted {
@@ -313,7 +309,6 @@ impl Session {
                 fenced: response.fenced,
                 may_shut_down: response.may_shut_down,
                 session_timeout_ms: response.session_timeout_ms,
-                cluster_is_idle,
             }),
             Err(error) => R::Refusal(to_request_error(&error)),
         };

@@ -127,10 +127,6 @@ impl Planning for PlanningService {
             if context.image.cluster.broker(node).is_some_and(|known| known.epoch != epoch) {
                 return ControlResult::atomic(Vec::new(), Vec::new());
             }
-            let silent = context.idle_brokers.silent(context.image, context.config, context.now);
-            if let Some(obstacle) = silence_of_another(&silent, node) {
-                return ControlResult::atomic(Vec::new(), vec![obstacle]);
-            }
             context.stops.request(
                 ReplicationControl::new(context.image, context.config),
                 &voters,
@@ -140,12 +136,6 @@ impl Planning for PlanningService {
         });
         Ok(Response::new(pb::StopResponse { obstacles: decided.await?.1 }))
     }
-}
-
-/// Whether `node` may stop is unknown until the `silent` brokers have returned or are fenced.
-fn silence_of_another(silent: &[BrokerId], node: BrokerId) -> Option<String> {
-    let other = silent.iter().find(|other| **other != node)?;
-    Some(format!("broker {other} sends no heartbeats, and may be about to be fenced"))
 }
 
 fn report_from_pb(broker: BrokerId, message: pb::ReportLoadRequest) -> Result<LoadReport, Status> {
@@ -177,7 +167,6 @@ struct Snapshot {
     planner: Planner,
     stops: StopRequests,
     voters: Voters,
-    silent: Vec<BrokerId>,
     now: Timestamp,
 }
 
@@ -198,8 +187,7 @@ impl Snapshot {
         }
         let planner = context.planner.clone();
         let stops = context.stops.clone();
-        let silent = context.idle_brokers.silent(context.image, context.config, context.now);
-        Ok(Self { image: delta.image().clone(), planner, stops, voters, silent, now: context.now })
+        Ok(Self { image: delta.image().clone(), planner, stops, voters, now: context.now })
     }
 
     fn plan(&self, control: ReplicationControl<'_>, moves_max: usize) -> pb::Plan {
@@ -259,7 +247,7 @@ impl Snapshot {
             final_preferred_leaders: node.final_preferred_leaders,
             capacity_bytes: node.capacity_bytes,
             free_bytes: node.free_bytes,
-            stop_obstacles: check.obstacles.into_iter().chain(silence_of_another(&self.silent, id)).collect(),
+            stop_obstacles: check.obstacles,
             stop_warnings: check.warnings,
             vote_obstacle: self.voters.obstacle_to_removal(id).unwrap_or_default(),
         }

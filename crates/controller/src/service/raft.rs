@@ -138,18 +138,12 @@ impl RaftRpc for RaftService {
     ) -> Result<Response<pb::AppendResponse>, Status> {
         let (peer, message) = LinkPeer::split(request);
         self.admit(peer, message.header.as_ref())?;
-        let cluster_is_idle = message.cluster_is_idle;
         let append = wire::append_request_from_pb(message).map_err(malformed)?;
         self.may_follow()?;
         let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
         let response = self.dependencies.raft.append_entries(append).await.map_err(stopped)?;
         if !matches!(response, openraft::raft::AppendEntriesResponse::HigherVote(_)) {
             self.dependencies.contact.note();
-            // This node does not call the leader then, and must not take it for silent.
-            if cluster_is_idle {
-                self.dependencies.responses.note();
-            }
-            self.dependencies.transport.idle.on_append(cluster_is_idle);
         }
         Ok(Response::new(wire::append_response_to_pb(response, last)))
     }

@@ -129,7 +129,6 @@ async fn hold_session(
                     want_shutdown: false,
                     sequence,
                     hears_no_peer: false,
-                    is_idle: false,
                 };
                 if heartbeats.send(heartbeat).await.is_err() {
                     return;
@@ -288,7 +287,6 @@ fn stale_epochs_are_refused() {
         want_shutdown: false,
         sequence: 7,
         hears_no_peer: false,
-        is_idle: false,
     };
     let mut client = BrokerLifecycleClient::new(cluster.channel(1));
     let answer = cluster.calls.block_on(async {

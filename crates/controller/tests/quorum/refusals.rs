@@ -69,7 +69,6 @@ fn invalid_calls_are_refused_and_change_nothing() {
         let mut admin = AdminClient::new(channel.clone());
         let mut brokers = BrokerLifecycleClient::new(channel.clone());
         let append = |entry| raft::AppendRequest {
-            cluster_is_idle: false,
             header: header.clone(),
             vote: Some(raft::Vote { term: 1, node_id: 2, committed: true }),
             previous_log_id: None,

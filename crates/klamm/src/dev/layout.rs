@@ -29,6 +29,13 @@ const OWN_SETTINGS: [&str; 11] = [
     "klamm.registry.listener",
 ];
 const STORE_SETTINGS: [&str; 2] = ["klamm.remote.url", "remote.log.storage.system.enable"];
+/// These settings save most of the CPU time of a cluster without clients: brokers do not ping one another
+/// ten times a second, and Raft's heartbeats and ticks are three times as far apart. A node that hangs is
+/// then replaced when its session ends. A node that is killed is still replaced at once.
+const SLOW_TIMERS: [(&str, &str); 2] =
+    [("klamm.broker.silence.timeout.ms", "0"), ("controller.quorum.election.timeout.ms", "3000")];
+/// If the user gives one of these, the nodes get a server's timers in place of [`SLOW_TIMERS`].
+const TIMER_SETTINGS: [&str; 3] = [SLOW_TIMERS[0].0, SLOW_TIMERS[1].0, "broker.session.timeout.ms"];
 /// How far the ports of the schema registry lie below those for clients: 8081 goes with 9092.
 const REGISTRY_PORTS_BELOW: u16 = 1_011;
 /// The first port that needs no privileges.
@@ -192,7 +199,10 @@ impl Layout {
             node.registry_port.map(|port| ("klamm.registry.listener", format!("127.0.0.1:{port}")));
         let store =
             self.store().map(|dir| ("klamm.remote.url", escaped(&format!("file://{}", dir.display()))));
-        for (name, value) in settings.into_iter().chain(registry).chain(store) {
+        let sets_timers = self.more_settings.iter().any(|text| TIMER_SETTINGS.contains(&name_of(text)));
+        let timers =
+            SLOW_TIMERS.iter().filter(|_| !sets_timers).map(|&(name, value)| (name, value.to_owned()));
+        for (name, value) in settings.into_iter().chain(timers).chain(registry).chain(store) {
             // Writing to a string does not fail.
             let _ = writeln!(text, "{name}={value}");
         }
@@ -267,6 +277,19 @@ mod tests {
             let layout = Layout::plan(&args).unwrap();
             assert_eq!(layout.properties(&layout.nodes[0]).contains("klamm.remote.url=file:///"), has_store);
             assert_eq!(dir.path().join("store").is_dir(), has_store);
+        }
+    }
+
+    #[test]
+    fn timers_are_slow_unless_the_user_sets_one() {
+        for (setting, is_slow) in [("num.partitions=2", true), ("klamm.broker.silence.timeout.ms=600", false)]
+        {
+            let dir = tempfile::tempdir().unwrap();
+            let args = DevArgs { set: vec![setting.to_owned()], ..args(dir.path(), Some(1), 28_800) };
+            let layout = Layout::plan(&args).unwrap();
+            let written = layout.properties(&layout.nodes[0]);
+            assert_eq!(written.contains("klamm.broker.silence.timeout.ms=0\n"), is_slow);
+            assert_eq!(written.contains("controller.quorum.election.timeout.ms=3000\n"), is_slow);
         }
     }
 

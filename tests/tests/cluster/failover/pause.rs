@@ -14,7 +14,7 @@ use klamm_types::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::views::{Viewer, agreed};
-use crate::{SECOND, broker, create, create_with, follower, three};
+use crate::{SECOND, broker, create, follower, three};
 
 /// Long enough for a session that is refreshed too rarely to end, and shorter than the silence timeout.
 const SHORT: Duration = Duration::from_millis(400);
@@ -123,7 +123,10 @@ async fn start_with_endless_sessions() -> Cluster {
     let spec = three()
         .with("broker.session.timeout.ms", "3600000")
         .with("klamm.broker.silence.timeout.ms", "600")
-        .with("klamm.log.level", "info,klamm_broker::peers::silence=debug");
+        .with(
+            "klamm.log.level",
+            "info,klamm_broker::peers::silence=debug,klamm_broker::replica_manager::idleness=debug",
+        );
     let mut cluster = Cluster::start(&spec).await.unwrap();
     for (id, peer) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
         let line = format!("it is reported if it stops broker={peer}");
@@ -137,52 +140,20 @@ async fn start_with_endless_sessions() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_active_controller_of_an_idle_cluster_is_fenced_and_acknowledges_nothing_as_leader() {
-    let mut cluster = start_idle().await;
+async fn a_silent_leader_of_an_idle_cluster_is_replaced_within_its_session() {
+    let mut cluster = start_with_endless_sessions().await;
+    create(&cluster.admin(), "orders", 6).await;
+    agreed(&cluster).await;
+    for id in cluster.ids() {
+        let idle = wait_for("an idle broker", 120 * SECOND, async || {
+            let log = cluster.node(id).log_end(1_000);
+            if log.rfind("broker is idle") > log.rfind("broker is busy") { Ok(()) } else { Err(log) }
+        });
+        idle.await.unwrap();
+    }
+    // The active controller leads partitions too, so both the quorum and the partitions need new leaders.
     let held = cluster.active_controller().await.unwrap();
     hold_leader_until_replaced(&mut cluster, held).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_record_makes_an_idle_cluster_watch_for_silent_brokers_again() {
-    let mut cluster = start_idle().await;
-    let held = follower(&cluster).await;
-    // With `acks=1` and a single replica, only the controller can tell the other brokers of the record.
-    let (topic_id, partitions) = agreed(&cluster).await.topics["single"].clone();
-    let leader = cluster.endpoint(u16::try_from(partitions[&0].leader_id).unwrap());
-    let connection = Connection::open(leader, &ClientOptions::default()).await.unwrap();
-    let version = connection.newest(ApiKey::Produce, i16::MAX).unwrap();
-    let request = produce("single", topic_id, 0);
-    connection.start(&request, version, 60 * SECOND).await.unwrap().wait().await.unwrap();
-    for id in cluster.ids().filter(|id| *id != held) {
-        let line = format!("it is reported if it stops broker={held}");
-        until_logged_last(&mut cluster, id, &line, "to=Idle").await;
-    }
-    hold_leader_until_replaced(&mut cluster, held).await;
-    let logs: String = cluster.ids().map(|id| cluster.node(id).log_end(1_000)).collect();
-    assert!(logs.contains("it sends no heartbeats and does not respond to another broker"), "{logs}");
-}
-
-/// A cluster with the topics `orders` and `single`, once it is idle.
-async fn start_idle() -> Cluster {
-    let spec =
-        three().with("klamm.log.level", "info,klamm_broker::peers::silence=debug,klamm_broker::idle=debug");
-    let mut cluster = Cluster::start(&spec).await.unwrap();
-    create(&cluster.admin(), "orders", 6).await;
-    create_with(&cluster.admin(), "single", 1, 1).await;
-    for id in cluster.ids() {
-        until_logged_last(&mut cluster, id, "to=Idle", "to=Busy").await;
-    }
-    cluster
-}
-
-/// Waits until a node has logged `line`, and no `other` since.
-async fn until_logged_last(cluster: &mut Cluster, id: u16, line: &str, other: &str) {
-    let logged = wait_for(line, 120 * SECOND, async || {
-        let log = cluster.node(id).log_end(1_000);
-        if log.rfind(line) > log.rfind(other) { Ok(()) } else { Err(log) }
-    });
-    logged.await.unwrap();
 }
 
 async fn hold_until_replaced(mut cluster: Cluster, held: u16) {
@@ -201,7 +172,7 @@ async fn hold_leader_until_replaced(cluster: &mut Cluster, held: u16) {
     cluster.node(held).pause().unwrap();
     // The request is in the socket until the broker continues, and is then the first one that it reads.
     let version = stale.newest(ApiKey::Produce, i16::MAX).unwrap();
-    let request = produce("orders", topic_id, led.partition_index);
+    let request = produce(topic_id, led.partition_index);
     let answer = stale.start(&request, version, 60 * SECOND).await.unwrap();
 
     let viewer = Viewer::open(cluster.endpoint(other)).await.unwrap();
@@ -228,11 +199,11 @@ async fn hold_leader_until_replaced(cluster: &mut Cluster, held: u16) {
 }
 
 /// One record, acknowledged by the leader alone.
-fn produce(name: &str, topic_id: klamm_protocol::Uuid, partition: i32) -> ProduceRequest {
+fn produce(topic_id: klamm_protocol::Uuid, partition: i32) -> ProduceRequest {
     let mut batch = BatchBuilder::new(Compression::NONE);
     batch.append(&NewRecord::new(Timestamp(1_700_000_000_000), None, Some(b"stale"))).unwrap();
     let records = Records::from(Bytes::from(batch.build().unwrap()));
     let partition = PartitionProduceData { index: partition, records: Some(records) };
-    let topic = TopicProduceData { name: name.to_owned(), topic_id, partition_data: vec![partition] };
+    let topic = TopicProduceData { name: "orders".to_owned(), topic_id, partition_data: vec![partition] };
     ProduceRequest { transactional_id: None, acks: 1, timeout_ms: 5_000, topic_data: vec![topic] }
 }

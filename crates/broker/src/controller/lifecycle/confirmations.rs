@@ -10,7 +10,7 @@ use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{Deadline, TrafficClass};
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, TopicId};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::MissedTickBehavior;
 
 use super::{BrokerLifecycle, BrokerPhase};
 use crate::Clock;
@@ -40,10 +40,7 @@ impl ConfirmationTask {
                 self.ask_while_needed().await;
                 self.lease.set_confirmations(None);
             }
-            let next_check = Instant::now() + CHECK_INTERVAL;
-            let needed_at = self.lease.session_until().plus_millis(-HEAD_START_MS);
-            self.brokers.idleness.rest_until(self.clock.instant(needed_at)).await;
-            tokio::time::sleep_until(next_check).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 

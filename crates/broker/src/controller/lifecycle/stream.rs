@@ -71,7 +71,6 @@ impl<'a> SessionStreams<'a> {
             };
             let end = self.run_stream(&address, channel, &mut contact).await;
             self.session.on_stream_ended();
-            self.options.idleness.wake();
             if std::mem::take(&mut self.is_answered) {
                 backoff.reset();
             }
@@ -166,7 +165,6 @@ impl<'a> SessionStreams<'a> {
             want_shutdown: requested.shutdown,
             sequence,
             hears_no_peer: requested.hears_no_peer,
-            is_idle: self.options.idleness.on_heartbeat(now, applied),
         };
         heartbeats.try_send(message).map_err(|_| {
             let reason = "the stream takes no more heartbeats".to_owned();
@@ -187,9 +185,6 @@ impl<'a> SessionStreams<'a> {
         };
         match answer.result {
             Some(Outcome::Accepted(accepted)) => {
-                self.options
-                    .idleness
-                    .on_heartbeat_response(self.options.clock.now(), accepted.cluster_is_idle);
                 let accepted = HeartbeatResponse {
                     fenced: accepted.fenced,
                     may_shut_down: accepted.may_shut_down,

@@ -59,8 +59,6 @@ enum Stage {
 struct Peer {
     /// The longer of its silence timeout and ours; `None` until it has responded with one.
     timeout_ms: Option<i64>,
-    /// Whether its last response permits reports, and the cluster has not been idle since.
-    is_reportable: bool,
     last_ping: Option<Timestamp>,
     is_ping_pending: bool,
     /// When the oldest ping without a response was sent, moved by the pauses of this process.
@@ -118,10 +116,10 @@ impl SilenceDetector {
                 actions.push(Action::Ping(id));
             }
             let stage = peer.stage_at(now);
-            if peer.is_reportable && peer.stage == Stage::Responsive && stage > Stage::Responsive {
+            if peer.stage == Stage::Responsive && stage > Stage::Responsive {
                 actions.push(Action::Suspect(id));
             }
-            if peer.is_reportable && peer.stage < Stage::Silent && stage == Stage::Silent {
+            if peer.stage < Stage::Silent && stage == Stage::Silent {
                 actions.push(Action::Report(id));
             }
             peer.stage = peer.stage.max(stage);
@@ -175,38 +173,8 @@ impl SilenceDetector {
         if let Some(peer) = self.peers.get_mut(&id) {
             let timeout_ms = (timeout_ms > 0).then(|| self.timeout_ms.max(i64::from(timeout_ms)));
             let times = std::mem::take(&mut peer.times);
-            let is_reportable = timeout_ms.is_some();
-            *peer = Peer { timeout_ms, is_reportable, last_ping: peer.last_ping, times, ..Peer::default() };
+            *peer = Peer { timeout_ms, last_ping: peer.last_ping, times, ..Peer::default() };
         }
-    }
-
-    /// The peer is not reported until it responds again. Its silence still shows that this broker is cut off.
-    pub(super) fn forbid_reports(&mut self, id: PeerId) {
-        if let Some(peer) = self.peers.get_mut(&id) {
-            peer.is_reportable = false;
-        }
-    }
-
-    /// Gives up the pending pings. The next tick may come at any time.
-    pub(super) fn rest(&mut self) {
-        self.ticks = None;
-        for peer in self.peers.values_mut() {
-            *peer = Peer {
-                timeout_ms: peer.timeout_ms,
-                times: std::mem::take(&mut peer.times),
-                ..Peer::default()
-            };
-        }
-    }
-
-    /// Whether a peer has left a ping without a response for a third of the timeout.
-    pub(super) fn has_late_ping(&self, now: Timestamp) -> bool {
-        self.peers.values().any(|peer| self.is_late(peer, now))
-    }
-
-    fn is_late(&self, peer: &Peer, now: Timestamp) -> bool {
-        let waiting = peer.timeout_ms.and(peer.waiting_since);
-        waiting.is_some_and(|since| now.millis_since(since) >= peer.patience_ms(self.timeout_ms) / 3)
     }
 
     pub(super) fn note_response_time(&mut self, id: PeerId, took: Duration) {
@@ -231,19 +199,23 @@ impl SilenceDetector {
         }
     }
 
-    /// Whether the peer has permitted reports. Otherwise, only its session can end.
+    /// Whether the peer has responded with its silence timeout. Before that, only its session can end.
     pub(super) fn may_report(&self, id: PeerId) -> bool {
-        self.peers.get(&id).is_some_and(|peer| peer.is_reportable)
+        self.peers.get(&id).is_some_and(|peer| peer.timeout_ms.is_some())
     }
 
     pub(super) fn is_silent(&self, id: PeerId) -> bool {
-        self.peers.get(&id).is_some_and(|peer| peer.is_reportable && peer.stage == Stage::Silent)
+        self.peers.get(&id).is_some_and(|peer| peer.stage == Stage::Silent)
     }
 
     /// Whether there are peers, and all have left a ping without a response for a third of the timeout. That is early
     /// enough to get a heartbeat through a connection that receives no acknowledgements any more.
     pub(super) fn hears_no_peer(&self, now: Timestamp) -> bool {
-        !self.peers.is_empty() && self.peers.values().all(|peer| self.is_late(peer, now))
+        let is_late = |peer: &Peer| {
+            let waiting = peer.timeout_ms.and(peer.waiting_since);
+            waiting.is_some_and(|since| now.millis_since(since) >= peer.patience_ms(self.timeout_ms) / 3)
+        };
+        !self.peers.is_empty() && self.peers.values().all(is_late)
     }
 
     pub(super) fn isolation(&self, now: Timestamp) -> Isolation {

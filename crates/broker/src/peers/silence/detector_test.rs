@@ -132,30 +132,3 @@ fn a_peer_on_a_lossy_link_is_reported_later() {
     }
     assert_eq!(watch.run_until(9_000, &[THREE]).last(), Some(&(3_160, Action::Report(TWO))));
 }
-
-#[test]
-fn a_peer_that_forbids_reports_is_not_reported() {
-    let mut watch = Watch::new();
-    watch.detector.forbid_reports(TWO);
-    assert_eq!(watch.run_until(9_000, &[THREE]), []);
-    assert!(!watch.detector.is_silent(TWO) && watch.detector.has_late_ping(watch.now));
-}
-
-#[test]
-fn a_rest_is_no_pause_and_peers_are_reported_only_once_they_have_responded_again() {
-    let mut watch = Watch::new();
-    watch.detector.rest();
-    assert_eq!(watch.detector.lease_limit(), None);
-    watch.now = Timestamp(60_000);
-    assert_eq!(watch.run_until(62_000, &[THREE]), []);
-    assert_eq!(watch.run_until(63_000, &[TWO, THREE]), []);
-    assert_eq!(watch.run_until(64_000, &[THREE]).last(), Some(&(63_600, Action::Report(TWO))));
-}
-
-#[test]
-fn a_broker_that_was_cut_off_during_a_rest_is_isolated() {
-    let mut watch = Watch::new();
-    watch.detector.rest();
-    watch.now = Timestamp(60_000);
-    assert_eq!(watch.run_until(62_000, &[]), [(60_600, Action::Isolated)]);
-}

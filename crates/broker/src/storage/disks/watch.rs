@@ -27,8 +27,6 @@ use crate::replica_manager::{is_applying, leave_in_sync_sets};
 
 /// How long another broker may take to probe its disks.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time between two samples of a disk that has nothing to do, in an idle cluster.
-const IDLE_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// After this many samples a write counts as stuck, if its disk is hung.
 const WRITE_SAMPLES_MAX: u64 = 4;
 /// The same for the runtime of the clients, and for a change of the metadata.
@@ -69,17 +67,10 @@ impl DiskWatch {
         // Neither delays the samples, and each runs once at a time.
         let mut probe = None;
         let mut comparison = None;
-        let mut has_calls = false;
         loop {
-            if has_calls || known != DiskHealth::default() {
-                self.replicas.idleness.wake();
-            } else if probe.is_none() && comparison.is_none() {
-                self.replicas.idleness.rest(IDLE_SAMPLE_INTERVAL).await;
-            }
             tokio::select! {
                 _ = samples.tick() => {
                     let (sample, oldest_write) = disk.calls.sample();
-                    has_calls = sample.oldest_call > 0;
                     let mut monitor = monitor.lock();
                     monitor.on_sample(sample);
                     let hangs = monitor.health().is_hung() && oldest_write >= WRITE_SAMPLES_MAX;
@@ -101,6 +92,10 @@ impl DiskWatch {
             disk.is_troubled.store(health != DiskHealth::default(), Ordering::Relaxed);
             if health != known {
                 self.on_changed(disk, std::mem::replace(&mut known, health), health, probation_ms);
+            }
+            if health != DiskHealth::default() {
+                // The scans report the replicas of a troubled disk, and must not be spaced meanwhile.
+                self.replicas.idleness.note_work();
             }
             if health.is_demoted() {
                 leave_in_sync_sets(&self.replicas, disk);
@@ -160,10 +155,6 @@ impl DiskWatch {
         let mut standstill = Standstill::default();
         let mut was_blocked = false;
         loop {
-            if !was_blocked {
-                // A disk in trouble wakes the broker.
-                self.replicas.idleness.until_awake().await;
-            }
             samples.tick().await;
             let hung = || disks.iter().filter(|disk| disk.health().is_hung());
             let stands_still = match hung().next() {

@@ -112,7 +112,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         });
         if partitions.iter().any(|partition| Takeover::of(partition).is_some()) {
             // The partition is unavailable until its takeover ends, and an idle broker would delay the retries.
-            shared.replicas.idleness.wake();
+            shared.replicas.idleness.note_work();
         }
         let keys: BTreeSet<_> = partitions.iter().map(key).collect();
         shared.takeovers.retries.lock().retain(|key, _| keys.contains(key));
