@@ -111,7 +111,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             .retain(|partition| Takeover::of(partition).is_some() || partition.log().lacks_remote_epochs());
         if partitions.iter().any(|partition| Takeover::of(partition).is_some()) {
             // The partition is unavailable until its takeover ends, and an idle broker would delay the retries.
-            shared.replicas.idleness.wake();
+            shared.replicas.idleness.note_work();
         }
         let keys: BTreeSet<_> = partitions.iter().map(key).collect();
         shared.takeovers.retries.lock().retain(|key, _| keys.contains(key));
