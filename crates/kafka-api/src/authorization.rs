@@ -29,8 +29,8 @@ pub trait Authorize: ApiRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<Self::Response>;
 }
 
-/// Completes a response.
-type Report<R> = Box<dyn FnOnce(&mut R) + Send>;
+/// Adds the denials to a response.
+pub(crate) type Report<R> = Box<dyn FnOnce(&mut R) + Send>;
 
 /// What a rule has decided.
 pub enum Decision<R> {
@@ -70,16 +70,6 @@ impl<R> Decision<R> {
         }
         Self::partly(move |response| report(response, removed))
     }
-}
-
-/// Adds the denials to a response.
-pub(crate) fn complete<R>(report: Report<R>, mut response: Response<R>) -> Response<R> {
-    match &mut response {
-        Response::Message(message) | Response::WithFiles(message, _) => report(message),
-        Response::NotExpected => return Response::CloseConnection,
-        Response::CloseConnection => {}
-    }
-    response
 }
 
 const TOPIC_DENIED: i16 = ErrorCode::TopicAuthorizationFailed.code();

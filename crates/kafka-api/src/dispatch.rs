@@ -1,6 +1,7 @@
 //! Decodes requests and passes them to the handlers.
 
 pub(crate) mod context;
+pub(crate) mod responder;
 pub(crate) mod response;
 pub(crate) mod table;
 
@@ -8,7 +9,8 @@ use klamm_protocol::{ApiKey, Budget, HeaderError, Reader, RequestHead, Writer};
 
 use crate::connection::request_reader::Frame;
 use crate::dispatch::context::{Peer, RequestContext, RequestMemory};
-use crate::dispatch::table::{ApiTable, Dispatched, EncodedResponseFuture};
+use crate::dispatch::responder::EncodedResponseFuture;
+use crate::dispatch::table::{ApiTable, Dispatched};
 use crate::errors::{RequestError, ResponseError};
 use crate::handlers::cluster::api_versions::answer_to_unknown_version;
 use crate::server::config::decode_bytes;

@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 
 use crate::connection::file_payload::{FileRange, Stored};
 use crate::connection::transport::Transport;
-use crate::dispatch::table::EncodedResponse;
+use crate::dispatch::responder::EncodedResponse;
 use crate::errors::{CloseCause, ResponseError};
 use crate::server::blocking::spawn_for_client;
 

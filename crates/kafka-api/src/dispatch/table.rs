@@ -3,23 +3,16 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use klamm_protocol::{
-    ApiKey, ApiMessage, ApiRequest, DecodeError, Encoded, Reader, VersionRange, Writer,
-    encode_response_header,
-};
+use klamm_protocol::{ApiKey, ApiMessage, ApiRequest, DecodeError, Reader, VersionRange};
 
-use crate::audit::audited_change::AuditedChange;
-use crate::authorization::{self, AccessCheck, Authorize, Decision};
-use crate::connection::file_payload::FilePayloads;
-use crate::dispatch::context::{RequestContext, RequestMemory};
+use crate::authorization::{AccessCheck, Authorize, Decision};
+use crate::dispatch::context::RequestContext;
+use crate::dispatch::responder::{EncodedResponseFuture, Handled, LaterResponse, Responder};
 pub use crate::dispatch::response::{BoxFuture, Response};
-use crate::errors::{RequestError, ResponseError, TableError};
+use crate::errors::{RequestError, TableError};
 use crate::handlers::cluster::Cluster;
-use crate::quotas::request_quota::RequestQuota;
 use crate::quotas::{ClientQuotas, ThrottleTime};
 
 /// The versions in which an API is served.
@@ -86,18 +79,6 @@ impl<R> PendingResponse<R> {
         Self { accepted: None, done: Done::Later(Box::pin(done)) }
     }
 
-    /// Adds the denials of ACLs to the response.
-    fn completed_by(self, report: impl FnOnce(Response<R>) -> Response<R> + Send + 'static) -> Self
-    where
-        R: Send + 'static,
-    {
-        let done = match self.done {
-            Done::Now(response) => Done::Now(report(response)),
-            Done::Later(done) => Done::Later(Box::pin(async move { report(done.await) })),
-        };
-        Self { done, ..self }
-    }
-
     /// Waits for the response only, not for the order of the request.
     #[cfg(test)]
     pub(crate) async fn into_response(self) -> Response<R> {
@@ -122,45 +103,6 @@ impl<R> PendingResponse<R> {
     }
 }
 
-/// An encoded response, and the files that it refers to.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct EncodedResponse {
-    pub(crate) encoded: Encoded,
-    pub(crate) files: FilePayloads,
-}
-
-impl EncodedResponse {
-    pub(crate) fn len(&self) -> usize {
-        self.encoded.len()
-    }
-}
-
-impl From<Encoded> for EncodedResponse {
-    fn from(encoded: Encoded) -> Self {
-        Self { encoded, files: FilePayloads::default() }
-    }
-}
-
-/// An encoded response, or `None` if the client expects none.
-pub(crate) type EncodeResult = Result<Option<EncodedResponse>, ResponseError>;
-
-/// A pending response of any API.
-pub(crate) enum EncodedResponseFuture {
-    Now(Option<EncodeResult>),
-    Later(BoxFuture<EncodeResult>),
-}
-
-impl Future for EncodedResponseFuture {
-    type Output = EncodeResult;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<EncodeResult> {
-        match &mut *self {
-            Self::Now(encoded) => encoded.take().map_or(Poll::Pending, Poll::Ready),
-            Self::Later(future) => future.as_mut().poll(context),
-        }
-    }
-}
-
 pub(crate) struct Dispatched {
     pub(crate) accepted: Option<BoxFuture<()>>,
     pub(crate) response: EncodedResponseFuture,
@@ -168,135 +110,45 @@ pub(crate) struct Dispatched {
     pub(crate) served: Option<ServedVersion>,
 }
 
+/// A handler of any API. The implementation is compiled once for each API, so it only decodes, calls the handler and
+/// passes the response on. Everything else belongs in [`ApiTable::call`] and [`Responder`].
 trait AnyHandler: Send + Sync {
-    fn call(&self, context: RequestContext, body: Reader<'_>) -> Result<Dispatched, RequestError>;
-}
-
-struct Typed<H>(H);
-
-/// The fields of the request that are needed to encode its response.
-struct ResponseHead {
-    key: ApiKey,
-    version: i16,
-    correlation_id: i32,
-    quota: Option<Arc<RequestQuota>>,
-    audited: Option<Box<AuditedChange>>,
-}
-
-impl ResponseHead {
-    fn encode(&self, response: &impl ApiMessage) -> Result<Encoded, ResponseError> {
-        let Self { key, version, correlation_id, .. } = *self;
-        let mut writer = Writer::framed();
-        encode_response_header(key, version, correlation_id, &mut writer)
-            .and_then(|()| response.encode_into(version, &mut writer))
-            .and_then(|()| writer.finish())
-            .map_err(|source| ResponseError::Encode { key, version, source })
-    }
-
-    /// Counts a response of this length towards the quotas. Returns the throttle time.
-    fn count(&self, bytes: usize) -> i32 {
-        self.quota
-            .as_ref()
-            .map_or(0, |quota| quota.on_response(bytes).as_millis().try_into().unwrap_or(i32::MAX))
-    }
-}
-
-fn encode_response<R: ApiMessage + ThrottleTime>(
-    mut head: ResponseHead,
-    response: Response<R>,
-) -> EncodeResult {
-    let (mut response, files) = match response {
-        Response::Message(response) => (response, FilePayloads::default()),
-        Response::WithFiles(response, files) => (response, files),
-        Response::NotExpected => {
-            head.count(0);
-            return Ok(None);
-        }
-        Response::CloseConnection => return Err(ResponseError::ClosedByHandler { key: head.key }),
-    };
-    let mut encoded = head.encode(&response)?;
-    if let Some(audited) = &mut head.audited {
-        audited.on_response(encoded.errors());
-    }
-    let throttle_time_ms = head.count(encoded.len());
-    if throttle_time_ms > 0 {
-        response.set_throttle_time_ms(throttle_time_ms);
-        // This fails only in a version without the field. The connection is muted all the same.
-        encoded = head.encode(&response).unwrap_or(encoded);
-    }
-    Ok(Some(EncodedResponse { encoded, files }))
-}
-
-impl<H: Handler> Typed<H> {
-    /// Decodes the request, and passes what its client may do to the handler. Sets `audited` for a change.
-    fn handle(
+    fn call(
         &self,
         context: RequestContext,
         body: Reader<'_>,
-        audited: &mut Option<Box<AuditedChange>>,
-    ) -> Result<PendingResponse<<H::Request as ApiRequest>::Response>, RequestError> {
-        let RequestContext { key, version, .. } = context;
-        // Kafka does not look at what follows a request, and clients rely on that: librdkafka 2.16 sends three bytes too
-        // many in a Metadata request for all topics, and one in AlterUserScramCredentials.
-        let body = body.ignoring_behind(usize::MAX);
-        let mut request =
-            H::decode(version, body).map_err(|source| RequestError::Body { key, version, source })?;
-        *audited = AuditedChange::of(&context, &request);
-        let access = context.access.clone();
-        Ok(match access.map_or(Decision::Allowed, |access| request.authorize(&access)) {
-            Decision::Allowed => self.0.handle(context, request),
-            Decision::Partly(report) => self
-                .0
-                .handle(context, request)
-                .completed_by(move |response| authorization::complete(report, response)),
-            Decision::Rejected(response) => PendingResponse::ready(response),
-        })
-    }
+        responder: &mut Responder,
+    ) -> Result<(Option<BoxFuture<()>>, Handled), DecodeError>;
 }
 
-impl<H: Handler> AnyHandler for Typed<H> {
-    fn call(&self, context: RequestContext, body: Reader<'_>) -> Result<Dispatched, RequestError> {
-        let RequestContext { key, version, correlation_id, .. } = context;
-        let memory = context.memory.clone();
-        let mut head =
-            ResponseHead { key, version, correlation_id, quota: context.quota.clone(), audited: None };
-        let PendingResponse { accepted, done } = match &head.quota {
-            None => self.handle(context, body, &mut head.audited)?,
-            Some(quota) => {
-                quota.on_request(body.position() + body.remaining());
-                let PendingResponse { accepted, done } =
-                    quota.timed(|| self.handle(context, body, &mut head.audited))?;
-                PendingResponse {
-                    accepted: accepted.map(|accepted| quota.clone().timed_future(accepted)),
-                    done,
-                }
+impl<H: Handler> AnyHandler for H {
+    fn call(
+        &self,
+        context: RequestContext,
+        body: Reader<'_>,
+        responder: &mut Responder,
+    ) -> Result<(Option<BoxFuture<()>>, Handled), DecodeError> {
+        let mut request = H::decode(context.version, body)?;
+        responder.audit(&context, &request);
+        let decision = match &context.access {
+            Some(access) => request.authorize(access),
+            None => Decision::Allowed,
+        };
+        let (pending, denials) = match decision {
+            Decision::Allowed => (self.handle(context, request), None),
+            Decision::Partly(denials) => (self.handle(context, request), Some(denials)),
+            Decision::Rejected(response) => {
+                // The responder releases the memory of the request, which must be unused by then.
+                drop(request);
+                (PendingResponse::ready(response), None)
             }
         };
-        let response = match done {
-            Done::Now(response) => {
-                memory.release();
-                EncodedResponseFuture::Now(Some(encode_response(head, response)))
-            }
-            Done::Later(done) => EncodedResponseFuture::Later(encode_response_later(head, memory, done)),
+        let handled = match pending.done {
+            Done::Now(response) => Handled::Now(responder.respond(response, denials)),
+            Done::Later(response) => Handled::Later(Box::new(LaterResponse { response, denials })),
         };
-        Ok(Dispatched { accepted, response, served: None })
+        Ok((pending.accepted, handled))
     }
-}
-
-fn encode_response_later<R: ApiMessage + ThrottleTime + Send + 'static>(
-    head: ResponseHead,
-    memory: RequestMemory,
-    done: BoxFuture<Response<R>>,
-) -> BoxFuture<EncodeResult> {
-    let done = match head.quota.clone() {
-        Some(quota) => quota.timed_future(done),
-        None => done,
-    };
-    Box::pin(async move {
-        let response = done.await;
-        memory.release();
-        encode_response(head, response)
-    })
 }
 
 struct Entry {
@@ -354,8 +206,16 @@ impl ApiTable {
         let entry = self.entries.get(&key).ok_or(RequestError::NotServed { key })?;
         let behind_first = usize::try_from(version - entry.row.versions.min()).unwrap_or_default();
         let served = ServedVersion(entry.first_version + behind_first);
-        let dispatched = entry.handler.call(context, body)?;
-        Ok(Dispatched { served: Some(served), ..dispatched })
+        let mut responder = Responder::start(&context, body.position() + body.remaining());
+        // Kafka does not look at what follows a request, and clients rely on that: librdkafka 2.16 sends three bytes too
+        // many in a Metadata request for all topics, and one in AlterUserScramCredentials.
+        let body = body.ignoring_behind(usize::MAX);
+        let (accepted, handled) = entry
+            .handler
+            .call(context, body, &mut responder)
+            .map_err(|source| RequestError::Body { key, version, source })?;
+        let accepted = accepted.map(|accepted| responder.timed(accepted));
+        Ok(Dispatched { accepted, response: responder.into_future(handled), served: Some(served) })
     }
 
     /// All versions of all rows, in the order of [`ServedVersion`].
@@ -383,12 +243,14 @@ impl fmt::Debug for ApiTableBuilder {
 
 impl ApiTableBuilder {
     /// Adds a handler and its row.
-    pub fn handler<H: Handler>(mut self, handler: H) -> Self {
-        let key = H::Request::KEY;
-        let (claimed, known) = (H::VERSIONS, key.versions());
-        let row = Row { key, versions: claimed };
-        let handler = Box::new(Typed(handler));
-        let entry = Entry { row, first_version: 0, keeps_frame: H::KEEPS_FRAME, handler };
+    pub fn handler<H: Handler>(self, handler: H) -> Self {
+        self.add(Row { key: H::Request::KEY, versions: H::VERSIONS }, H::KEEPS_FRAME, Box::new(handler))
+    }
+
+    fn add(mut self, row: Row, keeps_frame: bool, handler: Box<dyn AnyHandler>) -> Self {
+        let Row { key, versions: claimed } = row;
+        let known = key.versions();
+        let entry = Entry { row, first_version: 0, keeps_frame, handler };
         if claimed.intersect(known) != Some(claimed) {
             self.error.get_or_insert(TableError::Versions { key, claimed, known });
         }

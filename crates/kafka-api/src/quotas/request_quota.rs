@@ -57,16 +57,18 @@ impl RequestQuota {
         self.fetched.as_ref().map_or(usize::MAX, |sensor| sensor.remaining().max(1.0) as usize)
     }
 
-    /// Counts `work` as request time.
-    pub(crate) fn timed<T>(&self, work: impl FnOnce() -> T) -> T {
-        let started = Instant::now();
-        let result = work();
-        *self.busy.lock() += started.elapsed();
-        result
+    /// Counts time in which the request has occupied a thread.
+    pub(crate) fn on_busy(&self, time: Duration) {
+        *self.busy.lock() += time;
     }
 
     /// Counts the time in which `future` runs, but not the time in which it waits.
-    pub(crate) fn timed_future<T: 'static>(self: Arc<Self>, mut future: BoxFuture<T>) -> BoxFuture<T> {
-        Box::pin(std::future::poll_fn(move |context| self.timed(|| future.as_mut().poll(context))))
+    pub(crate) fn timed_future(self: Arc<Self>, mut future: BoxFuture<()>) -> BoxFuture<()> {
+        Box::pin(std::future::poll_fn(move |context| {
+            let started = Instant::now();
+            let polled = future.as_mut().poll(context);
+            self.on_busy(started.elapsed());
+            polled
+        }))
     }
 }
