@@ -7,15 +7,18 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use klamm_protocol::ApiRequest;
 
 use crate::cluster::Cluster;
+use crate::connection::Connection;
 use crate::error::ClientError;
 use crate::retries::Retries;
 
 mod alarms;
 mod cluster_info;
 mod configs;
+mod coordinator;
 mod groups;
 mod lifecycle;
 mod log_dirs;
@@ -73,17 +76,21 @@ impl Admin {
     /// Sends a change to one broker, once. Tries another broker only if no connection could be opened. The client
     /// waits one second longer than the broker, so that the broker can report its own timeout.
     async fn change<R: ApiRequest>(&self, request: &R) -> Result<R::Response, ClientError> {
-        let mut retries = Retries::for_operation(self.cluster.options());
-        loop {
-            match self.cluster.any_broker().await {
-                Ok(connection) => {
-                    let limit = self.request_timeout() + Duration::from_secs(1);
-                    return connection.call_within(request, limit).await;
+        let limit = self.request_timeout() + Duration::from_secs(1);
+        self.reachable_broker().await?.exchange(request, i16::MAX, limit).await?.decode()
+    }
+
+    /// Returns a connection to any broker. Retries until the operation times out.
+    fn reachable_broker(&self) -> BoxFuture<'_, Result<Connection, ClientError>> {
+        Box::pin(async move {
+            let mut retries = Retries::for_operation(self.cluster.options());
+            loop {
+                match self.cluster.any_broker().await {
+                    Err(error) if error.is_retryable() => retries.pause(error).await?,
+                    result => return result,
                 }
-                Err(error) if error.is_retryable() => retries.pause(error).await?,
-                Err(error) => return Err(error),
             }
-        }
+        })
     }
 
     /// Sends a read request until `classify` accepts a response or the operation times out.

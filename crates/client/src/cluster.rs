@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
 use klamm_protocol::messages::{MetadataRequest, MetadataResponse};
 use klamm_protocol::{ApiKey, ApiRequest};
@@ -13,7 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 use crate::NodeAddress;
-use crate::connection::Connection;
+use crate::connection::{AnyRequest, Connection, ResponseFrame};
 use crate::error::ClientError;
 use crate::options::ClientOptions;
 use crate::retries::Retries;
@@ -127,6 +128,22 @@ impl Cluster {
         request: &R,
         limit: Duration,
     ) -> Result<R::Response, ClientError> {
+        self.exchange_with_any(request, limit).await?.decode()
+    }
+
+    fn exchange_with_any<'a>(
+        &'a self,
+        request: &'a dyn AnyRequest,
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<ResponseFrame, ClientError>> {
+        Box::pin(self.try_candidates(request, limit))
+    }
+
+    async fn try_candidates(
+        &self,
+        request: &dyn AnyRequest,
+        limit: Duration,
+    ) -> Result<ResponseFrame, ClientError> {
         let mut last = ClientError::NoBootstrap;
         let candidates = self.candidates();
         let failed_rounds = self.shared.failed_rounds.load(Ordering::Relaxed);
@@ -134,11 +151,13 @@ impl Cluster {
         for (index, endpoint) in candidates.into_iter().enumerate() {
             let opening = if turn == Some(index) { limit.max(self.options().connect_timeout) } else { limit };
             let asked = match timeout(opening, self.connection(&endpoint)).await {
-                Ok(Ok(connection)) => connection.call_within(request, limit).await,
+                Ok(Ok(connection)) => connection.exchange(request, i16::MAX, limit).await,
                 Ok(Err(error)) => Err(error),
-                Err(_) => {
-                    Err(ClientError::Timeout { endpoint: endpoint.clone(), api: R::KEY, timeout: opening })
-                }
+                Err(_) => Err(ClientError::Timeout {
+                    endpoint: endpoint.clone(),
+                    api: request.key(),
+                    timeout: opening,
+                }),
             };
             match asked {
                 Ok(answer) => {

@@ -12,14 +12,13 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use klamm_protocol::messages::api_versions_response::ApiVersion;
 use klamm_protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslHandshakeRequest,
+    ApiVersionsRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
 };
-use klamm_protocol::{
-    ApiKey, ApiMessage, ApiRequest, Budget, Encoded, ErrorCode, Reader, RequestHead, VersionRange, Writer,
-    decode_response_header,
-};
+use klamm_protocol::{ApiKey, ApiMessage, ApiRequest, Encoded, ErrorCode, RequestHead, VersionRange, Writer};
 use klamm_security::Login;
 use klamm_security::sasl::SaslError;
 use rustls::pki_types::ServerName;
@@ -32,8 +31,10 @@ use crate::NodeAddress;
 use crate::error::{ApiError, ClientError};
 use crate::options::ClientOptions;
 
+mod messages;
 mod tasks;
 
+pub(crate) use messages::{AnyRequest, ResponseFrame};
 use tasks::{Outgoing, Pending};
 
 /// A connection with negotiated versions. Cheap to clone; it is closed when the last clone is dropped.
@@ -58,18 +59,28 @@ struct Shared {
 #[derive(Debug)]
 #[must_use]
 pub struct PendingResponse<A> {
+    frame: PendingFrame,
+    kind: PhantomData<fn() -> A>,
+}
+
+/// A [`PendingResponse`] of any API.
+#[derive(Debug)]
+struct PendingFrame {
     answer: oneshot::Receiver<Result<Bytes, ClientError>>,
     endpoint: NodeAddress,
     api: ApiKey,
     version: i16,
     deadline: Instant,
     timeout: Duration,
-    kind: PhantomData<fn() -> A>,
 }
 
 impl Connection {
     /// Connects to `endpoint` and requests the supported versions.
-    pub async fn open(endpoint: NodeAddress, options: &ClientOptions) -> Result<Self, ClientError> {
+    pub fn open(endpoint: NodeAddress, options: &ClientOptions) -> BoxFuture<'_, Result<Self, ClientError>> {
+        Box::pin(Self::connect(endpoint, options))
+    }
+
+    async fn connect(endpoint: NodeAddress, options: &ClientOptions) -> Result<Self, ClientError> {
         let deadline = Instant::now() + options.connect_timeout;
         let rejected =
             |source: io::Error| ClientError::Connect { endpoint: endpoint.clone(), source: Arc::new(source) };
@@ -143,8 +154,20 @@ impl Connection {
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, ClientError> {
-        let version = self.newest(R::KEY, i16::MAX)?;
-        self.start(request, version, timeout).await?.wait().await
+        self.exchange(request, i16::MAX, timeout).await?.decode()
+    }
+
+    /// Sends a request in the newest common version up to `version_max`, and waits for the response.
+    pub(crate) fn exchange<'a>(
+        &'a self,
+        request: &'a dyn AnyRequest,
+        version_max: i16,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<ResponseFrame, ClientError>> {
+        Box::pin(async move {
+            let version = self.newest(request.key(), version_max)?;
+            self.shared.call(request, version, timeout).await
+        })
     }
 
     /// The newest version of `api` up to `max` that both the client and the broker support.
@@ -161,7 +184,7 @@ impl Connection {
         version: i16,
         timeout: Duration,
     ) -> Result<PendingResponse<R::Response>, ClientError> {
-        self.shared.start(request, version, timeout).await
+        Ok(PendingResponse { frame: self.shared.start(request, version, timeout).await?, kind: PhantomData })
     }
 
     /// Queues a request that has no response, such as Produce with acks=0.
@@ -175,35 +198,44 @@ impl Connection {
 }
 
 impl Shared {
-    fn encode<R: ApiRequest>(&self, request: &R, version: i16) -> Result<(i32, Encoded), ClientError> {
-        // Wraps around after 2^32 requests, which the protocol allows.
+    fn encode(&self, request: &dyn AnyRequest, version: i16) -> Result<(i32, Encoded), ClientError> {
+        let api = request.key();
+        // The id wraps around after 2^32 requests, which the protocol allows.
         let correlation_id = self.next_correlation_id.fetch_add(1, Ordering::Relaxed);
-        let head =
-            RequestHead { key: R::KEY, version, correlation_id, client_id: Some(self.client_id.clone()) };
+        let head = RequestHead { key: api, version, correlation_id, client_id: Some(self.client_id.clone()) };
         let mut writer = Writer::framed();
         let encoded = head
             .encode(&mut writer)
-            .and_then(|()| request.encode_into(version, &mut writer))
+            .and_then(|()| request.write(version, &mut writer))
             .and_then(|()| writer.finish());
         match encoded {
             Ok(frame) => Ok((correlation_id, frame)),
-            Err(source) => Err(ClientError::Encode { api: R::KEY, source }),
+            Err(source) => Err(ClientError::Encode { api, source }),
         }
     }
 
-    async fn start<R: ApiRequest>(
+    async fn call(
         &self,
-        request: &R,
+        request: &dyn AnyRequest,
         version: i16,
         timeout: Duration,
-    ) -> Result<PendingResponse<R::Response>, ClientError> {
+    ) -> Result<ResponseFrame, ClientError> {
+        self.start(request, version, timeout).await?.wait().await
+    }
+
+    async fn start(
+        &self,
+        request: &dyn AnyRequest,
+        version: i16,
+        timeout: Duration,
+    ) -> Result<PendingFrame, ClientError> {
+        let api = request.key();
         let (correlation_id, frame) = self.encode(request, version)?;
         let (done, answer) = oneshot::channel();
         let deadline = Instant::now() + timeout;
-        let pending = Pending { correlation_id, api: R::KEY, deadline, timeout, done };
-        self.queue(Outgoing { frame, pending: Some(pending) }, R::KEY, deadline, timeout).await?;
-        let endpoint = self.endpoint.clone();
-        Ok(PendingResponse { answer, endpoint, api: R::KEY, version, deadline, timeout, kind: PhantomData })
+        let pending = Pending { correlation_id, api, deadline, timeout, done };
+        self.queue(Outgoing { frame, pending: Some(pending) }, api, deadline, timeout).await?;
+        Ok(PendingFrame { answer, endpoint: self.endpoint.clone(), api, version, deadline, timeout })
     }
 
     async fn queue(
@@ -229,7 +261,8 @@ impl Shared {
             ClientError::Api(ApiError { code: ErrorCode::SaslAuthenticationFailed, message })
         };
         let mechanism = login.mechanism.name().to_owned();
-        let offer = self.start(&SaslHandshakeRequest { mechanism }, VERSION, timeout).await?.wait().await?;
+        let offer: SaslHandshakeResponse =
+            self.call(&SaslHandshakeRequest { mechanism }, VERSION, timeout).await?.decode()?;
         let offered = format!("the listener offers {}", offer.mechanisms.join(", "));
         ApiError::check(
             offer.error_code,
@@ -238,7 +271,7 @@ impl Shared {
         let (mut exchange, mut message) = login.begin().map_err(failed)?;
         loop {
             let request = SaslAuthenticateRequest { auth_bytes: message.into() };
-            let answer = self.start(&request, VERSION, timeout).await?.wait().await?;
+            let answer: SaslAuthenticateResponse = self.call(&request, VERSION, timeout).await?.decode()?;
             ApiError::check(answer.error_code, answer.error_message.as_deref())?;
             match exchange.step(&answer.auth_bytes).map_err(failed)? {
                 Some(next) => message = next,
@@ -256,12 +289,12 @@ impl Shared {
             ..ApiVersionsRequest::default()
         };
         let newest = ApiKey::ApiVersions.versions().max();
-        let mut answer = self.start(&request, newest, timeout).await?.negotiated().await?;
+        let mut answer = self.call(&request, newest, timeout).await?.decode_versions()?;
         if answer.error_code == ErrorCode::UnsupportedVersion.code() {
             let served = answer.api_keys.iter().find(|row| row.api_key == ApiKey::ApiVersions.code());
             let version = served.map_or(0, |row| row.max_version.clamp(0, newest));
             let request = if version < 3 { ApiVersionsRequest::default() } else { request };
-            answer = self.start(&request, version, timeout).await?.negotiated().await?;
+            answer = self.call(&request, version, timeout).await?.decode_versions()?;
         }
         ApiError::check(answer.error_code, None)?;
         let known = |row: &ApiVersion| {
@@ -280,39 +313,19 @@ impl<A: ApiMessage> PendingResponse<A> {
     /// # Errors
     /// [`ClientError`]. Error codes in the response are not checked.
     pub async fn wait(self) -> Result<A, ClientError> {
-        let (api, version, endpoint) = (self.api, self.version, self.endpoint.clone());
-        let frame = self.frame().await?;
-        decode(&frame, api, version).map_err(|source| ClientError::Decode { endpoint, api, source })
+        self.frame.wait().await?.decode()
     }
+}
 
-    async fn frame(self) -> Result<Bytes, ClientError> {
-        match timeout_at(self.deadline, self.answer).await {
-            Ok(Ok(result)) => result,
-            Ok(Err(_)) => Err(disconnected(&self.endpoint)),
-            Err(_) => {
-                Err(ClientError::Timeout { endpoint: self.endpoint, api: self.api, timeout: self.timeout })
-            }
+impl PendingFrame {
+    async fn wait(self) -> Result<ResponseFrame, ClientError> {
+        let Self { answer, endpoint, api, version, deadline, timeout } = self;
+        match timeout_at(deadline, answer).await {
+            Ok(Ok(bytes)) => Ok(ResponseFrame { bytes: bytes?, endpoint, api, version }),
+            Ok(Err(_)) => Err(disconnected(&endpoint)),
+            Err(_) => Err(ClientError::Timeout { endpoint, api, timeout }),
         }
     }
-}
-
-impl PendingResponse<ApiVersionsResponse> {
-    /// Waits for the response. It has version 0 if the broker does not support the requested version.
-    async fn negotiated(self) -> Result<ApiVersionsResponse, ClientError> {
-        let (api, version, endpoint) = (self.api, self.version, self.endpoint.clone());
-        let frame = self.frame().await?;
-        // In every version, the response starts with the correlation id and the error code.
-        let code = frame.get(4..6).and_then(|bytes| bytes.first_chunk::<2>()).copied();
-        let rejected = code.map(i16::from_be_bytes) == Some(ErrorCode::UnsupportedVersion.code());
-        let version = if rejected { 0 } else { version };
-        decode(&frame, api, version).map_err(|source| ClientError::Decode { endpoint, api, source })
-    }
-}
-
-fn decode<A: ApiMessage>(frame: &Bytes, api: ApiKey, version: i16) -> Result<A, klamm_protocol::DecodeError> {
-    let mut reader = Reader::shared(frame, Budget::for_response(frame.len()));
-    decode_response_header(api, version, &mut reader)?;
-    A::decode_whole(version, reader)
 }
 
 fn disconnected(endpoint: &NodeAddress) -> ClientError {

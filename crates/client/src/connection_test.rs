@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
-use klamm_protocol::messages::{ListOffsetsRequest, MetadataRequest, MetadataResponse};
-use klamm_protocol::{Request, encode_response_header};
+use klamm_protocol::messages::{ApiVersionsResponse, ListOffsetsRequest, MetadataRequest, MetadataResponse};
+use klamm_protocol::{Budget, Reader, Request, encode_response_header};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 

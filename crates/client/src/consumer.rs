@@ -4,12 +4,11 @@
 //! advances past records that were returned or are not visible.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
-use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use klamm_protocol::messages::FetchResponse;
 use klamm_protocol::messages::fetch_response::PartitionData;
@@ -22,12 +21,10 @@ use crate::cluster::Cluster;
 use crate::error::{ApiError, ClientError};
 use crate::offsets::{Isolation, OffsetSpec};
 
-mod decode;
+pub(crate) mod decode;
 mod fetch;
-mod share;
 
 use fetch::Share;
-pub use share::ShareConsumer;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
@@ -133,8 +130,6 @@ impl Stall {
     }
 }
 
-type Fetching = Pin<Box<dyn Future<Output = Fetched> + Send>>;
-
 struct Fetched {
     broker: BrokerId,
     /// The requested partitions with their offsets and topic ids.
@@ -147,7 +142,7 @@ pub struct Consumer {
     cluster: Cluster,
     options: ConsumerOptions,
     partitions: BTreeMap<TopicPartition, Assigned>,
-    fetching: FuturesUnordered<Fetching>,
+    fetching: FuturesUnordered<BoxFuture<'static, Fetched>>,
     busy: BTreeSet<BrokerId>,
 }
 
@@ -206,7 +201,11 @@ impl Consumer {
     /// # Errors
     /// [`ClientError`] for permanent errors: a corrupt batch, a position out of range with [`Reset::Error`], a
     /// rejected request.
-    pub async fn poll(&mut self, limit: Duration) -> Result<Vec<ConsumedRecord>, ClientError> {
+    pub fn poll(&mut self, limit: Duration) -> BoxFuture<'_, Result<Vec<ConsumedRecord>, ClientError>> {
+        Box::pin(self.next_records(limit))
+    }
+
+    async fn next_records(&mut self, limit: Duration) -> Result<Vec<ConsumedRecord>, ClientError> {
         let deadline = Instant::now() + limit;
         loop {
             self.resolve_starts().await?;

@@ -14,6 +14,9 @@
 //!
 //! Every queue is bounded. [`ClientError::is_retryable`] returns whether a retry makes sense. If the connection was
 //! closed before the response arrived, the request may or may not have been carried out.
+//!
+//! An `async fn` is compiled again in each crate that awaits it, at that crate's level of optimisation. So the few
+//! functions that all operations pass through, and those that work on every record, return a boxed future.
 
 mod admin;
 mod cluster;
@@ -26,6 +29,7 @@ mod options;
 mod partitioner;
 mod producer;
 mod retries;
+mod share_consumer;
 pub mod status;
 mod view;
 pub mod why;
@@ -43,7 +47,7 @@ pub use admin::{FeatureDescription, LifecycleAdmin, PlannerAdmin, WishChange};
 pub use admin::{PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
 pub use cluster::Cluster;
 pub use connection::{Connection, PendingResponse};
-pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, Position, Reset, ShareConsumer, Stall};
+pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, Position, Reset, Stall};
 pub use error::{ApiError, ClientError};
 pub use group_consumer::{GroupConsumer, MemberOptions, Subscription};
 pub use klamm_pb::controller::v1::{BlockedPartition, NodePlan, Plan, PlannedMove};
@@ -62,4 +66,5 @@ pub use offsets::{Isolation, OffsetSpec, PartitionOffset};
 pub use options::ClientOptions;
 pub use partitioner::partition_of_key;
 pub use producer::{Acks, Delivered, Delivery, OwnedRecord, ProduceError, Producer, ProducerOptions};
+pub use share_consumer::ShareConsumer;
 pub use view::{Leader, PartitionView, TopicView};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use klamm_protocol::messages::ListOffsetsRequest;
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
@@ -117,7 +117,11 @@ impl Cluster {
     }
 
     /// Like [`offsets`](Self::offsets) without retries, so that a partition without a leader does not delay the others.
-    pub async fn offsets_once(&self, queries: Vec<Query>, isolation: Isolation) -> Found {
+    pub fn offsets_once(&self, queries: Vec<Query>, isolation: Isolation) -> BoxFuture<'_, Found> {
+        Box::pin(self.ask_leaders(queries, isolation))
+    }
+
+    async fn ask_leaders(&self, queries: Vec<Query>, isolation: Isolation) -> Found {
         let mut found = Found::new();
         let by_leader = self.by_leader(queries, &mut found).await;
         let mut requests = Vec::new();

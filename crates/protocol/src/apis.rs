@@ -24,7 +24,7 @@ pub trait ApiMessage: Sized {
 }
 
 /// A request, which knows its response.
-pub trait ApiRequest: ApiMessage {
+pub trait ApiRequest: ApiMessage + Sync {
     /// What a broker answers.
     type Response: ApiMessage;
 }

@@ -13,10 +13,9 @@ use klamm_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
 use klamm_protocol::messages::{
-    DeleteGroupsRequest, FindCoordinatorRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest,
-    OffsetFetchRequest, OffsetFetchResponse,
+    DeleteGroupsRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
+    OffsetFetchResponse,
 };
-use klamm_protocol::{ApiKey, ApiRequest};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicName, TopicPartition};
 
 use super::Admin;
@@ -55,13 +54,6 @@ pub struct CommittedOffset {
     pub leader_epoch: Option<LeaderEpoch>,
     /// The metadata string that was committed with the offset.
     pub metadata: String,
-}
-
-/// The type of a coordinator's key, with its number in the protocol.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum KeyType {
-    Group = 0,
-    Transaction = 1,
 }
 
 /// The result for each partition.
@@ -146,7 +138,7 @@ impl Admin {
             let asked = async {
                 let answer = self.cluster.broker(broker).await?.call(&ListGroupsRequest::default()).await?;
                 ApiError::check(answer.error_code, None)?;
-                Ok(answer.groups)
+                Ok::<_, ClientError>(answer.groups)
             };
             match asked.await {
                 Ok(groups) => {
@@ -158,7 +150,7 @@ impl Admin {
                     });
                     return Ok(summary.collect());
                 }
-                Err(error) if is_passing(&error) => retries.pause(error).await?,
+                Err(error) if error.is_retryable() => retries.pause(error).await?,
                 Err(error) => return Err(error),
             }
         }
@@ -282,78 +274,6 @@ impl Admin {
         )
         .await
     }
-
-    /// Sends a request to a group's coordinator. `choose` creates it for a given version, which is at most
-    /// `version_max`. Retries temporary errors until the operation times out.
-    async fn ask_coordinator<R: ApiRequest, T>(
-        &self,
-        group: &str,
-        version_max: i16,
-        choose: impl Fn(i16) -> R,
-        decode: impl FnMut(R::Response) -> Result<T, ClientError>,
-    ) -> Result<T, ClientError> {
-        self.ask_coordinator_of((KeyType::Group, group), version_max, choose, decode).await
-    }
-
-    /// Like [`Self::ask_coordinator`], but also for the coordinator of a transactional id.
-    pub(super) async fn ask_coordinator_of<R: ApiRequest, T>(
-        &self,
-        (key_type, key): (KeyType, &str),
-        version_max: i16,
-        choose: impl Fn(i16) -> R,
-        mut decode: impl FnMut(R::Response) -> Result<T, ClientError>,
-    ) -> Result<T, ClientError> {
-        let mut retries = Retries::for_operation(self.cluster.options());
-        loop {
-            let asked = async {
-                let connection = self.cluster.broker(self.coordinator(key_type, key).await?).await?;
-                let version = connection.newest(R::KEY, version_max)?;
-                connection.start(&choose(version), version, self.request_timeout()).await?.wait().await
-            };
-            match asked.await.and_then(&mut decode) {
-                Ok(found) => return Ok(found),
-                Err(error) if is_passing(&error) => retries.pause(error).await?,
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    /// Returns the broker that coordinates a group.
-    pub async fn group_coordinator(&self, group: &str) -> Result<BrokerId, ClientError> {
-        self.coordinator(KeyType::Group, group).await
-    }
-
-    /// Requests the coordinator for a key, once.
-    async fn coordinator(&self, key_type: KeyType, key: &str) -> Result<BrokerId, ClientError> {
-        let connection = self.cluster.any_broker().await?;
-        let is_batched = connection.newest(ApiKey::FindCoordinator, i16::MAX)? >= 4;
-        let (key, key_type) = (key.to_owned(), key_type as i8);
-        let request = if is_batched {
-            FindCoordinatorRequest {
-                coordinator_keys: vec![key],
-                key_type,
-                ..FindCoordinatorRequest::default()
-            }
-        } else {
-            FindCoordinatorRequest { key, key_type, ..FindCoordinatorRequest::default() }
-        };
-        let answer = connection.call(&request).await?;
-        ApiError::check(answer.error_code, answer.error_message.as_deref())?;
-        let node = match answer.coordinators.first() {
-            Some(found) => {
-                ApiError::check(found.error_code, found.error_message.as_deref())?;
-                found.node_id
-            }
-            None => answer.node_id,
-        };
-        Ok(BrokerId(node))
-    }
-}
-
-/// Whether the same request may succeed soon, possibly with another coordinator. This includes lost connections,
-/// since all requests in this module are safe to repeat.
-fn is_passing(error: &ClientError) -> bool {
-    error.is_retryable()
 }
 
 fn partition(topic: &str, number: i32) -> Option<TopicPartition> {

@@ -12,7 +12,7 @@ use klamm_protocol::messages::{
 use klamm_types::{BrokerId, Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 
 use super::Admin;
-use super::groups::KeyType;
+use super::coordinator::KeyType;
 use crate::cluster::Cluster;
 use crate::error::{ApiError, ClientError};
 use crate::retries::Retries;

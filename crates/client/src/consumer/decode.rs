@@ -47,7 +47,7 @@ impl<'a> Aborted<'a> {
 }
 
 /// Appends the records from offset `from` to `records`. Returns the next offset to fetch.
-pub(super) fn records(
+pub(crate) fn records(
     at: &TopicPartition,
     from: Offset,
     partition: &PartitionData,

@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep_until};
 
 use self::acquired::Acquired;
 use self::membership::Membership;
-use super::{ConsumedRecord, ConsumerOptions, Stall};
 use crate::cluster::Cluster;
 use crate::connection::Connection;
+use crate::consumer::{ConsumedRecord, ConsumerOptions, Stall};
 use crate::error::{ApiError, ClientError};
 
 mod acquired;
