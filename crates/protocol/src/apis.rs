@@ -32,7 +32,7 @@ pub trait ApiRequest: ApiMessage + Sync {
 macro_rules! apis {
     ($(
         $(#[$doc:meta])*
-        $name:ident = $key:literal, $request:ident, $response:ident, stable $stable:literal,
+        $name:ident = $key:literal, versions $min:literal to $max:literal, stable $stable:literal,
         flexible $flexible:literal, broker $broker:literal, controller $controller:literal;
     )*) => {
         /// The number of an API on the wire, for every API that Kafka 4.4 serves.
@@ -61,10 +61,10 @@ macro_rules! apis {
                 }
             }
 
-            /// The versions that can be encoded and decoded, an unstable newest one included.
+            /// The versions that Kafka 4.4 has, an unstable newest one included.
             pub const fn versions(self) -> $crate::VersionRange {
                 match self {
-                    $(Self::$name => $request::VERSIONS,)*
+                    $(Self::$name => $crate::VersionRange::new($min, $max),)*
                 }
             }
 
@@ -96,7 +96,12 @@ macro_rules! apis {
                 }
             }
         }
+    };
+}
 
+/// Connects the messages with their APIs. Only the APIs that brokers serve have messages.
+macro_rules! bodies {
+    ($($name:ident: $request:ident, $response:ident;)*) => {
         $crate::apis::any! {
             /// The body of any request.
             Request { $($name: $request,)* }
@@ -132,7 +137,7 @@ macro_rules! any {
                 }
             }
 
-            /// Reads the body from the whole of `reader`.
+            /// Reads the body from the whole of `reader`. An API that only controllers serve has no supported version.
             pub fn decode(
                 key: ApiKey,
                 version: i16,
@@ -140,6 +145,7 @@ macro_rules! any {
             ) -> Result<Self, $crate::DecodeError> {
                 let message = match key {
                     $(ApiKey::$name => Self::$name($message::decode(version, &mut reader)?),)*
+                    _ => return Err($crate::DecodeError::UnsupportedVersion { message: key.name(), version }),
                 };
                 reader.finish()?;
                 Ok(message)
@@ -188,4 +194,4 @@ macro_rules! any {
     };
 }
 
-pub(crate) use {any, apis};
+pub(crate) use {any, apis, bodies};

@@ -1,4 +1,4 @@
-//! The Kafka wire protocol as Kafka 4.4 speaks it: every request and response in every served version.
+//! The Kafka wire protocol as Kafka 4.4 speaks it: every request and response of a broker, in every served version.
 //!
 //! **For:** turning frames into typed requests and typed responses into bytes. **Not for:** sockets, what a
 //! request means, which versions a broker advertises (its handler table knows), and what is inside a record

@@ -89,7 +89,7 @@ fn kafka_reads_and_writes_the_same_bytes() {
             Err(reason) => panic!("{context}: Kafka says {reason}"),
         }
     }
-    assert!(cases.len() > 600 * 6, "only {} cases", cases.len());
+    assert!(cases.len() > 570 * 6, "only {} cases", cases.len());
 }
 
 #[test]

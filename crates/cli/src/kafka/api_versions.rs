@@ -19,22 +19,6 @@ struct Args {
     connect: Connect,
 }
 
-/// APIs that only controllers serve. Kafka's tool does not expect them from a broker.
-const NOT_OF_BROKERS: [ApiKey; 12] = [
-    ApiKey::Vote,
-    ApiKey::BeginQuorumEpoch,
-    ApiKey::EndQuorumEpoch,
-    ApiKey::AlterPartition,
-    ApiKey::Envelope,
-    ApiKey::FetchSnapshot,
-    ApiKey::BrokerRegistration,
-    ApiKey::BrokerHeartbeat,
-    ApiKey::AllocateProducerIds,
-    ApiKey::ControllerRegistration,
-    ApiKey::AssignReplicasToDirs,
-    ApiKey::UpdateRaftVoter,
-];
-
 pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exit, Ended> {
     let args: Args = parse(arguments)?;
     block_on(async {
@@ -54,7 +38,8 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
 }
 
 fn versions(connection: &Connection) -> Vec<String> {
-    let expected = ApiKey::ALL.iter().filter(|key| !NOT_OF_BROKERS.contains(key));
+    // Kafka's tool does not expect from a broker the APIs that only controllers serve.
+    let expected = ApiKey::ALL.iter().filter(|key| key.is_on_broker());
     let line = |key: &ApiKey| {
         let served = connection.served().iter().find(|(served, _)| served == key).map(|(_, range)| *range);
         let name = format!("\t{key}({}): ", key.code());

@@ -32,7 +32,7 @@ impl From<EncodeError> for RecodeError {
 /// The listing of this crate.
 pub(crate) fn layouts() -> Vec<Layout> {
     let layouts = klamm_codegen::layouts(&Path::new(env!("CARGO_MANIFEST_DIR")).join("schema")).unwrap();
-    assert_eq!(layouts.len(), 195, "182 bodies, 2 headers, 11 embedded structures");
+    assert_eq!(layouts.len(), 171, "158 bodies, 2 headers, 11 embedded structures");
     layouts
 }
 

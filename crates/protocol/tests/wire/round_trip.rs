@@ -28,7 +28,7 @@ fn every_message_and_version_survives_a_round_trip() {
         }
         versions.insert((name.to_owned(), version));
     });
-    assert!(versions.len() > 600, "only {} versions of messages", versions.len());
+    assert!(versions.len() > 570, "only {} versions of messages", versions.len());
 }
 
 #[test]

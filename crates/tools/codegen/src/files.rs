@@ -1,6 +1,6 @@
 //! The folders that the generator reads and writes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -81,16 +81,33 @@ fn listing_name(message: &Message) -> String {
     format!("{key:02}_{}.schema", emit::snake_case(api))
 }
 
-/// Reads the listing: every message as Kafka defines it, ordered by name, without the records of coordinators.
+/// Reads the listing: every message that has code, as Kafka defines it, ordered by name, without the records of
+/// coordinators.
 pub fn layouts(schema: &Path) -> Result<Vec<Layout>, SchemaError> {
-    messages(schema)?.iter().map(Layout::of).collect()
+    let all = messages(schema)?.iter().map(Layout::of).collect::<Result<Vec<_>, _>>()?;
+    Ok(with_code(&all).into_iter().cloned().collect())
 }
 
-/// As [`layouts`], with the tagged fields that Klamm adds.
-fn extended_layouts(schema: &Path) -> Result<Vec<Layout>, SchemaError> {
-    with_extensions(schema, messages(schema)?)
+/// Leaves out the requests and responses of the APIs that only KRaft's controllers serve. Klamm's nodes use gRPC
+/// instead, so nothing sends or reads these messages.
+fn with_code(all: &[Layout]) -> Vec<&Layout> {
+    let broker_keys: BTreeSet<_> = all
+        .iter()
+        .filter_map(|layout| match &layout.kind {
+            MessageKind::Request { key, listeners, .. } if listeners.iter().any(|name| name == "broker") => {
+                Some(key)
+            }
+            _ => None,
+        })
+        .collect();
+    let has_code = |layout: &&Layout| match &layout.kind {
+        MessageKind::Request { key, .. } | MessageKind::Response { key } => broker_keys.contains(key),
+        _ => true,
+    };
+    all.iter().filter(has_code).collect()
 }
 
+/// Adds the tagged fields that Klamm defines to the messages.
 fn with_extensions(schema: &Path, mut all: Vec<Message>) -> Result<Vec<Layout>, SchemaError> {
     for extension in messages(&schema.join("extensions"))? {
         for message in all.iter_mut().filter(|message| message.name == extension.name) {
@@ -155,8 +172,9 @@ fn differing(folder: &Path, fresh: &BTreeMap<String, String>) -> Result<Vec<Stri
 }
 
 fn fresh(paths: &Paths) -> Result<BTreeMap<String, String>, SchemaError> {
-    let layouts = extended_layouts(&paths.schema)?;
-    modules(emit::index(&layouts)?, layouts.iter())
+    let all = with_extensions(&paths.schema, messages(&paths.schema)?)?;
+    let generated = with_code(&all);
+    modules(emit::index(&all, &generated)?, generated.into_iter())
 }
 
 fn fresh_records(paths: &Paths) -> Result<BTreeMap<String, String>, SchemaError> {

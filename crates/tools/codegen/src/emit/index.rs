@@ -7,16 +7,17 @@ use crate::error::SchemaError;
 use crate::layout::Layout;
 use crate::schema::{MessageKind, Versions};
 
-/// `mod.rs` of the generated folder, not yet formatted. `layouts` are all messages, ordered by name.
+/// `mod.rs` of the generated folder, not yet formatted. `layouts` are all messages, ordered by name, and
+/// `generated` are those of them that have code.
 ///
 /// # Errors
 /// A request without a response of the same key and versions.
-pub(crate) fn index(layouts: &[Layout]) -> Result<String, SchemaError> {
+pub(crate) fn index(layouts: &[Layout], generated: &[&Layout]) -> Result<String, SchemaError> {
     let mut out = format!(
-        "{MARKER}//! Every message of the protocol: a module per message with its structures, the message itself\n\
+        "{MARKER}//! The messages of the protocol: a module per message with its structures, the message itself\n\
          //! re-exported here.\n\n"
     );
-    modules(layouts, &mut out);
+    modules(generated.iter().copied(), &mut out);
     let mut rows = Vec::new();
     for request in layouts {
         if let MessageKind::Request { key, .. } = request.kind {
@@ -28,11 +29,16 @@ pub(crate) fn index(layouts: &[Layout]) -> Result<String, SchemaError> {
     for (_, row) in rows {
         out.push_str(&row);
     }
+    out.push_str("}\n\ncrate::apis::bodies! {\n");
+    for request in generated.iter().filter(|layout| matches!(layout.kind, MessageKind::Request { .. })) {
+        let name = request.name().trim_end_matches("Request");
+        out.push_str(&format!("{name}: {name}Request, {name}Response;\n"));
+    }
     out.push_str("}\n");
     Ok(out)
 }
 
-/// `Fetch = 1, FetchRequest, FetchResponse, stable 18, flexible 12, broker true, controller true;`
+/// `Fetch = 1, versions 4 to 18, stable 18, flexible 12, broker true, controller true;`
 fn row(layouts: &[Layout], request: &Layout) -> Result<String, SchemaError> {
     let MessageKind::Request { key, listeners, latest_unstable } = &request.kind else {
         return Ok(String::new());
@@ -56,9 +62,7 @@ fn row(layouts: &[Layout], request: &Layout) -> Result<String, SchemaError> {
     let on = |listener: &str| listeners.iter().any(|known| known == listener);
     Ok(format!(
         "/// API {key}, versions {min} to {max}.\n\
-         {name} = {key}, {}, {}, stable {stable}, flexible {flexible}, broker {}, controller {};\n",
-        request.name(),
-        response.name(),
+         {name} = {key}, versions {min} to {max}, stable {stable}, flexible {flexible}, broker {}, controller {};\n",
         on("broker"),
         on("controller"),
     ))
