@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::AbortHandle;
@@ -63,7 +64,8 @@ impl Loader {
     }
 
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
-        self.runtime.spawn(task).abort_handle()
+        // The type of the task is hidden, or the runtime's code would be compiled again for each kind of load.
+        self.runtime.spawn(task.boxed()).abort_handle()
     }
 
     pub(crate) fn pace(&self) -> Pace {
