@@ -1,14 +1,8 @@
-//! The clock, and points in time as people write them.
+//! The clock, and points in time and durations as people write and read them.
 
 use chrono::{DateTime, NaiveDate, NaiveDateTime, SecondsFormat};
+pub(crate) use klamm_cli_records::now;
 use klamm_types::Timestamp;
-
-/// The current time, for timestamps of records and for relative times such as "15m".
-#[expect(clippy::disallowed_methods, reason = "the one place where the command line reads the clock")]
-pub(crate) fn now() -> Timestamp {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    Timestamp(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
-}
 
 /// Reads a point in time: `2026-01-31T12:00:00Z`, a prefix of that (in UTC), `@` and milliseconds since 1970, or
 /// how long ago, as `90s`, `15m`, `2h` and `7d`.
@@ -56,6 +50,19 @@ pub fn shown(timestamp: Option<Timestamp>) -> String {
     time.map_or_else(|| "-".to_owned(), |time| time.to_rfc3339_opts(SecondsFormat::Millis, true))
 }
 
+/// Formats a duration: the largest unit that fits, to one decimal below ten.
+pub(crate) fn duration(millis: u64) -> String {
+    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")];
+    match units.into_iter().find(|(unit, _)| millis >= *unit) {
+        Some((unit, name)) if millis < 10 * unit => {
+            let tenths = millis * 10 / unit;
+            format!("{}.{} {name}", tenths / 10, tenths % 10)
+        }
+        Some((unit, name)) => format!("{} {name}", millis / unit),
+        None => format!("{millis} ms"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -79,5 +86,11 @@ mod tests {
             assert_eq!(read(text, now), None, "{text}");
         }
         assert_eq!(shown(Some(now)), "2023-11-14T22:13:20.000Z");
+    }
+
+    #[test]
+    fn spans_of_time_are_short() {
+        let texts = [0, 999, 1_000, 9_999, 10_000, 90_000, 36_000_000, 200_000_000].map(duration);
+        assert_eq!(texts, ["0 ms", "999 ms", "1.0 s", "9.9 s", "10 s", "1.5 min", "10 h", "2.3 d"]);
     }
 }

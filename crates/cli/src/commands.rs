@@ -4,7 +4,8 @@ use std::io::{self, Write as _};
 
 use clap::Subcommand;
 
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, complain};
+use crate::output::say;
 
 mod acl;
 mod cluster;
@@ -110,17 +111,4 @@ pub fn run(command: AdminCommand) -> Exit {
 /// Returns the exit code of `result`, and prints an error.
 fn conclude(result: Result<Exit, Failure>) -> Exit {
     result.unwrap_or_else(|failure| complain(&failure))
-}
-
-/// Prints an error in one line, and returns its exit code.
-pub(crate) fn complain(failure: &Failure) -> Exit {
-    if !failure.is_broken_pipe() {
-        say(&format!("{}: {}", failure.message().trim_end_matches('.'), failure.hint()));
-    }
-    failure.exit()
-}
-
-/// Prints a line to stderr, and ignores that it may be closed.
-pub(crate) fn say(line: &str) {
-    let _ = writeln!(io::stderr(), "klamm: {line}");
 }

@@ -4,14 +4,17 @@ use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use klamm_cli_records::dump::DumpError;
+use klamm_cli_records::{EncodeError, LineError, SendError};
 use klamm_client::{ApiError, ClientError, ProduceError};
 use klamm_log::inspect::InspectError;
+use klamm_perf::PerfError;
 use klamm_record::BuildError;
 use klamm_registry::client::{DiscoveryError, ImportError, LISTENER_SETTING, RequestError};
 use klamm_security::settings::FileError;
-use klamm_types::TopicPartition;
+use klamm_types::{TopicName, TopicPartition};
 
-use crate::records::line::LineError;
+use crate::output::say;
 
 mod hints;
 
@@ -76,8 +79,8 @@ pub(crate) enum Failure {
         error: ProduceError,
     },
     /// A key or value does not fit its schema.
-    #[error("the {part} of record {number} does not fit its schema: {reason}")]
-    Encode { number: u64, part: &'static str, reason: String },
+    #[error(transparent)]
+    Encode(EncodeError),
     /// The schema registry returned an error, or did not respond.
     #[error(transparent)]
     Registry(#[from] RequestError),
@@ -99,7 +102,7 @@ pub(crate) enum Failure {
     /// The file of the contexts cannot be read or written.
     #[error("cannot use the contexts in {}: {source}", path.display())]
     Contexts { path: PathBuf, source: io::Error },
-    /// A record of a measurement was not delivered.
+    /// The batch of a measurement cannot be built.
     #[error(transparent)]
     Batch(#[from] BuildError),
     /// The arguments contradict each other, or what there is.
@@ -126,13 +129,58 @@ impl From<io::Error> for Failure {
     }
 }
 
-impl From<klamm_log::StorageError> for Failure {
-    fn from(error: klamm_log::StorageError) -> Self {
-        Self::Inspect(error.into())
+impl From<DumpError> for Failure {
+    fn from(error: DumpError) -> Self {
+        match error {
+            DumpError::Inspect(error) => Self::Inspect(error),
+            DumpError::Output(error) => Self::Output(error),
+        }
     }
 }
 
+impl From<PerfError> for Failure {
+    fn from(error: PerfError) -> Self {
+        match error {
+            PerfError::Client(error) => Self::Client(error),
+            PerfError::Batch(error) => Self::Batch(error),
+            PerfError::Usage { message, hint } => Self::Usage { message: message.to_owned(), hint },
+        }
+    }
+}
+
+impl From<SendError> for Failure {
+    fn from(error: SendError) -> Self {
+        match error {
+            SendError::Input(error) => Self::Input(error),
+            SendError::Line { number, error } => Self::Line { number, error },
+            SendError::KafkaLine(message) => Self::Usage {
+                message: format!("org.apache.kafka.common.KafkaException: {message}"),
+                hint: "--reader-property says what a line is",
+            },
+            SendError::Encode(error) => Self::Encode(error),
+            SendError::Topic { topic, error } => Self::of_topic(&topic, error),
+            SendError::Produce { number, error } => Self::Produce { number, error },
+        }
+    }
+}
+
+/// Prints an error in one line, and returns its exit code.
+pub(crate) fn complain(failure: &Failure) -> Exit {
+    if !failure.is_broken_pipe() {
+        say(&format!("{}: {}", failure.message().trim_end_matches('.'), failure.hint()));
+    }
+    failure.exit()
+}
+
 impl Failure {
+    /// A request about this topic has failed.
+    pub(crate) fn of_topic(name: &TopicName, error: ClientError) -> Self {
+        match error {
+            ClientError::Api(error) => Self::Rejected { subject: format!("topic {name}"), error },
+            error => error.into(),
+        }
+    }
+
     /// There is no context of this name.
     pub(crate) fn unknown_context(name: &str) -> Self {
         let message = format!("there is no context {name}");
@@ -167,7 +215,7 @@ impl Failure {
             | Self::Impossible { .. }
             | Self::Line { .. }
             | Self::Produce { .. }
-            | Self::Encode { .. }
+            | Self::Encode(_)
             | Self::Registry(_)
             | Self::Discovery(_)
             | Self::NoRegistry
@@ -216,7 +264,7 @@ impl Failure {
             Self::NoPlace { .. } => "add a broker, or keep fewer replicas (`klamm partition move`)",
             Self::Line { .. } => "--format, --fields and --separator say what a line is",
             Self::Produce { error, .. } => hints::for_produce(error),
-            Self::Encode { .. } => "write one JSON value a line; `klamm schema get` shows the schema",
+            Self::Encode(_) => "write one JSON value a line; `klamm schema get` shows the schema",
             Self::Registry(error) => hints::for_registry(error),
             Self::Discovery(_) | Self::NoRegistry => "--schema-registry names a registry",
             Self::Import(error) => hints::for_import(error),

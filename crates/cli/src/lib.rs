@@ -7,6 +7,9 @@
 //! **Called by:** the program `klamm`. **Calls:** `client`, which uses only the public protocol; `security`, for the files of clients;
 //! `schema` and the HTTP client of `registry`; and `log`, for the files of a stopped node.
 //!
+//! This crate is never optimised, so that it compiles quickly. Work that is done for every record therefore belongs in
+//! `cli-records`, and the loads of `klamm perf` are in `perf`.
+//!
 //! Exit codes: 0 done, 1 rejected or damaged, 2 wrong usage, 3 no broker or registry responds. An error is one line
 //! that ends with what to try next.
 //!

@@ -1,12 +1,13 @@
 //! The output formats of commands.
 
-pub(crate) mod bytes;
 pub(crate) mod columns;
-pub(crate) mod dump;
 pub(crate) mod json;
 pub(crate) mod progress;
 pub(crate) mod rows;
+pub(crate) mod shell;
 pub(crate) mod table;
+
+pub(crate) use klamm_cli_records::say;
 
 /// A form of output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]

@@ -1,8 +1,6 @@
-//! What the commands that produce and consume records share.
+//! What the commands that produce and consume records share. Their work on each record is in `klamm-cli-records`.
 
-pub(crate) mod decoding;
 pub(crate) mod encoding;
-pub(crate) mod line;
 pub(crate) mod new_partitions;
 pub(crate) mod signals;
 pub(crate) mod stalls;

@@ -7,6 +7,7 @@ pub(crate) mod registry;
 use std::env;
 use std::future::Future;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -15,13 +16,12 @@ use std::time::Duration;
 use klamm_client::{
     Admin, ClientError, ClientOptions, ClientSecurity, Cluster, NodeAddress, ParseAddressError,
 };
-use klamm_types::Timestamp;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, sleep};
 
-use crate::commands::say;
 use crate::exit::Failure;
 use crate::output::Format;
+use crate::output::say;
 use crate::session::contexts::Contexts;
 use crate::session::properties::ClientProperties;
 
@@ -212,20 +212,13 @@ pub(crate) async fn wait_for_broker(
     }
 }
 
-/// The current time of this machine.
-#[expect(clippy::disallowed_methods, reason = "the command line is where a person's clock is read")]
-pub(crate) fn wall_clock() -> Timestamp {
-    let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    Timestamp(since_1970.map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX)))
-}
-
 /// Runs an asynchronous command on this thread.
 pub(crate) fn block_on<T, E: From<Failure>>(work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
-    let runtime = Builder::new_current_thread().enable_all().build().map_err(Failure::Runtime)?;
-    runtime.block_on(work)
+    // The type of the future is hidden, or the runtime's code would be compiled again for each command.
+    let work: Pin<Box<dyn Future<Output = Result<T, E>> + '_>> = Box::pin(work);
+    runtime()?.block_on(work)
 }
 
-/// A runtime with `threads` threads, for work that fills them.
-pub(crate) fn runtime(threads: usize) -> Result<Runtime, Failure> {
-    Builder::new_multi_thread().worker_threads(threads).enable_all().build().map_err(Failure::Runtime)
+fn runtime() -> Result<Runtime, Failure> {
+    Builder::new_current_thread().enable_all().build().map_err(Failure::Runtime)
 }

@@ -11,7 +11,7 @@ use klamm_protocol::messages::{MetadataRequest, MetadataResponse};
 use klamm_protocol::{ApiKey, ApiRequest};
 use klamm_types::{BrokerId, LeaderEpoch, TopicName, TopicPartition};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::NodeAddress;
 use crate::connection::{AnyRequest, Connection, ResponseFrame};
@@ -226,6 +226,19 @@ impl Cluster {
             endpoint: self.shared.preferred.lock().clone().unwrap_or_else(unknown_endpoint),
             api: ApiKey::Metadata,
         })
+    }
+
+    /// Like [`topic`](Self::topic), but retries while no broker is reachable, until the operation times out.
+    pub async fn topic_with_retries(&self, name: &str) -> Result<Arc<TopicView>, ClientError> {
+        let deadline = Instant::now() + self.options().operation_timeout;
+        loop {
+            match self.topic(name).await {
+                Err(error) if error.is_unreachable() && Instant::now() < deadline => {
+                    sleep(self.options().retry_backoff_max).await;
+                }
+                result => return result,
+            }
+        }
     }
 
     /// Like [`topic`](Self::topic) for several topics, which share requests. Returns a result for each name.

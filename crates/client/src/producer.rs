@@ -8,7 +8,10 @@
 //! A batch that the broker rejects for its size or for one of its records is split, until only the records at fault fail.
 
 use std::collections::HashMap;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -158,8 +161,13 @@ pub struct Delivery {
 
 impl Delivery {
     /// Waits for the acknowledgement.
-    pub async fn wait(self) -> Result<Delivered, ProduceError> {
-        self.outcome.await.unwrap_or(Err(ProduceError::Closed))
+    pub async fn wait(mut self) -> Result<Delivered, ProduceError> {
+        poll_fn(|context| self.poll(context)).await
+    }
+
+    /// Like [`wait`](Self::wait), for a caller that keeps many deliveries. It must not be called again once it is ready.
+    pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Delivered, ProduceError>> {
+        Pin::new(&mut self.outcome).poll(context).map(|outcome| outcome.unwrap_or(Err(ProduceError::Closed)))
     }
 }
 

@@ -19,8 +19,6 @@ mod share;
 mod streams;
 pub(crate) mod target;
 
-pub(crate) use describe::duration;
-
 /// Show groups, and change or delete their offsets.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {

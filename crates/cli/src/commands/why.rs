@@ -11,8 +11,7 @@ use klamm_client::{Admin, TopicView};
 use klamm_types::{BrokerId, TopicPartition};
 use serde::Serialize;
 
-use crate::clock::{now, shown};
-use crate::commands::group::duration;
+use crate::clock::{duration, now, shown};
 use crate::exit::{Exit, Failure};
 use crate::input::places::PartitionArg;
 use crate::output::columns::printable;
@@ -145,26 +144,4 @@ fn print(finding: &Finding, out: &mut impl Write) -> io::Result<()> {
     }
     writeln!(out, "  command   {}", printable(&finding.command))?;
     writeln!(out, "  manual    {MANUAL_PAGE}#{}", printable(&finding.code))
-}
-
-/// `text` as one word of a shell command, and not an option.
-pub(super) fn quoted(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-:/@".contains(c);
-    let word = if !text.is_empty() && text.chars().all(is_plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    };
-    if text.starts_with('-') { format!("-- {word}") } else { word }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_stays_one_word_in_a_command() {
-        let quoted = ["billing-1", "a b", "it's; $(x)", "--all"].map(quoted);
-        assert_eq!(quoted, ["billing-1", "'a b'", r"'it'\''s; $(x)'", "-- --all"]);
-    }
 }

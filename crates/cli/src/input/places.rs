@@ -5,7 +5,6 @@ use std::str::FromStr;
 
 use klamm_client::{ClientError, Cluster, Isolation, OffsetSpec, PartitionOffset, TopicView};
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
-use tokio::time::{Instant, sleep};
 
 use crate::clock::time;
 use crate::exit::Failure;
@@ -73,19 +72,7 @@ pub(crate) async fn known_topic(
     cluster: &Cluster,
     name: &TopicName,
 ) -> Result<std::sync::Arc<TopicView>, Failure> {
-    let deadline = Instant::now() + cluster.options().operation_timeout;
-    loop {
-        match cluster.topic(name.as_str()).await {
-            Ok(topic) => return Ok(topic),
-            Err(ClientError::Api(error)) => {
-                return Err(Failure::Rejected { subject: format!("topic {name}"), error });
-            }
-            Err(error) if error.is_unreachable() && Instant::now() < deadline => {
-                sleep(cluster.options().retry_backoff_max).await;
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
+    cluster.topic_with_retries(name.as_str()).await.map_err(|error| Failure::of_topic(name, error))
 }
 
 /// The partitions of a topic: all, or those that are named.

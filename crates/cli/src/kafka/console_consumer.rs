@@ -5,6 +5,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use klamm_cli_records::kafka::PrintError;
 use klamm_client::{ConsumedRecord, Position};
 use klamm_types::{Offset, PartitionId, TopicName};
 use tokio::time::Instant;
@@ -17,16 +18,14 @@ use crate::exit::Exit;
 use crate::records::signals::StopSignals;
 use crate::session::block_on;
 
-mod coordinator_records;
 mod formatter;
 mod reader;
 mod settings;
 
-use formatter::{Formatter, PrintError};
 use reader::{Reader, Selection};
 use settings::Settings;
 
-/// How long one look for new records takes.
+/// How long one poll waits for records.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// Read data from Kafka topics and print it to standard output.
@@ -132,8 +131,10 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
     format.extend(args.value_deserializer.clone().map(|class| ("value.deserializer".to_owned(), class)));
     format.extend_from_slice(&args.formatter_property);
     let format = with_file(args.formatter_config.as_deref(), &format)?;
-    let formatter = Formatter::new(args.formatter.as_deref(), &format)?;
+    let formatter = formatter::formatter(args.formatter.as_deref(), &format)?;
     let cluster = args.connect.cluster(properties, "console-consumer")?;
+    let warn_of_record: fn(&PrintError) = |error| warn(&format!("ERROR {error}"));
+    let skip = args.skip_message_on_error.then_some(warn_of_record);
     let mut count = 0;
     block_on(async {
         wait(&cluster, args.idle_max().unwrap_or(Duration::MAX)).await?;
@@ -141,15 +142,10 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
         let mut stop = StopSignals::new()?;
         let print = |records: &[ConsumedRecord]| {
             count += records.len();
-            for record in records {
-                match formatter.print(stdout, record) {
-                    Ok(()) => {}
-                    Err(PrintError::Output(error)) => return Err(error.into()),
-                    Err(error) if args.skip_message_on_error => warn(&format!("ERROR {error}")),
-                    Err(error) => return Err(Ended::err(error.to_string())),
-                }
-            }
-            Ok(stdout.flush()?)
+            formatter.print_all(stdout, records, skip).map_err(|error| match error {
+                PrintError::Output(error) => Ended::from(error),
+                error => Ended::err(error.to_string()),
+            })
         };
         let ended = tokio::select! {
             ended = read(&args, &mut reader, print) => ended,
@@ -191,7 +187,7 @@ async fn read(
         };
         polled.truncate(left);
         print(&polled)?;
-        polled.iter().for_each(|record| reader.printed(record));
+        reader.printed(&polled);
         left -= polled.len();
         if !polled.is_empty() {
             last = Instant::now();

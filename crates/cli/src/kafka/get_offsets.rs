@@ -141,7 +141,7 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
                 }
                 Err(error) => {
                     let (topic, partition) = (&at.topic, at.partition);
-                    crate::commands::say(&format!(
+                    crate::output::say(&format!(
                         "Skip getting offsets for topic-partition {topic}:{partition} due to error: {}",
                         exception(&error)
                     ));

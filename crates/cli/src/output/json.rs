@@ -6,16 +6,6 @@ use std::path::Path;
 use klamm_log::inspect::{Finding, VerifyReport};
 use serde::Serialize;
 
-use super::dump::Row;
-
-/// A row and its file.
-#[derive(Serialize)]
-struct FileRow<'a> {
-    file: String,
-    #[serde(flatten)]
-    row: &'a Row<'a>,
-}
-
 #[derive(Serialize)]
 struct Report<'a> {
     dir: String,
@@ -55,11 +45,6 @@ impl<'a> FindingRow<'a> {
             meaning: finding.problem.meaning(),
         }
     }
-}
-
-/// Prints a row of a dump.
-pub(crate) fn row(out: &mut impl Write, file: &Path, row: &Row<'_>) -> io::Result<()> {
-    line(out, &FileRow { file: file.display().to_string(), row })
 }
 
 /// Prints what a check found.

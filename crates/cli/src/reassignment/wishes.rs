@@ -7,11 +7,11 @@ use klamm_client::{BlockedPartition, Plan, PlannedMove, PlannerAdmin, WishChange
 use serde::Serialize;
 use tokio::time::sleep;
 
-use crate::commands::group::duration;
-use crate::commands::say;
+use crate::clock::duration;
 use crate::exit::Failure;
 use crate::output::columns::{ids, size};
 use crate::output::progress::Progress;
+use crate::output::say;
 use crate::output::{Format, rows};
 
 /// The most moves that a command lists.

@@ -1,13 +1,13 @@
-//! Encodes the keys and values that `topic produce` sends by their schemas.
+//! Loads the schemas by which `topic produce` encodes keys and values.
 
-use bytes::Bytes;
-use klamm_client::{Cluster, OwnedRecord};
+use klamm_cli_records::RecordEncoder;
+use klamm_client::Cluster;
 use klamm_registry::client::{Encoder, subject_of};
 use klamm_schema::RecordPart;
 use klamm_types::TopicName;
 
-use crate::commands::say;
 use crate::exit::Failure;
+use crate::output::say;
 use crate::session::registry::RegistryArgs;
 
 /// The schemas of the records.
@@ -27,13 +27,6 @@ pub(crate) struct EncodingArgs {
     key_schema: Option<Option<String>>,
     #[command(flatten)]
     registry: RegistryArgs,
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct RecordEncoder {
-    key: Option<Encoder>,
-    value: Option<Encoder>,
-    message: Option<String>,
 }
 
 impl EncodingArgs {
@@ -69,26 +62,5 @@ impl EncodingArgs {
             }
         }
         Ok(encoder)
-    }
-}
-
-impl RecordEncoder {
-    pub(crate) fn encodes_values(&self) -> bool {
-        self.value.is_some()
-    }
-
-    /// Encodes record `number`. A missing key and a tombstone stay as they are.
-    pub(crate) fn encode(&self, number: u64, record: &mut OwnedRecord) -> Result<(), Failure> {
-        let parts = [
-            ("key", &self.key, None, &mut record.key),
-            ("value", &self.value, self.message.as_deref(), &mut record.value),
-        ];
-        for (part, encoder, message, bytes) in parts {
-            let (Some(encoder), Some(bytes)) = (encoder, bytes) else { continue };
-            let failure = |reason: String| Failure::Encode { number, part, reason };
-            let json = std::str::from_utf8(bytes).map_err(|_| failure("it is not UTF-8".to_owned()))?;
-            *bytes = Bytes::from(encoder.encode(json, message).map_err(|error| failure(error.to_string()))?);
-        }
-        Ok(())
     }
 }

@@ -4,9 +4,9 @@ use std::io::Write;
 
 use klamm_client::{PlannerAdmin, WishChange};
 
-use crate::commands::say;
 use crate::exit::{Exit, Failure};
 use crate::output::Format;
+use crate::output::say;
 use crate::reassignment::wishes::{WishArgs, follow, preview, print_moves, until_fulfilled};
 use crate::session::{ConnectArgs, FormatArgs};
 

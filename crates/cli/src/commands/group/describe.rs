@@ -8,10 +8,11 @@ use klamm_types::{Timestamp, TopicPartition};
 use serde::Serialize;
 
 use super::{complain, share, streams};
+use crate::clock::{duration, now};
 use crate::exit::{Exit, Failure};
 use crate::output::columns::{Columns, or_hyphen, printable};
 use crate::output::{Format, json};
-use crate::session::{ConnectArgs, FormatArgs, wall_clock};
+use crate::session::{ConnectArgs, FormatArgs};
 
 /// The groups to describe.
 #[derive(Debug, clap::Args)]
@@ -153,7 +154,7 @@ fn print_partitions(
     format: Format,
     stdout: &mut impl Write,
 ) -> Result<(), Failure> {
-    let now = wall_clock();
+    let now = now();
     let owners: BTreeMap<&TopicPartition, &GroupMember> = group
         .members
         .iter()
@@ -224,28 +225,4 @@ fn print_members(group: &GroupDescription, format: Format, stdout: &mut impl Wri
         ]);
     }
     Ok(columns.print(stdout)?)
-}
-
-/// Formats a duration: the largest unit that fits, to one decimal below ten.
-pub(crate) fn duration(millis: u64) -> String {
-    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")];
-    match units.into_iter().find(|(unit, _)| millis >= *unit) {
-        Some((unit, name)) if millis < 10 * unit => {
-            let tenths = millis * 10 / unit;
-            format!("{}.{} {name}", tenths / 10, tenths % 10)
-        }
-        Some((unit, name)) => format!("{} {name}", millis / unit),
-        None => format!("{millis} ms"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn spans_of_time_are_short() {
-        let texts = [0, 999, 1_000, 9_999, 10_000, 90_000, 36_000_000, 200_000_000].map(duration);
-        assert_eq!(texts, ["0 ms", "999 ms", "1.0 s", "9.9 s", "10 s", "1.5 min", "10 h", "2.3 d"]);
-    }
 }

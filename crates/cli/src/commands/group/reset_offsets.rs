@@ -10,11 +10,12 @@ use serde::Serialize;
 
 use super::target::{self, TargetArgs};
 use super::{TopicSelection, complain, say};
+use crate::clock::now;
 use crate::exit::{Exit, Failure};
 use crate::input::places::partitions_of;
 use crate::output::columns::Columns;
 use crate::output::{Format, json};
-use crate::session::{ConnectArgs, FormatArgs, wall_clock};
+use crate::session::{ConnectArgs, FormatArgs};
 
 /// The new offsets.
 #[derive(Debug, clap::Args)]
@@ -65,7 +66,7 @@ pub(super) async fn run(args: &ResetArgs, stdout: &mut impl Write) -> Result<Exi
     let kind = check_group(args, &admin).await?;
     let committed = CommittedOffset::of_group(&admin, &args.group, kind).await?;
     let partitions = partitions(args, &admin, &committed).await?;
-    let targets = target::offsets(&args.target, &admin, &partitions, &committed, wall_clock()).await?;
+    let targets = target::offsets(&args.target, &admin, &partitions, &committed, now()).await?;
     let mut exit = Exit::Done;
     let mut rejected = Vec::new();
     if args.execute {

@@ -5,11 +5,10 @@ use std::io::Write;
 use klamm_client::{Admin, ClientError, DeadLetterTopic, GroupDescription, ShareGroup};
 use serde::Serialize;
 
-use super::duration;
+use crate::clock::{duration, now};
 use crate::exit::Failure;
 use crate::output::columns::or_hyphen;
 use crate::output::{Format, rows};
-use crate::session::wall_clock;
 
 /// A partition, in JSON. What is unknown is `null`.
 #[derive(Serialize)]
@@ -62,7 +61,7 @@ pub(super) async fn print_partitions(
     let lags = admin.group_lag(group).await?;
     let partitions: Vec<_> = lags.iter().map(|lag| lag.partition.clone()).collect();
     let records = ShareGroup::new(admin, &group.group).records(&partitions).await;
-    let now = wall_clock();
+    let now = now();
     let found = lags.iter().map(|lag| {
         let at = &lag.partition;
         let records = records.get(at).copied().unwrap_or_default();

@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{find, node_id, wish_key};
 use crate::commands::cluster::balance::balance;
-use crate::commands::say;
 use crate::exit::{Exit, Failure};
+use crate::output::say;
 use crate::reassignment::wishes::{TICK, WishArgs, no_planner};
 use crate::session::{ConnectArgs, FormatArgs};
 

@@ -7,10 +7,10 @@ use klamm_types::BrokerId;
 
 use super::add::{add_voter, until_active};
 use super::{find, node_id, unknown, wish_key};
-use crate::commands::say;
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
 use crate::output::columns::ids;
+use crate::output::say;
 use crate::reassignment::wishes::{WishArgs, check_possible, follow, preview, print_moves};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 

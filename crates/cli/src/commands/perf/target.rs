@@ -1,10 +1,11 @@
 //! The topic that is measured.
 
-use klamm_client::{Admin, ClientError, Cluster, NewTopic};
+use klamm_client::{Admin, Cluster, NewTopic};
 use klamm_protocol::ErrorCode;
-use klamm_types::{PartitionId, TopicName, TopicPartition};
+use klamm_types::{PartitionId, TopicPartition};
 
 use crate::exit::Failure;
+use crate::input::places::TopicArg;
 use crate::session::ConnectArgs;
 
 /// The topic, and the connection to its brokers.
@@ -24,18 +25,6 @@ pub(super) struct TargetArgs {
     threads: u16,
     #[command(flatten)]
     connect: ConnectArgs,
-}
-
-/// A topic name that is legal.
-#[derive(Clone, Debug)]
-struct TopicArg(TopicName);
-
-impl std::str::FromStr for TopicArg {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        TopicName::new(text).map(Self).map_err(|error| error.to_string())
-    }
 }
 
 impl TargetArgs {
@@ -63,10 +52,7 @@ impl TargetArgs {
                 }
             }
         } else {
-            cluster.topic(name.as_str()).await.map_err(|error| match error {
-                ClientError::Api(error) => Failure::Rejected { subject: format!("topic {name}"), error },
-                error => error.into(),
-            })?;
+            cluster.topic(name.as_str()).await.map_err(|error| Failure::of_topic(name, error))?;
         }
         let view = admin.wait_for_leaders(name.as_str()).await?;
         let partitions = view.partitions.iter().map(|partition| partition.partition);

@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::SharedArgs;
 use super::file::FileArgs;
-use crate::commands::say;
 use crate::exit::{Exit, Failure};
+use crate::output::say;
 use crate::output::{Format, json};
 
 /// The schema to check.

@@ -6,9 +6,9 @@ use klamm_registry::client::Setting;
 use serde::Serialize;
 
 use super::SharedArgs;
-use crate::commands::say;
 use crate::exit::{Exit, Failure};
 use crate::output::rows;
+use crate::output::say;
 
 /// The value that removes a setting.
 const DEFAULT: &str = "DEFAULT";

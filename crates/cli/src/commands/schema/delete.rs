@@ -6,10 +6,10 @@ use klamm_registry::client::{RegistryClient, RequestError};
 use serde::Serialize;
 
 use super::SharedArgs;
-use crate::commands::say;
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
 use crate::output::columns::ids;
+use crate::output::say;
 use crate::output::{Format, json};
 
 /// What to delete.

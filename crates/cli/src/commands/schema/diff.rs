@@ -10,8 +10,8 @@ use similar::TextDiff;
 use super::SharedArgs;
 use super::file::FileArgs;
 use super::get::{readable, reference_text};
-use crate::commands::say;
 use crate::exit::{Exit, Failure};
+use crate::output::say;
 use crate::output::{Format, json};
 
 /// The two schemas to compare. White space does not count.

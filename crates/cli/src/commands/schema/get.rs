@@ -7,8 +7,8 @@ use klamm_schema::SchemaId;
 use serde::Serialize;
 
 use super::SharedArgs;
-use crate::commands::say;
 use crate::exit::{Exit, Failure};
+use crate::output::say;
 use crate::output::{Format, json};
 
 /// The schema to print.

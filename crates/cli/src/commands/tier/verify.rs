@@ -7,11 +7,11 @@ use klamm_types::TopicPartition;
 use serde::Serialize;
 
 use super::{Selection, offsets};
-use crate::commands::say;
 use crate::exit::{Exit, Failure};
 use crate::output::columns::{printable, size};
 use crate::output::progress::Progress;
 use crate::output::rows;
+use crate::output::say;
 use crate::session::FormatArgs;
 
 /// The partitions to check.

@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
-use klamm_client::{
-    Cluster, ConsumedRecord, Consumer, ConsumerOptions, Isolation, OffsetSpec, Position, Reset, Stall,
-};
-use klamm_schema::RecordPart;
+use klamm_cli_records::{LineArgs, LinePrinter, RecordDecoder, retain_before};
+use klamm_client::{Cluster, Consumer, ConsumerOptions, Isolation, OffsetSpec, Position, Reset, Stall};
 use klamm_types::{Offset, TopicPartition};
 use tokio::time::Instant;
 
@@ -15,8 +13,6 @@ use super::say;
 use crate::exit::{Exit, Failure};
 use crate::input::places::{Place, TopicArg, partitions_of, place, resolve};
 use crate::output::Format;
-use crate::records::decoding::{DecodedRecord, RecordDecoder};
-use crate::records::line::LineArgs;
 use crate::records::new_partitions::NewPartitions;
 use crate::records::stalls::StallWarnings;
 use crate::session::registry::RegistryArgs;
@@ -24,7 +20,7 @@ use crate::session::{ConnectArgs, FormatArgs};
 
 mod share;
 
-/// How long one look for new records takes.
+/// How long one poll waits for records.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The records to read, and how to print them.
@@ -77,19 +73,10 @@ pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<E
     for topic in &args.topics {
         partitions.extend(partitions_of(&cluster, &topic.0, &args.partition).await?);
     }
-    let mut decoder = RecordDecoder::new(cluster.clone(), registry);
-    let decodes_keys = !args.raw && line.shows_decoded(RecordPart::Key);
-    let decodes_values = !args.raw && line.shows_decoded(RecordPart::Value);
-    let print = async |records: &[ConsumedRecord]| {
-        for record in records {
-            let key = if decodes_keys { decoder.decode(record, RecordPart::Key).await } else { None };
-            let value = if decodes_values { decoder.decode(record, RecordPart::Value).await } else { None };
-            line.write(stdout, record, &DecodedRecord { key, value })?;
-        }
-        stdout.flush()
-    };
+    let decoder = (!args.raw).then(|| RecordDecoder::new(cluster.clone(), registry));
+    let mut printer = LinePrinter::new(stdout, line, decoder);
     if let Some(group) = &args.share {
-        return share::run(args, group, &cluster, &partitions, print).await;
+        return share::run(args, group, &cluster, &partitions, &mut printer).await;
     }
     let reading = Reading {
         from: args.from.unwrap_or(if args.follow { Place::End } else { Place::Beginning }),
@@ -104,7 +91,7 @@ pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<E
             NewPartitions::new(&cluster, Some(topics), &partitions)
         }),
     };
-    reading.run(&cluster, print).await?;
+    reading.run(&cluster, &mut printer).await?;
     Ok(Exit::Done)
 }
 
@@ -124,12 +111,8 @@ struct Reading {
 }
 
 impl Reading {
-    /// Passes on records until all existing ones were read, or the requested number.
-    async fn run(
-        mut self,
-        cluster: &Cluster,
-        mut print: impl AsyncFnMut(&[ConsumedRecord]) -> std::io::Result<()>,
-    ) -> Result<(), Failure> {
+    /// Prints records until all existing ones were read, or the requested number.
+    async fn run(mut self, cluster: &Cluster, printer: &mut LinePrinter<'_>) -> Result<(), Failure> {
         // Continue if retention deletes the records before they are read.
         let reset = if self.follow { Reset::Earliest } else { Reset::Error };
         let options = ConsumerOptions { isolation: self.isolation, reset, ..ConsumerOptions::default() };
@@ -146,12 +129,12 @@ impl Reading {
                 added.assign(&mut consumer, |_| true).await;
             }
             let mut records = consumer.poll(PATIENCE).await?;
-            records.retain(|record| {
-                self.follow || self.ends.get(&record.partition).is_some_and(|end| record.offset < *end)
-            });
+            if !self.follow {
+                retain_before(&mut records, &self.ends);
+            }
             records.truncate(usize::try_from(left).unwrap_or(usize::MAX));
             left -= records.len() as u64;
-            print(&records).await?;
+            printer.print(records).await?;
             self.ends.retain(|at, end| {
                 let is_open = consumer.position(at).is_none_or(|next| next < *end);
                 if !is_open {

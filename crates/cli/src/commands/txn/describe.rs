@@ -7,10 +7,10 @@ use klamm_types::Timestamp;
 use serde::Serialize;
 
 use super::complain;
-use crate::commands::group::duration;
+use crate::clock::{duration, now};
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, json};
-use crate::session::{ConnectArgs, FormatArgs, wall_clock};
+use crate::session::{ConnectArgs, FormatArgs};
 
 /// Which transactional ids to describe.
 #[derive(Debug, clap::Args)]
@@ -65,7 +65,7 @@ fn print(found: &TransactionDescription, format: Format, stdout: &mut impl Write
         producer_id: found.producer.0,
         producer_epoch: found.producer.1,
         timeout_ms: found.timeout_ms,
-        open_ms: open_ms(found, wall_clock()),
+        open_ms: open_ms(found, now()),
         partitions: found.partitions.iter().map(ToString::to_string).collect(),
     };
     if format == Format::Json {

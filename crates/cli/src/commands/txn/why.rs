@@ -10,11 +10,11 @@ use klamm_client::{Admin, ClientError, Isolation, OffsetSpec, PartitionProducer,
 use klamm_types::{Offset, Timestamp, TopicPartition};
 use serde::Serialize;
 
-use crate::clock::{now, shown};
+use crate::clock::{duration, now, shown};
 use crate::commands::config::resource::rejected;
-use crate::commands::group::duration;
 use crate::exit::{Exit, Failure};
 use crate::input::places::{PartitionArg, partitions_of};
+use crate::output::shell::quoted;
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs};
 
@@ -178,9 +178,7 @@ pub(in crate::commands) async fn holding_transaction(
     let (code, command) = match (open.status, &open.transactional_id) {
         (Status::Hanging, _) => ("transaction-hanging", format!("klamm txn abort --hanging {at}")),
         _ if now().millis_since(since) < HOLDING_MS => return Ok(None),
-        (Status::Ongoing, Some(id)) => {
-            ("transaction-open", format!("klamm txn abort {}", crate::commands::why::quoted(id)))
-        }
+        (Status::Ongoing, Some(id)) => ("transaction-open", format!("klamm txn abort {}", quoted(id))),
         _ => ("transaction-open", format!("klamm txn why {at}")),
     };
     let what = format!(

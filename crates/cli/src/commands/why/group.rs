@@ -11,11 +11,11 @@ use klamm_protocol::ErrorCode;
 use klamm_types::Timestamp;
 use tokio::time::{sleep, timeout};
 
-use super::{concerning, partition, quoted};
-use crate::clock::now;
+use super::{concerning, partition};
+use crate::clock::{duration, now};
 use crate::commands::config::resource::rejected;
-use crate::commands::group::duration;
 use crate::exit::Failure;
+use crate::output::shell::quoted;
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// How long the coordinator and the leaders may take.

@@ -134,10 +134,12 @@ impl Reader {
         Ok(records)
     }
 
-    /// A record was printed.
-    pub(super) fn printed(&mut self, record: &ConsumedRecord) {
+    /// Lets a group commit the offsets of these records.
+    pub(super) fn printed(&mut self, records: &[ConsumedRecord]) {
         if let Source::Group(member, _) = &mut self.source {
-            member.processed(record);
+            for record in records {
+                member.processed(record);
+            }
         }
     }
 

@@ -9,11 +9,11 @@ use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 
 use super::{Args, Stop};
+use crate::clock::now;
 use crate::commands::group::{TopicSelection, target};
 use crate::input::text_file;
 use crate::kafka::{Ended, warn};
 use crate::output::columns::Columns;
-use crate::session::wall_clock;
 
 pub(super) async fn run(args: &Args, admin: &Admin, stdout: &mut impl Write) -> Result<(), Stop> {
     if !args.reset.execute && !args.reset.dry_run {
@@ -81,7 +81,7 @@ async fn new_offsets(
     for selection in selections(&args.topic)? {
         partitions.extend(selection.partitions_in(admin).await?);
     }
-    Ok(target::offsets(to, admin, &partitions, &committed, wall_clock()).await?)
+    Ok(target::offsets(to, admin, &partitions, &committed, now()).await?)
 }
 
 pub(super) fn selections(topics: &[String]) -> Result<Vec<TopicSelection>, Stop> {

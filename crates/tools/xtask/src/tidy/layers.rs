@@ -41,6 +41,8 @@ const KAFKA_API: &str = "klamm-kafka-api";
 const REGISTRY: &str = "klamm-registry";
 const NODE: &str = "klamm-node";
 const CLI: &str = "klamm-cli";
+const CLI_RECORDS: &str = "klamm-cli-records";
+const PERF: &str = "klamm-perf";
 const CONSOLE: &str = "klamm-console";
 const TESTS: &str = "klamm-tests";
 const BENCH: &str = "klamm-bench";
@@ -49,7 +51,7 @@ const CODEGEN: &str = "klamm-codegen";
 const XTASK: &str = "xtask";
 
 /// All crates of the workspace.
-const TABLE: [Row; 31] = [
+const TABLE: [Row; 33] = [
     row(TYPES, 0, &[]),
     row(RECORD, 0, &[TYPES]),
     row(PB, 0, &[]),
@@ -74,6 +76,8 @@ const TABLE: [Row; 31] = [
     row(CONTROLLER, 5, &[TYPES, RECORD, METADATA, CONTROL, LOG, RPC, PB]),
     row(BROKER, 5, &[OS, TYPES, RECORD, CONFIG, METADATA, REPLICA, LOG, SECURITY, TIER, RPC, PB]),
     row(REGISTRY, 5, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT]),
+    row(PERF, 5, &[TYPES, RECORD, PROTOCOL, CLIENT]),
+    row(CLI_RECORDS, 6, &[TYPES, RECORD, SCHEMA, PROTOCOL, LOG, CLIENT, REGISTRY]),
     row(
         BROKER_COORDINATORS,
         6,
@@ -125,7 +129,11 @@ const TABLE: [Row; 31] = [
         ],
     ),
     // `log dump` and `log verify` read the files of a stopped node, which no public API can show.
-    row(CLI, 8, &[OS, CONFIG, TYPES, RECORD, PROTOCOL, SECURITY, CLIENT, LOG, SCHEMA, REGISTRY]),
+    row(
+        CLI,
+        8,
+        &[OS, CONFIG, TYPES, RECORD, PROTOCOL, SECURITY, CLIENT, LOG, SCHEMA, REGISTRY, CLI_RECORDS, PERF],
+    ),
     row(CONSOLE, 8, &[TYPES, SCHEMA, PROTOCOL, CLIENT, REGISTRY]),
     row(TESTS, 8, &[TYPES, RECORD, PROTOCOL, CLIENT, TIER]),
     // A tool that measures the program from outside; nothing uses it.

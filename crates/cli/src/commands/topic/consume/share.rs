@@ -1,10 +1,10 @@
 //! `klamm topic consume --share`.
 
 use std::cell::Cell;
-use std::io;
 use std::time::Duration;
 
-use klamm_client::{Admin, ApiError, ClientError, Cluster, ConsumedRecord, ShareConsumer, ShareGroup};
+use klamm_cli_records::LinePrinter;
+use klamm_client::{Admin, ApiError, ClientError, Cluster, ShareConsumer, ShareGroup};
 use klamm_protocol::ErrorCode;
 use klamm_types::TopicPartition;
 use tokio::time::Instant;
@@ -37,7 +37,7 @@ pub(super) async fn run(
     group: &str,
     cluster: &Cluster,
     partitions: &[TopicPartition],
-    print: impl AsyncFnMut(&[ConsumedRecord]) -> io::Result<()>,
+    printer: &mut LinePrinter<'_>,
 ) -> Result<Exit, Failure> {
     let topics = args.topics.iter().map(|topic| topic.0.clone()).collect();
     let mut reading = Reading {
@@ -58,7 +58,7 @@ pub(super) async fn run(
         signals.insisted().await;
     };
     let work = async {
-        let ended = reading.run(&is_stopping, print).await;
+        let ended = reading.run(&is_stopping, printer).await;
         if let Err(error) = reading.consumer.close().await {
             say(&format!("the group keeps this member until its session times out: {error}"));
         }
@@ -77,7 +77,7 @@ impl Reading<'_> {
     async fn run(
         &mut self,
         is_stopping: &Cell<bool>,
-        mut print: impl AsyncFnMut(&[ConsumedRecord]) -> io::Result<()>,
+        printer: &mut LinePrinter<'_>,
     ) -> Result<Exit, Failure> {
         let mut exit = Exit::Done;
         let mut warnings = StallWarnings::default();
@@ -97,9 +97,10 @@ impl Reading<'_> {
                 continue;
             }
             records.truncate(usize::try_from(left).unwrap_or(usize::MAX));
-            left -= records.len() as u64;
-            print(&records).await?;
-            if let Err(error) = self.consumer.accept(records.len()).await {
+            let count = records.len();
+            left -= count as u64;
+            printer.print(records).await?;
+            if let Err(error) = self.consumer.accept(count).await {
                 say(&format!("the last records were printed, but may be delivered again: {error}"));
                 exit = Exit::Failed;
             }

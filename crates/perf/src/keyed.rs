@@ -1,21 +1,19 @@
-//! `klamm perf keyed`.
+//! `klamm perf keyed`: many producers send small batches at a fixed rate, partitioned by key.
 
-use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use klamm_client::partition_of_key;
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_types::{Timestamp, TopicPartition};
 use tokio::task::JoinSet;
 
-use super::pace::Pace;
-use super::produce::{Chance, Encoded, Sender, acks, join};
-use super::report::Meter;
-use super::target::TargetArgs;
-use crate::clock::now;
-use crate::exit::{Exit, Failure};
-use crate::session::{FormatArgs, runtime};
+use crate::batch::{Chance, Encoded};
+use crate::load::{Load, PerfError, Target, join};
+use crate::pace::Pace;
+use crate::report::{Meter, RunRow};
+use crate::sender::{Sender, acks};
 
 /// How many batches are made for each partition, to be sent again and again.
 const BATCHES_EACH: usize = 4;
@@ -24,9 +22,7 @@ const KEYS: u64 = 1 << 40;
 
 /// The records to send, and the rate.
 #[derive(Debug, clap::Args)]
-pub struct KeyedArgs {
-    #[command(flatten)]
-    target: TargetArgs,
+pub struct KeyedLoad {
     /// The number of producers; each has its own connections.
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     producers: u16,
@@ -48,8 +44,6 @@ pub struct KeyedArgs {
     /// How many seconds to send.
     #[arg(long, default_value_t = 10, value_name = "SECONDS")]
     duration: u64,
-    #[command(flatten)]
-    format: FormatArgs,
 }
 
 /// Batches for all partitions.
@@ -59,7 +53,7 @@ struct Batches {
 
 impl Batches {
     /// Draws random keys until every partition has its batches, with only matching keys in each.
-    fn draw(args: &KeyedArgs, partitions: &[TopicPartition], now: Timestamp) -> Result<Self, Failure> {
+    fn draw(args: &KeyedLoad, partitions: &[TopicPartition], now: Timestamp) -> Result<Self, PerfError> {
         let mut chance = Chance::default();
         let all = partitions.iter().map(|at| (at.clone(), Vec::new())).collect();
         let mut batches = Self { all };
@@ -88,14 +82,14 @@ impl Batches {
         Ok(batches)
     }
 
-    /// The mean number of records in one.
+    /// The mean number of records in a batch.
     fn records_mean(&self) -> f64 {
         let records: u64 = self.all.iter().flat_map(|(_, batches)| batches).map(|batch| batch.records).sum();
         let count: usize = self.all.iter().map(|(_, batches)| batches.len()).sum();
         records as f64 / count.max(1) as f64
     }
 
-    /// Any one of them: the same for the same index.
+    /// Returns some batch, always the same one for the same index.
     fn pick(&self, index: u64) -> Option<(&TopicPartition, &Encoded)> {
         // Multiplication by the golden ratio scatters successive numbers.
         let drawn = (index.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20) as usize;
@@ -105,61 +99,69 @@ impl Batches {
     }
 }
 
-fn batch_len(args: &KeyedArgs, chance: &mut Chance) -> i32 {
+fn batch_len(args: &KeyedLoad, chance: &mut Chance) -> i32 {
     chance.draw(u64::from(args.batch_records_max)) as i32 + 1
 }
 
-fn value_size(args: &KeyedArgs, chance: &mut Chance) -> usize {
+fn value_size(args: &KeyedLoad, chance: &mut Chance) -> usize {
     let (least, max) = (u64::from(args.record_size_max) / 8, u64::from(args.record_size_max));
     (least + chance.draw(max - least + 1)) as usize
 }
 
-pub(super) fn run(args: &KeyedArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    if !(0.001..=1e9).contains(&args.rate) {
-        return Err(Failure::Usage {
-            message: "--rate must be from 0.001 to 1000000000".to_owned(),
-            hint: "say how many records per second all producers send together",
-        });
-    }
-    let runtime = runtime(args.target.threads())?;
-    let row = runtime.block_on(async {
-        let (cluster, partitions) = args.target.open(usize::from(args.in_flight)).await?;
-        let mut producers = Vec::new();
-        for _ in 0..args.producers {
-            let producer = cluster.apart();
-            for at in &partitions {
-                // All brokers are dialled before the clock runs.
-                producer.leader(at).await?;
-            }
-            producers.push(producer);
-        }
-        let batches = Arc::new(Batches::draw(args, &partitions, now())?);
-        let meter = Arc::new(Meter::new());
-        let per_second = args.rate / batches.records_mean();
-        let pace = Pace::open(None, Duration::from_secs(args.duration), per_second);
-        let mut senders = JoinSet::new();
-        for producer in producers.into_iter().flat_map(|one| std::iter::repeat_n(one, args.in_flight.into()))
-        {
-            let (pace, batches, meter) = (pace.clone(), Arc::clone(&batches), Arc::clone(&meter));
-            let acks = args.acks;
-            senders.spawn(async move {
-                while let Some(due) = pace.next().await {
-                    let Some((at, batch)) = batches.pick(due.index) else { continue };
-                    let (cluster, at, meter) = (producer.clone(), at.clone(), Arc::clone(&meter));
-                    let sender = Sender { cluster, at, acks, meter };
-                    sender.send(due, batch).await.inspect_err(|_| pace.stop())?;
-                }
-                Ok::<_, Failure>(())
+impl Load for KeyedLoad {
+    fn check(&self) -> Result<(), PerfError> {
+        if !(0.001..=1e9).contains(&self.rate) {
+            return Err(PerfError::Usage {
+                message: "--rate must be from 0.001 to 1000000000",
+                hint: "say how many records per second all producers send together",
             });
         }
-        tokio::select! {
-            result = join(&mut senders) => result?,
-            () = meter.print_progress() => {}
+        Ok(())
+    }
+
+    fn in_flight_max(&self) -> usize {
+        usize::from(self.in_flight)
+    }
+
+    fn run(&self, target: Target) -> LocalBoxFuture<'_, Result<Vec<RunRow>, PerfError>> {
+        Box::pin(measure(self, target))
+    }
+}
+
+async fn measure(args: &KeyedLoad, target: Target) -> Result<Vec<RunRow>, PerfError> {
+    let Target { cluster, partitions, now, say } = target;
+    let mut producers = Vec::new();
+    for _ in 0..args.producers {
+        let producer = cluster.apart();
+        for at in &partitions {
+            // All brokers are dialled before the clock runs.
+            producer.leader(at).await?;
         }
-        Ok::<_, Failure>(meter.result("keyed"))
-    })?;
-    row.print(args.format.format(), stdout)?;
-    Ok(if row.has_errors() { Exit::Failed } else { Exit::Done })
+        producers.push(producer);
+    }
+    let batches = Arc::new(Batches::draw(args, &partitions, now())?);
+    let meter = Arc::new(Meter::new(say));
+    let per_second = args.rate / batches.records_mean();
+    let pace = Pace::open(None, Duration::from_secs(args.duration), per_second);
+    let mut senders = JoinSet::new();
+    for producer in producers.into_iter().flat_map(|one| std::iter::repeat_n(one, args.in_flight.into())) {
+        let (pace, batches, meter) = (pace.clone(), Arc::clone(&batches), Arc::clone(&meter));
+        let acks = args.acks;
+        senders.spawn(async move {
+            while let Some(due) = pace.next().await {
+                let Some((at, batch)) = batches.pick(due.index) else { continue };
+                let (cluster, at, meter) = (producer.clone(), at.clone(), Arc::clone(&meter));
+                let sender = Sender { cluster, at, acks, meter };
+                sender.send(due, batch).await.inspect_err(|_| pace.stop())?;
+            }
+            Ok::<_, PerfError>(())
+        });
+    }
+    tokio::select! {
+        result = join(&mut senders) => result?,
+        () = meter.print_progress() => {}
+    }
+    Ok(vec![meter.result("keyed")])
 }
 
 #[cfg(test)]
@@ -174,12 +176,12 @@ mod tests {
     #[derive(clap::Parser)]
     struct Line {
         #[command(flatten)]
-        args: KeyedArgs,
+        args: KeyedLoad,
     }
 
     fn drawn(count: i32) -> Batches {
         use clap::Parser as _;
-        let args = Line::parse_from(["keyed", "--topic", "t", "--rate", "1"]).args;
+        let args = Line::parse_from(["keyed", "--rate", "1"]).args;
         let topic = TopicName::new("t").unwrap();
         let partitions: Vec<_> =
             (0..count).map(|id| TopicPartition::new(topic.clone(), PartitionId(id))).collect();
@@ -193,7 +195,7 @@ mod tests {
         for (at, batches) in &batches.all {
             assert_eq!(batches.len(), BATCHES_EACH);
             for batch in batches {
-                let parsed = RecordBatch::parse(batch.bytes()).unwrap();
+                let parsed = RecordBatch::parse(&batch.bytes).unwrap();
                 let mut records = parsed.records(1 << 20).unwrap();
                 while let Some(record) = records.next_record().unwrap() {
                     assert_eq!(partition_of_key(record.key.unwrap(), 7), at.partition.0 as usize);

@@ -1,4 +1,4 @@
-//! From lines to records.
+//! Parses the lines that `klamm topic produce` reads.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::{Encoding, Field, LineArgs, LineFormat, WrittenRecord};
 
 /// Why a line cannot be parsed as a record.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum LineError {
+pub enum LineError {
     /// Fewer separators than there are between the fields.
     #[error("has {found} of {wanted} fields")]
     Fields {

@@ -1,24 +1,22 @@
-//! `klamm perf latency`.
+//! `klamm perf latency`: measures the time until a record is acknowledged, and until a consumer has read it.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use klamm_client::{Cluster, Consumer, ConsumerOptions, Isolation, OffsetSpec, Position};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
-use klamm_types::{Offset, TopicPartition};
+use klamm_types::{Offset, Timestamp, TopicPartition};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::pace::{Due, Pace};
-use super::produce::{Encoded, Sender, acks, join};
-use super::report::Meter;
-use super::target::TargetArgs;
-use crate::clock::now;
-use crate::exit::{Exit, Failure};
-use crate::session::{FormatArgs, runtime};
+use crate::batch::Encoded;
+use crate::load::{Load, PerfError, Target, join};
+use crate::pace::{Due, Pace};
+use crate::report::{Meter, RunRow};
+use crate::sender::{Sender, acks};
 
 /// How many records may be acknowledged and not yet read.
 const UNREAD_MAX: usize = 1 << 16;
@@ -31,9 +29,7 @@ const UNNUMBERED: u64 = u64::MAX;
 
 /// The records to send, and the rate.
 #[derive(Debug, clap::Args)]
-pub struct LatencyArgs {
-    #[command(flatten)]
-    target: TargetArgs,
+pub struct LatencyLoad {
     /// The size of each record's value in bytes.
     #[arg(long, default_value_t = 100, value_name = "BYTES")]
     record_size: usize,
@@ -55,33 +51,36 @@ pub struct LatencyArgs {
     /// How many records may await their acknowledgement.
     #[arg(long, default_value_t = 256, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     in_flight: u16,
-    #[command(flatten)]
-    format: FormatArgs,
 }
 
-pub(super) fn run(args: &LatencyArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    if args.rate <= 0.0 || args.acks == 0 {
-        return Err(Failure::Usage {
-            message: "a latency needs a rate above 0 and acknowledgements".to_owned(),
-            hint: "give --rate and --acks other values",
-        });
+impl Load for LatencyLoad {
+    fn check(&self) -> Result<(), PerfError> {
+        if self.rate <= 0.0 || self.acks == 0 {
+            return Err(PerfError::Usage {
+                message: "a latency needs a rate above 0 and acknowledgements",
+                hint: "give --rate and --acks other values",
+            });
+        }
+        Ok(())
     }
-    let runtime = runtime(args.target.threads())?;
-    let (acknowledged, read) = runtime.block_on(measure(args))?;
-    let format = args.format.format();
-    let (acknowledged, read) = (acknowledged.result("acknowledged"), read.result("read"));
-    acknowledged.print(format, stdout)?;
-    read.print(format, stdout)?;
-    Ok(if acknowledged.has_errors() || read.has_errors() { Exit::Failed } else { Exit::Done })
+
+    fn in_flight_max(&self) -> usize {
+        usize::from(self.in_flight)
+    }
+
+    fn run(&self, target: Target) -> LocalBoxFuture<'_, Result<Vec<RunRow>, PerfError>> {
+        Box::pin(measure(self, target))
+    }
 }
 
-async fn measure(args: &LatencyArgs) -> Result<(Arc<Meter>, Arc<Meter>), Failure> {
-    let (cluster, partitions) = args.target.open(usize::from(args.in_flight)).await?;
+async fn measure(args: &LatencyLoad, target: Target) -> Result<Vec<RunRow>, PerfError> {
+    let Target { cluster, partitions, now, say } = target;
     let (due_sender, due) = mpsc::channel(UNREAD_MAX);
     let (size, batch_size) = (args.record_size.max(VALUE_MIN), args.batch_size);
-    let batch_records = numbered(0, size, batch_size)?.records;
+    let batch_records = numbered(0, size, batch_size, now())?.records;
     let tail = Tail::open(&cluster, &partitions, batch_records, due).await?;
-    let (acknowledged, read) = (Arc::new(Meter::new()), Arc::new(Meter::new()));
+    let acknowledged = Arc::new(Meter::new(say));
+    let read = Arc::new(Meter::new(say));
     let requests = args.records.map(|records| records.div_ceil(batch_records));
     let pace = Pace::open(requests, Duration::from_secs(args.duration), args.rate / batch_records as f64);
     let mut tasks = JoinSet::new();
@@ -100,11 +99,11 @@ async fn measure(args: &LatencyArgs) -> Result<(Arc<Meter>, Arc<Meter>), Failure
                     return Ok(());
                 }
                 sender
-                    .send(due, &numbered(due.index, size, batch_size)?)
+                    .send(due, &numbered(due.index, size, batch_size, now())?)
                     .await
                     .inspect_err(|_| pace.stop())?;
             }
-            Ok::<_, Failure>(())
+            Ok::<_, PerfError>(())
         });
     }
     drop(due_sender);
@@ -113,14 +112,13 @@ async fn measure(args: &LatencyArgs) -> Result<(Arc<Meter>, Arc<Meter>), Failure
         result = join(&mut tasks) => result?,
         () = acknowledged.print_progress() => {}
     }
-    Ok((acknowledged, read))
+    Ok(vec![acknowledged.result("acknowledged"), read.result("read")])
 }
 
 /// A batch of about `batch_size` bytes with at least one record. The first record has the batch's number.
-fn numbered(index: u64, size: usize, batch_size: usize) -> Result<Encoded, Failure> {
+fn numbered(index: u64, size: usize, batch_size: usize, now: Timestamp) -> Result<Encoded, PerfError> {
     let mut value = vec![b'.'; size];
     let mut builder = BatchBuilder::new(Compression::NONE);
-    let now = now();
     loop {
         let number = if builder.record_count() == 0 { index } else { UNNUMBERED };
         if let Some(head) = value.first_chunk_mut::<VALUE_MIN>() {
@@ -151,7 +149,7 @@ impl Tail {
         partitions: &[TopicPartition],
         batch_records: u64,
         due: mpsc::Receiver<Due>,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, PerfError> {
         let mut consumer = Consumer::new(cluster, ConsumerOptions::default());
         let ends: Vec<_> = partitions.iter().map(|at| (at.clone(), OffsetSpec::Latest)).collect();
         for (at, end) in cluster.offsets(&ends, Isolation::ReadUncommitted).await {
@@ -160,7 +158,7 @@ impl Tail {
         Ok(Self { consumer, batch_records, due, unread: BTreeMap::new() })
     }
 
-    async fn run(mut self, meter: Arc<Meter>) -> Result<(), Failure> {
+    async fn run(mut self, meter: Arc<Meter>) -> Result<(), PerfError> {
         let mut last_end = None;
         loop {
             let records = self.consumer.poll(Duration::from_millis(100)).await?;
@@ -201,9 +199,9 @@ mod tests {
     #[test]
     fn a_batch_has_one_number_whatever_its_size() {
         for (batch_size, records) in [(1, 1), (1_000, 8)] {
-            let batch = numbered(5, 100, batch_size).unwrap();
+            let batch = numbered(5, 100, batch_size, Timestamp(1)).unwrap();
             assert_eq!(batch.records, records);
-            let parsed = RecordBatch::parse(batch.bytes()).unwrap();
+            let parsed = RecordBatch::parse(&batch.bytes).unwrap();
             let (mut left, mut values) = (parsed.records(1 << 20).unwrap(), Vec::new());
             while let Some(record) = left.next_record().unwrap() {
                 values.push(u64::from_be_bytes(*record.value.unwrap().first_chunk().unwrap()));

@@ -10,18 +10,16 @@ use klamm_schema::{RecordPart, SchemaId};
 use klamm_types::Timestamp;
 use serde::Serialize;
 
-use crate::output::bytes::Bytes as Shown;
-use crate::output::dump::HeaderRow;
-use crate::output::json;
-use crate::records::decoding::{Decoded, DecodedRecord};
+use crate::decoding::{Decoded, DecodedRecord};
+use crate::shown::{Bytes as Shown, HeaderRow, json_line};
 
 mod parse;
 
-pub(crate) use parse::LineError;
+pub use parse::LineError;
 
 /// How a record is written.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct LineArgs {
+pub struct LineArgs {
     /// The format of a line: fields of a record, or a JSON object with the whole record.
     #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     format: LineFormat,
@@ -111,8 +109,8 @@ struct RecordRow<'a> {
 }
 
 impl LineArgs {
-    /// The same, with JSON instead of fields if `is_json`.
-    pub(crate) fn or_json(mut self, is_json: bool) -> Self {
+    /// Switches the format to JSON if `is_json`.
+    pub fn or_json(mut self, is_json: bool) -> Self {
         if is_json {
             self.format = LineFormat::Json;
         }
@@ -120,7 +118,7 @@ impl LineArgs {
     }
 
     /// The text after a record.
-    pub(crate) fn end(&self) -> &[u8] {
+    pub fn end(&self) -> &[u8] {
         if self.format == LineFormat::Json { b"\n" } else { &self.record_separator }
     }
 
@@ -193,7 +191,7 @@ impl LineArgs {
 /// What was decoded gets further fields, so that `topic produce` still copies the bytes.
 fn write_object(out: &mut impl Write, record: &ConsumedRecord, decoded: &DecodedRecord) -> io::Result<()> {
     if decoded.key.is_none() && decoded.value.is_none() {
-        return json::line(out, &row(record));
+        return json_line(out, &row(record));
     }
     // The decoded JSON is appended as text, since parsing it would sort its members and round its numbers.
     let object = serde_json::to_vec(&row(record))?;

@@ -26,7 +26,7 @@ const TRANSACTION_STATES: [&str; 8] = [
 
 /// The records that a formatter prints. It skips all others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum RecordKind {
+pub enum RecordKind {
     Offsets,
     GroupMetadata,
     TransactionLog,

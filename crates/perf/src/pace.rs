@@ -14,16 +14,16 @@ const AHEAD_MAX: usize = 1024;
 
 /// A request to send.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Due {
+pub(crate) struct Due {
     /// Its number in the run, from 0.
-    pub(super) index: u64,
+    pub(crate) index: u64,
     /// When it was due.
-    pub(super) at: Instant,
+    pub(crate) at: Instant,
 }
 
 /// Hands out the requests of a run, until its number or its time is used up.
 #[derive(Clone)]
-pub(super) struct Pace {
+pub(crate) struct Pace {
     shared: Arc<Shared>,
 }
 
@@ -38,13 +38,13 @@ struct Shared {
 
 impl Pace {
     /// A closed loop: sends as fast as responses arrive.
-    pub(super) fn closed(count: Option<u64>, duration: Duration) -> Self {
+    pub(crate) fn closed(count: Option<u64>, duration: Duration) -> Self {
         Self::with_ticks(count, Instant::now() + duration, None)
     }
 
     /// An open loop: `per_second` requests per second, independent of responses. A separate thread sets the pace,
     /// because the runtime's timers have a resolution of one millisecond.
-    pub(super) fn open(count: Option<u64>, duration: Duration, per_second: f64) -> Self {
+    pub(crate) fn open(count: Option<u64>, duration: Duration, per_second: f64) -> Self {
         let (sender, ticks) = mpsc::channel(AHEAD_MAX);
         let start = Instant::now();
         let pace = Self::with_ticks(count, start + duration, Some(ticks));
@@ -78,7 +78,7 @@ impl Pace {
     }
 
     /// The next request; `None` when the run has ended.
-    pub(super) async fn next(&self) -> Option<Due> {
+    pub(crate) async fn next(&self) -> Option<Due> {
         if self.is_stopped() {
             return None;
         }
@@ -91,11 +91,11 @@ impl Pace {
     }
 
     /// Ends the run before its time.
-    pub(super) fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.shared.stopped.cancel();
     }
 
-    pub(super) fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.shared.stopped.is_cancelled()
     }
 }

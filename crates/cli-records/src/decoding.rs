@@ -6,7 +6,7 @@ use klamm_client::{Cluster, ConsumedRecord};
 use klamm_registry::client::{Decoders, RegistryAddress, RegistryClient, Undecoded, find_registry};
 use klamm_schema::{RecordPart, SchemaId};
 
-use crate::commands::say;
+use crate::process::say;
 
 /// A key or value as JSON in one line.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ enum Registry {
 }
 
 #[derive(Debug)]
-pub(crate) struct RecordDecoder {
+pub struct RecordDecoder {
     cluster: Cluster,
     registry: Registry,
     decoders: Decoders,
@@ -40,7 +40,7 @@ pub(crate) struct RecordDecoder {
 
 impl RecordDecoder {
     /// Without an address, the registry is that of the cluster.
-    pub(crate) fn new(cluster: Cluster, address: Option<RegistryAddress>) -> Self {
+    pub fn new(cluster: Cluster, address: Option<RegistryAddress>) -> Self {
         let registry = Registry::NotSearched(address);
         Self { cluster, registry, decoders: Decoders::default(), warnings: BTreeSet::new() }
     }

@@ -1,11 +1,12 @@
-//! Bytes that may be text.
+//! How keys, values and headers are shown in JSON and in tables.
 
 use std::fmt::{self, Write as _};
+use std::io;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde::Serializer;
 use serde::ser::SerializeMap as _;
+use serde::{Serialize, Serializer};
 
 /// A key or a value. In JSON, UTF-8 is written as text and anything else as base64 (RFC 4648, padded); a second field
 /// has the encoding.
@@ -76,6 +77,21 @@ impl fmt::Display for Bytes<'_> {
         }
         Ok(())
     }
+}
+
+/// A header of a record.
+#[derive(Debug, Serialize)]
+pub(crate) struct HeaderRow<'a> {
+    #[serde(flatten, serialize_with = "Bytes::as_key")]
+    pub(crate) key: Bytes<'a>,
+    #[serde(flatten, serialize_with = "Bytes::as_value")]
+    pub(crate) value: Bytes<'a>,
+}
+
+/// Writes one JSON object and a line end.
+pub(crate) fn json_line(out: &mut impl io::Write, object: &impl Serialize) -> io::Result<()> {
+    serde_json::to_writer(&mut *out, object)?;
+    out.write_all(b"\n")
 }
 
 #[cfg(test)]

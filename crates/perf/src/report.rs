@@ -4,27 +4,24 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-
-use super::super::say;
-use crate::output::{Format, json};
 
 /// Longer times are counted as this one.
 const MICROS_MAX: u64 = 3_600_000_000;
 
 /// Latencies in microseconds, with three digits.
 #[derive(Clone)]
-pub(super) struct Latencies(Histogram<u64>);
+pub(crate) struct Latencies(Histogram<u64>);
 
 impl Latencies {
     #[expect(clippy::expect_used, reason = "the bounds are constants, and legal")]
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Histogram::new_with_bounds(1, MICROS_MAX, 3).expect("1 to an hour with three digits"))
     }
 
-    pub(super) fn record(&mut self, latency: Duration) {
+    pub(crate) fn record(&mut self, latency: Duration) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(MICROS_MAX);
         self.0.saturating_record(micros);
     }
@@ -55,17 +52,18 @@ struct Counts {
 }
 
 /// Counts a run, from many tasks.
-pub(super) struct Meter {
+pub(crate) struct Meter {
     start: Instant,
     all: Mutex<Counts>,
     /// The counts since the last progress line.
     recent: Mutex<Counts>,
+    say: fn(&str),
 }
 
 /// The result of a run, in JSON. Rates are per second, bytes are those of batches as they are sent.
 #[derive(Serialize)]
-pub(super) struct RunRow {
-    pub(super) run: &'static str,
+pub struct RunRow {
+    run: &'static str,
     seconds: f64,
     records: u64,
     bytes: u64,
@@ -96,15 +94,15 @@ impl Counts {
 }
 
 impl Meter {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new(say: fn(&str)) -> Self {
         let counts = || Mutex::new(Counts::new());
-        Self { start: Instant::now(), all: counts(), recent: counts() }
+        Self { start: Instant::now(), all: counts(), recent: counts(), say }
     }
 
     /// Counts one request that went well.
-    pub(super) fn done(&self, records: u64, bytes: u64, latency: Option<Duration>) {
+    pub(crate) fn done(&self, records: u64, bytes: u64, latency: Option<Duration>) {
         for counts in [&self.all, &self.recent] {
-            let mut counts = lock(counts);
+            let mut counts = counts.lock();
             counts.records += records;
             counts.bytes += bytes;
             counts.requests += 1;
@@ -115,19 +113,19 @@ impl Meter {
     }
 
     /// Counts a failed request, and prints the error of the first one.
-    pub(super) fn failed(&self, why: &dyn std::fmt::Display) {
-        let mut all = lock(&self.all);
+    pub(crate) fn failed(&self, why: &dyn std::fmt::Display) {
+        let mut all = self.all.lock();
         all.errors += 1;
         let is_first = all.errors == 1;
         drop(all);
-        lock(&self.recent).errors += 1;
+        self.recent.lock().errors += 1;
         if is_first {
-            say(&format!("the first error: {why}"));
+            (self.say)(&format!("the first error: {why}"));
         }
     }
 
     /// Prints the progress every second, forever.
-    pub(super) async fn print_progress(&self) {
+    pub(crate) async fn print_progress(&self) {
         let second = Duration::from_secs(1);
         let mut ticks = interval(second);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -136,7 +134,7 @@ impl Meter {
         loop {
             ticks.tick().await;
             let now = Instant::now();
-            let counts = std::mem::replace(&mut *lock(&self.recent), Counts::new());
+            let counts = std::mem::replace(&mut *self.recent.lock(), Counts::new());
             let row = row("", &counts, now - last);
             last = now;
             let mut line = format!(
@@ -151,12 +149,12 @@ impl Meter {
             if row.errors > 0 {
                 line.push_str(&format!("  {} errors", row.errors));
             }
-            say(&line);
+            (self.say)(&line);
         }
     }
 
-    pub(super) fn result(&self, run: &'static str) -> RunRow {
-        row(run, &lock(&self.all), self.start.elapsed())
+    pub(crate) fn result(&self, run: &'static str) -> RunRow {
+        row(run, &self.all.lock(), self.start.elapsed())
     }
 }
 
@@ -177,14 +175,12 @@ fn row(run: &'static str, counts: &Counts, time: Duration) -> RunRow {
 }
 
 impl RunRow {
-    pub(super) fn has_errors(&self) -> bool {
+    pub fn has_errors(&self) -> bool {
         self.errors > 0
     }
 
-    pub(super) fn print(&self, format: Format, out: &mut impl Write) -> io::Result<()> {
-        if format == Format::Json {
-            return json::line(out, self);
-        }
+    /// Prints the result for people.
+    pub fn print(&self, out: &mut dyn Write) -> io::Result<()> {
         writeln!(
             out,
             "{}: {} records in {:.2} s: {:.0} records/s, {:.2} MiB/s; {} requests, {} errors",
@@ -212,23 +208,18 @@ impl RunRow {
     }
 }
 
-/// Code that holds the lock cannot panic in the middle of a change.
-fn lock(counts: &Mutex<Counts>) -> MutexGuard<'_, Counts> {
-    counts.lock()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_result_has_rates_and_percentiles() {
-        let meter = Meter::new();
+        let meter = Meter::new(|_| {});
         for ms in 1..=100 {
             meter.done(10, 1 << 20, Some(Duration::from_millis(ms)));
         }
         meter.failed(&"it failed");
-        let row = row("produce", &lock(&meter.all), Duration::from_secs(10));
+        let row = row("produce", &meter.all.lock(), Duration::from_secs(10));
         assert_eq!((row.records, row.requests, row.errors), (1_000, 100, 1));
         assert!((row.mib_per_second - 10.0).abs() < 1e-9);
         let latency = row.latency.unwrap();

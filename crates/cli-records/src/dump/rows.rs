@@ -6,7 +6,7 @@ use klamm_record::{BatchError, ControlRecord, Record, RecordBatch, TimestampType
 use klamm_types::ProducerId;
 use serde::Serialize;
 
-use super::bytes::Bytes;
+use crate::shown::{Bytes, HeaderRow};
 
 /// One row of a dump.
 #[derive(Debug, Serialize)]
@@ -114,15 +114,6 @@ pub(crate) struct RecordRow<'a> {
     /// The content of a record in a control batch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) control: Option<ControlRow>,
-}
-
-/// A header of a record.
-#[derive(Debug, Serialize)]
-pub(crate) struct HeaderRow<'a> {
-    #[serde(flatten, serialize_with = "Bytes::as_key")]
-    pub(crate) key: Bytes<'a>,
-    #[serde(flatten, serialize_with = "Bytes::as_value")]
-    pub(crate) value: Bytes<'a>,
 }
 
 /// A control record.

@@ -1,10 +1,10 @@
-//! `klamm perf consume`.
+//! `klamm perf consume`: fetches from all partitions, without decoding the records.
 
-use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use klamm_client::{ApiError, ClientError, Cluster, Isolation, OffsetSpec};
 use klamm_protocol::messages::FetchRequest;
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -15,20 +15,15 @@ use klamm_types::{Offset, TopicPartition};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::produce::join;
-use super::report::Meter;
-use super::target::TargetArgs;
-use crate::exit::{Exit, Failure};
-use crate::session::{FormatArgs, runtime};
+use crate::load::{Load, PerfError, Target, join};
+use crate::report::{Meter, RunRow};
 
 /// The pause of a reader after an error.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// The records to read.
 #[derive(Debug, clap::Args)]
-pub struct ConsumeArgs {
-    #[command(flatten)]
-    target: TargetArgs,
+pub struct ConsumeLoad {
     /// The maximum size of a response in bytes.
     #[arg(long, default_value_t = 1 << 20, value_name = "BYTES", value_parser = clap::value_parser!(i32).range(1..))]
     fetch_size: i32,
@@ -41,45 +36,48 @@ pub struct ConsumeArgs {
     /// Verify the checksum of every batch.
     #[arg(long)]
     check: bool,
-    #[command(flatten)]
-    format: FormatArgs,
 }
 
-pub(super) fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let runtime = runtime(args.target.threads())?;
-    let row = runtime.block_on(async {
-        let (cluster, partitions) = args.target.open(64).await?;
-        let specs = |spec| partitions.iter().map(|at| (at.clone(), spec)).collect::<Vec<_>>();
-        let starts = cluster.offsets(&specs(OffsetSpec::Earliest), Isolation::ReadUncommitted).await;
-        let ends = cluster.offsets(&specs(OffsetSpec::Latest), Isolation::ReadUncommitted).await;
-        let meter = Arc::new(Meter::new());
-        let deadline = Instant::now() + Duration::from_secs(args.duration);
-        let share = args.records.map(|records| records.div_ceil(partitions.len().max(1) as u64));
-        let mut readers = JoinSet::new();
-        for ((at, start), end) in starts.into_iter().zip(ends.into_values()) {
-            let reader = Reader {
-                cluster: cluster.clone(),
-                at,
-                next: start?.offset.unwrap_or(Offset::ZERO),
-                end: end?.offset.unwrap_or(Offset::ZERO),
-                left: share.unwrap_or(u64::MAX),
-                fetch_size: args.fetch_size,
-                check: args.check,
-                meter: Arc::clone(&meter),
-            };
-            readers.spawn(async move {
-                // The time limit is reached: report what was read so far.
-                timeout_at(deadline, reader.read()).await.unwrap_or(Ok(()))
-            });
-        }
-        tokio::select! {
-            result = join(&mut readers) => result?,
-            () = meter.print_progress() => {}
-        }
-        Ok::<_, Failure>(meter.result("consume"))
-    })?;
-    row.print(args.format.format(), stdout)?;
-    Ok(if row.has_errors() { Exit::Failed } else { Exit::Done })
+impl Load for ConsumeLoad {
+    fn in_flight_max(&self) -> usize {
+        64
+    }
+
+    fn run(&self, target: Target) -> LocalBoxFuture<'_, Result<Vec<RunRow>, PerfError>> {
+        Box::pin(measure(self, target))
+    }
+}
+
+async fn measure(args: &ConsumeLoad, target: Target) -> Result<Vec<RunRow>, PerfError> {
+    let Target { cluster, partitions, say, .. } = target;
+    let specs = |spec| partitions.iter().map(|at| (at.clone(), spec)).collect::<Vec<_>>();
+    let starts = cluster.offsets(&specs(OffsetSpec::Earliest), Isolation::ReadUncommitted).await;
+    let ends = cluster.offsets(&specs(OffsetSpec::Latest), Isolation::ReadUncommitted).await;
+    let meter = Arc::new(Meter::new(say));
+    let deadline = Instant::now() + Duration::from_secs(args.duration);
+    let share = args.records.map(|records| records.div_ceil(partitions.len().max(1) as u64));
+    let mut readers = JoinSet::new();
+    for ((at, start), end) in starts.into_iter().zip(ends.into_values()) {
+        let reader = Reader {
+            cluster: cluster.clone(),
+            at,
+            next: start?.offset.unwrap_or(Offset::ZERO),
+            end: end?.offset.unwrap_or(Offset::ZERO),
+            left: share.unwrap_or(u64::MAX),
+            fetch_size: args.fetch_size,
+            check: args.check,
+            meter: Arc::clone(&meter),
+        };
+        readers.spawn(async move {
+            // The time limit is reached: report what was read so far.
+            timeout_at(deadline, reader.read()).await.unwrap_or(Ok(()))
+        });
+    }
+    tokio::select! {
+        result = join(&mut readers) => result?,
+        () = meter.print_progress() => {}
+    }
+    Ok(vec![meter.result("consume")])
 }
 
 /// Reads one partition.
@@ -95,7 +93,7 @@ struct Reader {
 }
 
 impl Reader {
-    async fn read(mut self) -> Result<(), Failure> {
+    async fn read(mut self) -> Result<(), PerfError> {
         while self.next < self.end && self.left > 0 {
             let start = Instant::now();
             match self.fetch().await {

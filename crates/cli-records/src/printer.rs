@@ -1,0 +1,67 @@
+//! Prints what `klamm topic consume` has read, and what `klamm topic produce` has delivered.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufWriter, Write};
+
+use futures_util::future::LocalBoxFuture;
+use klamm_client::ConsumedRecord;
+use klamm_schema::RecordPart;
+use klamm_types::{Offset, TopicPartition};
+use serde::Serialize;
+
+use crate::decoding::{Decoded, DecodedRecord, RecordDecoder};
+use crate::line::LineArgs;
+use crate::shown::json_line;
+
+/// Prints records as lines.
+pub struct LinePrinter<'a> {
+    out: BufWriter<&'a mut dyn Write>,
+    format: LineArgs,
+    decoder: Option<RecordDecoder>,
+}
+
+impl<'a> LinePrinter<'a> {
+    /// Without a decoder, keys and values that have a schema are printed unchanged.
+    pub fn new(out: &'a mut dyn Write, format: LineArgs, decoder: Option<RecordDecoder>) -> Self {
+        Self { out: BufWriter::new(out), format, decoder }
+    }
+
+    /// Prints the records, and flushes the output.
+    pub fn print(&mut self, records: Vec<ConsumedRecord>) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let decodes_keys = self.format.shows_decoded(RecordPart::Key);
+            let decodes_values = self.format.shows_decoded(RecordPart::Value);
+            for record in &records {
+                let key = if decodes_keys { self.decode(record, RecordPart::Key).await } else { None };
+                let value = if decodes_values { self.decode(record, RecordPart::Value).await } else { None };
+                self.format.write(&mut self.out, record, &DecodedRecord { key, value })?;
+            }
+            self.out.flush()
+        })
+    }
+
+    async fn decode(&mut self, record: &ConsumedRecord, part: RecordPart) -> Option<Decoded> {
+        self.decoder.as_mut()?.decode(record, part).await
+    }
+}
+
+/// Keeps only the records that lie before the end of their partition in `ends`.
+pub fn retain_before(records: &mut Vec<ConsumedRecord>, ends: &BTreeMap<TopicPartition, Offset>) {
+    records.retain(|record| ends.get(&record.partition).is_some_and(|end| record.offset < *end));
+}
+
+/// Prints as JSON where a record has arrived, and flushes the output.
+pub fn print_delivery(out: &mut dyn Write, at: &TopicPartition, offset: Option<Offset>) -> io::Result<()> {
+    #[derive(Serialize)]
+    struct Row<'a> {
+        topic: &'a str,
+        partition: i32,
+        offset: Option<i64>,
+    }
+    let row =
+        Row { topic: at.topic.as_str(), partition: at.partition.0, offset: offset.map(|offset| offset.0) };
+    let mut line = Vec::with_capacity(128);
+    json_line(&mut line, &row)?;
+    out.write_all(&line)?;
+    out.flush()
+}

@@ -1,0 +1,55 @@
+//! Makes the records of `klamm topic produce` from its lines and options.
+
+use bytes::Bytes;
+use klamm_client::OwnedRecord;
+
+use crate::encoding::{EncodeError, RecordEncoder};
+use crate::line::{LineArgs, LineError, WrittenRecord};
+use crate::process::now;
+
+/// The format of the lines, and what the options add to each record.
+#[derive(Debug)]
+pub struct RecordParser {
+    /// `None` if each line is a value as it is.
+    pub format: Option<LineArgs>,
+    /// The key for records that have none.
+    pub key: Option<Bytes>,
+    pub headers: Vec<(Bytes, Option<Bytes>)>,
+    /// The partition for records that name none.
+    pub partition: Option<i32>,
+    pub encoder: RecordEncoder,
+}
+
+impl RecordParser {
+    /// Parses line `number`. Returns `None` for a blank line that is no record.
+    pub(crate) fn parse(&self, number: u64, line: &[u8]) -> Result<Option<WrittenRecord>, LineError> {
+        let written = match &self.format {
+            Some(format) => format.read_input(number, line)?,
+            None => {
+                Some(WrittenRecord { value: Some(Bytes::copy_from_slice(line)), ..WrittenRecord::default() })
+            }
+        };
+        let is_blank_json = |written: &WrittenRecord| {
+            self.encoder.encodes_values() && written.value.is_some() && line.trim_ascii().is_empty()
+        };
+        Ok(written.filter(|written| !is_blank_json(written)))
+    }
+
+    /// Adds what the options say, and encodes the key and the value. Also returns the partition, if one is named.
+    pub(crate) fn complete(
+        &self,
+        number: u64,
+        written: WrittenRecord,
+    ) -> Result<(OwnedRecord, Option<i32>), EncodeError> {
+        let mut headers = written.headers;
+        headers.extend_from_slice(&self.headers);
+        let mut record = OwnedRecord {
+            timestamp: written.timestamp.unwrap_or_else(now),
+            key: written.key.or_else(|| self.key.clone()),
+            value: written.value,
+            headers,
+        };
+        self.encoder.encode(number, &mut record)?;
+        Ok((record, written.partition.or(self.partition)))
+    }
+}
