@@ -1,7 +1,7 @@
 //! Finds out what is wrong with a cluster, and why (`docs/operate/findings.md`).
 //!
-//! [`Facts::collect`] asks all nodes at once, and [`Facts::findings`] is a pure function of their responses. A cause is
-//! one finding; what follows from it is its evidence.
+//! [`Facts::collect`] asks all nodes at once, and [`Facts::findings`] is a pure function of their responses. Each cause
+//! is one finding, and its effects are listed as its evidence. `klamm why` and the console show the findings.
 
 mod causes;
 mod effects;
@@ -16,29 +16,29 @@ pub use facts::{BrokerFacts, Facts, Missing};
 /// The page of the manual that has a section for each code.
 pub const MANUAL_PAGE: &str = "docs/operate/findings.md";
 
-/// The worst comes first.
+/// How bad a finding is. The worst severity sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// Clients cannot read or write.
     Failing,
-    /// One more fault would affect clients, or something does not go on.
+    /// One more fault would affect clients, or an operation is stuck.
     AtRisk,
 }
 
 /// One root cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The stable name of its kind.
+    /// The stable name of the kind of finding, such as `disk-full`.
     pub code: String,
     pub severity: Severity,
     pub what: String,
-    /// It has lasted at least since then.
+    /// The earliest time at which the fault is known to have existed.
     pub since: Option<Timestamp>,
     pub evidence: Vec<String>,
     /// What to do, if the command alone does not say it.
     pub advice: String,
     pub command: String,
-    /// The nodes that it is about. None if it concerns the whole cluster.
+    /// The nodes that the finding is about. The set is empty if it concerns the whole cluster.
     pub nodes: BTreeSet<BrokerId>,
 }
 
@@ -57,7 +57,7 @@ impl Finding {
         }
     }
 
-    /// A finding that `what` could not be seen, so that nothing can be called healthy.
+    /// A finding that `what` could not be seen, so the cluster cannot be called healthy.
     pub fn unseen(what: &str, reason: String) -> Self {
         let finding = Self::new("unseen", format!("{what} could not be seen"), "klamm cluster health");
         Self { evidence: vec![reason], ..finding }
@@ -73,7 +73,7 @@ impl Finding {
 }
 
 impl Facts {
-    /// All findings, each cause before those that it may have brought about.
+    /// Returns all findings. A cause comes before the findings that may result from it.
     pub fn findings(&self) -> Vec<Finding> {
         let mut findings = causes::find(self);
         effects::attach(self, &mut findings);

@@ -1,4 +1,4 @@
-//! The faults of nodes, disks, links and the quorum.
+//! Finds the faults of nodes, disks, links and the quorum. `effects` then adds what they do to partitions.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use crate::status::DiskSpace;
 use crate::{BrokerAlarm, BrokerDescription, LogDirDescription};
 
 pub(super) const NO_QUORUM: &str = "no-quorum";
-/// Alarms that both ends of a link raise, so that they are one finding for all brokers. The first explains the second.
+/// The alarms that both ends of a link raise. They become one finding for all brokers, and the first alarm hides the
+/// second, which it explains.
 const LINK_ALARMS: [&str; 2] = ["peer-unreachable", "fetch-failing"];
 const AWAIT_HEALTH: &str = "klamm cluster health --wait 600";
 
@@ -23,7 +24,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     for (id, broker) in facts.brokers.iter().filter_map(|(id, seen)| Some((*id, seen.as_ref().ok()?))) {
         findings.extend(of_broker(id, broker));
     }
-    // Links to a broker that is gone fail too, until it is fenced.
+    // Links to a dead broker fail too until it is fenced, and are then not a fault of their own.
     findings
         .extend(broken_links(facts).filter(|_| is_all_there || !facts.brokers.values().any(Result::is_err)));
     findings.extend(voters);
@@ -45,7 +46,7 @@ fn no_quorum(facts: &Facts) -> Option<Finding> {
     Some(Finding { severity: Severity::Failing, evidence, ..finding.advising(advice) })
 }
 
-/// When the active controller last heard of a node.
+/// Returns when the active controller last heard from a node.
 fn last_heard(facts: &Facts, id: BrokerId) -> Option<Timestamp> {
     let quorum = facts.quorum.as_ref().ok()?;
     quorum.voters.iter().chain(&quorum.observers).find(|replica| replica.id == id)?.last_fetch
@@ -56,7 +57,7 @@ fn absent_broker(facts: &Facts, broker: &BrokerDescription) -> Option<Finding> {
     let address = broker.address();
     match facts.brokers.get(&id) {
         None => {
-            // Its controller, or its heartbeats, may still respond.
+            // The node is fenced, but it runs if it still fetches metadata from the active controller.
             let heard = last_heard(facts, id);
             let is_running = heard.is_some_and(|at| facts.now.millis_since(at) < 600);
             let finding = if is_running {
@@ -94,7 +95,7 @@ fn absent_broker(facts: &Facts, broker: &BrokerDescription) -> Option<Finding> {
     }
 }
 
-/// Brokers that have replicas but no registration. Apache Kafka before 4.0 does not list fenced ones either.
+/// Finds brokers that have replicas but are not listed. With Apache Kafka before 4.0 these include fenced brokers.
 fn unregistered(facts: &Facts) -> impl Iterator<Item = Finding> {
     let replicas =
         facts.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.replicas);
@@ -136,7 +137,7 @@ fn of_broker(id: BrokerId, broker: &BrokerFacts) -> Vec<Finding> {
             by_code.entry(&alarm.code).or_default().push(alarm);
         }
     }
-    // Damage without a sound copy is also damage.
+    // A broker that raises `no-sound-copy` also raises `log-damaged`, which says less.
     if by_code.contains_key("no-sound-copy") {
         by_code.remove("log-damaged");
     }
@@ -183,12 +184,12 @@ fn broken_links(facts: &Facts) -> Option<Finding> {
         .find_map(|code| of_alarms(&alarms().filter(|(_, alarm)| alarm.code == code).collect::<Vec<_>>()))
 }
 
-/// One finding for alarms with the same code. Its command is the one that the first of them names, if any.
+/// Merges alarms with the same code into one finding. It suggests the command in the first alarm's message, if any.
 fn of_alarms(alarms: &[(BrokerId, &BrokerAlarm)]) -> Option<Finding> {
     let line = |(id, alarm): &(BrokerId, &BrokerAlarm)| format!("broker {id}: {}", alarm.message);
     let (first, others) = alarms.split_first()?;
     let named = first.1.message.rsplit('`').skip(1).step_by(2).find(|quoted| quoted.starts_with("klamm "));
-    // That one gives up records which another replica may still have.
+    // The command in that alarm gives up records which another replica may still have.
     let named = named.filter(|_| first.1.code != "log-damaged");
     let finding = Finding::new(&first.1.code, line(first), named.unwrap_or(AWAIT_HEALTH));
     Some(Finding {
@@ -204,7 +205,7 @@ fn of_alarms(alarms: &[(BrokerId, &BrokerAlarm)]) -> Option<Finding> {
     })
 }
 
-/// What is unknown although no other finding says so.
+/// Reports the first part of the cluster that could not be seen, unless another finding explains that.
 pub(super) fn unseen(facts: &Facts, lacks_quorum: bool) -> Vec<Finding> {
     let refused = facts.brokers.iter().find_map(|(id, seen)| match seen {
         Err(Missing::Refused(reason)) => {

@@ -1,4 +1,5 @@
-//! What the faults do to partitions and moves. An effect without a known cause is a finding of its own.
+//! Adds affected partitions and blocked moves to the findings of their causes, as evidence. An effect without a known
+//! cause becomes a finding of its own.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -27,7 +28,7 @@ const REPLICA_FAULTS: [&str; 13] = [
     "fetch-failing",
 ];
 
-/// The partitions in one state, of which the first are named.
+/// The number of partitions in one state, and the names of the first few.
 #[derive(Default)]
 struct Affected {
     count: usize,
@@ -38,7 +39,7 @@ struct Affected {
 #[derive(Default)]
 struct Lacking {
     by_state: BTreeMap<PartitionState, Affected>,
-    /// A move adds one of the replicas, and `min.insync.replicas` needs it already.
+    /// Whether a move adds one of the replicas, and `min.insync.replicas` needs it already.
     is_being_added: bool,
     records_max: Option<u64>,
     millis_max: Option<u64>,
@@ -84,7 +85,7 @@ pub(super) fn attach(facts: &Facts, findings: &mut Vec<Finding>) {
             finding.nodes.contains(&broker) && REPLICA_FAULTS.contains(&finding.code.as_str())
         };
         let cause = findings.iter().position(explains);
-        // Without a leader or a controller no replica can rejoin, so those that run are not to blame.
+        // Without a leader or a controller no replica can rejoin, so the running brokers are not the cause.
         let cannot_rejoin = lacking.by_state.keys().all(|state| *state == PartitionState::Offline);
         match cause {
             Some(position) => lacking.add_to(&mut findings[position]),
@@ -101,7 +102,8 @@ pub(super) fn attach(facts: &Facts, findings: &mut Vec<Finding>) {
     }
 }
 
-/// For each broker, the partitions in which its replica is not in sync. One that a move adds is not missing.
+/// Returns for each broker the partitions in which its replica is not in sync. A replica that a move adds counts only
+/// if `min.insync.replicas` needs it.
 fn lacking_by_broker(facts: &Facts) -> BTreeMap<BrokerId, Lacking> {
     let adding: HashMap<(&str, PartitionId), &[BrokerId]> = facts
         .reassignments

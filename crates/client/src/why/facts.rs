@@ -1,4 +1,4 @@
-//! What the nodes of a cluster say about themselves at one moment.
+//! Collects what the nodes of a cluster report about themselves at one moment. The findings are derived from it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::{
     PartitionDescription, Plan, PlannerAdmin, QuorumDescription, Reassignment, TopicDescription, TopicView,
 };
 
-/// How long the nodes may take. One that takes longer is a finding.
+/// How long the nodes may take to respond. A node that takes longer becomes a finding.
 const PATIENCE: Duration = Duration::from_millis(1_800);
 /// How long the quorum may take when it is asked again.
 const SECOND_PATIENCE: Duration = Duration::from_millis(700);
-/// Of how many topics with missing replicas the settings and the lags are requested.
+/// The most under-replicated topics whose settings and lags are requested.
 const TOPICS_MAX: usize = 200;
 
 /// Why something is unknown.
@@ -58,7 +58,7 @@ impl Facts {
     /// Asks all nodes about themselves and about `topics`. This needs no quorum. The plan lists up to `moves_max` moves.
     ///
     /// # Errors
-    /// If no broker lists the brokers.
+    /// Fails only if no broker returns the list of brokers.
     pub async fn collect(
         admin: &Admin,
         topics: Vec<Arc<TopicView>>,
@@ -67,7 +67,8 @@ impl Facts {
     ) -> Result<Self, ClientError> {
         let cluster = admin.describe_cluster().await?;
         let deadline = Instant::now() + PATIENCE;
-        // A connection responds in order, and these wait for a controller that may not be there.
+        // A broker responds in order on each connection. These requests get their own, since they may wait for a
+        // controller that is down.
         let apart = || Admin::new(admin.cluster().apart());
         let for_quorum = apart();
         let for_plan = PlannerAdmin::new(apart());
@@ -103,7 +104,7 @@ impl Facts {
             }
             quorum => quorum,
         };
-        // Without these, a replica that moves counts as missing, and a finding has less evidence.
+        // If these requests failed, a replica that moves counts as missing, and a finding has less evidence.
         let (reassignments, settings) = of_topics.unwrap_or_default();
         let minimums =
             settings.into_iter().filter_map(|(topic, entries)| Some((topic, min_isr(&entries)?))).collect();
@@ -127,7 +128,7 @@ async fn see<T>(deadline: Instant, request: impl Future<Output = Result<T, Clien
 
 async fn of_broker(admin: &Admin, id: BrokerId) -> Result<BrokerFacts, ClientError> {
     let alarms = BrokerAlarm::of_brokers(admin, &[id]).await.remove(0).1?;
-    // A hung disk may block this request, and its alarm says more.
+    // A hung disk may block this request, and its alarm says more than the directories would.
     if alarms.iter().any(|alarm| alarm.code.starts_with("disk-")) {
         return Ok(BrokerFacts { alarms, dirs: Vec::new() });
     }
