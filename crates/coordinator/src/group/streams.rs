@@ -34,8 +34,7 @@ mod tests;
 mod topology;
 
 pub use group::StreamsGroup;
-pub use heartbeat::StreamsHeartbeatOutcome;
 pub use record::StreamsRecord;
 pub use settings::{StreamsConfig, StreamsSettings};
-pub(super) use step::{StreamsStep, StreamsTimer};
+pub(super) use step::StreamsStep;
 pub use topology::layout::MISSING_INTERNAL_TOPICS;

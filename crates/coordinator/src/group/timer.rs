@@ -1,6 +1,5 @@
 //! The timers of a group shard.
 
-use super::streams::StreamsTimer;
 use super::{GroupId, MemberId};
 use crate::RequestId;
 
@@ -50,4 +49,14 @@ pub(super) enum ShareTimer {
     Session(MemberId),
     /// The group stops waiting for the outcome of its state change.
     StateChange,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum StreamsTimer {
+    /// Until then, a group that was empty waits for more members. The next heartbeat computes the target.
+    InitialDelay,
+    /// The member is removed unless it sends a heartbeat.
+    Session(MemberId),
+    /// The member is removed unless it has revoked its tasks.
+    Revocation(MemberId),
 }

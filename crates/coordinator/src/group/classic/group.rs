@@ -7,7 +7,7 @@ use klamm_metadata::PersistentMap;
 use klamm_protocol::ErrorCode;
 use klamm_types::{Timestamp, TopicName};
 
-use super::super::request::Committer;
+use super::super::caller::Committer;
 use super::super::{ClassicGroupValue, ClassicMemberValue, MemberId};
 use super::members::{Member, Members};
 use super::subscription;

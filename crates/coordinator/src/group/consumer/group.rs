@@ -1,30 +1,27 @@
 //! The state of a consumer group, and the checks that only read it.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
 use klamm_metadata::PersistentMap;
 use klamm_protocol::ErrorCode;
-use klamm_types::{Offset, PartitionId, Timestamp, TopicId, TopicName};
+use klamm_types::{Offset, PartitionId, TopicId, TopicName};
 
 use super::reconciliation::MemberState;
 use super::subscriptions::Subscriptions;
-use crate::group::request::Committer;
+use crate::group::caller::Committer;
+use crate::group::modern::{ModernGroup, put};
 use crate::group::{
-    ConsumerGroupValue, ConsumerMemberValue, CurrentAssignmentValue, GroupId, GroupRecord, MemberId,
-    PartitionsByTopic, ResolvedRegexValue, TargetEpochValue,
+    ConsumerMemberValue, CurrentAssignmentValue, GroupId, GroupRecord, MemberId, PartitionsByTopic,
+    ResolvedRegexValue,
 };
 
 /// The members, epochs and assignments of a consumer group.
 ///
-/// Each of the first six fields has the data of one record type, and does not depend on the order of the records. The
-/// next three are derived from them.
+/// `modern` and `regexes` have the data of the records. The next three fields are derived from them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ConsumerGroup {
-    pub(super) epoch: Option<ConsumerGroupValue>,
-    pub(super) target_epoch: Option<TargetEpochValue>,
-    pub(super) members: PersistentMap<MemberId, Arc<ConsumerMemberValue>>,
-    pub(super) targets: PersistentMap<MemberId, Arc<PartitionsByTopic>>,
-    pub(super) assignments: PersistentMap<MemberId, Arc<CurrentAssignmentValue>>,
+    modern: ModernGroup<ConsumerMemberValue, PartitionsByTopic, CurrentAssignmentValue, 0>,
     pub(super) regexes: PersistentMap<Arc<str>, Arc<ResolvedRegexValue>>,
     pub(super) instances: PersistentMap<Arc<str>, MemberId>,
     /// The owner of each partition, including partitions that the owner has to revoke (`one-owner-per-partition`).
@@ -34,22 +31,15 @@ pub struct ConsumerGroup {
     pub(super) topics_checked_at: Option<Offset>,
 }
 
+impl Deref for ConsumerGroup {
+    type Target = ModernGroup<ConsumerMemberValue, PartitionsByTopic, CurrentAssignmentValue, 0>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.modern
+    }
+}
+
 impl ConsumerGroup {
-    /// The group epoch. It starts at 1, and is stored from 2 on.
-    pub(super) fn epoch(&self) -> i32 {
-        self.epoch.map_or(1, |value| value.epoch)
-    }
-
-    /// The group epoch for which the target assignment was computed; 0 if there is none.
-    pub(super) fn assignment_epoch(&self) -> i32 {
-        self.target_epoch.map_or(0, |value| value.epoch)
-    }
-
-    /// The current assignment of `member`. A member without a record has just joined.
-    pub(super) fn assignment(&self, member: &str) -> Arc<CurrentAssignmentValue> {
-        self.assignments.get(member).cloned().unwrap_or_default()
-    }
-
     /// Whether `member` owns exactly the partitions of its target assignment.
     pub(super) fn is_reconciled(&self, member: &str) -> bool {
         let assignment = self.assignments.get(member);
@@ -68,25 +58,13 @@ impl ConsumerGroup {
     pub(in crate::group) fn state_name(&self) -> &'static str {
         if self.is_empty() {
             "Empty"
-        } else if self.epoch() > self.assignment_epoch() {
+        } else if self.needs_target() {
             "Assigning"
         } else if self.members.keys().any(|member| !self.is_reconciled(member)) {
             "Reconciling"
         } else {
             "Stable"
         }
-    }
-
-    pub(in crate::group) fn is_empty(&self) -> bool {
-        self.members.is_empty()
-    }
-
-    /// When the group became empty (since 1970). `None` if it has members, or if the time is unknown.
-    ///
-    /// When the last member leaves, the time is stored in the target assignment epoch record.
-    pub(in crate::group) fn empty_since(&self) -> Option<Timestamp> {
-        let stored = self.target_epoch.filter(|target| target.epoch == self.epoch() && target.time > 0);
-        stored.filter(|_| self.is_empty()).map(|target| Timestamp(target.time))
     }
 
     pub(in crate::group) fn subscribes_to(&self, topic: &TopicName) -> bool {
@@ -169,16 +147,6 @@ impl ConsumerGroup {
         records
     }
 
-    /// Whether the group has no records left.
-    pub(super) fn is_forgotten(&self) -> bool {
-        self.epoch.is_none()
-            && self.target_epoch.is_none()
-            && self.members.is_empty()
-            && self.targets.is_empty()
-            && self.assignments.is_empty()
-            && self.regexes.is_empty()
-    }
-
     /// Asserts `one-owner-per-partition` and `group-epochs-in-order`, and that the derived fields match the records.
     #[cfg(test)]
     pub(super) fn check_invariants(&self) {
@@ -205,24 +173,24 @@ impl ConsumerGroup {
 
     pub(super) fn replay(&mut self, record: &GroupRecord) {
         match record {
-            GroupRecord::ConsumerGroup { value, .. } => self.epoch = *value,
-            GroupRecord::TargetEpoch { value, .. } => self.target_epoch = *value,
+            GroupRecord::ConsumerGroup { value, .. } => self.modern.epoch = *value,
+            GroupRecord::TargetEpoch { value, .. } => self.modern.target_epoch = *value,
             GroupRecord::ConsumerMember { member, value, .. } => self.replay_member(member, value.as_ref()),
             GroupRecord::CurrentAssignment { member, value, .. } => {
                 self.replay_assignment(member, value.as_ref());
             }
             GroupRecord::TargetAssignment { member, value, .. } => {
-                put(&mut self.targets, member, value.as_ref());
+                put(&mut self.modern.targets, member, value.clone().map(Arc::new));
             }
             GroupRecord::ResolvedRegex { regex, value, .. } => {
-                put(&mut self.regexes, regex, value.as_ref());
+                put(&mut self.regexes, regex, value.clone().map(Arc::new));
             }
             _ => {}
         }
     }
 
     fn replay_member(&mut self, id: &MemberId, value: Option<&ConsumerMemberValue>) {
-        if let Some(old) = put(&mut self.members, id, value) {
+        if let Some(old) = put(&mut self.modern.members, id, value.cloned().map(Arc::new)) {
             self.subscriptions.remove(&old);
             let instance = old.instance.as_ref();
             if let Some(instance) = instance.filter(|instance| self.instances.get(*instance) == Some(id)) {
@@ -240,7 +208,7 @@ impl ConsumerGroup {
     /// The newest record that includes a partition determines its owner. While the log is being compacted, the record
     /// with which the previous owner gave up the partition may already be missing.
     fn replay_assignment(&mut self, id: &MemberId, value: Option<&CurrentAssignmentValue>) {
-        let old = put(&mut self.assignments, id, value).unwrap_or_default();
+        let old = put(&mut self.modern.assignments, id, value.cloned().map(Arc::new)).unwrap_or_default();
         let empty = CurrentAssignmentValue::default();
         let new = value.unwrap_or(&empty);
         for partition in old.partitions().filter(|partition| !new.has(partition)) {
@@ -253,18 +221,6 @@ impl ConsumerGroup {
                 self.owners.insert(*partition, Arc::clone(id));
             }
         }
-    }
-}
-
-/// Applies a record's value for `key`. Returns the previous value.
-fn put<V: Clone>(
-    map: &mut PersistentMap<Arc<str>, Arc<V>>,
-    key: &Arc<str>,
-    value: Option<&V>,
-) -> Option<Arc<V>> {
-    match value {
-        Some(value) => map.insert(Arc::clone(key), Arc::new(value.clone())),
-        None => map.remove(key),
     }
 }
 

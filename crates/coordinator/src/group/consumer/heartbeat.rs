@@ -10,9 +10,9 @@ use klamm_types::{PartitionId, Timestamp, TopicId};
 
 use super::group::ConsumerGroup;
 use super::reconciliation::{MemberState, Owned};
-use super::step::{ConsumerStep, revocation_timer};
+use super::step::ConsumerStep;
 use crate::group::consumer::subscriptions::regex::TopicRegex;
-use crate::group::timer::{ConsumerTimer, TimerKey};
+use crate::group::timer::ConsumerTimer;
 use crate::group::{
     ApiError, Caller, ConsumerMemberValue, CurrentAssignmentValue, GroupConfig, GroupRecord, GroupResponse,
     MemberId,
@@ -24,9 +24,6 @@ const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 /// The epoch of a static member that left temporarily and keeps its partitions.
 const AWAY_EPOCH: i32 = -2;
-/// The minimum heartbeat interval for a member that waits for partitions of other members. librdkafka discards responses
-/// that take longer than the interval.
-const WAITING_INTERVAL_MIN_MS: i32 = 1_000;
 
 /// A member that joins or sends a heartbeat.
 pub(super) struct Entry {
@@ -114,12 +111,10 @@ impl ConsumerStep<'_, '_> {
             && request.topic_partitions.is_some();
         let is_due = joins || is_full || reconciled.changed();
         let is_confirmed = owned.is_some_and(|owned| owned.iter().eq(reconciled.after.assigned.keys()));
-        let timer =
-            TimerKey::Consumer(Arc::clone(self.id), ConsumerTimer::Confirmation(entry.member.clone()));
         if is_confirmed {
-            self.shard.timers.cancel(&timer);
+            self.cancel_timer(ConsumerTimer::Confirmation(Arc::clone(&entry.member)));
         }
-        let is_missed = !is_confirmed && self.expects_confirmation(timer, is_due);
+        let is_missed = !is_confirmed && self.expects_confirmation(&entry.member, is_due);
         let assignment = (is_due || is_missed).then(|| assignment(&reconciled.after));
         Ok(ConsumerGroupHeartbeatResponse {
             member_id: Some(entry.member.to_string()),
@@ -180,12 +175,10 @@ impl ConsumerStep<'_, '_> {
     /// Members that wait for partitions get a short interval, unless the group is so large that this would cause too
     /// much load.
     fn heartbeat_interval(&self, member: &MemberId) -> i32 {
-        let usual = self.settings().heartbeat_interval_ms;
+        let usual = self.settings.heartbeat_interval_ms;
         let Some(group) = self.group() else { return usual };
-        let waits = group.assignment(member).state == MemberState::Unreleased.code()
-            || group.epoch() > group.assignment_epoch();
-        let soon = i32::try_from(group.members.len()).unwrap_or(i32::MAX).max(WAITING_INTERVAL_MIN_MS);
-        if waits { soon.min(usual) } else { usual }
+        let waits = group.assignment(member).state == MemberState::Unreleased.code() || group.needs_target();
+        if waits { group.waiting_interval_ms(usual) } else { usual }
     }
 
     fn leave_by_heartbeat(
@@ -200,7 +193,7 @@ impl ConsumerStep<'_, '_> {
             assignment.epoch = AWAY_EPOCH;
             assignment.revoking.clear();
             assignment.assigned.values_mut().for_each(|since| *since = 0);
-            self.shard.timers.cancel(&revocation_timer(self.id, &member));
+            self.cancel_timer(ConsumerTimer::Revocation(Arc::clone(&member)));
             if assignment != *group.assignment(&member) {
                 self.write_assignment(&member, assignment);
             }
@@ -217,14 +210,14 @@ impl ConsumerStep<'_, '_> {
     /// Waits until a member confirms its assignment by reporting it as owned. Returns whether the confirmation is
     /// overdue, so that the response may have been lost. Kafka relies on the client to ask again, but librdkafka only
     /// repeats its last request. So the member gets the assignment again after a heartbeat interval.
-    fn expects_confirmation(&mut self, timer: TimerKey, is_sent_now: bool) -> bool {
-        let (settings, now) = (self.settings(), self.step.context.now);
-        let timeout_ms = i64::from(settings.session_timeout_ms);
-        let interval_ms = i64::from(settings.heartbeat_interval_ms);
-        let is_overdue = |end: Timestamp| end.plus_millis(interval_ms - timeout_ms) <= now;
-        let is_missed = self.shard.timers.deadline(&timer).is_some_and(is_overdue);
+    fn expects_confirmation(&mut self, member: &MemberId, is_sent_now: bool) -> bool {
+        let timer = ConsumerTimer::Confirmation(Arc::clone(member));
+        let timeout_ms = self.settings.session_timeout_ms;
+        let overdue_before_end_ms = i64::from(timeout_ms) - i64::from(self.settings.heartbeat_interval_ms);
+        let is_overdue = |end: Timestamp| end.plus_millis(-overdue_before_end_ms) <= self.step.context.now;
+        let is_missed = self.deadline(timer.clone()).is_some_and(is_overdue);
         if is_sent_now {
-            self.shard.timers.set(timer, now.plus_millis(timeout_ms));
+            self.set_timer(timer, timeout_ms);
         }
         is_missed
     }

@@ -8,7 +8,7 @@ use klamm_types::{Timestamp, mutant};
 
 use super::group::ConsumerGroup;
 use super::reconciliation::{MemberState, Owned, Reconciliation};
-use super::step::{ConsumerStep, revocation_timer};
+use super::step::ConsumerStep;
 use crate::TopicChanges;
 use crate::group::assignor::Assignor;
 use crate::group::consumer::subscriptions::regex::TopicRegex;
@@ -16,7 +16,6 @@ use crate::group::shard::{GroupShard, Step};
 use crate::group::timer::ConsumerTimer;
 use crate::group::{
     Caller, ConsumerGroupValue, CurrentAssignmentValue, GroupRecord, MemberId, ResolvedRegexValue,
-    TargetEpochValue,
 };
 
 /// The minimum time between two resolutions of a group's regular expressions.
@@ -111,25 +110,20 @@ impl ConsumerStep<'_, '_> {
         let by_regex = group.regexes.values().flat_map(|resolved| &resolved.topics).map(String::as_str);
         let topics: BTreeSet<&str> = group.subscriptions.topics().chain(by_regex).collect();
         let metadata_hash = self.shard.topic_hashes.of_topics(image, topics.into_iter());
-        if changed || metadata_hash != group.epoch.map_or(0, |value| value.metadata_hash) {
+        if changed || metadata_hash != group.metadata_hash() {
             let value = Some(ConsumerGroupValue { epoch: group.epoch().saturating_add(1), metadata_hash });
             self.write(GroupRecord::ConsumerGroup { group: Arc::clone(self.id), value });
         }
-        if let Some(group) = self.group_mut() {
-            group.topics_checked_at = checked_at;
-        }
+        self.update(|group| group.topics_checked_at = checked_at);
     }
 
-    /// Computes a new target assignment if the group epoch has changed. In a group with several members, this happens
-    /// at most once per interval. Otherwise the work would grow quadratically while many members join.
+    /// Computes a new target assignment if the group needs one, and the assignment interval allows it.
     fn maybe_assign(&mut self) {
-        let interval = i64::from(self.settings().assignment_interval_ms);
         let Some(group) = self.group() else { return };
-        let time = group.target_epoch.map_or(0, |target| target.time);
-        let age = self.step.context.wall.millis_since(Timestamp(time));
-        let too_early = group.members.len() > 1 && (0..interval).contains(&age);
         let epoch = group.epoch();
-        if epoch <= group.assignment_epoch() || too_early {
+        if !group.needs_target()
+            || group.is_target_too_recent(self.step.context.wall, self.settings.assignment_interval_ms)
+        {
             return;
         }
         let name = group.subscriptions.preferred_assignor(&self.shard.config.consumer_assignors);
@@ -139,11 +133,6 @@ impl ConsumerStep<'_, '_> {
             self.write(GroupRecord::TargetAssignment { group: Arc::clone(self.id), member, value });
         }
         self.write_target_epoch(epoch);
-    }
-
-    fn write_target_epoch(&mut self, epoch: i32) {
-        let value = Some(TargetEpochValue { epoch, time: self.step.context.wall.0 });
-        self.write(GroupRecord::TargetEpoch { group: Arc::clone(self.id), value });
     }
 
     /// Moves `member` as far as possible towards its target. `subscription_changed` means that the current request
@@ -179,12 +168,11 @@ impl ConsumerStep<'_, '_> {
             return unchanged;
         }
         let revokes = after.state == MemberState::Unrevoked.code();
-        let timer = revocation_timer(self.id, member);
+        let timer = ConsumerTimer::Revocation(Arc::clone(member));
         if revokes && subscription.classic.is_none() {
-            let timeout = i64::from(subscription.rebalance_timeout_ms.max(0));
-            self.shard.timers.set(timer, self.step.context.now.plus_millis(timeout));
+            self.set_timer(timer, subscription.rebalance_timeout_ms);
         } else {
-            self.shard.timers.cancel(&timer);
+            self.cancel_timer(timer);
         }
         self.write_assignment(member, after.clone());
         Reconciled { before, after: Arc::new(after) }
@@ -213,18 +201,10 @@ impl ConsumerStep<'_, '_> {
         self.forget_unused_regexes();
         self.maybe_raise_epoch(true);
         // The group's offsets expire relative to the time in this record.
-        let empty = self.group().filter(|group| group.is_empty()).map(ConsumerGroup::epoch);
+        let empty = self.group().filter(|group| group.is_empty()).map(|group| group.epoch());
         if let Some(epoch) = empty {
             self.write_target_epoch(epoch);
         }
-    }
-
-    /// Writes the tombstones of `member`, in the order that Kafka requires when it reads this log.
-    pub(super) fn write_member_tombstones(&mut self, member: &MemberId) {
-        let (group, key) = (|| Arc::clone(self.id), || Arc::clone(member));
-        self.write(GroupRecord::CurrentAssignment { group: group(), member: key(), value: None });
-        self.write(GroupRecord::TargetAssignment { group: group(), member: key(), value: None });
-        self.write(GroupRecord::ConsumerMember { group: group(), member: key(), value: None });
     }
 
     /// Handles a deadline of the group, which may no longer exist or may have another type now.

@@ -1,7 +1,8 @@
 //! Applies the records of consumer groups.
 
+use super::group::ConsumerGroup;
 use crate::group::GroupRecord;
-use crate::group::shard::{GroupShard, Membership};
+use crate::group::shard::GroupShard;
 
 impl GroupShard {
     /// Applies a record of type 3 to 8 or 16.
@@ -16,21 +17,6 @@ impl GroupShard {
             GroupRecord::ResolvedRegex { group, value, .. } => (group, value.is_none()),
             _ => return,
         };
-        if deletes && self.consumer_group(id).is_none() {
-            return;
-        }
-        let group = self.group_or_create(id);
-        if !matches!(group.membership, Membership::Consumer(_)) {
-            // The group is simple if its offsets were replayed first. A classic group was deleted by an earlier
-            // record.
-            group.membership = Membership::Consumer(Box::default());
-        }
-        if let Membership::Consumer(consumer) = &mut group.membership {
-            consumer.replay(record);
-            if consumer.is_forgotten() {
-                group.membership = Membership::Simple;
-                self.remove_group_if_unused(id);
-            }
-        }
+        self.replay_modern_group(id, deletes, |group: &mut ConsumerGroup| group.replay(record));
     }
 }

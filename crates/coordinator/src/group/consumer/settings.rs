@@ -6,7 +6,7 @@ use crate::group::GroupConfig;
 
 /// The effective settings of a group: its own, limited by the broker's bounds, or else the broker's defaults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct ConsumerSettings {
+pub(in crate::group) struct ConsumerSettings {
     pub(super) session_timeout_ms: i32,
     pub(super) heartbeat_interval_ms: i32,
     pub(super) assignment_interval_ms: i32,

@@ -2,42 +2,65 @@
 
 use std::sync::Arc;
 
+use klamm_metadata::MetadataImage;
+
 use super::group::ConsumerGroup;
 use super::settings::ConsumerSettings;
-use crate::group::shard::{GroupShard, Membership, Step};
+use crate::group::modern::{GroupType, ModernStep};
+use crate::group::shard::Membership;
 use crate::group::timer::{ConsumerTimer, TimerKey};
-use crate::group::{GroupId, GroupRecord, MemberId};
+use crate::group::{GroupConfig, GroupId, GroupRecord, MemberId, TargetEpochValue};
 
-/// A step for the group `id`. The group may not exist yet, and may be a classic group before or after the step.
-pub(in crate::group) struct ConsumerStep<'s, 'c> {
-    pub(super) shard: &'s mut GroupShard,
-    pub(super) step: &'s mut Step<'c>,
-    pub(super) id: &'s GroupId,
-}
+/// A step that handles one request or timer of a consumer group.
+pub(in crate::group) type ConsumerStep<'s, 'c> = ModernStep<'s, 'c, ConsumerGroup>;
 
-impl<'s, 'c> ConsumerStep<'s, 'c> {
-    pub(in crate::group) fn new(shard: &'s mut GroupShard, step: &'s mut Step<'c>, id: &'s GroupId) -> Self {
-        Self { shard, step, id }
+impl GroupType for ConsumerGroup {
+    type Settings = ConsumerSettings;
+    type Timer = ConsumerTimer;
+
+    fn settings(id: &str, config: &GroupConfig, image: &MetadataImage) -> ConsumerSettings {
+        ConsumerSettings::of_group(id, config, image)
     }
 
+    fn timer_key(id: GroupId, timer: ConsumerTimer) -> TimerKey {
+        TimerKey::Consumer(id, timer)
+    }
+
+    fn new_membership() -> Membership {
+        Membership::Consumer(Box::default())
+    }
+
+    fn in_membership(membership: &mut Membership) -> Option<&mut Self> {
+        if let Membership::Consumer(group) = membership { Some(group) } else { None }
+    }
+
+    fn is_forgotten(&self) -> bool {
+        !self.has_records() && self.regexes.is_empty()
+    }
+
+    fn member_tombstones(id: &GroupId, member: &MemberId) -> [GroupRecord; 3] {
+        let group = || Arc::clone(id);
+        let key = || Arc::clone(member);
+        [
+            GroupRecord::CurrentAssignment { group: group(), member: key(), value: None },
+            GroupRecord::TargetAssignment { group: group(), member: key(), value: None },
+            GroupRecord::ConsumerMember { group: group(), member: key(), value: None },
+        ]
+    }
+
+    fn target_epoch_record(group: GroupId, value: TargetEpochValue) -> GroupRecord {
+        GroupRecord::TargetEpoch { group, value: Some(value) }
+    }
+}
+
+impl ConsumerStep<'_, '_> {
     /// Returns `None` if the group does not exist or has another type.
     pub(super) fn group(&self) -> Option<&ConsumerGroup> {
         self.shard.consumer_group(self.id)
     }
 
-    pub(super) fn group_mut(&mut self) -> Option<&mut ConsumerGroup> {
-        match &mut self.shard.group_mut(self.id)?.membership {
-            Membership::Consumer(group) => Some(group),
-            _ => None,
-        }
-    }
-
     pub(super) fn write(&mut self, record: GroupRecord) {
         self.shard.write(self.step, record);
-    }
-
-    pub(super) fn settings(&self) -> ConsumerSettings {
-        ConsumerSettings::of_group(self.id, &self.shard.config, &self.step.context.image)
     }
 
     /// Restarts the session timeout of a member after a request from it.
@@ -46,14 +69,9 @@ impl<'s, 'c> ConsumerStep<'s, 'c> {
         let classic = subscription.and_then(|subscription| subscription.classic.as_ref());
         let timeout = match classic {
             Some(classic) => classic.session_timeout_ms,
-            None => self.settings().session_timeout_ms,
+            None => self.settings.session_timeout_ms,
         };
         self.set_timer(ConsumerTimer::Session(Arc::clone(member)), timeout);
-    }
-
-    pub(super) fn set_timer(&mut self, timer: ConsumerTimer, timeout_ms: i32) {
-        let deadline = self.step.context.now.plus_millis(i64::from(timeout_ms.max(0)));
-        self.shard.timers.set(TimerKey::Consumer(Arc::clone(self.id), timer), deadline);
     }
 
     pub(super) fn cancel_timers(&mut self, member: &MemberId) {
@@ -65,12 +83,7 @@ impl<'s, 'c> ConsumerStep<'s, 'c> {
             ConsumerTimer::Confirmation,
         ];
         for timer in timers {
-            self.shard.timers.cancel(&TimerKey::Consumer(Arc::clone(self.id), timer(Arc::clone(member))));
+            self.cancel_timer(timer(Arc::clone(member)));
         }
     }
-}
-
-/// The timer for the revocation of partitions by `member`.
-pub(super) fn revocation_timer(id: &GroupId, member: &MemberId) -> TimerKey {
-    TimerKey::Consumer(Arc::clone(id), ConsumerTimer::Revocation(Arc::clone(member)))
 }

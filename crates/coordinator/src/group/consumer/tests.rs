@@ -17,7 +17,7 @@ use self::coordinator::{Coordinator, GROUP, types};
 use super::subscriptions::metadata_hash;
 use super::{ConsumerGroup, TopicHashes};
 use crate::Shard;
-use crate::group::request::Committer;
+use crate::group::caller::Committer;
 use crate::group::{GroupConfig, GroupRecord};
 
 fn request(member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {

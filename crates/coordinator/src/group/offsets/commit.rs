@@ -16,7 +16,7 @@ use klamm_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, Topic
 
 use super::step::OffsetStep;
 use crate::RequestId;
-use crate::group::request::Committer;
+use crate::group::caller::Committer;
 use crate::group::shard::{Membership, Step};
 use crate::group::{Caller, CommittedOffset, GroupId, GroupRecord, GroupResponse};
 

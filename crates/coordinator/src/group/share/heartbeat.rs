@@ -133,18 +133,16 @@ impl ShareStep<'_, '_> {
     }
 
     fn heartbeat_interval(&self) -> i32 {
-        let usual = self.settings().heartbeat_interval_ms;
+        let usual = self.settings.heartbeat_interval_ms;
         let group = self.group();
-        let waits = group.pending.is_some() || group.epoch() > group.assignment_epoch();
+        let waits = group.pending.is_some() || group.needs_target();
         if waits { usual.min(WAITING_INTERVAL_MS) } else { usual }
     }
 
-    /// Writes the tombstones of `member`, in the order that Kafka requires when it reads this log.
+    /// Removes `member`. An empty group gets its target assignment at once, since no heartbeat will compute it.
     pub(super) fn remove_member(&mut self, member: &MemberId) {
         self.cancel_timer(ShareTimer::Session(Arc::clone(member)));
-        self.write(ShareRecord::Assignment(Arc::clone(member), None));
-        self.write(ShareRecord::Target(Arc::clone(member), None));
-        self.write(ShareRecord::Member(Arc::clone(member), None));
+        self.write_member_tombstones(member);
         self.raise_epoch();
         if self.group().is_empty() {
             self.assign();

@@ -2,27 +2,62 @@
 
 use std::sync::Arc;
 
+use klamm_metadata::MetadataImage;
+use klamm_protocol::ErrorCode;
+
 use super::config::ShareGroupConfig;
 use super::group::ShareGroup;
 use super::record::ShareRecord;
 use super::request::{ShareRequest, ShareResponse};
 use crate::RequestId;
-use crate::group::shard::{GroupShard, Membership, Step};
+use crate::group::modern::{GroupType, ModernStep};
+use crate::group::shard::{GroupShard, Membership};
 use crate::group::timer::{ShareTimer, TimerKey};
-use crate::group::{GroupId, GroupRecord, GroupResponse, MemberId};
+use crate::group::{ApiError, GroupConfig, GroupId, GroupRecord, GroupResponse, MemberId, TargetEpochValue};
 
-/// A step for the group `id`, which may not exist yet or may have another type.
-pub(in crate::group) struct ShareStep<'s, 'c> {
-    pub(super) shard: &'s mut GroupShard,
-    pub(super) step: &'s mut Step<'c>,
-    pub(super) id: &'s GroupId,
-}
+/// A step that handles one request or timer of a share group.
+pub(in crate::group) type ShareStep<'s, 'c> = ModernStep<'s, 'c, ShareGroup>;
 
-impl<'s, 'c> ShareStep<'s, 'c> {
-    pub(in crate::group) fn new(shard: &'s mut GroupShard, step: &'s mut Step<'c>, id: &'s GroupId) -> Self {
-        Self { shard, step, id }
+impl GroupType for ShareGroup {
+    type Settings = ShareGroupConfig;
+    type Timer = ShareTimer;
+
+    fn settings(id: &str, config: &GroupConfig, image: &MetadataImage) -> ShareGroupConfig {
+        config.share.for_group(id, image)
     }
 
+    fn timer_key(id: GroupId, timer: ShareTimer) -> TimerKey {
+        TimerKey::Share(id, timer)
+    }
+
+    fn new_membership() -> Membership {
+        Membership::Share(Box::default())
+    }
+
+    fn in_membership(membership: &mut Membership) -> Option<&mut Self> {
+        if let Membership::Share(group) = membership { Some(group) } else { None }
+    }
+
+    fn is_forgotten(&self) -> bool {
+        !self.has_records() && self.topics.is_none()
+    }
+
+    fn member_tombstones(id: &GroupId, member: &MemberId) -> [GroupRecord; 3] {
+        let key = || Arc::clone(member);
+        [
+            ShareRecord::Assignment(key(), None),
+            ShareRecord::Target(key(), None),
+            ShareRecord::Member(key(), None),
+        ]
+        .map(|record| GroupRecord::Share { group: Arc::clone(id), record })
+    }
+
+    fn target_epoch_record(group: GroupId, value: TargetEpochValue) -> GroupRecord {
+        GroupRecord::Share { group, record: ShareRecord::TargetEpoch(Some(value)) }
+    }
+}
+
+impl ShareStep<'_, '_> {
     pub(in crate::group) fn on_request(&mut self, id: RequestId, request: ShareRequest) {
         let response = match request {
             ShareRequest::Heartbeat(caller, heartbeat) => self.heartbeat(&caller, &heartbeat),
@@ -57,34 +92,39 @@ impl<'s, 'c> ShareStep<'s, 'c> {
         self.shard.share_group(self.id).ok().flatten().cloned().unwrap_or_default()
     }
 
-    /// Changes the part of the group that is not stored, if the group exists.
-    pub(super) fn update(&mut self, change: impl FnOnce(&mut ShareGroup)) {
-        if let Some(group) = self.shard.group_mut(self.id)
-            && let Membership::Share(group) = &mut group.membership
-        {
-            change(group);
-        }
-    }
-
     pub(super) fn write(&mut self, record: ShareRecord) {
         self.shard.write(self.step, GroupRecord::Share { group: Arc::clone(self.id), record });
     }
 
-    pub(super) fn settings(&self) -> ShareGroupConfig {
-        self.shard.config.share.for_group(self.id, &self.step.context.image)
-    }
-
     /// Restarts the session timeout of a member.
     pub(super) fn start_session(&mut self, member: &MemberId) {
-        self.set_timer(ShareTimer::Session(Arc::clone(member)), self.settings().session_timeout_ms);
+        self.set_timer(ShareTimer::Session(Arc::clone(member)), self.settings.session_timeout_ms);
+    }
+}
+
+impl GroupShard {
+    /// Returns `Ok(None)` if no group has this id, and an error if the group has another type.
+    pub(super) fn share_group(&self, id: &str) -> Result<Option<&ShareGroup>, ApiError> {
+        match self.group(id).map(|group| &group.membership) {
+            None => Ok(None),
+            Some(Membership::Share(group)) => Ok(Some(group)),
+            Some(_) => {
+                Err(ApiError::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a share group.")))
+            }
+        }
     }
 
-    pub(super) fn set_timer(&mut self, timer: ShareTimer, timeout_ms: i32) {
-        let deadline = self.step.context.now.plus_millis(i64::from(timeout_ms));
-        self.shard.timers.set(TimerKey::Share(Arc::clone(self.id), timer), deadline);
+    pub(super) fn existing_share_group(&self, id: &str) -> Result<&ShareGroup, ApiError> {
+        let not_found = || ApiError::new(ErrorCode::GroupIdNotFound, format!("Group {id} not found."));
+        self.share_group(id)?.ok_or_else(not_found)
     }
 
-    pub(super) fn cancel_timer(&mut self, timer: ShareTimer) {
-        self.shard.timers.cancel(&TimerKey::Share(Arc::clone(self.id), timer));
+    pub(in crate::group) fn is_share_group(&self, id: &str) -> bool {
+        self.group(id).is_some_and(|group| matches!(group.membership, Membership::Share(_)))
+    }
+
+    /// Applies a record of type 10 to 15.
+    pub(in crate::group) fn replay_share_group(&mut self, id: &GroupId, record: &ShareRecord) {
+        self.replay_modern_group(id, record.is_tombstone(), |group: &mut ShareGroup| group.replay(record));
     }
 }

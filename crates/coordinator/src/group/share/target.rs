@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use klamm_metadata::{MetadataImage, TopicImage};
-use klamm_types::{Timestamp, TopicName};
+use klamm_types::TopicName;
 
 use super::assignor::{self, Subscriber};
 use super::group::ShareGroup;
 use super::record::{ShareMemberValue, ShareRecord};
 use super::step::ShareStep;
-use crate::group::{ConsumerGroupValue, PartitionsByTopic, TargetEpochValue};
+use crate::group::{ConsumerGroupValue, PartitionsByTopic};
 
 impl ShareStep<'_, '_> {
     pub(super) fn raise_epoch(&mut self) {
@@ -30,7 +30,7 @@ impl ShareStep<'_, '_> {
         if group.topics_checked_at == checked_at {
             return;
         }
-        if self.metadata_hash(&group) != group.epoch.map_or(0, |value| value.metadata_hash) {
+        if self.metadata_hash(&group) != group.metadata_hash() {
             self.raise_epoch();
         }
         self.update(|group| group.topics_checked_at = checked_at);
@@ -42,17 +42,12 @@ impl ShareStep<'_, '_> {
         self.shard.topic_hashes.of_topics(&self.step.context.image, names.into_iter())
     }
 
-    /// Computes a new target assignment if the group epoch has changed. In a group with several members, this happens
-    /// at most once per interval. Otherwise the work would grow quadratically while many members join.
+    /// Computes a new target assignment if the group needs one, and the assignment interval allows it.
     pub(super) fn maybe_assign(&mut self) {
         let group = self.group();
-        if group.epoch() <= group.assignment_epoch() {
-            return;
-        }
-        let interval = i64::from(self.settings().assignment_interval_ms);
-        let time = group.target_epoch.map_or(0, |target| target.time);
-        let age = self.step.context.wall.millis_since(Timestamp(time));
-        if group.members.len() <= 1 || !(0..interval).contains(&age) {
+        if group.needs_target()
+            && !group.is_target_too_recent(self.step.context.wall, self.settings.assignment_interval_ms)
+        {
             self.assign();
         }
     }
@@ -77,8 +72,7 @@ impl ShareStep<'_, '_> {
                 self.write(ShareRecord::Target(Arc::clone(member), Some(target)));
             }
         }
-        let value = TargetEpochValue { epoch: group.epoch(), time: self.step.context.wall.0 };
-        self.write(ShareRecord::TargetEpoch(Some(value)));
+        self.write_target_epoch(group.epoch());
     }
 }
 

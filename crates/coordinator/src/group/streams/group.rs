@@ -1,32 +1,30 @@
 //! The state of a Streams group, how records change it, and the checks that only read it.
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use klamm_metadata::PersistentMap;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::records::{StreamsGroupMemberMetadataValue, StreamsGroupMetadataValue};
-use klamm_types::{Offset, Timestamp, TopicName};
+use klamm_types::{Offset, TopicName};
 
 use super::record::{Assignment, MemberState, Role, StreamsRecord, Task, Tasks};
 use super::topology::Topology;
 use super::topology::layout::Layout;
-use crate::group::request::Committer;
-use crate::group::shard::{GroupShard, Membership};
-use crate::group::{GroupId, GroupRecord, MemberId, TargetEpochValue};
+use crate::group::caller::Committer;
+use crate::group::modern::{ModernGroup, put};
+use crate::group::{ConsumerGroupValue, GroupId, GroupRecord, MemberId};
 
 /// The topology, members, epochs and assignments of a Streams group.
 ///
-/// Each of the first six fields has the data of one record type, and does not depend on the order of the records. The
-/// next two are derived from them.
+/// The first three fields have the data of the records. `instances` and `holders` are derived from them.
 #[derive(Clone, Debug, Default)]
 pub struct StreamsGroup {
     pub(super) value: Option<Arc<StreamsGroupMetadataValue>>,
     pub(super) topology: Option<Arc<Topology>>,
-    pub(super) target_epoch: Option<TargetEpochValue>,
-    pub(super) members: PersistentMap<MemberId, Arc<StreamsGroupMemberMetadataValue>>,
-    pub(super) targets: PersistentMap<MemberId, Arc<Tasks>>,
-    pub(super) assignments: PersistentMap<MemberId, Arc<Assignment>>,
+    /// The group epoch is a copy of the one in `value`. Epoch 1 has an empty target assignment.
+    modern: ModernGroup<StreamsGroupMemberMetadataValue, Tasks, Assignment, 1>,
     pub(super) instances: PersistentMap<String, MemberId>,
     /// The members that have each task or are revoking it.
     holders: PersistentMap<(Task, MemberId), Role>,
@@ -61,21 +59,15 @@ pub(super) struct TaskOffsets {
     pub(super) end: Arc<BTreeMap<Task, i64>>,
 }
 
+impl Deref for StreamsGroup {
+    type Target = ModernGroup<StreamsGroupMemberMetadataValue, Tasks, Assignment, 1>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.modern
+    }
+}
+
 impl StreamsGroup {
-    /// The group epoch. It starts at 1, and is stored from 2 on.
-    pub(super) fn epoch(&self) -> i32 {
-        self.value.as_ref().map_or(1, |value| value.epoch)
-    }
-
-    /// The group epoch for which the target assignment was computed. Epoch 1 has an empty one.
-    pub(super) fn assignment_epoch(&self) -> i32 {
-        self.target_epoch.map_or(1, |value| value.epoch)
-    }
-
-    pub(super) fn assignment(&self, member: &str) -> Arc<Assignment> {
-        self.assignments.get(member).cloned().unwrap_or_default()
-    }
-
     /// Whether `member` has exactly the tasks of its target assignment.
     pub(super) fn is_reconciled(&self, member: &str) -> bool {
         self.assignments.get(member).is_some_and(|assignment| {
@@ -111,23 +103,13 @@ impl StreamsGroup {
             "Empty"
         } else if !self.is_ready() {
             "NotReady"
-        } else if self.epoch() > self.assignment_epoch() {
+        } else if self.needs_target() {
             "Assigning"
         } else if self.members.keys().any(|member| !self.is_reconciled(member)) {
             "Reconciling"
         } else {
             "Stable"
         }
-    }
-
-    pub(in crate::group) fn is_empty(&self) -> bool {
-        self.members.is_empty()
-    }
-
-    /// When the group became empty (since 1970). `None` if it has members, or if the time is unknown.
-    pub(in crate::group) fn empty_since(&self) -> Option<Timestamp> {
-        let stored = self.target_epoch.filter(|target| target.epoch == self.epoch() && target.time > 0);
-        stored.filter(|_| self.is_empty()).map(|target| Timestamp(target.time))
     }
 
     pub(in crate::group) fn subscribes_to(&self, topic: &TopicName) -> bool {
@@ -202,17 +184,7 @@ impl StreamsGroup {
         Self { soft: SoftState::default(), ..self.clone() }
     }
 
-    /// Whether the group has no records left.
-    fn is_forgotten(&self) -> bool {
-        self.value.is_none()
-            && self.topology.is_none()
-            && self.target_epoch.is_none()
-            && self.members.is_empty()
-            && self.targets.is_empty()
-            && self.assignments.is_empty()
-    }
-
-    fn replay(&mut self, record: &StreamsRecord) {
+    pub(super) fn replay(&mut self, record: &StreamsRecord) {
         match record {
             StreamsRecord::Group(value) => {
                 let hash =
@@ -221,20 +193,26 @@ impl StreamsGroup {
                     self.change_endpoints();
                 }
                 self.value.clone_from(value);
+                self.modern.epoch = value.as_ref().map(|value| ConsumerGroupValue {
+                    epoch: value.epoch,
+                    metadata_hash: value.metadata_hash,
+                });
             }
             StreamsRecord::Topology(value) => {
                 self.topology.clone_from(value);
                 self.soft.topics = None;
             }
-            StreamsRecord::TargetEpoch(value) => self.target_epoch = *value,
-            StreamsRecord::Target(member, value) => drop(put(&mut self.targets, member, value.as_ref())),
+            StreamsRecord::TargetEpoch(value) => self.modern.target_epoch = *value,
+            StreamsRecord::Target(member, value) => {
+                put(&mut self.modern.targets, member, value.clone());
+            }
             StreamsRecord::Member(member, value) => self.replay_member(member, value.as_ref()),
             StreamsRecord::Assignment(member, value) => self.replay_assignment(member, value.as_ref()),
         }
     }
 
     fn replay_member(&mut self, id: &MemberId, value: Option<&Arc<StreamsGroupMemberMetadataValue>>) {
-        let old = put(&mut self.members, id, value);
+        let old = put(&mut self.modern.members, id, value.cloned());
         if old.as_ref().and_then(|old| old.user_endpoint.as_ref())
             != value.and_then(|new| new.user_endpoint.as_ref())
         {
@@ -254,7 +232,7 @@ impl StreamsGroup {
     }
 
     fn replay_assignment(&mut self, id: &MemberId, value: Option<&Arc<Assignment>>) {
-        let old = put(&mut self.assignments, id, value).unwrap_or_default();
+        let old = put(&mut self.modern.assignments, id, value.cloned()).unwrap_or_default();
         let new = value.cloned().unwrap_or_default();
         if old.assigned != new.assigned {
             self.soft.confirmed.remove(id);
@@ -274,45 +252,5 @@ impl StreamsGroup {
 
     fn change_endpoints(&mut self) {
         self.soft.endpoint_epoch = self.soft.endpoint_epoch.checked_add(1).unwrap_or(1);
-    }
-}
-
-/// Applies a record's value for `member`. Returns the previous value.
-fn put<V>(
-    map: &mut PersistentMap<MemberId, Arc<V>>,
-    member: &MemberId,
-    value: Option<&Arc<V>>,
-) -> Option<Arc<V>> {
-    match value {
-        Some(value) => map.insert(Arc::clone(member), Arc::clone(value)),
-        None => map.remove(member),
-    }
-}
-
-impl GroupShard {
-    /// Returns `None` if the group does not exist or has another type.
-    pub(in crate::group) fn streams_group(&self, id: &str) -> Option<&StreamsGroup> {
-        match &self.group(id)?.membership {
-            Membership::Streams(group) => Some(group),
-            _ => None,
-        }
-    }
-
-    /// Applies a record of type 17 or 19 to 23. After compaction, any of them may be the group's first.
-    pub(in crate::group) fn replay_streams_group(&mut self, id: &GroupId, record: &StreamsRecord) {
-        if self.streams_group(id).is_none() {
-            if record.is_tombstone() {
-                return;
-            }
-            self.group_or_create(id).membership = Membership::Streams(Box::default());
-        }
-        let group = self.group_or_create(id);
-        if let Membership::Streams(streams) = &mut group.membership {
-            streams.replay(record);
-            if streams.is_forgotten() {
-                group.membership = Membership::Simple;
-                self.remove_group_if_unused(id);
-            }
-        }
     }
 }

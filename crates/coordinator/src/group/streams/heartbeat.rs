@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_protocol::ErrorCode;
-use klamm_protocol::messages::create_topics_request::CreatableTopic;
+
 use klamm_protocol::messages::streams_group_heartbeat_request::TaskOffset;
 use klamm_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use klamm_protocol::records::StreamsGroupMemberMetadataValue;
@@ -15,32 +15,20 @@ use klamm_protocol::records::streams_group_member_metadata_value::{Endpoint, Key
 
 use super::reconciliation::Owned;
 use super::record::{Role, StreamsRecord, Task, listed_tasks};
-use super::step::{StreamsStep, StreamsTimer};
+use super::step::StreamsStep;
 use super::topology::Topology;
 use super::topology::layout::Layout;
 use crate::RequestId;
-use crate::group::ApiError;
+
 use crate::group::shard::Membership;
-use crate::group::{Caller, GroupResponse, MemberId};
+use crate::group::timer::StreamsTimer;
+use crate::group::{ApiError, Caller, GroupResponse, MemberId, StreamsHeartbeatOutcome};
 
 /// The epoch with which a member joins, or rejoins after it was fenced.
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 /// The epoch of a static member that left temporarily and keeps its tasks.
 const AWAY_EPOCH: i32 = -2;
-
-/// The response to a heartbeat, and the internal topics that the broker has to create for the group.
-#[derive(Clone, PartialEq, Debug)]
-pub struct StreamsHeartbeatOutcome {
-    pub response: StreamsGroupHeartbeatResponse,
-    pub missing_topics: Arc<[CreatableTopic]>,
-}
-
-impl From<StreamsGroupHeartbeatResponse> for StreamsHeartbeatOutcome {
-    fn from(response: StreamsGroupHeartbeatResponse) -> Self {
-        Self { response, missing_topics: Arc::default() }
-    }
-}
 
 impl StreamsStep<'_, '_> {
     /// Handles StreamsGroupHeartbeat for any type of group.

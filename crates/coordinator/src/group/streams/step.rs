@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use klamm_metadata::MetadataImage;
 use klamm_protocol::records::StreamsGroupMetadataValue;
 use klamm_protocol::records::streams_group_metadata_value::LastAssignmentConfig;
-use klamm_types::Timestamp;
 
 use super::assignor::{Candidate, assign};
 use super::group::{CheckedTopics, SoftState, StreamsGroup};
@@ -12,70 +12,72 @@ use super::reconciliation::{Owned, Reconciliation};
 use super::record::{Assignment, MemberState, StreamsRecord, Task, Tasks};
 use super::settings::StreamsSettings;
 use super::topology::layout::Layout;
-use crate::group::shard::{GroupShard, Membership, Step};
-use crate::group::timer::TimerKey;
-use crate::group::{GroupId, GroupRecord, MemberId, TargetEpochValue};
+use crate::group::modern::{GroupType, ModernStep};
+use crate::group::shard::{GroupShard, Membership};
+use crate::group::timer::{StreamsTimer, TimerKey};
+use crate::group::{GroupConfig, GroupId, GroupRecord, MemberId, TargetEpochValue};
 
 /// The validated topology epoch of a group that is not ready.
 const NOT_VALIDATED: i32 = -1;
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(in crate::group) enum StreamsTimer {
-    /// Until then, a group that was empty waits for more members. The next heartbeat computes the target.
-    InitialDelay,
-    /// The member is removed unless it sends a heartbeat.
-    Session(MemberId),
-    /// The member is removed unless it has revoked its tasks.
-    Revocation(MemberId),
-}
+/// A step that handles one request or timer of a Streams group.
+pub(in crate::group) type StreamsStep<'s, 'c> = ModernStep<'s, 'c, StreamsGroup>;
 
-/// A step for the group `id`, which may not exist yet.
-pub(in crate::group) struct StreamsStep<'s, 'c> {
-    pub(super) shard: &'s mut GroupShard,
-    pub(super) step: &'s mut Step<'c>,
-    pub(super) id: &'s GroupId,
-    pub(super) settings: StreamsSettings,
-}
+impl GroupType for StreamsGroup {
+    type Settings = StreamsSettings;
+    type Timer = StreamsTimer;
 
-impl<'s, 'c> StreamsStep<'s, 'c> {
-    pub(in crate::group) fn new(shard: &'s mut GroupShard, step: &'s mut Step<'c>, id: &'s GroupId) -> Self {
-        let settings = shard.config.streams.of_group(id, &step.context.image);
-        Self { shard, step, id, settings }
+    fn settings(id: &str, config: &GroupConfig, image: &MetadataImage) -> StreamsSettings {
+        config.streams.of_group(id, image)
     }
 
+    fn timer_key(id: GroupId, timer: StreamsTimer) -> TimerKey {
+        TimerKey::Streams(id, timer)
+    }
+
+    fn new_membership() -> Membership {
+        Membership::Streams(Box::default())
+    }
+
+    fn in_membership(membership: &mut Membership) -> Option<&mut Self> {
+        if let Membership::Streams(group) = membership { Some(group) } else { None }
+    }
+
+    fn is_forgotten(&self) -> bool {
+        !self.has_records() && self.topology.is_none()
+    }
+
+    fn member_tombstones(id: &GroupId, member: &MemberId) -> [GroupRecord; 3] {
+        let key = || Arc::clone(member);
+        [
+            StreamsRecord::Assignment(key(), None),
+            StreamsRecord::Target(key(), None),
+            StreamsRecord::Member(key(), None),
+        ]
+        .map(|record| GroupRecord::Streams { group: Arc::clone(id), record })
+    }
+
+    fn target_epoch_record(group: GroupId, value: TargetEpochValue) -> GroupRecord {
+        GroupRecord::Streams { group, record: StreamsRecord::TargetEpoch(Some(value)) }
+    }
+}
+
+impl StreamsStep<'_, '_> {
     /// A copy of the group, which is empty if there is no such Streams group.
     pub(super) fn group(&self) -> StreamsGroup {
         self.shard.streams_group(self.id).cloned().unwrap_or_default()
     }
 
     pub(super) fn change_soft_state(&mut self, change: impl FnOnce(&mut SoftState)) {
-        if let Some(Membership::Streams(group)) =
-            self.shard.group_mut(self.id).map(|group| &mut group.membership)
-        {
-            change(&mut group.soft);
-        }
+        self.update(|group| change(&mut group.soft));
     }
 
     pub(super) fn write(&mut self, record: StreamsRecord) {
         self.shard.write(self.step, GroupRecord::Streams { group: Arc::clone(self.id), record });
     }
 
-    fn key(&self, timer: StreamsTimer) -> TimerKey {
-        TimerKey::Streams(Arc::clone(self.id), timer)
-    }
-
-    pub(super) fn set_timer(&mut self, timer: StreamsTimer, timeout_ms: i32) {
-        let deadline = self.step.context.now.plus_millis(i64::from(timeout_ms.max(0)));
-        self.shard.timers.set(self.key(timer), deadline);
-    }
-
-    pub(super) fn cancel_timer(&mut self, timer: StreamsTimer) {
-        self.shard.timers.cancel(&self.key(timer));
-    }
-
     pub(super) fn is_in_initial_delay(&self) -> bool {
-        let end = self.shard.timers.deadline(&self.key(StreamsTimer::InitialDelay));
-        end.is_some_and(|end| end > self.step.context.now)
+        self.deadline(StreamsTimer::InitialDelay).is_some_and(|end| end > self.step.context.now)
     }
 
     /// The layout of the group's topology under the current metadata. It is computed again if its topics changed.
@@ -118,14 +120,10 @@ impl<'s, 'c> StreamsStep<'s, 'c> {
             self.write(StreamsRecord::Group(Some(Arc::new(new))));
         }
         let group = self.group();
-        let computed_at = Timestamp(group.target_epoch.map_or(0, |target| target.time));
-        let age_ms = self.step.context.wall.millis_since(computed_at);
-        // The interval keeps the work from growing quadratically while many members join. It must not keep tasks
-        // whose topics are gone (`tasks-need-their-topics`).
-        let is_early = (0..i64::from(self.settings.assignment_interval_ms)).contains(&age_ms)
-            && group.members.len() > 1
-            && !topics_changed;
-        if group.epoch() > group.assignment_epoch() && !is_early && !self.is_in_initial_delay() {
+        // The interval must not keep tasks whose topics are gone (`tasks-need-their-topics`).
+        let is_early = !topics_changed
+            && group.is_target_too_recent(self.step.context.wall, self.settings.assignment_interval_ms);
+        if group.needs_target() && !is_early && !self.is_in_initial_delay() {
             self.write_targets(&group, &topics.layout);
         }
     }
@@ -163,13 +161,6 @@ impl<'s, 'c> StreamsStep<'s, 'c> {
             }
         }
         self.write_target_epoch(group.epoch());
-    }
-
-    fn write_target_epoch(&mut self, epoch: i32) {
-        self.write(StreamsRecord::TargetEpoch(Some(TargetEpochValue {
-            epoch,
-            time: self.step.context.wall.0,
-        })));
     }
 
     /// Moves `member`, whose request has `known_epoch`, as far as possible towards its target.
@@ -217,13 +208,11 @@ impl<'s, 'c> StreamsStep<'s, 'c> {
         }
     }
 
-    /// Cancels the timers of `member`, and writes its tombstones in the order that Kafka requires.
+    /// Cancels the timers of `member`, and writes its tombstones.
     pub(super) fn forget_member(&mut self, member: &MemberId) {
         self.cancel_timer(StreamsTimer::Session(Arc::clone(member)));
         self.cancel_timer(StreamsTimer::Revocation(Arc::clone(member)));
-        self.write(StreamsRecord::Assignment(Arc::clone(member), None));
-        self.write(StreamsRecord::Target(Arc::clone(member), None));
-        self.write(StreamsRecord::Member(Arc::clone(member), None));
+        self.write_member_tombstones(member);
     }
 
     pub(in crate::group) fn on_timer(&mut self, timer: StreamsTimer) {
@@ -246,5 +235,20 @@ impl<'s, 'c> StreamsStep<'s, 'c> {
                 self.set_timer(StreamsTimer::Revocation(Arc::clone(member)), value.rebalance_timeout_ms);
             }
         }
+    }
+}
+
+impl GroupShard {
+    /// Returns `None` if the group does not exist or has another type.
+    pub(in crate::group) fn streams_group(&self, id: &str) -> Option<&StreamsGroup> {
+        match &self.group(id)?.membership {
+            Membership::Streams(group) => Some(group),
+            _ => None,
+        }
+    }
+
+    /// Applies a record of type 17 or 19 to 23.
+    pub(in crate::group) fn replay_streams_group(&mut self, id: &GroupId, record: &StreamsRecord) {
+        self.replay_modern_group(id, record.is_tombstone(), |group: &mut StreamsGroup| group.replay(record));
     }
 }

@@ -23,8 +23,6 @@ const MISSING_CLIENT_TAGS: i8 = 6;
 
 /// Clients of older versions fail on the status [`MISSING_CLIENT_TAGS`].
 const VERSION_WITH_TAG_STATUS: i16 = 1;
-/// The minimum heartbeat interval for a member that waits for its tasks.
-const WAITING_INTERVAL_MIN_MS: i32 = 1_000;
 /// The maximum length of a text that a status quotes from a request or a setting.
 const QUOTE_LEN_MAX: usize = 1_000;
 
@@ -72,10 +70,9 @@ impl StreamsStep<'_, '_> {
         let waits = match &layout.problem {
             // The Java client gives up on missing source topics after two intervals.
             Some(problem) => problem.status_code != MISSING_SOURCE_TOPICS,
-            None => state == MemberState::Unreleased || group.epoch() > group.assignment_epoch(),
+            None => state == MemberState::Unreleased || group.needs_target(),
         };
-        let soon = i32::try_from(group.members.len()).unwrap_or(i32::MAX).max(WAITING_INTERVAL_MIN_MS);
-        if waits { soon.min(usual) } else { usual }
+        if waits { group.waiting_interval_ms(usual) } else { usual }
     }
 
     fn statuses(&self, group: &StreamsGroup, member: &str, version: i16, layout: &Layout) -> Vec<Status> {
@@ -91,7 +88,7 @@ impl StreamsStep<'_, '_> {
             );
             add(STALE_TOPOLOGY, detail);
         }
-        if group.epoch() > group.assignment_epoch() {
+        if group.needs_target() {
             let cause =
                 if self.is_in_initial_delay() { "initial rebalance delay" } else { "assignment interval" };
             add(ASSIGNMENT_DELAYED, format!("Assignment delayed due to the configured {cause}."));

@@ -9,7 +9,7 @@ use klamm_protocol::messages::{
 use klamm_types::TopicName;
 
 use super::*;
-use crate::group::request::Committer;
+use crate::group::caller::Committer;
 
 impl Test {
     fn commit(&mut self, member: &str, epoch: i32, partition_index: i32) -> ErrorCode {
