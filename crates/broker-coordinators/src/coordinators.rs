@@ -6,7 +6,7 @@ use klamm_broker::StartingBroker;
 use klamm_config::ServerSettings;
 use tonic::service::Routes;
 
-use crate::finding::CoordinatorService;
+use crate::confirmation_service::CoordinatorService;
 use crate::groups::{GroupCoordinator, GroupCoordinatorConfig};
 use crate::share::leader::SharePartitions;
 use crate::share::{

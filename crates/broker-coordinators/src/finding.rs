@@ -4,9 +4,6 @@
 //! is sent there gets NOT_COORDINATOR, on which the admin client of librdkafka 2.16 crashes. So a client gets the name of
 //! a leader only after that broker has confirmed that it serves.
 
-mod service;
-
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use klamm_broker::metadata::MetadataCache;
@@ -15,45 +12,16 @@ use klamm_coordinator::Shard;
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::coordinators_client::CoordinatorsClient;
 use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{Backoff, BrokerId, LeaderEpoch, PartitionId};
-use parking_lot::Mutex;
-use tokio::time::Instant;
+use klamm_types::{Backoff, BrokerId};
 
 use crate::error::CoordinatorError;
 use crate::internal_topic::InternalTopic;
-use crate::runtime::CoordinatorRuntime;
-
-pub(crate) use service::CoordinatorService;
+use crate::runtime::{CoordinatorRuntime, Leadership};
 
 /// How long a leader may take to say whether it serves.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a confirmation is reused, so that a request for thousands of keys does not make a call for each.
-const CONFIRMED_FOR: Duration = Duration::from_millis(100);
 /// The first and the longest pause before a leader that does not serve yet is asked again.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
-
-/// The leader of a partition of a coordinator's topic.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Leadership {
-    pub(crate) partition: PartitionId,
-    pub(crate) leader: BrokerId,
-    pub(crate) epoch: LeaderEpoch,
-}
-
-/// The last confirmation of each partition's leader, and its time.
-#[derive(Debug, Default)]
-pub(crate) struct Confirmations(Mutex<BTreeMap<PartitionId, (Leadership, Instant)>>);
-
-impl Confirmations {
-    fn is_recent(&self, leadership: Leadership) -> bool {
-        let last = self.0.lock().get(&leadership.partition).copied();
-        last.is_some_and(|(confirmed, at)| confirmed == leadership && at.elapsed() < CONFIRMED_FOR)
-    }
-
-    fn record(&self, leadership: Leadership) {
-        self.0.lock().insert(leadership.partition, (leadership, Instant::now()));
-    }
-}
 
 /// Finds the coordinators of one internal topic.
 pub(crate) struct Finder<'a, S: Shard> {

@@ -1,87 +1,89 @@
-//! Sends calls about transactions to another broker: directly, or by way of a third one while the link is dead.
+//! Sends a gRPC call about transactions or share groups to another broker: directly, or by way of a third broker
+//! while the link between the two is dead.
+
+use std::time::Duration;
 
 use klamm_broker::peers::BrokerPeers;
-use klamm_pb::transaction::v1 as pb;
-use klamm_pb::transaction::v1::forward_request::Call;
-use klamm_pb::transaction::v1::forward_response::Response;
-use klamm_rpc::stubs::transaction::v1::transactions_client::TransactionsClient;
 use klamm_rpc::{Deadline, RpcError, TrafficClass};
 use klamm_types::BrokerId;
 use tonic::transport::Channel;
 
-pub(super) struct Forwarder<'a>(pub(super) &'a BrokerPeers);
+/// How long a third broker waits for a call that it passes on. The deadline of the call's origin ends it earlier.
+pub(crate) const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
 
-impl Forwarder<'_> {
-    /// Delivers `call` to `broker` at most once.
-    pub(super) async fn call(
-        &self,
-        broker: BrokerId,
-        call: Call,
-        deadline: Deadline,
-    ) -> Result<Response, RpcError> {
-        if !self.0.links.is_dead(broker) {
-            return self.unless_link_dies(broker, self.call_directly(broker, call, deadline)).await;
-        }
-        for (third, _) in self.0.other_active().into_iter().filter(|(third, _)| !self.0.links.is_dead(*third))
-        {
-            match self.forward(third, broker, call.clone(), deadline).await {
-                Ok(Some(response)) => return Ok(response),
-                Err(error) if !error.is_without_effect() => return Err(error),
-                Ok(None) | Err(_) => {}
-            }
-        }
-        // The link may have healed since the last ping.
-        self.call_directly(broker, call, deadline).await
+/// A call of a gRPC service that a third broker can pass on.
+pub(crate) trait BrokerCall: Clone + Send + Sync {
+    type Response: Send;
+
+    /// Sends the call to the broker that carries it out.
+    fn send(self, hop: Hop<'_>) -> impl Future<Output = Result<Self::Response, RpcError>> + Send;
+
+    /// Asks the broker of `hop` to pass the call on to the broker `to`. Returns `Ok(None)` if the call has not been
+    /// delivered, and another way should be tried.
+    fn forward(
+        self,
+        hop: Hop<'_>,
+        to: BrokerId,
+    ) -> impl Future<Output = Result<Option<Self::Response>, RpcError>> + Send;
+}
+
+/// The way from this broker to the next one that a call reaches.
+#[derive(Clone, Copy)]
+pub(crate) struct Hop<'a> {
+    pub(crate) peers: &'a BrokerPeers,
+    pub(crate) broker: BrokerId,
+    pub(crate) class: TrafficClass,
+    pub(crate) deadline: Deadline,
+}
+
+impl Hop<'_> {
+    pub(crate) fn channel(self) -> Result<Channel, RpcError> {
+        let unreachable = |reason| RpcError::Unreachable { reason };
+        let address =
+            self.peers.address(self.broker).ok_or_else(|| unreachable("it has no address".to_owned()))?;
+        self.peers.channels.channel(&address, self.class).map_err(|error| unreachable(error.to_string()))
     }
 
-    /// Sends a call for `broker` to `next_hop`. Returns `None` if it has not been delivered.
-    pub(super) async fn forward(
-        &self,
-        next_hop: BrokerId,
-        broker: BrokerId,
-        call: Call,
-        deadline: Deadline,
-    ) -> Result<Option<Response>, RpcError> {
-        let caller = Some(self.0.identity.caller());
-        let request = pb::ForwardRequest { caller, to_broker: broker.0, call: Some(call) };
-        let mut client = self.client(next_hop)?;
-        let forwarding = deadline.run(client.forward(deadline.request(request)));
-        Ok(self.unless_link_dies(next_hop, forwarding).await?.response)
-    }
-
-    async fn call_directly(
-        &self,
-        broker: BrokerId,
-        call: Call,
-        deadline: Deadline,
-    ) -> Result<Response, RpcError> {
-        let mut client = self.client(broker)?;
-        Ok(match call {
-            Call::EnrolPartitions(request) => Response::EnrolPartitions(
-                deadline.run(client.enrol_partitions(deadline.request(request))).await?,
-            ),
-            Call::WriteMarkers(request) => {
-                Response::WriteMarkers(deadline.run(client.write_markers(deadline.request(request))).await?)
-            }
-        })
-    }
-
-    async fn unless_link_dies<T>(
-        &self,
-        broker: BrokerId,
+    /// Waits for `call`, but gives up as soon as the link is found dead.
+    pub(crate) async fn unless_link_dies<T>(
+        self,
         call: impl Future<Output = Result<T, RpcError>>,
     ) -> Result<T, RpcError> {
         tokio::select! {
             biased;
             result = call => result,
-            () = self.0.links.died(broker) => Err(RpcError::TimedOut),
+            () = self.peers.links.died(self.broker) => Err(RpcError::TimedOut),
         }
     }
+}
 
-    fn client(&self, broker: BrokerId) -> Result<TransactionsClient<Channel>, RpcError> {
-        let unreachable = |reason| RpcError::Unreachable { reason };
-        let address = self.0.address(broker).ok_or_else(|| unreachable("it has no address".to_owned()))?;
-        let channel = self.0.channels.channel(&address, TrafficClass::Control);
-        Ok(TransactionsClient::new(channel.map_err(|error| unreachable(error.to_string()))?))
+/// Delivers `call` to `broker` at most once.
+pub(crate) async fn call_broker<C: BrokerCall>(
+    peers: &BrokerPeers,
+    broker: BrokerId,
+    call: C,
+    class: TrafficClass,
+    deadline: Deadline,
+) -> Result<C::Response, RpcError> {
+    let direct = Hop { peers, broker, class, deadline };
+    if peers.links.is_dead(broker) {
+        // This is rare, so its state stays out of the future of every call.
+        Box::pin(call_around_dead_link(direct, call)).await
+    } else {
+        direct.unless_link_dies(call.send(direct)).await
     }
+}
+
+async fn call_around_dead_link<C: BrokerCall>(direct: Hop<'_>, call: C) -> Result<C::Response, RpcError> {
+    for (third, _) in direct.peers.other_active() {
+        if direct.peers.links.is_dead(third) {
+            continue;
+        }
+        let hop = Hop { broker: third, ..direct };
+        if let Some(response) = hop.unless_link_dies(call.clone().forward(hop, direct.broker)).await? {
+            return Ok(response);
+        }
+    }
+    // The link may have healed since the last ping.
+    call.send(direct).await
 }

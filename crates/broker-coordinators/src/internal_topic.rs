@@ -1,5 +1,6 @@
 //! Creates the topic with a coordinator's state when it is first needed.
 
+mod confirmations;
 mod replica_growth;
 
 use std::sync::Arc;
@@ -13,8 +14,8 @@ use klamm_rpc::Deadline;
 use klamm_types::{ErrorCode, TopicName};
 use tokio::sync::Mutex;
 
+use self::confirmations::Confirmations;
 use crate::error::CoordinatorError;
-use crate::finding::Confirmations;
 
 pub(crate) use replica_growth::keep_replicated;
 

@@ -10,15 +10,18 @@
 //!
 //! Levels of loggers apply by prefix, so the level of `klamm_broker` also applies to this crate.
 
+mod confirmation_service;
 mod coordinators;
 mod error;
 mod finding;
+mod forwarding;
 mod groups;
 mod internal_topic;
 mod metrics;
 mod partitioning;
 mod runtime;
 mod share;
+mod tasks;
 mod transactions;
 
 pub use coordinators::{Coordinators, CoordinatorsConfig};

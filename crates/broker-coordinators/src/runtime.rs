@@ -34,7 +34,7 @@ use klamm_broker::partition::{PartitionHandle, PartitionWakeUp};
 use klamm_broker::replica_manager::ReplicaManager;
 use klamm_coordinator::{Context, Shard, TopicChanges};
 use klamm_metadata::{MetadataDelta, MetadataImage, TopicImage};
-use klamm_types::{LeaderEpoch, Offset, PartitionId};
+use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
@@ -44,11 +44,19 @@ use tokio_util::sync::CancellationToken;
 use self::host::{RandomNumbers, ShardEvent, ShardHost};
 use self::shard_task::ShardTask;
 use crate::error::CoordinatorError;
-use crate::finding::Leadership;
 use crate::metrics::CoordinatorMetrics;
 use crate::partitioning::partition_for_key;
+use crate::tasks::spawn;
 
 pub use host::{CoordinatorConfig, RequestGuard, TransactionEnd};
+
+/// The leader of a partition of a coordinator's topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Leadership {
+    pub(crate) partition: PartitionId,
+    pub(crate) leader: BrokerId,
+    pub(crate) epoch: LeaderEpoch,
+}
 
 /// The handle of a partition's task. The task ends when this is dropped.
 struct ShardHandle<S: Shard> {
@@ -108,7 +116,7 @@ impl<R> PendingReply<R> {
         R: Send + 'static,
     {
         let (responder, received) = oneshot::channel();
-        tokio::spawn(async move { drop(responder.send(task.await)) });
+        spawn(Box::pin(async move { drop(responder.send(task.await)) }));
         Self(Ok(received))
     }
 
@@ -316,11 +324,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
 
     /// Starts and stops tasks so that each local replica of the topic has exactly one.
     fn host_partitions(&self, topic: Option<&Arc<TopicImage>>) {
-        let replicas = topic.into_iter().flat_map(|topic| {
-            let hosted = |(id, _)| Some((id, self.0.replicas.partition(topic.id, id).ok()?));
-            topic.partitions().filter_map(hosted)
-        });
-        let mut replicas: HashMap<PartitionId, PartitionHandle> = replicas.collect();
+        let mut replicas = local_replicas(&self.0.replicas, topic);
         let is_same = |id: &PartitionId, shard: &mut ShardHandle<S>| {
             replicas.get(id).is_some_and(|replica| replica.is_same(&shard.host.partition))
         };
@@ -349,7 +353,8 @@ impl<S: Shard> CoordinatorRuntime<S> {
         let (mailbox, events) = mpsc::channel(shared.config.queued_requests_max.max(1));
         let mut tasks = shared.tasks.lock();
         while tasks.try_join_next().is_some() {}
-        tasks.spawn_on(ShardTask::supervise(Arc::clone(&host), events), &shared.runtime);
+        let task: BoxFuture<'static, ()> = Box::pin(ShardTask::supervise(Arc::clone(&host), events));
+        tasks.spawn_on(task, &shared.runtime);
         ShardHandle { host, mailbox }
     }
 
@@ -369,6 +374,15 @@ impl<S: Shard> CoordinatorRuntime<S> {
         let Ok(pending) = self.snapshot(partition) else { return false };
         pending.done().await.is_ok_and(|(serving_in, _)| serving_in >= epoch)
     }
+}
+
+/// The replicas of `topic` that this broker has.
+fn local_replicas(
+    replicas: &ReplicaManager,
+    topic: Option<&Arc<TopicImage>>,
+) -> HashMap<PartitionId, PartitionHandle> {
+    let Some(topic) = topic else { return HashMap::new() };
+    topic.partitions().filter_map(|(id, _)| Some((id, replicas.partition(topic.id, id).ok()?))).collect()
 }
 
 /// Topics whose partitions or replicas have changed.

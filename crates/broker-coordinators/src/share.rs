@@ -11,10 +11,11 @@ mod calls;
 mod dead_letters;
 pub(crate) mod leader;
 mod reminders;
+mod service;
 mod state;
 
-pub(crate) use calls::ShareService;
 pub use dead_letters::{DeadLetterConfig, DeadLetters, dead_letter_topic};
 pub(crate) use reminders::keep_reminding;
+pub(crate) use service::ShareService;
 pub(crate) use state::SHARE_STATE_TOPIC;
 pub use state::{ShareCoordinator, ShareCoordinatorConfig, ShareStateApi, ShareStateClient};

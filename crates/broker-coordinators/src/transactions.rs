@@ -8,9 +8,9 @@
 //! A coordinator writes the markers again until every partition has one; only then is the transaction complete.
 
 mod api;
+mod calls;
 mod coordinator;
 mod enrolment;
-mod forwarding;
 mod marker_sender;
 mod marker_writer;
 mod service;

@@ -33,7 +33,7 @@ use tokio::time::Instant;
 
 use self::letters::{LetterBatch, Originals, PendingLetters};
 use self::target::{TOPIC_ENABLE, Target};
-use super::calls::call_broker;
+use crate::forwarding::call_broker;
 use crate::internal_topic::error_of;
 
 pub use target::{DeadLetterConfig, dead_letter_topic};
@@ -137,11 +137,11 @@ impl FailureSlot<'_> {
         let new = || Failure { since: Instant::now(), message: String::new() };
         let failure = failures.entry(self.write).or_insert_with(new);
         let is_lasting = needs_operator || failure.since.elapsed() >= ALARM_AFTER;
-        let is_news = is_lasting && failure.message != message;
-        if is_news {
+        let has_new_cause = is_lasting && failure.message != message;
+        if has_new_cause {
             message.clone_into(&mut failure.message);
         }
-        is_news
+        has_new_cause
     }
 
     fn clear(&self) {

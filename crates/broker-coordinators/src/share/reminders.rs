@@ -14,8 +14,8 @@ use klamm_rpc::{Deadline, TrafficClass};
 use klamm_types::{BrokerId, PartitionId, TopicId};
 
 use super::ShareCoordinator;
-use super::calls::call_broker;
 use super::leader::SharePartitions;
+use crate::forwarding::call_broker;
 
 /// The time between two reminders, and the longest that one may take.
 const INTERVAL: Duration = Duration::from_secs(2);

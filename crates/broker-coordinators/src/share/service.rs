@@ -1,67 +1,20 @@
-//! Both ends of the gRPC calls about share groups. All of them can be repeated.
-
-use std::time::Duration;
+//! The server's end of the gRPC calls about share groups.
 
 use futures_util::future::join_all;
-use klamm_broker::peers::BrokerPeers;
 use klamm_coordinator::share::StateError;
 use klamm_pb::share::v1 as pb;
 use klamm_pb::share::v1::call_request::Call;
-use klamm_rpc::stubs::share::v1::shares_client::SharesClient;
 use klamm_rpc::stubs::share::v1::shares_server::{Shares, SharesServer};
-use klamm_rpc::{Deadline, LinkPeer, RpcError, TrafficClass};
+use klamm_rpc::{Deadline, LinkPeer, TrafficClass};
 use klamm_types::BrokerId;
 use tonic::{Request, Response, Status};
 
+use super::calls::{MESSAGE_BYTES_MAX, send_request};
 use super::leader::SharePartitions;
 use super::reminders::on_reminders;
 use super::state::convert;
 use super::{DeadLetters, ShareCoordinator};
-
-/// The limit of a call that is sent on. The deadline of its origin ends it earlier.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
-const MESSAGE_BYTES_MAX: usize = TrafficClass::Bulk.limits().message_bytes_max;
-
-/// Sends `call` to `broker`: directly, or by way of a third broker while the link is dead.
-pub(super) async fn call_broker(
-    peers: &BrokerPeers,
-    broker: BrokerId,
-    call: Call,
-    class: TrafficClass,
-    deadline: Deadline,
-) -> Result<pb::CallResponse, RpcError> {
-    let mut request = pb::CallRequest { caller: None, forward_to: None, call: Some(call) };
-    let mut next_hop = broker;
-    if peers.links.is_dead(broker) {
-        let mut others = peers.other_active().into_iter().map(|(third, _)| third);
-        // Without a third broker, the call goes directly: the link may have healed since the last ping.
-        let Some(third) = others.find(|third| !peers.links.is_dead(*third)) else {
-            return send(peers, broker, request, class, deadline).await;
-        };
-        request.forward_to = Some(broker.0);
-        next_hop = third;
-    }
-    tokio::select! {
-        biased;
-        response = send(peers, next_hop, request, class, deadline) => response,
-        () = peers.links.died(next_hop) => Err(RpcError::TimedOut),
-    }
-}
-
-async fn send(
-    peers: &BrokerPeers,
-    broker: BrokerId,
-    request: pb::CallRequest,
-    class: TrafficClass,
-    deadline: Deadline,
-) -> Result<pb::CallResponse, RpcError> {
-    let unreachable = |reason| RpcError::Unreachable { reason };
-    let address = peers.address(broker).ok_or_else(|| unreachable("it has no address".to_owned()))?;
-    let channel = peers.channels.channel(&address, class).map_err(|error| unreachable(error.to_string()))?;
-    let mut client = SharesClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let request = pb::CallRequest { caller: Some(peers.identity.caller()), ..request };
-    Box::pin(deadline.run(client.call(deadline.request(request)))).await
-}
+use crate::forwarding::{FORWARD_TIMEOUT, Hop};
 
 /// The service through which other brokers reach the share coordinator, the share partitions and the dead-letter partitions of this one.
 #[derive(Clone, Debug)]
@@ -99,8 +52,9 @@ impl Shares for ShareService {
             if peers.links.is_dead(to) {
                 return Err(Status::unavailable(format!("broker {to} cannot be reached from here either")));
             }
-            let response =
-                send(peers, to, request, TrafficClass::Bulk, Deadline::after(FORWARD_TIMEOUT)).await;
+            let deadline = Deadline::after(FORWARD_TIMEOUT);
+            let hop = Hop { peers, broker: to, class: TrafficClass::Bulk, deadline };
+            let response = send_request(hop, request.call, None).await;
             return response
                 .map(Response::new)
                 .map_err(|error| Status::unavailable(format!("broker {to}: {error}")));

@@ -7,12 +7,12 @@ use klamm_coordinator::transaction::{Producer, TransactionRequest, TransactionRe
 use klamm_metadata::MetadataImage;
 use klamm_pb::transaction::v1 as pb;
 use klamm_protocol::ErrorCode;
-use klamm_rpc::Deadline;
+use klamm_rpc::{Deadline, TrafficClass};
 use klamm_types::TopicPartition;
 
 use super::Transactions;
-use super::forwarding::Forwarder;
 use crate::CoordinatorError;
+use crate::forwarding::call_broker;
 
 /// How long the coordinator may take. The client sends its batch again after that.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -112,9 +112,8 @@ impl Transactions {
             partitions: enrolment.partitions.iter().map(partition).collect(),
             adds: enrolment.kind == EnrolmentKind::Add,
         };
-        let answer = Forwarder(&self.peers)
-            .call(broker, pb::forward_request::Call::EnrolPartitions(request), deadline)
-            .await;
+        let call = pb::forward_request::Call::EnrolPartitions(request);
+        let answer = call_broker(&self.peers, broker, call, TrafficClass::Control, deadline).await;
         let answer = answer.inspect_err(
             |error| tracing::debug!(%broker, %error, "no response from the transaction coordinator"),
         );

@@ -14,11 +14,11 @@ use klamm_coordinator::transaction::{
 };
 use klamm_metadata::{MetadataImage, PartitionRegistration};
 use klamm_pb::transaction::v1 as pb;
-use klamm_rpc::Deadline;
+use klamm_rpc::{Deadline, TrafficClass};
 use klamm_types::{BrokerId, CoordinatorEpoch, LeaderEpoch, TopicPartition};
 
-use super::forwarding::Forwarder;
 use super::{Marker, MarkerOutcome, Transactions};
+use crate::forwarding::call_broker;
 
 /// The check interval if no marker is missing. A new decision wakes this task at once.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -395,8 +395,8 @@ async fn send(
         lost_requests: generation.lost_requests,
     };
     let deadline = Deadline::after(SEND_TIMEOUT);
-    let answer =
-        Forwarder(peers).call(leader, pb::forward_request::Call::WriteMarkers(request), deadline).await;
+    let call = pb::forward_request::Call::WriteMarkers(request);
+    let answer = call_broker(peers, leader, call, TrafficClass::Control, deadline).await;
     let answer = answer.inspect_err(|error| tracing::debug!(%leader, %error, "markers not sent")).ok()?;
     let pb::forward_response::Response::WriteMarkers(answer) = answer else { return None };
     let outcomes = answer.markers.iter().flat_map(pb::MarkerOutcomes::partitions);

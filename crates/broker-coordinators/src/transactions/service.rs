@@ -1,7 +1,5 @@
 //! The gRPC service through which other brokers reach the coordinator and the partitions of this one.
 
-use std::time::Duration;
-
 use futures_util::future::join_all;
 use klamm_coordinator::transaction::{MarkerAttempt, MarkerGeneration, Producer};
 use klamm_pb::transaction::v1 as pb;
@@ -15,11 +13,8 @@ use klamm_types::{
 };
 use tonic::{Request, Response, Status};
 
-use super::forwarding::Forwarder;
 use super::{Enrolment, EnrolmentKind, Marker, MarkerOutcome, Transactions};
-
-/// The limit of a call that is sent on. The deadline of its origin ends it earlier.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
+use crate::forwarding::{BrokerCall as _, FORWARD_TIMEOUT, Hop};
 
 #[derive(Clone, Debug)]
 pub(crate) struct TransactionService {
@@ -133,11 +128,11 @@ impl TransactionsRpc for TransactionService {
         if peers.links.is_dead(to) {
             return Ok(Response::new(pb::ForwardResponse { response: None }));
         }
-        match Forwarder(peers).forward(to, to, call, Deadline::after(FORWARD_TIMEOUT)).await {
+        let deadline = Deadline::after(FORWARD_TIMEOUT);
+        let hop = Hop { peers, broker: to, class: TrafficClass::Control, deadline };
+        match hop.unless_link_dies(call.forward(hop, to)).await {
             Ok(response) => Ok(Response::new(pb::ForwardResponse { response })),
-            Err(error) if error.is_without_effect() => {
-                Ok(Response::new(pb::ForwardResponse { response: None }))
-            }
+
             Err(error) => Err(Status::unavailable(format!("broker {to}: {error}"))),
         }
     }

@@ -166,11 +166,11 @@ fn read_either_tier(
         && !served.readiness.awaits_store.swap(true, Ordering::AcqRel)
     {
         let readiness = Arc::clone(&served.readiness);
-        tokio::spawn(async move {
+        crate::tasks::spawn(Box::pin(async move {
             remote.woken().await;
             readiness.awaits_store.store(false, Ordering::Release);
             readiness.wake_all();
-        });
+        }));
     }
     read
 }

@@ -21,7 +21,7 @@ const RECHECK_MS: i64 = 2_000;
 
 pub(super) fn spawn(served: Arc<ServedPartition>) {
     let guard = UnloadAtEnd(served);
-    tokio::spawn(async move {
+    crate::tasks::spawn(Box::pin(async move {
         let served = &*guard.0;
         let _watch = served.replica.watch_with(Interest::Committed, served.readiness.clone());
         let loaded = tokio::select! {
@@ -32,7 +32,7 @@ pub(super) fn spawn(served: Arc<ServedPartition>) {
             Ok(unchanged) => Task::new(served, unchanged).run().await,
             Err(reason) => served.unload(reason),
         }
-    });
+    }));
 }
 
 /// Without its task, requests would wait for the share partition for ever.
@@ -68,7 +68,7 @@ async fn load(served: &ServedPartition) -> Result<StateWrite, ShareError> {
     let ShareState { state_epoch, initialized_at, .. } = stored;
     let start_offset = match stored.start_offset {
         Some(offset) => offset,
-        None => reset_offset(served).await?,
+        None => Box::pin(reset_offset(served)).await?,
     };
     let config = served.lock().settings.partition;
     let mut machine = SharePartition::load(config, served.leader_epoch, &stored, start_offset);

@@ -15,7 +15,7 @@ use klamm_types::{Backoff, BrokerId, LeaderEpoch, Offset, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{ShareCoordinator, convert};
-use crate::share::calls::call_broker;
+use crate::forwarding::call_broker;
 
 /// The first and the longest pause before an operation is sent again.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
