@@ -194,7 +194,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "late-end-ends-next-transaction",
         package: COORDINATOR,
         bug: "KIP-890: a late EndTxn of an older client ends its next transaction",
-        tests: Tests { programs: &["late_requests"], names: &["an_old_producers_transactions"] },
+        tests: Tests { programs: &["simulations"], names: &["an_old_producers_transactions"] },
     },
     Mutant {
         name: "late-report-completes-next-transaction",

@@ -67,13 +67,13 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "share-seeds",
         what: "3,000 simulated share groups",
         minutes: 5,
-        work: tests("klamm-coordinator", &["share_groups"], &["with_many_seeds"]),
+        work: tests("klamm-coordinator", &["simulations"], &["with_many_seeds"]),
     },
     Campaign {
         name: "waiting-records",
         what: "a million delayed records of a share group, each with its own due time",
         minutes: 1,
-        work: tests("klamm-coordinator", &["share_groups"], &["a_million_waiting_records"]),
+        work: tests("klamm-coordinator", &["simulations"], &["a_million_waiting_records"]),
     },
     Campaign {
         name: "brokers",

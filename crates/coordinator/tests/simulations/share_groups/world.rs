@@ -12,13 +12,13 @@ use klamm_coordinator::share::partition::{Delays, PartitionConfig};
 use klamm_coordinator::share::state::{ShareShard, StateConfig, StateOperation};
 use klamm_types::{Offset, PartitionId};
 
-use crate::changes::Change;
-use crate::history::{History, key};
-use crate::leader::Leader;
-use crate::log::{BATCH_RECORDS_MAX, Kind, Log, OFFSETS_MAX};
-use crate::member::{HEARTBEAT_INTERVAL_MS, Member};
-use crate::network::{DELAY_MAX_MS, MemberId, Message, Network, StateRequest, StateSender};
-use crate::replicated::{GROUP, PARTITIONS, Replicated, TOPIC_ID};
+use super::changes::Change;
+use super::history::{History, key};
+use super::leader::Leader;
+use super::log::{BATCH_RECORDS_MAX, Kind, Log, OFFSETS_MAX};
+use super::member::{HEARTBEAT_INTERVAL_MS, Member};
+use super::network::{DELAY_MAX_MS, MemberId, Message, Network, StateRequest, StateSender};
+use super::replicated::{GROUP, PARTITIONS, Replicated, TOPIC_ID};
 
 const STEP_MS: i64 = 10;
 const FAULTS_MS: i64 = 20_000;

@@ -10,9 +10,9 @@ use klamm_coordinator::share::state::{ShareShard, StateConfig, StateOperation};
 use klamm_coordinator::{Context, Effects, RequestId, Shard};
 use klamm_types::{LeaderEpoch, Offset, SplitMix64, Timestamp};
 
-use crate::history::key;
-use crate::member::ACCEPT;
-use crate::replicated::image;
+use super::history::key;
+use super::member::ACCEPT;
+use super::replicated::image;
 
 const BATCH_RECORDS: i64 = 100;
 /// The due times are spread over this time, which begins at 1.

@@ -8,9 +8,9 @@ use klamm_coordinator::share::StateError;
 use klamm_coordinator::share::state::{ShareShard, StateOperation};
 use klamm_protocol::ErrorCode;
 
-use crate::history::key;
-use crate::network::{Message, Network, StateRequest, StateSender, TIMEOUT_MS};
-use crate::replicated::{GROUP, TOPIC_ID};
+use super::history::key;
+use super::network::{Message, Network, StateRequest, StateSender, TIMEOUT_MS};
+use super::replicated::{GROUP, TOPIC_ID};
 
 /// After this time the share coordinator counts as unavailable.
 const RETRY_MS: i64 = 3 * TIMEOUT_MS;

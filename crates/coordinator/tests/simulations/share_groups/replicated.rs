@@ -10,7 +10,7 @@ use klamm_metadata::{
 };
 use klamm_types::{BrokerId, Offset, PartitionId, TopicId, TopicName};
 
-use crate::network::Network;
+use super::network::Network;
 
 pub(crate) const GROUP: &str = "workers";
 pub(crate) const TOPIC: &str = "jobs";

@@ -8,8 +8,6 @@
 //! `model` predicts what one leader does, with one entry for each offset. `history` checks what must hold across leaders.
 //! Their assertions name the invariants of `docs/internals/invariants.md`.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod changes;
 mod history;
 mod leader;

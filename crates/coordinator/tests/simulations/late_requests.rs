@@ -6,7 +6,7 @@
 //! that are written to one of them are also offsets of a group in the real group coordinator. Time, the
 //! network and chance are the simulation's, so a seed repeats its run.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on fails")]
+#![allow(clippy::indexing_slicing, reason = "a test that cannot go on fails")]
 
 mod chance;
 mod coordinator;

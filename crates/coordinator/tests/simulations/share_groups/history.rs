@@ -6,9 +6,9 @@ use klamm_coordinator::share::state::{ShareShard, StateOperation};
 use klamm_coordinator::share::{DeadLetterRange, DeliveryState, ShareKey, ShareState};
 use klamm_types::{LeaderEpoch, PartitionId, Timestamp};
 
-use crate::log::Log;
-use crate::network::{Network, StateRequest, StateSender};
-use crate::replicated::{GROUP, TOPIC_ID};
+use super::log::Log;
+use super::network::{Network, StateRequest, StateSender};
+use super::replicated::{GROUP, TOPIC_ID};
 
 /// Identifies the stored state from one initialization to the next reset or deletion.
 pub(crate) type StateId = (i32, Timestamp);

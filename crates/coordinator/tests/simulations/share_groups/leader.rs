@@ -9,12 +9,12 @@ use klamm_coordinator::share::state::{StateOperation, StateOutcome};
 use klamm_coordinator::share::{DeadLetterRange, ShareState, StateError, StateWrite};
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 
-use crate::log::Kind;
-use crate::model::Model;
-use crate::network::{
+use super::log::Kind;
+use super::model::Model;
+use super::network::{
     Acknowledged, LeaderRequest, LoadId, MemberId, Message, StateRequest, StateSender, TIMEOUT_MS,
 };
-use crate::world::{Environment, Flaw};
+use super::world::{Environment, Flaw};
 
 pub(crate) struct WaitingFetch {
     pub(crate) member: MemberId,

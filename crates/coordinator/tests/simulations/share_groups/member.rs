@@ -6,8 +6,8 @@ use klamm_coordinator::group::{Caller, GroupRequest, GroupResponse, ShareRequest
 use klamm_coordinator::share::partition::{AcquireMode, AcquiredRange};
 use klamm_protocol::messages::ShareGroupHeartbeatRequest;
 
-use crate::network::{Acknowledged, LeaderRequest, MemberId, Message, Network, TIMEOUT_MS};
-use crate::replicated::{GROUP, TOPIC};
+use super::network::{Acknowledged, LeaderRequest, MemberId, Message, Network, TIMEOUT_MS};
+use super::replicated::{GROUP, TOPIC};
 
 pub(crate) const GAP: i8 = 0;
 pub(crate) const ACCEPT: i8 = 1;

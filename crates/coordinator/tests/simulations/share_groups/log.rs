@@ -2,7 +2,7 @@
 
 use klamm_coordinator::share::partition::Delays;
 
-use crate::network::Network;
+use super::network::Network;
 
 /// The log never has more offsets.
 pub(crate) const OFFSETS_MAX: i64 = 400;

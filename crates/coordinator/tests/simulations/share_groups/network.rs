@@ -8,7 +8,7 @@ use klamm_coordinator::share::state::{StateOperation, StateOutcome};
 use klamm_coordinator::share::{DeadLetterRange, StateError};
 use klamm_types::{SplitMix64, Timestamp};
 
-use crate::history::StateId;
+use super::history::StateId;
 
 /// The wall time at which the simulation begins.
 const WALL: i64 = 1_766_000_000_000;

@@ -5,12 +5,12 @@ use klamm_coordinator::share::partition::{
 };
 use klamm_coordinator::share::{DeliveryState, ShareState};
 
-use crate::history::{StateId, state_id};
-use crate::leader::WaitingFetch;
-use crate::log::{BATCH_RECORDS_MAX, OFFSETS_MAX};
-use crate::member::{ACCEPT, GAP, REJECT, RENEW};
-use crate::network::{Acknowledged, MemberId};
-use crate::world::Environment;
+use super::history::{StateId, state_id};
+use super::leader::WaitingFetch;
+use super::log::{BATCH_RECORDS_MAX, OFFSETS_MAX};
+use super::member::{ACCEPT, GAP, REJECT, RENEW};
+use super::network::{Acknowledged, MemberId};
+use super::world::Environment;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
