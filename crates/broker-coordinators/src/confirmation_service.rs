@@ -1,4 +1,5 @@
-//! The gRPC service through which other brokers learn whether a coordinator of this one serves.
+//! The gRPC service through which other brokers learn whether a coordinator on this broker serves a
+//! partition. They ask before they name this broker in a response to FindCoordinator.
 
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::LinkPeer;

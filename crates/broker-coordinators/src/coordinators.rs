@@ -38,8 +38,8 @@ pub struct Coordinators {
 }
 
 impl Coordinators {
-    /// Makes `broker` pass its metadata to the coordinators and supervise their tasks. The shards run on the caller's
-    /// tokio runtime.
+    /// Makes `broker` pass its metadata to the coordinators and supervise their tasks. The shards run on the
+    /// caller's tokio runtime.
     pub fn start(
         broker: &mut StartingBroker,
         config: CoordinatorsConfig,

@@ -13,11 +13,11 @@ pub enum CoordinatorError {
     /// The coordinator still reads its log. Kafka: COORDINATOR_LOAD_IN_PROGRESS.
     #[error("the coordinator is loading")]
     Loading,
-    /// It cannot store anything now, because too few replicas are in sync, or it is overloaded or stopping. Nothing
-    /// changed. Kafka: COORDINATOR_NOT_AVAILABLE.
+    /// The coordinator cannot store anything now, because too few replicas are in sync, or because it is
+    /// overloaded or stopping. Nothing changed. Kafka: COORDINATOR_NOT_AVAILABLE.
     #[error("the coordinator is not available")]
     NotAvailable,
-    /// Its records were not committed in time, but may still be. Kafka: COORDINATOR_NOT_AVAILABLE.
+    /// The request's records were not committed in time, but may still be. Kafka: COORDINATOR_NOT_AVAILABLE.
     #[error("the coordinator's records were not committed in time")]
     TimedOut,
     /// The records cannot be stored: they are larger than `max.message.bytes`. Kafka: UNKNOWN_SERVER_ERROR.
@@ -26,7 +26,8 @@ pub enum CoordinatorError {
     /// The producer of a transaction was fenced. Kafka: INVALID_PRODUCER_EPOCH.
     #[error("the producer was fenced")]
     ProducerFenced,
-    /// The transaction coordinator that ends a transaction was replaced. Kafka: TRANSACTION_COORDINATOR_FENCED.
+    /// The transaction coordinator that ends a transaction was replaced. Kafka:
+    /// TRANSACTION_COORDINATOR_FENCED.
     #[error("the transaction coordinator was replaced")]
     TransactionCoordinatorFenced,
 }

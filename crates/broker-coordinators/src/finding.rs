@@ -1,8 +1,8 @@
 //! Finds the broker that coordinates a key, and creates the coordinator's topic if there is none yet.
 //!
-//! This broker may learn of an election before the new leader does, or before that one has loaded its log. A client that
-//! is sent there gets NOT_COORDINATOR, on which the admin client of librdkafka 2.16 crashes. So a client gets the name of
-//! a leader only after that broker has confirmed that it serves.
+//! This broker may learn of an election before the new leader does, or before that one has loaded its log. A
+//! client that is sent there gets NOT_COORDINATOR, and that error crashes the admin client of librdkafka
+//! 2.16. So a client gets the name of a leader only after that broker has confirmed that it serves.
 
 use std::time::Duration;
 
@@ -31,8 +31,8 @@ pub(crate) struct Finder<'a, S: Shard> {
 }
 
 impl<S: Shard> Finder<'_, S> {
-    /// The broker that coordinates `key`. Waits until `deadline` for the topic to be created and its leader to be
-    /// elected.
+    /// The broker that coordinates `key`. Waits until `deadline` for the topic to be created and its leader
+    /// to be elected.
     pub(crate) async fn find(&self, key: &str, deadline: Deadline) -> Result<BrokerId, CoordinatorError> {
         Ok(self.leadership(key, deadline).await?.leader)
     }
@@ -87,8 +87,8 @@ impl<S: Shard> Finder<'_, S> {
         runtime.leadership_of(key)?.ok_or(CoordinatorError::NotAvailable)
     }
 
-    /// Whether the leader serves. If it gives no response, the metadata decides: it may be of a version without this
-    /// call, or only this broker may be cut off from it.
+    /// Whether the leader serves. If the leader gives no response, the metadata decides. The leader may run a
+    /// version without this call, or only this broker may be cut off from it.
     async fn serves(&self, peers: &BrokerPeers, leadership: Leadership) -> bool {
         if leadership.leader == peers.identity.node_id() {
             return self.runtime.serves(leadership.partition, leadership.epoch).await;

@@ -1,5 +1,5 @@
-//! Sends a gRPC call about transactions or share groups to another broker: directly, or by way of a third broker
-//! while the link between the two is dead.
+//! Sends a gRPC call about transactions or share groups to another broker: directly, or by way of a third
+//! broker while the link between the two is dead.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use klamm_rpc::{Deadline, RpcError, TrafficClass};
 use klamm_types::BrokerId;
 use tonic::transport::Channel;
 
-/// How long a third broker waits for a call that it passes on. The deadline of the call's origin ends it earlier.
+/// How long a third broker waits for a call that it passes on. The deadline of the call's origin ends it
+/// earlier.
 pub(crate) const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A call of a gRPC service that a third broker can pass on.
@@ -18,8 +19,8 @@ pub(crate) trait BrokerCall: Clone + Send + Sync {
     /// Sends the call to the broker that carries it out.
     fn send(self, hop: Hop<'_>) -> impl Future<Output = Result<Self::Response, RpcError>> + Send;
 
-    /// Asks the broker of `hop` to pass the call on to the broker `to`. Returns `Ok(None)` if the call has not been
-    /// delivered, and another way should be tried.
+    /// Asks the broker of `hop` to pass the call on to the broker `to`. Returns `Ok(None)` if the call has
+    /// not been delivered, and another way should be tried.
     fn forward(
         self,
         hop: Hop<'_>,

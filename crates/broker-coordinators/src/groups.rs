@@ -60,8 +60,8 @@ impl Default for GroupCoordinatorConfig {
 
 /// The interface of the group coordinator for request handlers.
 pub trait Groups: Send + Sync + fmt::Debug {
-    /// The broker that serves `group`. Creates `__consumer_offsets` if it does not exist yet. Fails if there is no
-    /// coordinator by `deadline`.
+    /// The broker that serves `group`. Creates `__consumer_offsets` if it does not exist yet. Fails if there
+    /// is no coordinator by `deadline`.
     fn find<'a>(
         &'a self,
         group: &'a str,
@@ -71,9 +71,10 @@ pub trait Groups: Send + Sync + fmt::Debug {
     /// Creates `__consumer_offsets` if it does not exist yet, and waits until this broker's metadata has it.
     fn create_topic(&self, deadline: Deadline) -> BoxFuture<'_, Result<(), CoordinatorError>>;
 
-    /// Queues a request for `group`, which fails if another broker coordinates it. Requests for one group are handled
-    /// in the order of these calls. `guard` is dropped as soon as the request has been handled, which may be long
-    /// before its response. What a request changes in the share coordinator is done before the response.
+    /// Queues a request for `group`, which fails if another broker coordinates it. Requests for one group are
+    /// handled in the order of these calls. `guard` is dropped as soon as the request has been handled, which
+    /// may be long before its response. If the request changes state in the share coordinator, the response
+    /// waits for that change.
     fn request(
         &self,
         group: &str,
@@ -91,14 +92,16 @@ pub trait Groups: Send + Sync + fmt::Debug {
         query: GroupQuery,
     ) -> BoxFuture<'static, Result<GroupResponse, CoordinatorError>>;
 
-    /// The offsets and lags of a share group: in the partitions of `asked`, or else in all.
+    /// The offsets and lags of a share group in the partitions of `asked`, or in all its partitions if that
+    /// is `None`.
     fn share_offsets<'a>(
         &'a self,
         group: &'a str,
         asked: Option<PartitionsByTopic>,
     ) -> BoxFuture<'a, Result<ShareOffsets, CoordinatorError>>;
 
-    /// The groups that this broker coordinates, limited to these states and types. An empty list is no limit.
+    /// The groups that this broker coordinates, limited to these states and types. An empty list matches all
+    /// groups.
     fn list(
         &self,
         states: Vec<String>,
@@ -124,8 +127,8 @@ pub struct GroupCoordinator {
 }
 
 impl GroupCoordinator {
-    /// A coordinator for the partitions of `__consumer_offsets` in `replicas`. Its tasks run on the caller's tokio
-    /// runtime.
+    /// A coordinator for the partitions of `__consumer_offsets` in `replicas`. Its tasks run on the caller's
+    /// tokio runtime.
     pub(crate) fn new(
         config: GroupCoordinatorConfig,
         replicas: Arc<ReplicaManager>,
@@ -165,7 +168,8 @@ impl GroupCoordinator {
         self.runtime.replicas()
     }
 
-    /// Adds replicas whenever the topic has fewer than configured and other brokers can take them. Never completes.
+    /// Adds replicas whenever the topic has fewer than configured and other brokers can take them. Never
+    /// completes.
     pub(crate) fn maintain_topic(&self) -> impl Future<Output = ()> + Send + 'static {
         let (config, controller) = self.topic.parts();
         keep_replicated(config, self.replicas().node_id(), controller, Arc::clone(&self.peers.metadata))

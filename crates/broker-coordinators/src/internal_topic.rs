@@ -25,7 +25,7 @@ pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InternalTopicConfig {
     pub name: TopicName,
-    /// How many partitions it gets; this cannot be changed later.
+    /// The number of partitions, which cannot be changed later.
     pub partitions: i32,
     /// How many replicas each partition gets; fewer if the cluster has fewer brokers.
     pub replication_factor: i32,

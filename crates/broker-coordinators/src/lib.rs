@@ -1,12 +1,13 @@
 //! Runs the coordinators of groups, transactions and share state on a broker's replicas.
 //!
-//! **For:** feeding the state machines of `coordinator` from their internal topics, appending their records, finding
-//! the coordinator of a key, and the calls between brokers that transactions and share groups need. **Not for:** the coordinators'
-//! decisions, or parsing Kafka's requests.
+//! **For:** feeding the state machines of `coordinator` from their internal topics, appending their records,
+//! finding the coordinator of a key, and the calls between brokers that transactions and share groups need.
+//! **Not for:** the coordinators' decisions, or parsing Kafka's requests.
 //!
 //! **Called by:** `kafka-api`, `node`. **Calls:** `broker`, `coordinator`, `rpc`.
 //!
-//! A [`CoordinatorRuntime`] runs the shards of any one coordinator. [`Coordinators`] starts and stops all of them.
+//! A [`CoordinatorRuntime`] runs the shards of any one coordinator. [`Coordinators`] starts and stops all of
+//! them.
 //!
 //! Levels of loggers apply by prefix, so the level of `klamm_broker` also applies to this crate.
 

@@ -37,12 +37,12 @@ pub struct CoordinatorCounts {
     pub loads: u64,
     /// The longest time from the election of this broker until a partition was loaded, in milliseconds.
     pub load_ms_max: u64,
-    /// This time for the partition that was loaded last.
+    /// The time from the election until the end of the load, for the partition that was loaded last.
     pub load_ms_last: u64,
 }
 
 impl CoordinatorMetrics {
-    /// A partition has been loaded, `elapsed` after this broker became its leader.
+    /// Counts the load of a partition, which has ended `elapsed` after this broker became its leader.
     pub(crate) fn on_loaded(&self, elapsed: Duration) {
         let millis = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
         self.loads.add(1);

@@ -2,8 +2,8 @@
 
 use klamm_types::PartitionId;
 
-/// The partition of `key` in a topic with `partitions` partitions, as Kafka's brokers and clients compute it. `None` if
-/// there are no partitions.
+/// The partition of `key` in a topic with `partitions` partitions, as Kafka's brokers and clients compute it.
+/// `None` if there are no partitions.
 pub fn partition_for_key(key: &str, partitions: usize) -> Option<PartitionId> {
     let partitions = i32::try_from(partitions).ok().filter(|count| *count > 0)?;
     // Java: Math.abs(Integer.MIN_VALUE) is negative, for which Kafka takes 0.

@@ -7,13 +7,13 @@
 //!              committed copy ◀──────────────────────────────────────┘ responses, once committed
 //! ```
 //!
-//! Every replica of the topic has a task, also on followers. They replay committed records, so that a new leader only
-//! has to replay the last few. A leader serves once its whole log is replayed and committed.
+//! Every replica of the topic has a task, also on followers. They replay committed records, so that a new
+//! leader only has to replay the last few. A leader serves once its whole log is replayed and committed.
 //!
 //! # Invariants
 //! - A response is sent only after everything appended before it is committed.
-//! - If an append is rejected, the shard is restored from its copy from before the append, and the requests handled
-//!   in it fail.
+//! - If an append is rejected, the shard is restored from its copy from before the append, and the requests
+//!   handled in it fail.
 //! - Queries see committed state only, and only of the leader in its own epoch.
 
 mod active;
@@ -100,17 +100,17 @@ impl<S: Shard> fmt::Debug for CoordinatorRuntime<S> {
 pub struct PendingReply<R>(Result<oneshot::Receiver<Result<R, CoordinatorError>>, CoordinatorError>);
 
 impl<R> PendingReply<R> {
-    /// A response that is there already.
+    /// A response that needs no waiting.
     pub fn ready(response: Result<R, CoordinatorError>) -> Self {
         Self(response.map(|response| {
             let (responder, received) = oneshot::channel();
-            // The receiver is there.
+            // The send cannot fail, since the receiver is still in scope.
             let _ = responder.send(Ok(response));
             received
         }))
     }
 
-    /// The response that a new task produces. The task also runs to its end if this is dropped.
+    /// Starts a task that produces the response. The task runs to its end even if the reply is dropped.
     pub(crate) fn spawn(task: impl Future<Output = Result<R, CoordinatorError>> + Send + 'static) -> Self
     where
         R: Send + 'static,
@@ -128,8 +128,8 @@ impl<R> PendingReply<R> {
 }
 
 impl<S: Shard> CoordinatorRuntime<S> {
-    /// A coordinator whose shards start as `empty`, for the partitions in `replicas`. Its tasks run on the caller's
-    /// runtime.
+    /// A coordinator whose shards start as `empty`, for the partitions in `replicas`. Its tasks run on the
+    /// caller's runtime.
     pub fn new(config: CoordinatorConfig, empty: S, replicas: Arc<ReplicaManager>, clock: Clock) -> Self {
         Self(Arc::new(Shared {
             loads: Arc::new(Semaphore::new(config.loads_max.max(1))),
@@ -163,8 +163,8 @@ impl<S: Shard> CoordinatorRuntime<S> {
         partition.ok_or(CoordinatorError::NotCoordinator)
     }
 
-    /// Hands a request to the shard of `key`. Requests for the same key are handled in the order of these calls.
-    /// `guard` is dropped as soon as the request has been handled.
+    /// Hands a request to the shard of `key`. Requests for the same key are handled in the order of these
+    /// calls. `guard` is dropped as soon as the request has been handled.
     pub fn request(
         &self,
         key: &str,
@@ -233,17 +233,20 @@ impl<S: Shard> CoordinatorRuntime<S> {
         shards
     }
 
-    /// Like [`committed_shards`](Self::committed_shards), for those that [have pending work](Shard::has_pending_work). The tasks of the others are not woken.
+    /// Like [`committed_shards`](Self::committed_shards), for the shards that [have pending
+    /// work](Shard::has_pending_work). The tasks of the others are not woken.
     pub(crate) async fn shards_with_pending_work(&self) -> Vec<(LeaderEpoch, S)> {
         self.committed_shards_where(|host| host.has_pending_work.load(Ordering::Acquire)).await
     }
 
-    /// Waits until a shard has a new committed state with pending work. Returns at once if one had since the last wait.
+    /// Waits until a shard has a new committed state with pending work. Returns at once if that has happened
+    /// since the last wait.
     pub(crate) async fn work_committed(&self) {
         self.0.work_committed.notified().await;
     }
 
-    /// Waits for room in full mailboxes: the marker sender treats a transaction that is missing here as complete.
+    /// This waits for room in full mailboxes, because the marker sender treats a transaction that is missing
+    /// here as complete.
     async fn committed_shards_where(&self, is_wanted: fn(&ShardHost<S>) -> bool) -> Vec<(LeaderEpoch, S)> {
         let mailbox = |shard: &ShardHandle<S>| is_wanted(&shard.host).then(|| shard.mailbox.clone());
         let mailboxes: Vec<_> = self.shards().values().filter_map(mailbox).collect();

@@ -1,4 +1,6 @@
-//! Share groups on a broker.
+//! Share groups on a broker: the leaders that hand out the records of their partitions, the share coordinator
+//! that stores the state of these records, and the writer of dead letters. The group coordinator manages the
+//! members.
 //!
 //! ```text
 //!   leader of a partition ── read, write ──────────────┐

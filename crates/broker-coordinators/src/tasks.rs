@@ -2,8 +2,8 @@
 
 use futures_util::future::BoxFuture;
 
-/// Runs `task` to its end. The future is boxed so that tokio's code for a task is compiled once, and not for each
-/// caller.
+/// Runs `task` to its end. The future is boxed so that tokio's code for a task is compiled once, and not for
+/// each caller.
 pub(crate) fn spawn(task: BoxFuture<'static, ()>) {
     tokio::spawn(task);
 }

@@ -5,7 +5,8 @@
 //!   after the decision:            coordinator ── WriteMarkers ──▶ leaders of all its partitions
 //! ```
 //!
-//! A coordinator writes the markers again until every partition has one; only then is the transaction complete.
+//! A coordinator writes the markers again until every partition has one; only then is the transaction
+//! complete.
 
 mod api;
 mod calls;

@@ -1,4 +1,5 @@
-//! What a step costs in a small and in a large shard of groups, with the copy that the runtime makes before each.
+//! What a step costs in a small and in a large shard of groups, with the copy that the runtime makes before
+//! each.
 
 use std::sync::Arc;
 

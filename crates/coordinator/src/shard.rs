@@ -31,7 +31,8 @@ pub struct Context {
 pub struct Effects<Record, Response> {
     /// Records to append as one batch.
     pub records: Vec<Record>,
-    /// Set if the records belong to a transaction of this producer. They then take effect with its commit marker.
+    /// Set if the records belong to a transaction of this producer. They then take effect with its commit
+    /// marker.
     pub producer: Option<(ProducerId, i16)>,
     /// Responses to send once all records appended so far, including these, are committed.
     pub responses: Vec<(RequestId, Response)>,
@@ -61,8 +62,8 @@ pub struct TopicChanges {
 
 /// One partition of a coordinator's topic, as a state machine.
 ///
-/// Durable state changes only in [`replay`](Self::replay): a step that writes a record replays it at once. So the
-/// state after a step equals the state after loading the log.
+/// Durable state changes only in [`replay`](Self::replay): a step that writes a record replays it at once. So
+/// the state after a step equals the state after loading the log.
 pub trait Shard: Clone + Send + Sync + 'static {
     /// A request that may change the state.
     type Request: Send + 'static;
@@ -118,7 +119,8 @@ pub trait Shard: Clone + Send + Sync + 'static {
     /// Decodes a record. Returns `Ok(None)` for a record type that this version does not know.
     ///
     /// # Errors
-    /// [`MalformedRecord`] for a known type that cannot be decoded. The shard must not be served in this case.
+    /// [`MalformedRecord`] for a known type that cannot be decoded. The shard must not be served in this
+    /// case.
     fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self::Record>, MalformedRecord>;
 }
 

@@ -1,4 +1,6 @@
-//! The state of each record that a share group reads.
+//! The delivery state of each record that a share group reads. The leader of a partition keeps this state in
+//! memory and stores its changes at the share coordinator. `klamm-broker-coordinators` runs both state
+//! machines. The members of share groups and their assignments are in [`group`](crate::group).
 //!
 //! | module | content |
 //! | --- | --- |

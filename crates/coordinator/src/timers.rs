@@ -3,8 +3,8 @@
 use klamm_metadata::PersistentMap;
 use klamm_types::Timestamp;
 
-/// Deadlines by key. Each key has at most one. Cloning is cheap, and a shard that is reset to an earlier copy also
-/// gets that copy's deadlines.
+/// Deadlines by key. Each key has at most one. Cloning is cheap, and a shard that is reset to an earlier copy
+/// also gets that copy's deadlines.
 #[derive(Clone, Debug)]
 pub struct Timers<K> {
     by_key: PersistentMap<K, Timestamp>,

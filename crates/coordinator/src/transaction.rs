@@ -21,8 +21,9 @@
 //!     └────────────────────────────────────── InitProducerId ─────────────────────────────────────┘
 //! ```
 //!
-//! Kafka returns `CONCURRENT_TRANSACTIONS` while a record of the same id is being appended. Klamm instead handles the
-//! request at once on the newest state, and delays the response until all earlier records are committed.
+//! Kafka returns `CONCURRENT_TRANSACTIONS` while a record of the same id is being appended. Klamm instead
+//! handles the request at once on the newest state, and delays the response until all earlier records are
+//! committed.
 
 mod codec;
 mod config;

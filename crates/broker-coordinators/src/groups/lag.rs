@@ -1,4 +1,5 @@
-//! The states and lags of the groups that a broker coordinates.
+//! Measures the states and lags of the groups that a broker coordinates, for its metrics and for
+//! DescribeShareGroupOffsets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +24,7 @@ const REMOTE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct GroupOverview {
     /// How many groups there are, by their state as ListGroups names it.
     pub by_state: BTreeMap<String, usize>,
-    /// The lags of groups; limited in number, groups with members first.
+    /// The lags of a limited number of partitions. Groups with members take precedence.
     pub lags: Vec<GroupLag>,
 }
 
@@ -33,7 +34,7 @@ pub struct GroupLag {
     pub group: String,
     pub topic: String,
     pub partition: i32,
-    /// Records between what the group has committed and what is committed in the partition.
+    /// The number of records between the group's committed offset and the partition's high watermark.
     pub records: u64,
     /// The age of the next unread batch; 0 if there is none, `None` if it is not known.
     pub millis: Option<u64>,
@@ -49,7 +50,7 @@ struct Position {
 /// The replica whose high watermark a lag is measured against.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
-    /// That of this broker, if it has one. It may be behind.
+    /// This broker's replica if it has one, even though a follower may be behind. Otherwise the leader's.
     AnyReplica,
     Leader,
 }
@@ -62,8 +63,8 @@ impl Position {
 }
 
 impl GroupCoordinator {
-    /// Counts the groups, and determines the lag in up to `lags_max` of their partitions. For a partition without
-    /// a replica on this broker, its leader is asked.
+    /// Counts the groups, and determines the lag in up to `lags_max` of their partitions. For a partition
+    /// without a replica on this broker, its leader is asked.
     pub async fn overview(&self, lags_max: usize) -> GroupOverview {
         // Groups of a partition that is loading are left out.
         let groups = self.list(Vec::new(), Vec::new()).await.unwrap_or_default();

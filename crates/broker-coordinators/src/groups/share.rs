@@ -1,4 +1,5 @@
-//! The part of share groups that needs the share coordinator: changes of their state, and their offsets.
+//! Connects the group coordinator with the share coordinator: carries out the changes of state that a share
+//! group has begun, and reads the offsets of a share group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,14 +20,14 @@ use super::GroupCoordinator;
 use crate::error::CoordinatorError;
 use crate::runtime::{PendingReply, RequestGuard};
 
-/// How long a heartbeat waits for the initialization that it has begun. Without the wait, a new group would get its
-/// first partitions only with the next heartbeat.
+/// How long a heartbeat waits for the initialization that it has begun. Without the wait, a new group would
+/// get its first partitions only with the next heartbeat.
 const INITIALIZATION_WAIT: Duration = Duration::from_secs(1);
 
 /// How far a share group has read a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ShareOffset {
-    /// `None` until a member has fetched from the partition.
+    /// The start offset is `None` until a member has fetched from the partition.
     pub start_offset: Option<Offset>,
     pub leader_epoch: LeaderEpoch,
     /// The records from the start offset on that are not final. `None` if that is unknown.
@@ -39,8 +40,8 @@ pub struct ShareOffset {
 pub type ShareOffsets = BTreeMap<(TopicId, PartitionId), ShareOffset>;
 
 impl GroupCoordinator {
-    /// Queues a request that may begin a [`StateChange`]. A task carries the change out, so that it also finishes if
-    /// the client disconnects.
+    /// Queues a request that may begin a [`StateChange`]. A task carries the change out, so that it also
+    /// finishes if the client disconnects.
     pub(super) fn request_with_state_change(
         &self,
         group: &str,
@@ -56,7 +57,8 @@ impl GroupCoordinator {
         })
     }
 
-    /// Carries out the change in the shard's response to `request`, if it has one. Returns the final response.
+    /// Carries out the change in the shard's response to `request`, if it has one. Returns the final
+    /// response.
     async fn complete(
         self,
         group: GroupId,
@@ -162,7 +164,8 @@ impl GroupCoordinator {
         outcome
     }
 
-    /// The stored offsets of `group`, without lags: of the partitions in `asked`, or else of all.
+    /// Returns the stored offsets of `group` without lags, for the partitions in `asked`, or for all if that
+    /// is `None`.
     pub(super) async fn stored_share_offsets(
         &self,
         group: &GroupId,

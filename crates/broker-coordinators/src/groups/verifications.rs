@@ -1,7 +1,7 @@
 //! Keeps offsets from being committed in a transaction that ended while it was verified (KIP-890).
 //!
-//! An older client keeps its epoch, so the log cannot distinguish such offsets from those of its next transaction. Written after
-//! the marker, they would open a transaction that no coordinator knows.
+//! An older client keeps its epoch, so the log cannot distinguish such offsets from those of its next
+//! transaction. Written after the marker, they would open a transaction that no coordinator knows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub struct VerificationGuard {
 }
 
 impl Verifications {
-    /// Must be called before the transaction coordinator is asked.
+    /// Begins a verification. Call this before asking the transaction coordinator.
     #[must_use]
     pub fn begin(&self, partition: PartitionId, producer: ProducerId) -> VerificationGuard {
         let mut state = self.0.lock();
@@ -40,7 +40,7 @@ impl Verifications {
         VerificationGuard { all: self.clone(), key }
     }
 
-    /// Must be called before a marker is queued.
+    /// Invalidates the producer's verifications in progress. Call this before queueing the marker.
     pub(crate) fn on_marker(&self, partition: PartitionId, producer: ProducerId) {
         let overtaken = (partition, producer, 0)..=(partition, producer, u64::MAX);
         self.0.lock().valid.extract_if(overtaken, |_| true).for_each(drop);

@@ -1,5 +1,5 @@
-//! Remembers which leaders of an internal topic have just confirmed that they serve, for the search for a key's
-//! coordinator.
+//! Remembers which leaders of an internal topic have just confirmed that they serve, for the search for a
+//! key's coordinator.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

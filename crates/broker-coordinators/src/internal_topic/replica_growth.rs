@@ -1,8 +1,8 @@
 //! Adds replicas to the partitions of an internal topic when the cluster has grown.
 //!
-//! The topic may have been created while too few brokers were running, as on the first node of a cluster. Without more
-//! replicas, the loss of one disk would lose the committed offsets of all groups. Its `min.insync.replicas` was limited
-//! to its replicas, and is raised once the new ones are in sync.
+//! The topic may have been created while too few brokers were running, as on the first node of a cluster.
+//! Without more replicas, the loss of one disk would lose the committed offsets of all groups. Its
+//! `min.insync.replicas` was limited to its replicas, and is raised once the new ones are in sync.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,8 +26,8 @@ const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// How long the controller may take to accept the new replicas.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Adds replicas whenever a partition has fewer than configured and other brokers are active. Runs on every broker, but
-/// only the leader of the topic's first partition acts. Never completes.
+/// Adds replicas whenever a partition has fewer than configured and other brokers are active. Runs on every
+/// broker, but only the leader of the topic's first partition acts. Never completes.
 pub(crate) async fn keep_replicated(
     config: InternalTopicConfig,
     node: BrokerId,
@@ -63,8 +63,8 @@ pub(crate) async fn keep_replicated(
     }
 }
 
-/// The `min.insync.replicas` that the topic should have, if it has a lower one and all its replicas are in sync. Raised
-/// earlier, it would stop all writes until the new replicas have caught up.
+/// The `min.insync.replicas` that the topic should have, if it has a lower one and all its replicas are in
+/// sync. Raised earlier, it would stop all writes until the new replicas have caught up.
 fn raised_minimum(topic: &TopicImage, image: &MetadataImage, config: &InternalTopicConfig) -> Option<usize> {
     let current = image.configs.value(&ConfigResource::Topic(topic.name.clone()), MIN_INSYNC_REPLICAS)?;
     let current: usize = current.trim().parse().ok()?;
@@ -97,9 +97,9 @@ async fn set_minimum(controller: &ControllerClient, topic: &TopicImage, minimum:
     }
 }
 
-/// The partitions with too few replicas, each with its current replicas and the new ones. New replicas are placed on
-/// active brokers: if possible in a rack where the partition has none, and then on those with the fewest replicas of
-/// this topic.
+/// The partitions with too few replicas, each with its current replicas and the new ones. New replicas are
+/// placed on active brokers: if possible in a rack where the partition has none, and then on those with the
+/// fewest replicas of this topic.
 fn grown_partitions(
     topic: &TopicImage,
     image: &MetadataImage,

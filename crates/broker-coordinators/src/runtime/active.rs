@@ -1,8 +1,9 @@
 //! Runs the state machine of a coordinator (its *shard*) for one partition that this broker leads.
 //!
-//! Each request, timer or change of topics is one step, which changes the state at once. [`OpenAppend`] collects the
-//! records of several steps, and [`ActiveShard::flush`] appends them to the log. Responses are sent once the append is
-//! committed. If the log rejects the append, the state from before its first step is restored.
+//! Each request, timer or change of topics is one step, which changes the state at once. [`OpenAppend`]
+//! collects the records of several steps, and [`ActiveShard::flush`] appends them to the log. Responses are
+//! sent once the append is committed. If the log rejects the append, the state from before its first step is
+//! restored.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -124,7 +125,7 @@ impl<S: Shard> ActiveShard<S> {
         });
     }
 
-    /// Topics were created, changed or deleted.
+    /// Handles topics that were created, changed or deleted.
     pub(super) fn on_topics_changed(&mut self, changes: &TopicChanges) {
         self.step(None, Atomicity::Divisible, |state, context, effects| {
             state.on_topics_changed(context, changes, effects);
@@ -149,7 +150,8 @@ impl<S: Shard> ActiveShard<S> {
         self.flush();
     }
 
-    /// Writes the marker of a transaction that has records in this partition, and applies or drops these records.
+    /// Writes the marker of a transaction that has records in this partition, and applies or drops these
+    /// records.
     pub(super) fn on_transaction_end(&mut self, end: TransactionEnd, responder: Responder<()>) {
         // Flush first: if the marker is rejected, earlier records must not fail with it.
         self.flush();
@@ -175,13 +177,14 @@ impl<S: Shard> ActiveShard<S> {
         }
     }
 
-    /// Whether the open append is so large that [`flush`](Self::flush) must be called before more requests are handled.
+    /// Whether the open append is so large that [`flush`](Self::flush) must be called before more requests
+    /// are handled.
     pub(super) fn is_full(&self) -> bool {
         self.open.batches.size_max() >= APPEND_BYTES_MAX
     }
 
-    /// Runs one step, and adds its records and responses to the open append. Records of a transaction get an append of
-    /// their own, since all batches of an append have the same producer.
+    /// Runs one step, and adds its records and responses to the open append. Records of a transaction get an
+    /// append of their own, since all batches of an append have the same producer.
     fn step(
         &mut self,
         request: Option<RequestId>,
@@ -253,8 +256,9 @@ impl<S: Shard> ActiveShard<S> {
             }
         };
         appended.map_err(|(error, _)| {
-            // Only the requests of these steps fail. These steps may also have responded to earlier requests, such as
-            // those of members that waited for a rebalance. They are pending again in `before`, and are answered later.
+            // Only the requests of these steps fail. These steps may also have responded to earlier requests,
+            // such as those of members that waited for a rebalance. They are pending again in `before`, and
+            // are answered later.
             self.state = before;
             for request in requests {
                 self.fail(Some(request), error);
@@ -266,8 +270,8 @@ impl<S: Shard> ActiveShard<S> {
         })
     }
 
-    /// Appends `count` records, which changed the state from `before` to the current one. If they are rejected, the
-    /// caller must restore the state, and gets the replies back.
+    /// Appends `count` records, which changed the state from `before` to the current one. If they are
+    /// rejected, the caller must restore the state, and gets the replies back.
     fn append(
         &mut self,
         (bytes, count): (bytes::Bytes, i64),
@@ -305,8 +309,8 @@ impl<S: Shard> ActiveShard<S> {
         Ok(())
     }
 
-    /// Waits until the oldest append is committed or has failed; forever if there is none. The caller must pass the
-    /// result to [`on_acknowledged`](Self::on_acknowledged). May be cancelled and called again.
+    /// Waits until the oldest append is committed or has failed; forever if there is none. The caller must
+    /// pass the result to [`on_acknowledged`](Self::on_acknowledged). May be cancelled and called again.
     pub(super) async fn acknowledged(&mut self) -> Result<Appended, AppendFailure> {
         match self.awaited.front_mut() {
             Some(oldest) => oldest.outcome.as_mut().await,
@@ -342,14 +346,15 @@ impl<S: Shard> ActiveShard<S> {
         Ok(())
     }
 
-    /// Checks the high watermark after a change of the partition. Appends that have timed out may be committed by now.
+    /// Checks the high watermark after a change of the partition. Appends that have timed out may be
+    /// committed by now.
     pub(super) fn on_partition_changed(&mut self) {
         if self.uncommitted.is_empty() {
             return;
         }
         let high_watermark = self.host.partition.bounds().high_watermark;
-        // Read the high watermark before checking the leader epoch. If this broker has lost its leadership, the high
-        // watermark may include another leader's records at the same offsets (KAFKA-20634).
+        // Read the high watermark before checking the leader epoch. If this broker has lost its leadership,
+        // the high watermark may include another leader's records at the same offsets (KAFKA-20634).
         if self.host.partition.check_leads(self.epoch).is_ok() {
             self.on_committed(high_watermark);
         }

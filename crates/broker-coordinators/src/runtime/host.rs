@@ -21,7 +21,7 @@ use crate::metrics::CoordinatorMetrics;
 /// Settings of a coordinator.
 #[derive(Clone, Debug)]
 pub struct CoordinatorConfig {
-    /// The topic that it keeps its state in.
+    /// The topic in which the coordinator keeps its state.
     pub topic: TopicName,
     /// How long records may take to be committed before the request fails.
     pub append_timeout: Duration,
@@ -38,7 +38,8 @@ impl CoordinatorConfig {
     }
 }
 
-/// Dropped once the request that it came with has been handled, which may be long before its response.
+/// A value that is dropped once the request that it came with has been handled, which may be long before its
+/// response.
 pub type RequestGuard = Box<dyn Any + Send>;
 
 /// The end of a transaction, as written to a coordinator's log.
@@ -48,9 +49,10 @@ pub struct TransactionEnd {
     pub producer: (ProducerId, i16),
     /// The transaction coordinator's epoch.
     pub coordinator_epoch: CoordinatorEpoch,
-    /// Whether its records take effect.
+    /// Whether the transaction's records take effect.
     pub committed: bool,
-    /// The producer gets a new epoch with each transaction, and the marker carries that of the next one (KIP-890).
+    /// Whether the producer gets a new epoch with each transaction, so that the marker carries the epoch of
+    /// the next one (KIP-890).
     pub bumps_epoch: bool,
 }
 

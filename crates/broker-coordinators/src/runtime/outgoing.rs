@@ -1,4 +1,4 @@
-//! The records of several steps as batches for one append.
+//! Packs the records of several steps of a shard into the batches of one append.
 
 use bytes::Bytes;
 use klamm_record::{BatchBuilder, BuildError, Compression, HEADER_LEN, NewRecord};
@@ -13,7 +13,7 @@ const RECORD_OVERHEAD_MAX: usize = 40;
 /// Whether the records of one step must all be stored or none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Atomicity {
-    /// They go into one batch: a crash may cut a log between batches.
+    /// The records go into one batch, because a crash may cut a log between batches.
     OneBatch,
     /// Each record is independent of the others, as for deletions of expired state.
     Divisible,

@@ -112,7 +112,7 @@ impl<S: Shard> Replay<S> {
         for batch in Batches::new(bytes) {
             let batch = match batch {
                 Ok(batch) => batch,
-                // The last one is cut off, as the read was limited.
+                // The size limit of the read has cut the last batch off.
                 Err(BatchError::Truncated { .. }) => break,
                 Err(reason) => return Err(ReplayError::Batch { offset: next, reason }),
             };

@@ -48,7 +48,7 @@ enum Phase<S: Shard> {
 }
 
 /// An event for the task.
-enum Happened<S: Shard> {
+enum TaskEvent<S: Shard> {
     Read(ReadOutcome<S>),
     Acknowledged(Result<Appended, AppendFailure>),
     /// The partition or the topics have changed, or time has passed.
@@ -71,7 +71,8 @@ pub(super) struct ShardTask<'a, S: Shard> {
 }
 
 impl<'a, S: Shard> ShardTask<'a, S> {
-    /// Runs the task until its mailbox is closed. A panic is a bug in the shard, which then restarts from its log.
+    /// Runs the task until its mailbox is closed. A panic is a bug in the shard, which then restarts from its
+    /// log.
     pub(super) async fn supervise(host: Arc<ShardHost<S>>, mut mailbox: mpsc::Receiver<ShardEvent<S>>) {
         loop {
             let task = ShardTask::new(Arc::clone(&host), &mut mailbox);
@@ -96,17 +97,18 @@ impl<'a, S: Shard> ShardTask<'a, S> {
         loop {
             self.advance();
             self.announce_work();
-            match self.happened().await {
-                Happened::Changed => self.on_changed(),
-                Happened::Read(outcome) => self.on_read(outcome),
-                Happened::Acknowledged(outcome) => self.on_acknowledged(outcome),
-                Happened::Event(event) => self.on_event(event),
-                Happened::Closed => return self.resign(),
+            match self.next_event().await {
+                TaskEvent::Changed => self.on_changed(),
+                TaskEvent::Read(outcome) => self.on_read(outcome),
+                TaskEvent::Acknowledged(outcome) => self.on_acknowledged(outcome),
+                TaskEvent::Event(event) => self.on_event(event),
+                TaskEvent::Closed => return self.resign(),
             }
         }
     }
 
-    /// Publishes whether the shard has pending work, and wakes the task that does it once for each committed state.
+    /// Publishes whether the shard has pending work, and wakes the task that does it once for each committed
+    /// state.
     fn announce_work(&mut self) {
         let active = match &self.phase {
             Phase::Active(active) if active.has_pending_work() => Some(active),
@@ -121,16 +123,16 @@ impl<'a, S: Shard> ShardTask<'a, S> {
         self.announced = state;
     }
 
-    async fn happened(&mut self) -> Happened<S> {
+    async fn next_event(&mut self) -> TaskEvent<S> {
         let wakeup = self.wakeup();
         let takes_events = !self.is_briefly_loading();
         let Self { host, mailbox, phase, .. } = self;
         tokio::select! {
             biased;
             progress = phase.progress() => progress,
-            () = host.changes.woken() => Happened::Changed,
-            () = sleep_until(wakeup) => Happened::Changed,
-            event = mailbox.recv(), if takes_events => event.map_or(Happened::Closed, Happened::Event),
+            () = host.changes.woken() => TaskEvent::Changed,
+            () = sleep_until(wakeup) => TaskEvent::Changed,
+            event = mailbox.recv(), if takes_events => event.map_or(TaskEvent::Closed, TaskEvent::Event),
         }
     }
 
@@ -170,7 +172,8 @@ impl<'a, S: Shard> ShardTask<'a, S> {
             self.phase = Phase::starting(&self.host, Instant::now());
             return self.advance();
         }
-        // A new leader skips the rest of a follower's pause, but not the pause after a failure, which starts over.
+        // A new leader skips the rest of a follower's pause, but not the pause after a failure, which starts
+        // over.
         let may_read = leads_in.is_some() && !replay.is_new() || *not_before <= Instant::now();
         match leads_in {
             Some(epoch) if self.is_complete() || mutant!("serve-before-load") => self.activate(epoch),
@@ -187,7 +190,8 @@ impl<'a, S: Shard> ShardTask<'a, S> {
         role.is_assigned && !role.is_failed && replay.complete_to() < end
     }
 
-    /// Whether a leader's whole log is replayed and committed. What a former leader has acknowledged is then known.
+    /// Whether a leader's whole log is replayed and committed. The shard then has everything that a former
+    /// leader has acknowledged.
     fn is_complete(&self) -> bool {
         let Phase::Resting { replay, .. } = &self.phase else { return false };
         let bounds = self.host.partition.bounds();
@@ -235,7 +239,7 @@ impl<'a, S: Shard> ShardTask<'a, S> {
         self.host.take_topic_changes();
         let active = ActiveShard::start(Arc::clone(&self.host), epoch, replay.into_shard());
         self.phase = Phase::Active(Box::new(active));
-        // Includes the start, which sets a timer for every member.
+        // The load time includes the shard's start, which sets a timer for every member.
         let elapsed = self.loading_since.take().map_or(Duration::ZERO, |since| since.elapsed());
         tracing::debug!(%partition, %epoch, records, load_ms = elapsed.as_millis(), "coordinator loaded");
         self.host.metrics.on_loaded(elapsed);
@@ -300,17 +304,17 @@ impl<'a, S: Shard> ShardTask<'a, S> {
 }
 
 impl<S: Shard> Phase<S> {
-    /// Nothing is replayed yet.
+    /// The phase in which nothing is replayed yet.
     fn starting(host: &ShardHost<S>, not_before: Instant) -> Self {
         Self::Resting { replay: Box::new(Replay::new(host.empty.clone())), not_before }
     }
 
     /// Waits for the shard's pending read or append. Cancellation-safe.
-    async fn progress(&mut self) -> Happened<S> {
+    async fn progress(&mut self) -> TaskEvent<S> {
         match self {
             Self::Resting { .. } => std::future::pending().await,
-            Self::Reading(reading) => Happened::Read(reading.await),
-            Self::Active(active) => Happened::Acknowledged(active.acknowledged().await),
+            Self::Reading(reading) => TaskEvent::Read(reading.await),
+            Self::Active(active) => TaskEvent::Acknowledged(active.acknowledged().await),
         }
     }
 }
@@ -321,7 +325,7 @@ async fn read<S: Shard>(
     mut replay: Replay<S>,
     isolation: FetchIsolation,
 ) -> ReadOutcome<S> {
-    // Only whole logs take long enough to be counted.
+    // Only the replay of a whole log takes long enough to count against `loads_max`.
     let permit = match replay.is_new() {
         true => Arc::clone(&host.loads).acquire_owned().await.ok(),
         false => None,

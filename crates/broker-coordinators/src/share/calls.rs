@@ -1,5 +1,5 @@
-//! The client's end of the gRPC calls about share groups, for [`call_broker`](crate::forwarding::call_broker).
-//! Each of these calls can be repeated.
+//! The client's end of the gRPC calls about share groups, for
+//! [`call_broker`](crate::forwarding::call_broker). Each of these calls can be repeated.
 
 use klamm_pb::share::v1 as pb;
 use klamm_pb::share::v1::call_request::Call;

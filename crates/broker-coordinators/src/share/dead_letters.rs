@@ -1,7 +1,8 @@
 //! Writes a dead letter for each record that a share group has given up (KIP-1191).
 //!
-//! Kafka archives a record after five failed attempts, without a dead letter. Klamm retries until the letter is
-//! committed, and raises an alarm meanwhile. A letter may be written twice after a failure, but is never missing.
+//! Kafka archives a record after five failed attempts, without a dead letter. Klamm retries until the letter
+//! is committed, and raises an alarm meanwhile. A letter may be written twice after a failure, but is never
+//! missing.
 
 mod letters;
 mod target;
@@ -44,7 +45,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
 /// How long a write may fail before the alarm is raised. An election takes less.
 const ALARM_AFTER: Duration = Duration::from_secs(5);
-/// The largest batch that is sent, until the topic's leader has named a lower limit.
+/// The size limit of a batch of letters, until the leader of the dead-letter partition responds with a lower
+/// one.
 const BATCH_BYTES_MAX: usize = 32 << 20;
 
 /// Why dead letters were not written.
@@ -83,7 +85,7 @@ enum DeadLetterError {
 }
 
 impl DeadLetterError {
-    /// Whether it lasts until an operator changes a setting or creates the topic.
+    /// Whether the error lasts until an operator changes a setting or creates the topic.
     fn needs_operator(&self) -> bool {
         matches!(
             self,
@@ -98,7 +100,8 @@ impl DeadLetterError {
 /// A write that has failed and is being repeated.
 struct Failure {
     since: Instant,
-    /// Empty until the failure is lasting.
+    /// The text of the alarm. It is empty until the failure has lasted for [`ALARM_AFTER`], or needs an
+    /// operator.
     message: String,
 }
 
@@ -108,7 +111,7 @@ struct Shared {
     peers: BrokerPeers,
     controller: ControllerClient,
     clock: Clock,
-    /// By the number of the write.
+    /// The writes that are failing now. The key is the number of the write, so the oldest comes first.
     failures: Mutex<BTreeMap<u64, Failure>>,
     writes: AtomicU64,
     written: Counter,
@@ -124,14 +127,15 @@ impl fmt::Debug for DeadLetters {
     }
 }
 
-/// Removes the failure of a write when that succeeds or is cancelled.
+/// One write's entry in the map of failures. Dropping it removes the entry, also when the write is cancelled.
 struct FailureSlot<'a> {
     failures: &'a Mutex<BTreeMap<u64, Failure>>,
     write: u64,
 }
 
 impl FailureSlot<'_> {
-    /// Returns whether the failure is lasting and has a new cause.
+    /// Records a failure. Returns whether it raises the alarm or changes the alarm's text, and so should be
+    /// logged.
     fn set(&self, message: &str, needs_operator: bool) -> bool {
         let mut failures = self.failures.lock();
         let new = || Failure { since: Instant::now(), message: String::new() };
@@ -169,9 +173,9 @@ impl DeadLetters {
         }))
     }
 
-    /// Returns once each offset of `ranges` has a committed dead letter, or needs none any more because the group has no
-    /// dead-letter topic or the partition is deleted. Until then it retries, with the settings of the moment. The caller
-    /// drops the future when it stops leading the partition.
+    /// Returns once each offset of `ranges` has a committed dead letter, or needs none any more because the
+    /// group has no dead-letter topic or the partition is deleted. Until then it retries, each time with the
+    /// current settings. The caller drops the future when it stops leading the partition.
     pub async fn write(&self, key: &ShareKey, ranges: &[DeadLetterRange]) {
         let slot =
             FailureSlot { failures: &self.0.failures, write: self.0.writes.fetch_add(1, Ordering::Relaxed) };
@@ -215,7 +219,7 @@ impl DeadLetters {
                     // The topic's limit may have been raised.
                     bytes_max = BATCH_BYTES_MAX;
                     let changed = self.0.peers.metadata.applied_past(applied_offset);
-                    // New metadata may end the cause, and so ends the pause.
+                    // New metadata may remove the cause of the failure, so it ends the pause early.
                     let _ = tokio::time::timeout(pauses.next_pause(), changed).await;
                 }
             }
@@ -239,8 +243,8 @@ impl DeadLetters {
         Some(Alarm { code: AlarmCode::DeadLettersFailing, message })
     }
 
-    /// Writes the first pending letters, and returns their number. If the topic's leader names a lower limit for batches,
-    /// it is stored in `bytes_max` and nothing is written.
+    /// Writes the first pending letters, and returns their number. If the topic's leader names a lower limit
+    /// for batches, that limit is stored in `bytes_max` and nothing is written.
     async fn write_batch(
         &self,
         key: &ShareKey,

@@ -1,15 +1,18 @@
-//! Serves share partitions on the broker that leads their partition.
+//! Serves share partitions on the broker that leads their partition. The handlers of ShareFetch and
+//! ShareAcknowledge call this module through a [`ShareMember`].
 //!
 //! ```text
 //!   ShareMember ──acknowledge──▶ ServedPartition ◀── its task: load, timer, writes ──▶ ShareStore
 //!        └──▶ ShareFetch ──acquire──▶ │ (SharePartition, BatchCache) ──read──▶ log
 //! ```
 //!
-//! Requests run the state machine inline, under the lock of their share partition. No caller holds that lock while it
-//! reads the disk or waits for the share coordinator. A share partition is loaded by its first fetch, or by a reminder of its dead letters. It is unloaded when
-//! this broker loses the leadership, when its state is reset, or when its last member has gone and everything is written.
+//! Requests run the state machine inline, under the lock of their share partition. No caller holds that lock
+//! while it reads the disk or waits for the share coordinator. A share partition is loaded by its first
+//! fetch, or by a reminder of its dead letters. It is unloaded when this broker loses the leadership, when
+//! its state is reset, or when its last member has gone and everything is written.
 //!
-//! Locks are taken in this order: a member's partitions, the service's partitions, the state of one partition.
+//! Locks are taken in this order: a member's partitions, the service's partitions, the state of one
+//! partition.
 
 mod acquire;
 mod batches;
@@ -52,7 +55,8 @@ pub type TopicIdPartition = (TopicId, PartitionId);
 
 /// For how long fetches are kept short after this broker has taken over a partition, in milliseconds.
 ///
-/// A consumer sends one request at a time to a broker, so it can add the partition only after its waiting fetch returns.
+/// A consumer sends one request at a time to a broker, so it can add the partition only after its waiting
+/// fetch returns.
 const TAKEOVER_MS: i64 = 2_000;
 
 /// The share partitions that this broker serves. Clones share them.
@@ -66,9 +70,9 @@ struct Service {
     clock: Clock,
     served: Mutex<HashMap<ShareKey, Arc<ServedPartition>>>,
     is_stopped: AtomicBool,
-    /// Rises whenever the settings of a group may have changed.
+    /// A counter that rises whenever the settings of a group may have changed.
     settings_version: AtomicU64,
-    /// The end of the last [`TAKEOVER_MS`], on the monotonic clock.
+    /// The time until which fetches are kept short, on the monotonic clock; see [`TAKEOVER_MS`].
     takeover_end: AtomicI64,
     metrics: ShareMetrics,
 }
@@ -100,14 +104,16 @@ impl SharePartitions {
         }))
     }
 
-    /// The member of a new share session. It must be [closed](ShareMember::close) before the next one with these ids.
+    /// Creates the member of a new share session. It must be [closed](ShareMember::close) before another
+    /// member with the same ids is opened.
     pub fn open_member(&self, group: Arc<str>, member: Arc<str>) -> Arc<ShareMember> {
         ShareMember::new(Arc::clone(&self.0), group, member)
     }
 
-    /// Loads a share partition that this broker leads, so that it writes its dead letters although no member fetches.
+    /// Loads a share partition that this broker leads, so that it writes its dead letters although no member
+    /// fetches.
     pub(crate) fn resume(&self, key: ShareKey) {
-        // The coordinator reminds the right broker again.
+        // If the load fails, the coordinator sends its next reminder to the current leader.
         let _ = self.0.load(key, |_| ());
     }
 
@@ -198,7 +204,8 @@ impl Service {
         if let Some(served) = all.get(&key) {
             return Ok(with(served));
         }
-        // Under the lock, so that `on_image` finds every share partition that has older settings.
+        // The settings are read under the lock, so that `on_image` finds every share partition that has older
+        // settings.
         let settings = self.settings_of(&key.group);
         let served =
             ServedPartition::new(Arc::clone(self), key.clone(), replica, role.leader_epoch, settings);
@@ -209,7 +216,8 @@ impl Service {
         Ok(result)
     }
 
-    /// The share partition, or why a member can hold none of its records.
+    /// Returns the share partition if it is loaded. Otherwise no member holds any of its records, and the
+    /// error says why.
     fn find(&self, key: &ShareKey) -> Result<Arc<ServedPartition>, ShareError> {
         if let Some(served) = self.served.lock().get(key) {
             return Ok(Arc::clone(served));

@@ -1,7 +1,8 @@
 //! Reminds leaders of the dead letters that they have to write.
 //!
-//! A leader loads a share partition at its first fetch. After a restart or a failover, a group without members would
-//! keep its unwritten dead letters in silence. Only the share coordinator knows of them then.
+//! A leader loads a share partition at its first fetch. After a restart or a failover, a group without
+//! members would never get its remaining dead letters written. Only the share coordinator knows of them then,
+//! so it reminds the leader to load the share partition.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,13 +21,15 @@ use crate::forwarding::call_broker;
 /// The time between two reminders, and the longest that one may take.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Sends reminders for as long as any share partition of this coordinator waits for dead letters. Never completes.
+/// Sends reminders for as long as any share partition of this coordinator waits for dead letters. Never
+/// completes.
 pub(crate) async fn keep_reminding(coordinator: ShareCoordinator, here: SharePartitions) {
     let peers = &coordinator.peers;
     loop {
         let shards = coordinator.runtime().shards_with_pending_work().await;
         if shards.is_empty() {
-            // A loaded shard is missing here while its broker may not lead yet, and that ends without a commit.
+            // The wait needs a timeout. A loaded shard is not listed while its broker may not act as the
+            // leader yet, and no commit signals the end of that.
             let _ = tokio::time::timeout(INTERVAL, coordinator.runtime().work_committed()).await;
             continue;
         }

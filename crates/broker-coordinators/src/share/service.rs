@@ -16,7 +16,8 @@ use super::state::convert;
 use super::{DeadLetters, ShareCoordinator};
 use crate::forwarding::{FORWARD_TIMEOUT, Hop};
 
-/// The service through which other brokers reach the share coordinator, the share partitions and the dead-letter partitions of this one.
+/// The service through which other brokers reach this broker's share coordinator, share partitions and
+/// dead-letter partitions.
 #[derive(Clone, Debug)]
 pub(crate) struct ShareService {
     coordinator: ShareCoordinator,

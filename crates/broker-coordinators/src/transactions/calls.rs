@@ -1,4 +1,5 @@
-//! The client's end of the gRPC calls about transactions, for [`call_broker`](crate::forwarding::call_broker).
+//! The client's end of the gRPC calls about transactions, for
+//! [`call_broker`](crate::forwarding::call_broker).
 
 use klamm_pb::transaction::v1 as pb;
 use klamm_pb::transaction::v1::forward_request::Call;
@@ -25,8 +26,8 @@ impl BrokerCall for Call {
         })
     }
 
-    /// A second copy of a marker could end the producer's next transaction. So another way is tried only after an
-    /// error which proves that the call has had no effect.
+    /// A second copy of a marker could end the producer's next transaction. So another way is tried only
+    /// after an error which proves that the call has had no effect.
     async fn forward(self, hop: Hop<'_>, to: BrokerId) -> Result<Option<Response>, RpcError> {
         let caller = Some(hop.peers.identity.caller());
         let request = pb::ForwardRequest { caller, to_broker: to.0, call: Some(self) };

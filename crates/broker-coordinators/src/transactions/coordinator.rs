@@ -64,8 +64,8 @@ impl fmt::Debug for TransactionCoordinator {
 }
 
 impl TransactionCoordinator {
-    /// A coordinator for the partitions of `__transaction_state` in `replicas`. Its tasks run on the caller's tokio
-    /// runtime.
+    /// A coordinator for the partitions of `__transaction_state` in `replicas`. Its tasks run on the caller's
+    /// tokio runtime.
     pub(crate) fn new(
         config: TransactionCoordinatorConfig,
         replicas: Arc<ReplicaManager>,
@@ -93,7 +93,8 @@ impl TransactionCoordinator {
         self.runtime.metrics()
     }
 
-    /// Adds replicas whenever the topic has fewer than configured and other brokers can take them. Never completes.
+    /// Adds replicas whenever the topic has fewer than configured and other brokers can take them. Never
+    /// completes.
     pub(crate) fn maintain_topic(&self) -> impl Future<Output = ()> + Send + 'static {
         let (config, controller) = self.topic.parts();
         keep_replicated(config, self.runtime.replicas().node_id(), controller, Arc::clone(&self.metadata))
@@ -104,7 +105,8 @@ impl TransactionCoordinator {
         self.runtime.stop().await;
     }
 
-    /// The broker that coordinates the transactional id `id`. Creates `__transaction_state` if it does not exist yet.
+    /// The broker that coordinates the transactional id `id`. Creates `__transaction_state` if it does not
+    /// exist yet.
     pub async fn find(&self, id: &str, deadline: Deadline) -> Result<BrokerId, CoordinatorError> {
         self.finder().find(id, deadline).await
     }
@@ -137,8 +139,8 @@ impl TransactionCoordinator {
         Box::pin(async move { runtime.query_all(|| query.clone()).await })
     }
 
-    /// Waits until a decision to commit or abort may be new: it was committed, or loaded after an election. Returns at
-    /// once if there was one since the last wait.
+    /// Waits until a decision to commit or abort may be new: it was committed, or loaded after an election.
+    /// Returns at once if there was one since the last wait.
     pub(crate) async fn decided(&self) {
         self.runtime.work_committed().await;
     }

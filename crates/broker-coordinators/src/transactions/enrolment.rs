@@ -1,4 +1,4 @@
-//! Making partitions part of a transaction, or checking that they are, at whichever broker coordinates it.
+//! Makes partitions part of a transaction, or checks that they are, at whichever broker coordinates it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,8 +37,8 @@ pub struct Enrolment {
 }
 
 impl Transactions {
-    /// Asks the coordinator, which waits until the producer's previous transaction is complete. Each partition has a code of
-    /// its own; `None` if it may be written to.
+    /// Asks the coordinator, which waits until the producer's previous transaction is complete. Returns an
+    /// error code for each partition, which is `None` if the producer may write to it.
     pub async fn enrol(&self, enrolment: Enrolment) -> BTreeMap<TopicPartition, ErrorCode> {
         let all = |code| enrolment.partitions.iter().map(|at| (at.clone(), code)).collect();
         let deadline = Deadline::after(TIMEOUT);
@@ -81,8 +81,8 @@ impl Transactions {
         })
     }
 
-    /// Waits until this broker knows the partitions, too. One that its metadata lacks when the transaction ends counts as
-    /// deleted, and would get no marker.
+    /// Waits until this broker knows the partitions, too. A partition that its metadata lacks when the
+    /// transaction ends counts as deleted, and would get no marker.
     async fn wait_for_partitions(
         &self,
         partitions: &BTreeSet<TopicPartition>,

@@ -1,5 +1,6 @@
-//! Sends the markers of the transactions that this broker has decided to the leaders of their partitions, until each has
-//! one. It keeps the rules of [`MarkerFence`](klamm_coordinator::transaction::MarkerFence) for a sender.
+//! Sends the markers of the transactions that this broker has decided to the leaders of their partitions,
+//! until each has one. It keeps the rules of [`MarkerFence`](klamm_coordinator::transaction::MarkerFence) for
+//! a sender.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,7 +33,8 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The most partitions in one request.
 const PARTITIONS_MAX: usize = 10_000;
-/// The most requests in flight per [`MarkerQueue`]. With only one, each marker would wait for earlier ones to commit.
+/// The most requests in flight per [`MarkerQueue`]. With only one, each marker would wait for earlier ones to
+/// commit.
 const REQUESTS_MAX: usize = 4;
 
 /// A decided transaction, as one load of its coordinator knows it.
@@ -55,7 +57,7 @@ impl Decision {
         }
     }
 
-    /// The same in every load of the coordinator.
+    /// The key of a marker in flight. It is the same in every load of the coordinator.
     fn in_flight_key(&self, leader: BrokerId, at: &TopicPartition) -> InFlightKey {
         (leader, self.id.clone(), self.started, at.clone())
     }
@@ -67,8 +69,8 @@ type InFlightKey = (BrokerId, TransactionalId, i64, TopicPartition);
 /// Partitions by their transaction.
 type Marked = BTreeMap<Decision, BTreeSet<TopicPartition>>;
 
-/// The markers that are written, of transactions that are not complete yet. They are not sent again: a second one could
-/// end the next transaction of an older client.
+/// The markers that are written, of transactions that are not complete yet. They are not sent again: a second
+/// one could end the next transaction of an older client.
 #[derive(Default)]
 struct WrittenMarkers {
     partitions: Marked,
@@ -111,8 +113,8 @@ impl WrittenMarkers {
     }
 }
 
-/// Identifies the markers that are sent together. Retries have their own queue: a partition that lacks replicas must
-/// not delay the markers of healthy partitions with the same leader.
+/// Identifies the markers that are sent together. Retries have their own queue: a partition that lacks
+/// replicas must not delay the markers of healthy partitions with the same leader.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct MarkerQueue {
     leader: BrokerId,
@@ -122,7 +124,7 @@ struct MarkerQueue {
 /// The markers in flight, and those that have failed.
 #[derive(Default)]
 struct Attempts {
-    /// By leader, so that a new leader gets its marker while the old one does not respond.
+    /// The key includes the leader, so that a new leader gets its marker while the old one does not respond.
     in_flight: BTreeSet<InFlightKey>,
     requests: BTreeMap<MarkerQueue, usize>,
     failed: Marked,
@@ -155,7 +157,8 @@ impl Attempts {
             self.in_flight.remove(&decision.in_flight_key(queue.leader, &at));
             let partitions = match outcome {
                 MarkerOutcome::Done | MarkerOutcome::ProducerFenced => &mut done,
-                // A coordinator that was replaced resigns as soon as it knows, and its successor sends the marker.
+                // A coordinator that was replaced resigns as soon as it knows, and its successor sends the
+                // marker.
                 MarkerOutcome::Retry | MarkerOutcome::CoordinatorFenced => &mut self.failed,
             };
             partitions.entry(decision).or_default().insert(at);
@@ -173,7 +176,7 @@ impl Attempts {
 struct MarkerBatch {
     decision: Decision,
     marker: Marker,
-    /// With their leader epochs.
+    /// The partitions, each with its leader epoch.
     partitions: Vec<(TopicPartition, LeaderEpoch)>,
 }
 
@@ -282,7 +285,7 @@ impl MarkerSender {
                 (MarkerStep::Wait, _) => {}
                 // A deleted partition needs no marker.
                 (MarkerStep::Report, _) | (MarkerStep::Send, None) => _ = done.insert(at.clone()),
-                // Without a leader it waits for one.
+                // The marker of a partition without a leader waits for the election.
                 (MarkerStep::Send, Some(partition)) => {
                     match partition.leader.and_then(|leader| self.attempts.queue(leader, &decision, at)) {
                         Some(queue) => {
@@ -313,8 +316,8 @@ impl MarkerSender {
         }
     }
 
-    /// Reports to the coordinator that these partitions need no marker any more. The response takes a commit, for which
-    /// the markers of other transactions do not wait.
+    /// Reports to the coordinator that these partitions need no marker any more. The response takes a commit,
+    /// for which the markers of other transactions do not wait.
     fn report(&mut self, done: Marked) {
         for (decision, partitions) in done {
             self.written.on_reported(&decision, &partitions);
@@ -362,7 +365,8 @@ async fn deliver(
     let results = results.unwrap_or_default().into_iter().chain(std::iter::repeat(MarkerOutcome::Retry));
     let image = transactions.peers.metadata.image();
     let outcomes = markers().zip(results).map(|((batch, (at, leader_epoch)), outcome)| {
-        // The marker may be on its way to the next leader too, and must not arrive there after the completion.
+        // The marker may be on its way to the next leader too, and must not arrive there after the
+        // completion.
         let is_replaced = registration(&image, at).is_some_and(|now| now.leader_epoch != *leader_epoch);
         let outcome = if is_replaced && !batch.marker.bumps_epoch { MarkerOutcome::Retry } else { outcome };
         (batch.decision.clone(), at.clone(), outcome)

@@ -25,16 +25,16 @@ pub struct Marker {
     pub producer: Producer,
     /// The epoch of the coordinator that decided.
     pub coordinator_epoch: CoordinatorEpoch,
-    /// Commit, or abort.
+    /// Whether the transaction is committed, and not aborted.
     pub committed: bool,
-    /// The producer gets a new epoch with each transaction (KIP-890).
+    /// Whether the producer gets a new epoch with each transaction (KIP-890).
     pub bumps_epoch: bool,
 }
 
 /// The result of a marker in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MarkerOutcome {
-    /// Written and committed, or not needed.
+    /// The marker is written and committed, or is not needed.
     Done,
     /// The producer has written with a newer epoch, so the partition will never accept this marker.
     ProducerFenced,
@@ -61,15 +61,16 @@ impl MarkerWriter {
         Self { replicas, groups, clock, fence: Arc::default() }
     }
 
-    /// Writes a marker and waits until it is committed. `attempt` is `None` for the marker of an administrator.
+    /// Writes a marker and waits until it is committed. `attempt` is `None` for the marker of an
+    /// administrator.
     pub async fn write(
         &self,
         marker: Marker,
         at: &TopicPartition,
         attempt: Option<MarkerAttempt>,
     ) -> MarkerOutcome {
-        // This topic has no transactional records. Its coordinator must stay its only writer, even if a client adds it
-        // to a transaction.
+        // This topic has no transactional records. Its coordinator must stay its only writer, even if a
+        // client adds it to a transaction.
         if at.topic.as_str() == TRANSACTIONS_TOPIC {
             return MarkerOutcome::Done;
         }
@@ -86,7 +87,8 @@ impl MarkerWriter {
         written.map_or_else(outcome_of, |()| MarkerOutcome::Done)
     }
 
-    /// Returns `None` for an attempt that may be a late copy, which could end the producer's next transaction.
+    /// Returns `None` for an attempt that may be a late copy, which could end the producer's next
+    /// transaction.
     fn append_unless_late(
         &self,
         marker: Marker,
@@ -102,12 +104,13 @@ impl MarkerWriter {
         if is_behind {
             self.fence.write().advance_to(&attempt);
         }
-        // Held during the append, so that a newer attempt cannot overtake this one.
+        // The lock is held during the append, so that a newer attempt cannot overtake this one.
         let fence = self.fence.read();
         fence.admits(&attempt, epoch).then(|| self.append(marker, partition, epoch))
     }
 
-    /// A fenced marker is normally a late copy. Raises an alarm if it was not, which leaves its transaction open.
+    /// A fenced marker is normally a late copy. Raises an alarm if it was not, which leaves its transaction
+    /// open.
     async fn check_ended(&self, marker: Marker, partition: &PartitionHandle) {
         let log = Arc::clone(partition.log());
         if let Ok(Some(first_offset)) = tokio::task::spawn_blocking(move || left_open(&log, marker)).await {
@@ -159,7 +162,8 @@ impl MarkerWriter {
     }
 }
 
-/// The first offset of the producer's open transaction, if the marker should have ended it. May read the disk.
+/// The first offset of the producer's open transaction, if the marker should have ended it. May read the
+/// disk.
 fn left_open(log: &Log, marker: Marker) -> Option<Offset> {
     let (_, entry) = log.producers().into_iter().find(|(id, _)| *id == marker.producer.id)?;
     let first_offset = entry.txn_first_offset?;

@@ -139,8 +139,8 @@ impl GroupShard {
 }
 
 impl ClassicGroup {
-    /// The group in a DescribeGroups response. Protocol, subscriptions and assignments are omitted unless the group
-    /// is stable, since they may belong to different generations.
+    /// The group in a DescribeGroups response. Protocol, subscriptions and assignments are omitted unless the
+    /// group is stable, since they may belong to different generations.
     fn describe(&self, group_id: String) -> DescribedGroup {
         let is_stable = self.state() == State::Stable;
         let protocol = self.protocol().filter(|_| is_stable);

@@ -1,4 +1,5 @@
-//! The classic protocol (JoinGroup, SyncGroup, Heartbeat, LeaveGroup), in which one member assigns the partitions.
+//! The classic protocol (JoinGroup, SyncGroup, Heartbeat, LeaveGroup), in which one member assigns the
+//! partitions.
 //!
 //! ```text
 //!            a member joins                    all have joined, or timeout
@@ -9,13 +10,14 @@
 //!                                       └──── join, leave, timeout ──────────── Stable
 //! ```
 //!
-//! A group has two parts. The *stored* part is the last record in the log; only replay changes it. The *live* part is
-//! known only to the current coordinator: deferred requests, joining members, the protocols they support. It is written
-//! to the log when the group becomes stable or empty. If the coordinator changes during a rebalance, the new one
-//! starts from the stored part.
+//! A group has two parts. The *stored* part is the last record in the log; only replay changes it. The *live*
+//! part is known only to the current coordinator: deferred requests, joining members, the protocols they
+//! support. It is written to the log when the group becomes stable or empty. If the coordinator changes
+//! during a rebalance, the new one starts from the stored part.
 //!
-//! **Every wait ends** (`every-wait-ends`): a deferred JoinGroup at the deadline `ClassicTimer::Join`, and a deferred
-//! SyncGroup at `ClassicTimer::Sync`. A member without a deferred request has a `ClassicTimer::Session`.
+//! **Every wait ends** (`every-wait-ends`): a deferred JoinGroup at the deadline `ClassicTimer::Join`, and a
+//! deferred SyncGroup at `ClassicTimer::Sync`. A member without a deferred request has a
+//! `ClassicTimer::Session`.
 
 mod conversion;
 mod group;

@@ -1,4 +1,5 @@
-//! Encodes and decodes the records of `__consumer_offsets`, in the format generated in `klamm_protocol::records`.
+//! Encodes and decodes the records of `__consumer_offsets`, in the format generated in
+//! `klamm_protocol::records`.
 
 mod read;
 #[cfg(test)]

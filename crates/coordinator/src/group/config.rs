@@ -18,14 +18,15 @@ pub struct GroupConfig {
     pub consumer_size_max: usize,
     /// `group.consumer.session.timeout.ms`: default 45,000.
     pub consumer_session_timeout_ms: i32,
-    /// `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`: limits for a group's own
-    /// setting.
+    /// `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`: limits for a
+    /// group's own setting.
     pub consumer_session_timeout_bounds_ms: (i32, i32),
     /// `group.consumer.heartbeat.interval.ms`: default 5,000.
     pub consumer_heartbeat_interval_ms: i32,
     /// `group.consumer.min.heartbeat.interval.ms` and `group.consumer.max.heartbeat.interval.ms`.
     pub consumer_heartbeat_interval_bounds_ms: (i32, i32),
-    /// `group.consumer.assignment.interval.ms`: the minimum time between two target assignments; default 1,000.
+    /// `group.consumer.assignment.interval.ms`: the minimum time between two target assignments; default
+    /// 1,000.
     pub consumer_assignment_interval_ms: i32,
     /// `group.consumer.min.assignment.interval.ms` and `group.consumer.max.assignment.interval.ms`.
     pub consumer_assignment_interval_bounds_ms: (i32, i32),
@@ -33,7 +34,7 @@ pub struct GroupConfig {
     pub consumer_assignors: Vec<String>,
     /// `group.consumer.migration.policy`: whether a classic group may be upgraded to a consumer group.
     pub upgrades: bool,
-    /// The same setting: whether a consumer group may be downgraded to a classic group.
+    /// `group.consumer.migration.policy`: whether a consumer group may be downgraded to a classic group.
     pub downgrades: bool,
     /// `offset.metadata.max.bytes`: default 4,096.
     pub offset_metadata_len_max: usize,

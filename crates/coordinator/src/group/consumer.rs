@@ -18,8 +18,9 @@
 //! | `subscriptions` | counts the members' subscriptions, resolves regular expressions, detects changed topics |
 //! | `classic` | members that use the classic protocol; upgrades from classic groups, and downgrades to them |
 //!
-//! **Invariants** (`docs/internals/invariants.md`): `one-owner-per-partition`, also while it is being revoked;
-//! `group-epochs-in-order` (member epoch <= assignment epoch <= group epoch); `group-replay-matches`.
+//! **Invariants** (`docs/internals/invariants.md`): `one-owner-per-partition`, also while it is being
+//! revoked; `group-epochs-in-order` (member epoch <= assignment epoch <= group epoch);
+//! `group-replay-matches`.
 
 mod classic;
 mod describe;

@@ -96,7 +96,8 @@ impl Shard for GroupShard {
         let step = &mut Step { context, effects };
         while let Some(key) = self.timers.take_due(context.now) {
             match key {
-                // These fill a whole batch. If more is left, their timer is set again and the next batch continues.
+                // These fill a whole batch. If more is left, their timer is set again and the next batch
+                // continues.
                 TimerKey::OffsetExpiry => return OffsetStep::new(self, step).expire_offsets(),
                 TimerKey::TopicDeletion => return OffsetStep::new(self, step).sweep_deleted_topics(),
                 TimerKey::GroupDeletion(group, request) => return self.delete_group(step, request, &group),

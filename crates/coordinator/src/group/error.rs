@@ -9,8 +9,8 @@ pub struct ApiError {
     pub message: String,
 }
 
-/// The maximum length of an error message. Messages quote names and expressions of the request, which may be as long as
-/// a string of the protocol can be.
+/// The maximum length of an error message. Messages quote names and expressions of the request, which may be
+/// as long as a string of the protocol can be.
 const MESSAGE_LEN_MAX: usize = 1_000;
 
 impl ApiError {

@@ -1,8 +1,8 @@
 //! Committed offsets: commit, fetch, deletion, expiry.
 //!
-//! An offset that was committed in a transaction stays pending until the transaction ends. It then replaces the
-//! committed offset only if its record is newer. This gives the same result as replaying a compacted log, which has
-//! only the last record of each partition.
+//! An offset that was committed in a transaction stays pending until the transaction ends. It then replaces
+//! the committed offset only if its record is newer. This gives the same result as replaying a compacted log,
+//! which has only the last record of each partition.
 
 mod commit;
 mod deletion;

@@ -1,4 +1,5 @@
-//! Applies records to a shard. New records and those of the log take the same path, so both give the same state.
+//! Applies records to a shard. New records and those of the log take the same path, so both give the same
+//! state.
 
 use super::GroupRecord;
 use super::shard::{GroupShard, Step};

@@ -1,7 +1,8 @@
 //! Requests to the group coordinator and its responses, as messages of the wire protocol.
 //!
-//! The handlers in `kafka-api` check authorization and topics, and split requests that concern several groups. They
-//! also convert errors of the coordinator as a whole (not coordinator, still loading) into the response of each API.
+//! The handlers in `kafka-api` check authorization and topics, and split requests that concern several
+//! groups. They also convert errors of the coordinator as a whole (not coordinator, still loading) into the
+//! response of each API.
 
 use std::sync::Arc;
 
@@ -29,9 +30,9 @@ pub enum GroupRequest {
     Sync(Caller, SyncGroupRequest),
     Heartbeat(Caller, HeartbeatRequest),
     Leave(Caller, LeaveGroupRequest),
-    /// All topics exist, and have both a name and an id.
+    /// An OffsetCommit. All its topics exist, and have both a name and an id.
     CommitOffsets(Caller, OffsetCommitRequest),
-    /// The same, within a transaction.
+    /// A TxnOffsetCommit, with the same conditions.
     CommitTransactionalOffsets(Caller, TxnOffsetCommitRequest),
     /// One group of an OffsetFetch with `require_stable`. Topics have both a name and an id.
     FetchStableOffsets(Caller, offset_fetch_request::OffsetFetchRequestGroup),

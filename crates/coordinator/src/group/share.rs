@@ -1,14 +1,16 @@
 //! Share groups (KIP-932): members share partitions, so a member takes its target assignment in one step.
 //!
-//! Only partitions with state in the share coordinator are assigned. The shard cannot call that coordinator. It stores
-//! its intent, and responds with a [`StateChange`]. The broker carries that out and reports a [`StateOutcome`]:
+//! Only partitions with state in the share coordinator are assigned. The shard cannot call that coordinator.
+//! It stores its intent, and responds with a [`StateChange`]. The broker carries the change out and reports a
+//! [`StateOutcome`]:
 //!
 //! ```text
 //!   heartbeat, AlterShareGroupOffsets ──▶ initializing ──outcome──▶ initialized ──▶ assigned
 //!   DeleteShareGroupOffsets, DeleteGroups ──▶ deleting ──outcome──▶ forgotten
 //! ```
 //!
-//! A group has at most one change in progress. If it fails, the intent stays stored and a later request repeats it.
+//! A group has at most one change in progress. If the change fails, the intent stays stored and a later
+//! request repeats the change.
 //!
 //! | module | content |
 //! | --- | --- |

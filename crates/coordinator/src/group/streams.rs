@@ -1,8 +1,8 @@
 //! Streams groups, whose tasks are assigned by the coordinator (KIP-1071).
 //!
-//! A *task* is one partition number of all inputs of a subtopology. A member is a thread of Kafka Streams, and members
-//! with the same process id share a state directory. One member runs a task as *active*; others may keep a *copy* of
-//! its state, as a standby or a warm-up task. Epochs work as in consumer groups.
+//! A *task* is one partition number of all inputs of a subtopology. A member is a thread of Kafka Streams,
+//! and members with the same process id share a state directory. One member runs a task as *active*; others
+//! may keep a *copy* of its state, as a standby or a warm-up task. Epochs work as in consumer groups.
 //!
 //! | module | content |
 //! | --- | --- |
@@ -17,8 +17,8 @@
 //! | `settings` | the settings of the broker and of one group |
 //!
 //! **Invariants** (`docs/internals/invariants.md`): `one-owner-per-task`; `one-copy-per-process`;
-//! `tasks-need-their-topics`; `stable-group-runs-all-tasks`; `members-learn-their-tasks`; `group-epochs-in-order`;
-//! `group-replay-matches`.
+//! `tasks-need-their-topics`; `stable-group-runs-all-tasks`; `members-learn-their-tasks`;
+//! `group-epochs-in-order`; `group-replay-matches`.
 
 mod assignor;
 pub(super) mod codec;

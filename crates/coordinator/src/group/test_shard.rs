@@ -171,8 +171,8 @@ impl TestShard {
         shard
     }
 
-    /// The log after compaction. For each key it keeps the last record before the first open transaction. It drops
-    /// records of aborted transactions and, unless `with_tombstones`, old tombstones.
+    /// The log after compaction. For each key it keeps the last record before the first open transaction. It
+    /// drops records of aborted transactions and, unless `with_tombstones`, old tombstones.
     fn compacted(&self, with_tombstones: bool) -> Vec<LogEntry> {
         // The outcome of the transaction that the record at `position` belongs to.
         let outcome = |position: &RecordPosition| {
@@ -213,8 +213,8 @@ impl TestShard {
         self.log.iter().filter(keeps).cloned().collect()
     }
 
-    /// Checks that a replay gives the same durable state (`group-replay-matches`), and that every wait has a deadline
-    /// (`every-wait-ends`).
+    /// Checks that a replay gives the same durable state (`group-replay-matches`), and that every wait has a
+    /// deadline (`every-wait-ends`).
     pub(super) fn check_invariants(&self) {
         let live = durable(&self.shard);
         assert_eq!(durable(&self.replayed(&self.log)), live, "replay of the log gives another state");

@@ -25,7 +25,7 @@ pub(super) enum ClassicTimer {
     Sync,
     /// The group stops waiting for a client to join with the member id that it received. The id stays valid.
     Handshake(MemberId),
-    /// The member is removed, or the member id if no member uses it yet.
+    /// The member is removed. If no member has joined with this id yet, the id becomes invalid.
     Session(MemberId),
 }
 
@@ -39,7 +39,7 @@ pub(super) enum ConsumerTimer {
     Join(MemberId),
     /// The classic member is removed unless it has sent SyncGroup.
     Sync(MemberId),
-    /// Until then, the member gets its assignment again if it does not report it as owned.
+    /// Until this deadline, the member gets its assignment again if it does not report it as owned.
     Confirmation(MemberId),
 }
 
@@ -53,7 +53,8 @@ pub(super) enum ShareTimer {
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum StreamsTimer {
-    /// Until then, a group that was empty waits for more members. The next heartbeat computes the target.
+    /// A group that was empty waits for more members until this deadline. The next heartbeat after it
+    /// computes the target.
     InitialDelay,
     /// The member is removed unless it sends a heartbeat.
     Session(MemberId),

@@ -1,4 +1,5 @@
-//! Ranges of offsets with their delivery state, and how stored ranges combine with new ones.
+//! Ranges of offsets with their delivery state, and the rule by which written ranges combine with stored
+//! ones. The share coordinator stores such ranges, and the leader of a partition writes them.
 
 use klamm_types::{Offset, Timestamp};
 
@@ -6,10 +7,10 @@ use klamm_types::{Offset, Timestamp};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum DeliveryState {
     Available = 0,
-    /// A member holds it. Locks are not stored.
+    /// A member has locked the record. This state is never stored.
     Acquired = 1,
     Acknowledged = 2,
-    /// The group has given it up, and its dead letter is not written yet.
+    /// The group has given the record up, and its dead letter is not written yet.
     Archiving = 3,
     Archived = 4,
 }
@@ -43,7 +44,8 @@ pub struct StateBatch {
 }
 
 impl StateBatch {
-    /// Whether it has at least one offset, and only offsets and a count that can occur.
+    /// Whether the batch has at least one offset, and its offsets and its delivery count are in their legal
+    /// ranges.
     pub fn is_valid(&self) -> bool {
         Offset::ZERO <= self.first
             && self.first <= self.last
@@ -51,7 +53,7 @@ impl StateBatch {
             && self.delivery_count >= 0
     }
 
-    /// Of two batches with the same offset, that with the higher rank is the newer one.
+    /// If two batches contain the same offset, the one with the higher rank is the newer one.
     fn rank(&self) -> (i16, DeliveryState, Option<Timestamp>) {
         (self.delivery_count, self.state, self.due)
     }
@@ -59,9 +61,10 @@ impl StateBatch {
 
 /// Combines two lists of [valid](StateBatch::is_valid) batches, and drops the offsets below `start_offset`.
 ///
-/// For each offset the higher count wins, then the higher state, then the later due time. So the result does not depend
-/// on the order of writes, or on how often one is repeated. `stored` must be ascending and without overlaps, as the result
-/// is; `written` may be any list. Adjacent batches in the same state become one.
+/// For each offset the higher delivery count wins, then the higher state, then the later due time. So the
+/// result does not depend on the order of writes, or on how often a write is repeated. `stored` must be
+/// ascending and without overlaps, like the result. `written` may be in any order and overlap. Adjacent
+/// batches in the same state are joined.
 pub fn merge(stored: &[StateBatch], written: &[StateBatch], start_offset: Offset) -> Vec<StateBatch> {
     if !written.is_sorted_by(|earlier, later| earlier.last < later.first) {
         let (left, right) = written.split_at(written.len() / 2);

@@ -1,4 +1,6 @@
-//! Records that a share group has given up.
+//! Records that a share group has given up, because a member has rejected them or they were delivered too
+//! often. If the group has a dead-letter topic, the broker writes one *dead letter* there for each such
+//! record.
 
 use klamm_types::Offset;
 

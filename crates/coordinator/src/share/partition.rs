@@ -1,4 +1,5 @@
-//! The share partition: the state of each record of one partition for one share group, on the partition's leader.
+//! The share partition: the state of each record of one partition for one share group, on the partition's
+//! leader.
 //!
 //! ```text
 //!              due              fetch                accept, gap
@@ -8,8 +9,8 @@
 //!             release, expiry, session end     reject, last delivery         dead letter written
 //! ```
 //!
-//! It is no [`Shard`](crate::Shard), because locks are not stored. The service that owns it calls a method for each
-//! event, and then asks what to do:
+//! This state machine is not a [`Shard`](crate::Shard), because locks are not stored. The service that owns
+//! it calls a method for each event, and then asks what to do:
 //!
 //! | call | the service |
 //! | --- | --- |
@@ -19,8 +20,9 @@
 //! | [`is_fetchable`](SharePartition::is_fetchable) | serves a waiting [`Fetch`] |
 //! | [`next_wakeup`](SharePartition::next_wakeup) | calls `on_tick` at that time |
 //!
-//! Only unfinished records take memory: those that are `held` by a member or a write, and the `pending` ones. Any other
-//! offset below `read_end_offset` is final.
+//! Only unfinished records take memory. They are either `held` (by a member's lock, by the write of their
+//! release, or by a missing dead letter) or `pending` (available now or at their due time). Any other offset
+//! below `read_end_offset` is final.
 
 mod acknowledge;
 mod config;
@@ -47,38 +49,39 @@ use super::{DeadLetterCause, DeadLetterRange, DeliveryState, ShareState, StateBa
 /// The time of an event, in milliseconds on two clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Now {
-    /// For locks and wake-ups.
+    /// The monotonic clock, which times locks and wake-ups.
     pub monotonic: Timestamp,
-    /// Since 1970, for due times.
+    /// The time since 1970, with which the due times of records are compared.
     pub wall: Timestamp,
 }
 
-/// Numbers for metrics. All but the last are numbers of records.
+/// The numbers of a share partition for the broker's metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct PartitionStats {
     pub acquired: u64,
-    /// Not due yet. Only records that a fetch has read are counted.
+    /// Records that are not due yet. Only those that a fetch has read are counted.
     pub waiting: u64,
-    /// Given up, and without a dead letter yet.
+    /// Records that were given up, and whose dead letters are not written yet.
     pub archiving: u64,
-    /// Whose lock has expired, since the load.
+    /// Records whose lock has expired since the share partition was loaded.
     pub expired_total: u64,
-    /// Rejected or delivered too often, since the load.
+    /// Records that were rejected or delivered too often since the share partition was loaded.
     pub given_up_total: u64,
     /// The memory of the records that wait or are available.
     pub pending_bytes: u64,
 }
 
-/// See the [module](self).
+/// The state of one partition's records for one share group. The [module](self) describes how to drive it.
 #[derive(Debug)]
 pub struct SharePartition {
     config: PartitionConfig,
     pending: Pending,
     held: Held,
     writes: Writes,
-    /// Nothing is known about the records from here on.
+    /// No fetch has read the log from this offset on, and no state is stored for these records.
     read_end_offset: Offset,
-    /// The offset after the highest one that was acquired or stored.
+    /// The offset after the highest one that was acquired or stored. The *window* reaches from the start
+    /// offset to this one.
     window_end_offset: Offset,
     log_start_offset: Offset,
     /// The wall time of the last tick. Records that were due by then need no other wake-up.
@@ -90,8 +93,9 @@ pub struct SharePartition {
 impl SharePartition {
     /// Continues from the state that was read in `leader_epoch`.
     ///
-    /// If the state has no start offset, the group begins at `reset_offset`. That is written at once, and no fetch may
-    /// be answered before [`latest_write`](Self::latest_write) is committed: the next leader would choose another one.
+    /// If the state has no start offset, the group begins at `reset_offset`. This offset is written at once,
+    /// and no fetch may be answered before [`latest_write`](Self::latest_write) is committed. Otherwise the
+    /// next leader would choose another start offset.
     pub fn load(
         config: PartitionConfig,
         leader_epoch: LeaderEpoch,
@@ -136,7 +140,7 @@ impl SharePartition {
                 self.pending.insert(PendingRange::new(offsets, delivery_count, due));
             }
             DeliveryState::Archiving if self.config.has_dead_letter_topic => {
-                // The cause is not stored.
+                // The cause is not stored, so it is inferred from the delivery count.
                 let is_at_limit = delivery_count >= self.config.delivery_count_limit;
                 let cause =
                     if is_at_limit { DeadLetterCause::DeliveryLimit } else { DeadLetterCause::Rejected };
@@ -155,8 +159,8 @@ impl SharePartition {
 
     /// Applies changed settings. Locks keep their deadlines.
     ///
-    /// Records that wait for their first delivery get their due times again, as on a new leader. A backoff that has begun
-    /// keeps its length, unless backoff is turned off.
+    /// The due times of records that wait for their first delivery are computed again, as on a new leader. A
+    /// backoff that has begun keeps its length, unless backoff is turned off.
     pub fn set_config(&mut self, config: PartitionConfig) {
         let old = std::mem::replace(&mut self.config, config).delays;
         let new = config.delays;
@@ -188,7 +192,8 @@ impl SharePartition {
         let held = self.held.take(Offset::ZERO..log_start_offset, is_dropped);
         self.pending.insert(PendingRange::unread(self.read_end_offset..log_start_offset));
         self.read_end_offset.advance_to(log_start_offset);
-        // The start offset covers the rest, and `archive_deleted` writes what lies behind a dead letter.
+        // The next write moves the stored start offset up to the first record that still needs a dead letter.
+        // Deleted records above that one must be stored as archived.
         let kept_from = self.held.first_offset().unwrap_or(log_start_offset).min(log_start_offset);
         self.pending.remove_below(kept_from);
         for range in held.into_iter().filter(|range| range.offsets.start > kept_from) {
@@ -221,19 +226,21 @@ impl SharePartition {
         [due, self.held.next_expiry()].into_iter().flatten().min()
     }
 
-    /// Ends the locks that have expired. Records may also have become due.
+    /// Ends the locks that have expired. The caller must also check for records that have become due.
     pub fn on_tick(&mut self, now: Now) {
         self.ticked_at = now.wall;
         self.expire_locks(now);
     }
 
-    /// The records that are stored as Archiving and need a dead letter, ascending. Each is returned once.
+    /// Returns the records that are stored as Archiving and need a dead letter, in ascending order. Each is
+    /// returned only once.
     #[must_use]
     pub fn take_dead_letters(&mut self) -> Vec<DeadLetterRange> {
         self.held.take_dead_letters(self.writes.committed())
     }
 
-    /// Archives records whose dead letters are written: a range of [`take_dead_letters`](Self::take_dead_letters), or a part.
+    /// Archives records whose dead letters are written. `range` is all or part of a range that
+    /// [`take_dead_letters`](Self::take_dead_letters) has returned.
     pub fn on_dead_letters_written(&mut self, range: &DeadLetterRange) {
         self.archive_dead_letters(range.first..range.last.next());
     }
@@ -244,7 +251,7 @@ impl SharePartition {
         }
     }
 
-    /// Takes time in proportion to the number of waiting ranges.
+    /// Counts the records. This takes time in proportion to the number of pending ranges.
     pub fn stats(&self, now: Now) -> PartitionStats {
         PartitionStats {
             acquired: self.held.count(|hold| matches!(hold, Hold::Acquired { .. })),
@@ -261,7 +268,7 @@ fn length(offsets: &Range<Offset>) -> u64 {
     offsets.start.distance_to(offsets.end)
 }
 
-/// The offset `count` records after `offset`, or the highest one.
+/// The offset `count` records after `offset`, or the highest possible offset if that overflows.
 fn offset_after(offset: Offset, count: u64) -> Offset {
     Offset(offset.0.saturating_add_unsigned(count))
 }

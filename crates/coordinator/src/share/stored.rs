@@ -40,23 +40,26 @@ impl fmt::Display for ShareKey {
 pub struct ShareState {
     /// The group epoch at which the state was initialized or reset.
     pub state_epoch: i32,
-    /// When that was. It distinguishes the state from that of a deleted group with the same name and epoch.
+    /// The wall time of that initialization or reset. It distinguishes the state from that of a deleted group
+    /// with the same name and epoch.
     pub initialized_at: Timestamp,
-    /// `None` until the first leader has chosen one by `share.auto.offset.reset`.
+    /// The start offset is `None` until the first leader has chosen one by `share.auto.offset.reset`.
     pub start_offset: Option<Offset>,
-    /// Ascending, without overlaps, and not below the start offset. Offsets between them are available.
+    /// The batches are ascending, do not overlap, and are not below the start offset. Offsets between them
+    /// are available.
     pub batches: Vec<StateBatch>,
 }
 
-/// A change by the leader of the partition. It may be repeated, or arrive late.
+/// A change of the state by the leader of the partition. A write may be repeated, or arrive late.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StateWrite {
-    /// That of the [`ShareState`] which the leader has read.
+    /// The state epoch of the [`ShareState`] that the leader has read.
     pub state_epoch: i32,
-    /// The same; `None` skips the comparison, for Kafka's request, which has no such field.
+    /// The initialization time of that state. `None` skips the comparison, because Kafka's request has no
+    /// such field.
     pub initialized_at: Option<Timestamp>,
     pub leader_epoch: LeaderEpoch,
-    /// The start offset after the change. The stored one never falls.
+    /// The start offset after the change. The stored start offset never falls.
     pub start_offset: Offset,
     /// How many records from the start offset on are final.
     pub complete_count: i32,
@@ -70,7 +73,7 @@ pub struct StateSummary {
     pub state_epoch: i32,
     /// The highest leader epoch in which the state was read.
     pub leader_epoch: LeaderEpoch,
-    /// `None` until the first leader has chosen one.
+    /// The start offset is `None` until the first leader has chosen one.
     pub start_offset: Option<Offset>,
     /// How many records from the start offset on are final; -1 if that is unknown.
     pub complete_count: i32,

@@ -1,4 +1,5 @@
-//! Encodes and decodes the records of `__transaction_state` in the format generated in `klamm_protocol::records`.
+//! Encodes and decodes the records of `__transaction_state` in the format generated in
+//! `klamm_protocol::records`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,8 +17,8 @@ const KEY_TYPE: i16 = 0;
 /// The newest version of the value. Version 0 has no tagged fields.
 const VALUE_VERSION: i16 = 1;
 
-/// Klamm's own tag: the epoch before the last bump, if it cannot be derived from the other fields. Kafka skips
-/// unknown tags.
+/// Klamm's own tag: the epoch before the last bump, if it cannot be derived from the other fields. Kafka
+/// skips unknown tags.
 const TAG_LAST_EPOCH: u32 = 10_000;
 /// Klamm's own tag: the id and the address of the client.
 const TAG_CLIENT: u32 = 10_001;
@@ -74,7 +75,8 @@ fn write_own_tags(writer: &mut Writer, tags: Tags, value: &TransactionValue) -> 
     Ok(())
 }
 
-/// The epoch before the last bump, for a record without that tag. Ending a transaction bumps the epoch by one.
+/// The epoch before the last bump, for a record without that tag. Ending a transaction bumps the epoch by
+/// one.
 fn implied_last_epoch(value: &TransactionValue) -> i16 {
     let is_ended = !matches!(value.state, TransactionState::Empty | TransactionState::Ongoing);
     if value.bumps_epoch && is_ended && value.producer.epoch > 0 { value.producer.epoch - 1 } else { -1 }

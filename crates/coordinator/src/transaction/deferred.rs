@@ -1,8 +1,8 @@
 //! Adds that arrive before the previous transaction of their producer has all its markers.
 //!
-//! A client begins its next transaction once the decision about the last one is durable, usually milliseconds before the
-//! last marker is written. Kafka answers `CONCURRENT_TRANSACTIONS`, after which clients pause for 20 ms and more, and
-//! franz-go for two seconds. Here the request waits until the transaction is complete.
+//! A client begins its next transaction once the decision about the last one is durable, usually milliseconds
+//! before the last marker is written. Kafka answers `CONCURRENT_TRANSACTIONS`, after which clients pause for
+//! 20 ms and more, and franz-go for two seconds. Here the request waits until the transaction is complete.
 
 use klamm_protocol::ErrorCode;
 
@@ -11,7 +11,8 @@ use super::shard::{TimerKey, TransactionEffects, TransactionShard};
 use super::{TransactionResponse, TransactionalId};
 use crate::Context;
 
-/// How long an add waits at most. A partition without a leader may keep a transaction from completing for longer.
+/// How long an add waits at most. A partition without a leader may keep a transaction from completing for
+/// longer.
 pub(super) const WAIT_MS_MAX: i64 = 1_000;
 /// The most waiting adds of one producer. Each leader that it writes to sends its own.
 const DEFERRED_MAX: usize = 1_000;

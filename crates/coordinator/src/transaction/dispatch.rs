@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{Context, MalformedRecord, RecordPosition, RequestId, Shard, TopicChanges};
 
-/// The most timers that run in one step. Steps of timers are at least a millisecond apart, and many transactions time
-/// out together if their producers fail together.
+/// The most timers that run in one step. Steps of timers are at least a millisecond apart, and many
+/// transactions time out together if their producers fail together.
 const TIMERS_PER_STEP_MAX: usize = 200;
 
 impl Shard for TransactionShard {
@@ -43,7 +43,8 @@ impl Shard for TransactionShard {
                 ),
             TransactionRequest::AddPartitions { id, producer, partitions, bumps_epoch, connection } => {
                 let addition = Addition { producer, partitions, bumps_epoch, connection };
-                // Not checked yet: the client may already use the next producer id, which is valid only after completion.
+                // Not checked yet: the client may already use the next producer id, which is valid only after
+                // completion.
                 let has_to_wait = self.value(&id).is_some_and(|value| value.state.is_prepared());
                 if has_to_wait {
                     return self.defer(context, effects, &id, DeferredAdd { request_id, addition });

@@ -13,8 +13,9 @@ use super::{
 };
 use crate::Context;
 
-/// How long the completion of a transaction waits for the producer's next request, to share its append. No client waits
-/// for the completion itself. Java's producer holds the first batch of a transaction back for 5 ms by default.
+/// How long the completion of a transaction waits for the producer's next request, to share its append. No
+/// client waits for the completion itself. Java's producer holds the first batch of a transaction back for 5
+/// ms by default.
 pub(super) const COMPLETION_DELAY_MS: i64 = 10;
 
 /// The parameters of an EndTxn request.
@@ -52,8 +53,8 @@ impl Decided {
 }
 
 impl TransactionShard {
-    /// Commits or aborts a transaction. The response confirms that the decision is durable; the markers are written
-    /// later.
+    /// Commits or aborts a transaction. The response confirms that the decision is durable; the markers are
+    /// written later.
     pub(super) fn end(
         &mut self,
         context: &Context,
@@ -93,8 +94,8 @@ impl TransactionShard {
         }
     }
 
-    /// The coordinator has aborted the transaction and used the last epoch for its markers, which no producer may have.
-    /// So the producer continues with another id.
+    /// The coordinator has aborted the transaction and used the last epoch for its markers, which no producer
+    /// may have. So the producer continues with another id.
     fn replace_producer(
         &mut self,
         context: &Context,
@@ -292,8 +293,8 @@ fn validate_bumping_end(value: &TransactionValue, end: &End) -> EndAction {
     }
 }
 
-/// For older clients, which keep their epoch. A late EndTxn may end the next transaction, which cannot be detected
-/// here.
+/// For older clients, which keep their epoch. A late EndTxn may end the next transaction, which cannot be
+/// detected here.
 fn validate_plain_end(value: &TransactionValue, end: &End) -> EndAction {
     use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
     if matches!(value.state, PrepareCommit | PrepareAbort) {
@@ -303,8 +304,8 @@ fn validate_plain_end(value: &TransactionValue, end: &End) -> EndAction {
         return EndAction::Rejected(ErrorCode::InvalidProducerIdMapping);
     }
     if end.producer.epoch != value.producer.epoch {
-        // A timeout has already aborted the transaction, as the client wants. The client requests its next epoch
-        // afterwards.
+        // A timeout has already aborted the transaction, as the client wants. The client requests its next
+        // epoch afterwards.
         let is_aborted = value.state == CompleteAbort && value.is_repeated_by(end.producer);
         let rejected = EndAction::Rejected(ErrorCode::ProducerFenced);
         return if is_aborted && !end.committed { EndAction::Repeated } else { rejected };

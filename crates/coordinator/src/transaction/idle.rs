@@ -1,7 +1,7 @@
 //! The transactional ids without an open transaction, packed tightly.
 //!
-//! Flink takes a new id for each subtask and checkpoint, and ids are kept for a week, so nearly all ids are idle, and
-//! there may be millions. They are stored in order, in pages of bytes that copies of a shard share.
+//! Flink takes a new id for each subtask and checkpoint, and ids are kept for a week, so nearly all ids are
+//! idle, and there may be millions. They are stored in order, in pages of bytes that copies of a shard share.
 //! An entry of a page is an id and its packed fields, each after its length.
 
 use std::collections::BTreeSet;
@@ -13,12 +13,14 @@ use klamm_types::ProducerId;
 
 use super::{Producer, ProducerClient, TransactionState, TransactionValue, TransactionalId};
 
-/// A larger page is split. Each change copies a page, and each page costs about 150 bytes besides its entries.
+/// A larger page is split. Each change copies a page, and each page costs about 150 bytes besides its
+/// entries.
 const PAGE_BYTES_MAX: usize = 4096;
 
 const BUMPS_EPOCH: u8 = 1;
 const HAS_CLIENT: u8 = 2;
-/// The client id ends with the transactional id, which is left out. Java's default is `producer-` and that id.
+/// The client id ends with the transactional id, which is left out. Java's default is `producer-` and that
+/// id.
 const CLIENT_ENDS_WITH_ID: u8 = 4;
 /// The previous producer id is the current one, and is left out.
 const SAME_PRODUCER: u8 = 8;

@@ -1,12 +1,13 @@
 //! Recognises an EndTxn of an older client that arrives during its next transaction.
 //!
-//! Older clients keep their epoch, so a delayed copy of an EndTxn looks like one for the open transaction, and would
-//! commit half of it. But a copy comes over a connection that its client has given up, and the adds of the open
-//! transaction came over a newer one. So an EndTxn over another connection than the adds is rejected with
-//! `CONCURRENT_TRANSACTIONS`, and executed only when the client repeats it on the same connection: no client waits
-//! for the response to a copy.
+//! Older clients keep their epoch, so a delayed copy of an EndTxn looks like one for the open transaction,
+//! and would commit half of it. But a copy comes over a connection that its client has given up, and the adds
+//! of the open transaction came over a newer one. So an EndTxn over another connection than the adds is
+//! rejected with `CONCURRENT_TRANSACTIONS`, and executed only when the client repeats it on the same
+//! connection: no client waits for the response to a copy.
 //!
-//! The connections are not stored. A new coordinator knows none, and rejects the first EndTxn of each open transaction.
+//! The connections are not stored. A new coordinator knows none, and rejects the first EndTxn of each open
+//! transaction.
 
 use klamm_types::mutant;
 

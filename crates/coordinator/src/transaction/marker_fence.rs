@@ -1,7 +1,7 @@
 //! Recognises a late copy of a marker that does not bump the producer's epoch.
 //!
-//! The next transaction of an older client has the same epoch, so a log would end it with such a copy. A copy exists if
-//! a marker was sent more than once, and a different rule rejects it in each case:
+//! The next transaction of an older client has the same epoch, so a log would end it with such a copy. A copy
+//! exists if a marker was sent more than once, and a different rule rejects it in each case:
 //!
 //! | the marker was sent again | the copy has an older |
 //! | --- | --- |
@@ -9,14 +9,16 @@
 //! | to another leader | leader epoch |
 //! | to the same leader, after a request without a response | [`MarkerGeneration`] |
 //!
-//! The rules hold only if the newest attempt is the one that completes the transaction. So a sender must have one request
-//! at a time in flight for a marker and a leader, and must ignore the response of a leader that has been replaced.
+//! The rules hold only if the newest attempt is the one that completes the transaction. So a sender must have
+//! one request at a time in flight for a marker and a leader, and must ignore the response of a leader that
+//! has been replaced.
 
 use std::collections::BTreeMap;
 
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch};
 
-/// Orders the requests of one sender to one leader. It rises whenever the sender stops waiting for a response.
+/// Orders the requests of one sender to one leader. It rises whenever the sender stops waiting for a
+/// response.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct MarkerGeneration {
     /// The sender's broker epoch, because the count starts at 0 after a restart.
@@ -33,7 +35,8 @@ pub struct MarkerAttempt {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// The newest generation that a broker has received from each sender. Not stored: a restart changes the leader epochs.
+/// The newest generation that a broker has received from each sender. Not stored: a restart changes the
+/// leader epochs.
 #[derive(Default, Debug)]
 pub struct MarkerFence(BTreeMap<BrokerId, MarkerGeneration>);
 

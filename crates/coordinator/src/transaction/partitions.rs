@@ -76,7 +76,8 @@ impl TransactionShard {
         producer: Producer,
     ) -> Result<Arc<TransactionValue>, ErrorCode> {
         let value = self.value(id).ok_or(ErrorCode::InvalidProducerIdMapping)?;
-        // Check this first: the client may already use the next producer id, which is valid only after completion.
+        // Check this first: the client may already use the next producer id, which is valid only after
+        // completion.
         if value.state.is_prepared() {
             return Err(ErrorCode::ConcurrentTransactions);
         }

@@ -67,7 +67,8 @@ impl TransactionShard {
                 None => return TransactionResponse::NeedsProducerId,
             },
         };
-        // The previous id lets its owner repeat a request. A replaced instance must not get the new id that way.
+        // The previous id lets its owner repeat a request. A replaced instance must not get the new id that
+        // way.
         let previous = stored.map(|value| value.producer.id);
         let previous = previous.filter(|id| *id == producer.id || init.expected.is_some());
         let value = TransactionValue {

@@ -36,12 +36,13 @@ pub struct PendingMarkers {
     pub producer: Producer,
     /// When the transaction started. It differs between all transactions of an id.
     pub started: i64,
-    /// Identifies this load of the shard. Only markers that were sent for it count: the coordinator epoch in them
-    /// fences the markers of earlier coordinators that are still on their way.
+    /// Identifies this load of the shard. Only markers that were sent for it count: the coordinator epoch in
+    /// them fences the markers of earlier coordinators that are still on their way.
     pub load_id: u128,
     /// Whether the markers commit or abort.
     pub committed: bool,
-    /// The markers have a higher epoch than the transaction, so partitions apply the stricter epoch check to them.
+    /// The markers have a higher epoch than the transaction, so partitions apply the stricter epoch check to
+    /// them.
     pub bumps_epoch: bool,
     /// The partitions that need a marker.
     pub partitions: BTreeSet<TopicPartition>,
@@ -62,8 +63,8 @@ pub struct TransactionShard {
     /// The values that `idle` does not take: those of open and prepared transactions.
     pub(super) values: PersistentMap<TransactionalId, Arc<TransactionValue>>,
     pub(super) idle: IdleIds,
-    /// The partitions without a marker, for prepared transactions. Not stored: after a load, all markers are sent
-    /// again.
+    /// The partitions without a marker, for prepared transactions. Not stored: after a load, all markers are
+    /// sent again.
     pub(super) unmarked: PersistentMap<TransactionalId, Arc<BTreeSet<TopicPartition>>>,
     /// The connections of open transactions of older clients. Not stored.
     connections: PersistentMap<TransactionalId, Connections>,
@@ -92,8 +93,8 @@ impl TransactionShard {
         self.values.get(id).cloned().or_else(|| self.idle.get(id).map(|idle| Arc::new(idle.value())))
     }
 
-    /// All prepared transactions that still need markers. Call this on a committed copy: a marker must not be written
-    /// before the decision is committed.
+    /// All prepared transactions that still need markers. Call this on a committed copy: a marker must not be
+    /// written before the decision is committed.
     pub fn pending_markers(&self) -> impl Iterator<Item = PendingMarkers> + '_ {
         self.unmarked.iter().filter_map(|(id, partitions)| {
             let value = self.values.get(&**id)?;
@@ -109,8 +110,8 @@ impl TransactionShard {
         })
     }
 
-    /// Counts transactions that should have ended more than `grace_ms` ago: their timeout has passed, and they are open
-    /// or still lack markers.
+    /// Counts transactions that should have ended more than `grace_ms` ago: their timeout has passed, and
+    /// they are open or still lack markers.
     pub fn overdue(&self, wall: Timestamp, grace_ms: i64) -> usize {
         let is_overdue = |value: &TransactionValue| {
             let is_open = value.state == TransactionState::Ongoing || value.state.is_prepared();
@@ -195,7 +196,8 @@ impl TransactionShard {
         }
     }
 
-    /// The timeout counts from the start of the transaction, so a change of the coordinator does not extend it.
+    /// The timeout counts from the start of the transaction, so a change of the coordinator does not extend
+    /// it.
     pub(super) fn set_timeout(&mut self, context: &Context, id: &TransactionalId) {
         let key = TimerKey::Timeout(id.clone());
         match self.values.get(&**id).filter(|value| value.state == TransactionState::Ongoing) {

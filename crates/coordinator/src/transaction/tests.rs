@@ -322,8 +322,8 @@ fn a_late_report_of_markers_says_nothing_about_the_next_transaction() {
     assert_eq!(bed.state(), CompleteCommit);
 }
 
-/// TRANSACTIONS: every cell of the EndTxn table. Columns: commit and abort with the current epoch, then commit and
-/// abort with the previous epoch.
+/// TRANSACTIONS: every cell of the EndTxn table. Columns: commit and abort with the current epoch, then
+/// commit and abort with the previous epoch.
 #[test]
 fn the_end_of_a_transaction_follows_the_table() {
     type Cell = Result<i16, ErrorCode>;
@@ -375,8 +375,8 @@ fn older_clients_keep_their_epoch() {
     assert_eq!(bed.end(producer, false, false), Err(InvalidTxnState));
 }
 
-/// An older client's EndTxn had no response, so the client sent it again over a new connection, and began the next
-/// transaction. The first copy arrives only now.
+/// An older client's EndTxn had no response, so the client sent it again over a new connection, and began the
+/// next transaction. The first copy arrives only now.
 #[test]
 fn a_late_end_of_an_older_client_does_not_end_the_next_transaction() {
     let mut bed = Bed::new();
@@ -578,7 +578,8 @@ fn an_unused_id_is_forgotten_after_a_week() {
 
 #[test]
 fn a_value_that_kafka_wrote_is_read() {
-    // An open transaction on partitions 0 and 2 of `t`, of a client that gets a new epoch for each transaction.
+    // An open transaction on partitions 0 and 2 of `t`, of a client that gets a new epoch for each
+    // transaction.
     let value = [
         &[0, 1][..],                                      // version
         &[0, 0, 0, 0, 0, 0, 3, 232],                      // producer id 1000
@@ -683,7 +684,8 @@ proptest! {
                         }
                         let now = bed.shard.value(ID);
                         let is_unchanged = now == open;
-                        // After an abort with the last epoch, the retried EndTxn is what gives the producer a new id.
+                        // After an abort with the last epoch, the retried EndTxn is what gives the producer a
+                        // new id.
                         let was_exhausted = open.is_some_and(|open| {
                             open.state == CompleteAbort && open.producer.epoch == i16::MAX
                         });

@@ -101,15 +101,16 @@ pub struct TransactionValue {
     pub update_time: i64,
     /// When the transaction started (since 1970); -1 if there was none.
     pub start_time: i64,
-    /// While the transaction is open: the client gets a new epoch for each. Afterwards: its end has bumped the epoch.
+    /// While the transaction is open: the client gets a new epoch for each. Afterwards: its end has bumped
+    /// the epoch.
     pub bumps_epoch: bool,
     /// `None` in records that Kafka wrote.
     pub client: Option<Arc<ProducerClient>>,
 }
 
 impl TransactionValue {
-    /// The start time for the next transaction of this id, always later than the previous one. With older clients,
-    /// which keep their epoch, only the start time distinguishes two transactions.
+    /// The start time for the next transaction of this id, always later than the previous one. With older
+    /// clients, which keep their epoch, only the start time distinguishes two transactions.
     pub(super) fn next_start_time(&self, wall: Timestamp) -> i64 {
         wall.0.max(self.start_time.saturating_add(1))
     }

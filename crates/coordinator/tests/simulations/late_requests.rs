@@ -1,10 +1,10 @@
-//! Simulates a transactional producer, its coordinator and the leaders of its partitions, while requests and responses are
-//! lost, late and doubled, instances of the producer are replaced, coordinators fail over, and leaders restart.
-//! With every second seed the producer starts a few epochs before its id must be replaced.
+//! Simulates a transactional producer, its coordinator and the leaders of its partitions, while requests and
+//! responses are lost, late and doubled, instances of the producer are replaced, coordinators fail over, and
+//! leaders restart. With every second seed the producer starts a few epochs before its id must be replaced.
 //!
-//! The coordinator is the real state machine, and the partitions are real logs on a file system in memory. The values
-//! that are written to one of them are also offsets of a group in the real group coordinator. Time, the
-//! network and chance are the simulation's, so a seed repeats its run.
+//! The coordinator is the real state machine, and the partitions are real logs on a file system in memory.
+//! The values that are written to one of them are also offsets of a group in the real group coordinator.
+//! Time, the network and chance are the simulation's, so a seed repeats its run.
 
 #![allow(clippy::indexing_slicing, reason = "a test that cannot go on fails")]
 

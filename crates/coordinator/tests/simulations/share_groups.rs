@@ -1,12 +1,13 @@
-//! Simulates a share group: its members, the group coordinator, the share coordinator and the leaders of a partition.
+//! Simulates a share group: its members, the group coordinator, the share coordinator and the leaders of a
+//! partition.
 //!
-//! All three state machines are the real ones. Messages are lost, late and doubled; coordinators fail over and lose what
-//! they have not committed; leaders change; members crash and stall; settings change; the log is compacted and deleted; and
-//! an administrator resets and deletes the group. Time, the network and chance are the simulation's, so a seed repeats
-//! its run.
+//! All three state machines are the real ones. Messages are lost, late and doubled; coordinators fail over
+//! and lose what they have not committed; leaders change; members crash and stall; settings change; the log
+//! is compacted and deleted; and an administrator resets and deletes the group. Time, the network and chance
+//! are the simulation's, so a seed repeats its run.
 //!
-//! `model` predicts what one leader does, with one entry for each offset. `history` checks what must hold across leaders.
-//! Their assertions name the invariants of `docs/internals/invariants.md`.
+//! `model` predicts what one leader does, with one entry for each offset. `history` checks what must hold
+//! across leaders. Their assertions name the invariants of `docs/internals/invariants.md`.
 
 mod changes;
 mod history;

@@ -13,9 +13,10 @@ use klamm_types::{Offset, Timestamp, TopicName};
 
 use super::DeadLetterError;
 
-/// From this size on, a batch takes no more letters.
+/// A batch takes no further letter that would make it larger than this.
 const BATCH_BYTES_TARGET: usize = 512 << 10;
-/// How far a compressed batch is unpacked. The letters of records beyond that have no copy.
+/// The most bytes that are decompressed of one original batch. The letters of later records in it get no copy
+/// of the key and value.
 const DECOMPRESSED_BYTES_MAX: u64 = 64 << 20;
 
 /// The offsets that still need a letter, in ascending order.
@@ -50,15 +51,17 @@ impl PendingLetters {
     }
 }
 
-/// Where the letters get the keys and values of their records.
+/// The source from which letters copy the keys and values of the original records.
 pub(super) struct Originals {
     replica: PartitionHandle,
-    /// All batches of these offsets, from the object store. No thread may wait for the store, so they are read first.
+    /// A range of offsets with all its batches, from the object store. They are read in advance, because the
+    /// thread that builds the letters must not wait for the store.
     remote: Option<(Range<Offset>, Bytes)>,
 }
 
 impl Originals {
-    /// Waits for the object store if it has the record of the first letter.
+    /// Prepares the source. If the record of the first letter is in the object store, this waits for the
+    /// store.
     pub(super) async fn load(
         replicas: &ReplicaManager,
         key: &ShareKey,
@@ -122,8 +125,9 @@ impl LetterBatch {
         Self { builder, key: key.clone(), source: source.clone(), now, bytes_max }
     }
 
-    /// Adds as many of the first pending letters as fit, and at least one. Returns the batch and their number. With
-    /// `originals`, the letters have the keys and values of their records, which may be read from the disk.
+    /// Adds as many of the first pending letters as fit, and at least one. Returns the batch and their
+    /// number. With `originals`, the letters have the keys and values of their records, which may be read
+    /// from the disk.
     pub(super) fn build(
         mut self,
         pending: &PendingLetters,
@@ -143,7 +147,7 @@ impl LetterBatch {
         let mut buffer = Vec::new();
         while let Some(&(first, _)) = letters.peek() {
             let batch = match originals.map(|originals| originals.batch(first, &mut buffer)).transpose() {
-                // The next batch of letters begins by loading it.
+                // The record is in the object store. The next batch of letters begins by loading it.
                 Err(DeadLetterError::Read(ReadError::Remote { .. })) if self.builder.record_count() > 0 => {
                     break;
                 }
@@ -153,7 +157,8 @@ impl LetterBatch {
             let copied = batch.filter(|batch| !batch.attributes().is_control());
             let mut records = copied.and_then(|batch| batch.records(DECOMPRESSED_BYTES_MAX).ok());
             while letters.peek().is_some_and(|(offset, _)| *offset < end) {
-                // The batch has its checksum, so an error means that it is too large when unpacked.
+                // The batch's checksum is verified, so an error means that the batch is too large when
+                // decompressed.
                 let record = records.as_mut().and_then(|records| records.next_record().ok().flatten());
                 let last = record.as_ref().map_or(end.plus(-1), |record| record.offset);
                 while let Some((offset, range)) = letters.next_if(|(offset, _)| *offset <= last) {
@@ -168,7 +173,8 @@ impl LetterBatch {
         Ok(())
     }
 
-    /// Returns false if the letter must wait for the next batch. A letter that is too large alone gets no copy.
+    /// Returns false if the letter must wait for the next batch. A letter that is too large even for a batch
+    /// of its own is written without the key and value.
     fn add(
         &mut self,
         offset: Offset,

@@ -1,4 +1,5 @@
-//! Which partition takes the dead letters of a share partition, by the settings of the group, the topic and the broker.
+//! Determines which partition takes the dead letters of a share partition, from the settings of the group,
+//! the topic and the broker.
 
 use klamm_coordinator::share::ShareKey;
 use klamm_metadata::{ConfigResource, DEAD_LETTERS_LEVEL, MetadataImage, SHARE_VERSION};
@@ -54,8 +55,8 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// `None` if the group has no dead-letter topic. No ACL applies to the broker's own writes, so the prefix and the
-    /// topic's setting are what keeps a group from writing to any other topic.
+    /// Returns `None` if the group has no dead-letter topic. No ACL applies to the broker's own writes, so
+    /// the prefix and the topic's setting are all that keeps a group from writing to any other topic.
     pub(super) fn resolve(
         image: &MetadataImage,
         config: &DeadLetterConfig,

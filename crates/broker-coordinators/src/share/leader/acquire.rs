@@ -1,4 +1,6 @@
-//! One member's pass over a share partition. It acquires under the lock, and reads the log without it.
+//! Acquires records of one share partition for a member's fetch. A *pass* alternates between two steps: under
+//! the partition's lock it acquires from the cached batches, and without the lock it reads more batches into
+//! the cache.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,27 +15,28 @@ use super::served::{Active, Lease};
 use super::waiting::{COPIED_BYTES_MAX, Trimmer, is_sparse};
 use super::{FetchedBatches, FetchedRecords, ShareError, ShareMember};
 
-/// A look at the partitions of a fetch stops after it has read this many bytes of their logs.
+/// One attempt of a fetch stops after it has read this many bytes from the logs of its partitions.
 const READ_BYTES_MAX: usize = 16 << 20;
-/// What each read counts in addition, for its system calls.
+/// Each read counts this many additional bytes, for the cost of its system calls.
 const READ_CALL_BYTES: usize = 8 << 10;
 /// A partition with this many bytes satisfies any `MinBytes`.
 const ENOUGH_BYTES: usize = 1 << 20;
-/// With a delay, a pass counts as scattered once it has read at this many separate places.
+/// If the group has a delay, a pass counts as scattered once it has read at this many separate places of the
+/// log. The next pass then resumes where this one ends.
 const SCATTERED_FROM: usize = 3;
 
-/// What a look at the partitions of a fetch may still take.
-pub(super) struct Room {
+/// The records and bytes that one attempt of a fetch may still take from all its partitions.
+pub(super) struct Budget {
     mode: AcquireMode,
     records: u64,
     bytes: usize,
-    /// The response has no records yet, so it takes a batch of any size.
+    /// Whether the response has no records yet, so that it takes a batch of any size.
     is_empty: bool,
     read_bytes: usize,
     copied_bytes: usize,
 }
 
-impl Room {
+impl Budget {
     pub(super) fn new(mode: AcquireMode, records: u64, bytes: usize) -> Self {
         Self {
             mode,
@@ -45,7 +48,7 @@ impl Room {
         }
     }
 
-    /// Whether the look has stopped early, so that another one may find more.
+    /// Whether the attempt has reached its limit on reads, so that another one may find more.
     pub(super) fn has_read_enough(&self) -> bool {
         self.read_bytes == 0
     }
@@ -59,9 +62,9 @@ impl Room {
     }
 }
 
-/// What a pass lacks to go on.
-enum Lack {
-    /// The batch with `offset` probably begins at `start`.
+/// The data that a pass needs next, and that the cache does not have.
+enum Missing {
+    /// The batches from `offset` on. The first of them probably begins at `start`.
     Batches {
         offset: Offset,
         start: Offset,
@@ -75,7 +78,7 @@ enum Lack {
     },
 }
 
-enum Supply {
+enum Loaded {
     Batches(Run),
     DueTimes(DueTimes),
 }
@@ -90,35 +93,38 @@ struct Part {
 struct Pass<'a> {
     lease: &'a Lease,
     member: &'a ShareMember,
-    room: &'a mut Room,
+    budget: &'a mut Budget,
     fetch: Fetch,
     parts: Vec<Part>,
-    /// With a delay: how many reads did not continue an earlier one.
+    /// The number of reads that did not continue an earlier one. They are counted only if the group has a
+    /// delay.
     jumps: usize,
     has_begun: bool,
-    /// The generation of the cache for which the last supply was requested.
+    /// The generation of the cache for which the last read was requested. After a change of the generation,
+    /// the result of that read is discarded.
     generation: u64,
 }
 
-/// Acquires what fits into `room`. `None` if that is nothing.
+/// Acquires as many records as fit into `budget`. Returns `None` if no record was acquired.
 pub(super) fn acquire(
     lease: &Lease,
     member: &ShareMember,
-    room: &mut Room,
+    budget: &mut Budget,
 ) -> Result<Option<FetchedRecords>, ShareError> {
     let served = &lease.served;
     served.check_leads()?;
-    let fetch = Fetch::new(Arc::clone(&member.id), room.mode, room.records);
+    let fetch = Fetch::new(Arc::clone(&member.id), budget.mode, budget.records);
     let mut pass =
-        Pass { lease, member, room, fetch, parts: Vec::new(), jumps: 0, has_begun: false, generation: 0 };
+        Pass { lease, member, budget, fetch, parts: Vec::new(), jumps: 0, has_begun: false, generation: 0 };
     let outcome = pass.run();
-    let Pass { fetch, parts, room, .. } = pass;
-    // Acquired records must reach their member. The next fetch meets the error again.
+    let Pass { fetch, parts, budget, .. } = pass;
+    // An error is reported only if nothing was acquired, because acquired records must reach their member.
+    // The next fetch meets the error again.
     if parts.is_empty() {
         return outcome.map(|()| None);
     }
-    room.records = room.records.saturating_sub(fetch.records());
-    let batches = batches_of(parts, Trimmer::new(fetch.acquired(), &mut room.copied_bytes));
+    budget.records = budget.records.saturating_sub(fetch.records());
+    let batches = batches_of(parts, Trimmer::new(fetch.acquired(), &mut budget.copied_bytes));
     served.replica.count_bytes_out(batches.iter().map(FetchedBatches::size).sum());
     served.service.metrics.count_deliveries(fetch.acquired());
     Ok(Some(FetchedRecords { acquired: fetch.acquired().to_vec(), batches }))
@@ -139,7 +145,8 @@ fn batches_of(parts: Vec<Part>, mut trimmer: Trimmer<'_>) -> Vec<FetchedBatches>
     if reads_log { blocking(collect) } else { collect() }
 }
 
-/// The bytes from the first available record to the end of the log, or at least `wanted` if there are many.
+/// Returns the number of bytes from the first available record to the end of the log. If one read does not
+/// reach that end, returns `wanted`.
 pub(super) fn available_bytes(
     lease: &Lease,
     member: &ShareMember,
@@ -161,25 +168,26 @@ pub(super) fn available_bytes(
 
 impl Pass<'_> {
     fn run(&mut self) -> Result<(), ShareError> {
-        let mut lack = self.step(None)?;
-        while let Some(next) = lack.take_if(|_| self.jumps < SCATTERED_FROM) {
-            lack = self.read_and_step(next)?;
+        let mut missing = self.step(None)?;
+        while let Some(next) = missing.take_if(|_| self.jumps < SCATTERED_FROM) {
+            missing = self.read_and_step(next)?;
         }
-        if lack.is_none() {
+        if missing.is_none() {
             return Ok(());
         }
-        // Otherwise each of many reads would move the other tasks to another thread.
+        // All further reads share one blocking section. Otherwise each of them would move the other tasks to
+        // another thread.
         blocking(|| {
-            while let Some(next) = lack {
-                lack = self.read_and_step(next)?;
+            while let Some(next) = missing {
+                missing = self.read_and_step(next)?;
             }
             Ok(())
         })
     }
 
-    fn read_and_step(&mut self, lack: Lack) -> Result<Option<Lack>, ShareError> {
-        self.room.count_read(READ_CALL_BYTES);
-        match self.read(lack) {
+    fn read_and_step(&mut self, missing: Missing) -> Result<Option<Missing>, ShareError> {
+        self.budget.count_read(READ_CALL_BYTES);
+        match self.read(missing) {
             // The log start has just moved, which the next step notices.
             Err(ReadFailure::Log(ReadError::OutOfRange { .. })) => self.step(None),
             // All fetches are woken after the load. Passing the turn on now would only make them spin.
@@ -189,13 +197,13 @@ impl Pass<'_> {
                 self.lease.served.readiness.turn.notify_one();
                 Err(failure.into())
             }
-            Ok(supply) => self.step(Some(supply)),
+            Ok(loaded) => self.step(Some(loaded)),
         }
     }
 
-    fn read(&mut self, lack: Lack) -> Result<Supply, ReadFailure> {
-        match lack {
-            Lack::Batches { offset, start, bytes_max, isolation } => {
+    fn read(&mut self, missing: Missing) -> Result<Loaded, ReadFailure> {
+        match missing {
+            Missing::Batches { offset, start, bytes_max, isolation } => {
                 let read = |from| Run::read(&self.lease.served, from, bytes_max, isolation);
                 let run = match read(start) {
                     Ok(run) if run.offsets.contains(&offset) => run,
@@ -204,27 +212,28 @@ impl Pass<'_> {
                     _ if start < offset => read(offset)?,
                     outcome => outcome?,
                 };
-                self.room.count_read(run.size());
-                Ok(Supply::Batches(run))
+                self.budget.count_read(run.size());
+                Ok(Loaded::Batches(run))
             }
-            Lack::DueTimes { run, offset, delays } => {
-                self.room.count_read(run.size());
-                Ok(Supply::DueTimes(run.due_times(offset, delays)?))
+            Missing::DueTimes { run, offset, delays } => {
+                self.budget.count_read(run.size());
+                Ok(Loaded::DueTimes(run.due_times(offset, delays)?))
             }
         }
     }
 
-    /// Acquires as far as the cache reaches with `supply`. `None` if the pass is over.
-    fn step(&mut self, supply: Option<Supply>) -> Result<Option<Lack>, ShareError> {
+    /// Adds the result of a read to the cache, and acquires from the cached batches. Returns what must be
+    /// read next, or `None` if the pass is over.
+    fn step(&mut self, loaded: Option<Loaded>) -> Result<Option<Missing>, ShareError> {
         let served = &*self.lease.served;
         let now = served.service.now();
         let mut state = served.lock();
         let isolation = state.settings.isolation;
         let is_confirmed = self.lease.ticket <= state.confirmed_ticket;
         let Some(active) = state.active()?.filter(|_| is_confirmed) else { return Ok(None) };
-        match supply.filter(|_| self.generation == active.cache.generation) {
-            Some(Supply::Batches(run)) => active.cache.add_run(run, now.monotonic),
-            Some(Supply::DueTimes(due_times)) => active.cache.add_due_times(due_times, now.monotonic),
+        match loaded.filter(|_| self.generation == active.cache.generation) {
+            Some(Loaded::Batches(run)) => active.cache.add_run(run, now.monotonic),
+            Some(Loaded::DueTimes(due_times)) => active.cache.add_due_times(due_times, now.monotonic),
             None => {}
         }
         self.generation = active.cache.generation;
@@ -235,20 +244,22 @@ impl Pass<'_> {
         {
             active.machine.resume(now, &mut self.fetch, unvisited.start..unvisited.end.min(end_offset));
         }
-        // Checked under the lock, which the end of the session takes to release the member's records.
-        let lack = if self.member.is_closed() { None } else { self.acquire_cached(active, now, isolation) };
-        let lack = lack.filter(|_| !self.room.has_read_enough());
-        // The next fetch is woken only at the end of the pass: it would read the same batches.
-        if lack.is_none() {
+        // This is checked under the lock, because the end of the session takes that lock to release the
+        // member's records.
+        let missing =
+            if self.member.is_closed() { None } else { self.acquire_cached(active, now, isolation) };
+        let missing = missing.filter(|_| !self.budget.has_read_enough());
+        // The next fetch is woken only at the end of the pass, or it would read the same batches.
+        if missing.is_none() {
             if self.jumps >= SCATTERED_FROM || self.fetch.is_resumed() {
                 active.unvisited = active.machine.unvisited(now, &self.fetch);
             }
             served.unlock(state, now);
         }
-        Ok(lack)
+        Ok(missing)
     }
 
-    fn acquire_cached(&mut self, active: &mut Active, now: Now, isolation: ReadIsolation) -> Option<Lack> {
+    fn acquire_cached(&mut self, active: &mut Active, now: Now, isolation: ReadIsolation) -> Option<Missing> {
         let Active { machine, cache, waiting, .. } = active;
         let has_delay = machine.config().delays.is_any_set();
         let end_offset = self.lease.served.end_offset(isolation);
@@ -258,7 +269,12 @@ impl Pass<'_> {
                 let read_ahead = cache.read_ahead_bytes(offset);
                 self.jumps += usize::from(has_delay && read_ahead.is_none());
                 let start = waiting.batch_start(offset);
-                return Some(Lack::Batches { offset, start, bytes_max: read_ahead.unwrap_or(1), isolation });
+                return Some(Missing::Batches {
+                    offset,
+                    start,
+                    bytes_max: read_ahead.unwrap_or(1),
+                    isolation,
+                });
             };
             let Some(batch) = run.batches_from(offset).first() else {
                 machine.acquire(now, &mut self.fetch, &LogBatch::missing(offset..run.offsets.end));
@@ -266,13 +282,13 @@ impl Pass<'_> {
             };
             let mut due_times: &[_] = &[];
             if batch.is_deliverable {
-                if batch.bytes.len() > self.room.bytes && !self.room.is_empty {
+                if batch.bytes.len() > self.budget.bytes && !self.budget.is_empty {
                     return None;
                 }
                 if machine.needs_due_times(batch.first, batch.last) {
                     let delays = machine.config().delays;
                     let Some(known) = cache.due_times_of(batch) else {
-                        return Some(Lack::DueTimes { run: Arc::clone(run), offset, delays });
+                        return Some(Missing::DueTimes { run: Arc::clone(run), offset, delays });
                     };
                     due_times = known;
                 }
@@ -296,8 +312,8 @@ impl Pass<'_> {
     }
 
     fn add(&mut self, run: &Arc<Run>, bytes: Range<usize>, is_sparse: bool) {
-        self.room.bytes = self.room.bytes.saturating_sub(bytes.len());
-        self.room.is_empty = false;
+        self.budget.bytes = self.budget.bytes.saturating_sub(bytes.len());
+        self.budget.is_empty = false;
         match self.parts.last_mut() {
             Some(last)
                 if !is_sparse

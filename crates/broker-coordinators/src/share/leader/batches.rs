@@ -1,4 +1,5 @@
-//! Reads the headers of log batches ahead, so that most fetches need no system call before they send their records.
+//! Reads the headers of log batches ahead, so that most fetches need no system call before they send their
+//! records.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,14 +16,16 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::served::ServedPartition;
 
-/// A read at a new place takes one batch. Each read that continues it takes more, between these bounds.
+/// The bounds of the read-ahead. A read at a new place takes one batch, and each read that continues the
+/// previous one takes more.
 const READ_AHEAD_BYTES: Range<usize> = 16 << 10..256 << 10;
-/// How long unused batches are kept, in milliseconds. They keep their file open, even if it is deleted, or their
-/// room in the cache of the object store.
+/// How long unused batches are kept, in milliseconds. Cached batches keep their file open even if it is
+/// deleted, or keep their room in the cache of the object store.
 const KEPT_MS: i64 = 1_000;
 /// A search for due times takes no further batch once it has this many records.
 const SEARCHED_RECORDS_MAX: i64 = 20_000;
-/// The records of a batch after this many decompressed bytes are due at once.
+/// The search for due times decompresses at most this many bytes of a batch. Later records of the batch count
+/// as having no header.
 const DECOMPRESSED_BYTES_MAX: u64 = 64 << 20;
 
 /// A batch of a [`Run`]. Both offsets are inclusive.
@@ -31,16 +34,16 @@ pub(super) struct Batch {
     pub(super) last: Offset,
     pub(super) max_timestamp: Timestamp,
     pub(super) is_deliverable: bool,
-    /// `None` if it is unknown.
+    /// The compression of the batch, or `None` if it is unknown.
     pub(super) codec: Option<Codec>,
-    /// Its place in the run.
+    /// The position of the batch within the run.
     pub(super) bytes: Range<usize>,
 }
 
 /// All batches that the log has for a range of offsets: the result of one read.
 pub(super) struct Run {
     pub(super) offsets: Range<Offset>,
-    /// `None` if compaction has removed all batches.
+    /// The bytes of the batches, or `None` if compaction has removed all of them.
     slice: Option<RecordSlice>,
     batches: Vec<Batch>,
     /// The size limit of the read.
@@ -53,15 +56,17 @@ pub(super) struct DueTimes {
     times: Vec<(Offset, Timestamp)>,
 }
 
-/// What was last read for a share partition.
+/// The batches and due times that were last read for a share partition.
 #[derive(Default)]
 pub(super) struct BatchCache {
     /// The run with the highest offsets, and one for redeliveries behind it.
     runs: [Option<Arc<Run>>; 2],
-    /// When each run was read. One may be left unused while the other is replaced again and again.
+    /// When each run was read. Each expires by itself, since one may be left unused while the other is
+    /// replaced again and again.
     read_at: [Option<Timestamp>; 2],
     due_times: Option<DueTimes>,
-    /// Rises with each change of the settings, on which the content depends.
+    /// A counter that rises with each change of the group's settings, because the cached data depends on
+    /// them.
     pub(super) generation: u64,
     filled_at: Option<Timestamp>,
 }
@@ -124,7 +129,7 @@ impl Run {
         self.slice.as_ref().map(|slice| slice.part(bytes))
     }
 
-    /// Decodes the batch with `offset`, and some after it.
+    /// Reads the due times from the record headers of the batch with `offset`, and of some batches after it.
     pub(super) fn due_times(&self, offset: Offset, delays: Delays) -> Result<DueTimes, ReadError> {
         let mut due_times = DueTimes { offsets: offset..offset, times: Vec::new() };
         let mut wanted = self.batches_from(offset);
@@ -148,7 +153,8 @@ impl Run {
     }
 }
 
-/// If the records are not in the cache of the object store yet, the waiting fetches are woken when they may be.
+/// Reads from the local log or from the cache of the object store. If that cache lacks the records, a task
+/// wakes the waiting fetches once the records may have arrived.
 fn read_either_tier(
     served: &ServedPartition,
     request: &ReadRequest,
@@ -175,7 +181,8 @@ fn read_either_tier(
     read
 }
 
-/// `aborted` is ordered by producer, then by first offset.
+/// Whether the batch belongs to an aborted transaction. `aborted` must be ordered by producer, then by first
+/// offset.
 fn is_aborted(header: &BatchHeader, aborted: &[AbortedTxn]) -> bool {
     let batch = (header.producer_id(), header.base_offset());
     let begun = &aborted[..aborted.partition_point(|txn| (txn.producer_id, txn.first_offset) <= batch)];
@@ -220,7 +227,7 @@ impl BatchCache {
         self.filled_at = Some(now);
     }
 
-    /// `None` if the batch has not been decoded.
+    /// Returns the due times of the batch's records, or `None` if they have not been read.
     pub(super) fn due_times_of(&self, batch: &Batch) -> Option<&[(Offset, Timestamp)]> {
         let times = &self.due_times.as_ref().filter(|known| known.offsets.contains(&batch.first))?.times;
         let start = times.partition_point(|(offset, _)| *offset < batch.first);

@@ -12,10 +12,10 @@ pub enum ShareError {
     NotLeader,
     #[error("the log of the partition cannot be read")]
     Storage,
-    /// Not an error for the member: its fetch waits.
+    /// The member never gets this error, because its fetch waits for the records.
     #[error("the records are being fetched from the object store")]
     Loading,
-    /// The member learns of it when its fetch ends, since the next attempt may succeed.
+    /// The member gets this error only when the wait of its fetch ends, since the next attempt may succeed.
     #[error("the records cannot be fetched from the object store")]
     Store,
     #[error(
@@ -24,7 +24,8 @@ pub enum ShareError {
     NotInitialized,
     #[error("the state of the group for the partition has been reset or deleted")]
     Reset,
-    /// Only for acknowledgements: Java's consumer throws an exception from `poll` if a fetch gets this code.
+    /// Only acknowledgements get this error. Java's consumer throws an exception from `poll` if a fetch gets
+    /// this code.
     #[error("the share coordinator has not confirmed the acknowledgement yet; it may still take effect")]
     Unconfirmed,
     #[error(transparent)]
@@ -65,7 +66,8 @@ impl From<NotServing> for ShareError {
 impl From<PartitionUnavailable> for ShareError {
     fn from(error: PartitionUnavailable) -> Self {
         match error {
-            // The caller has found the partition in the metadata, which may be ahead of the replicas for a moment.
+            // The caller has found the partition in the metadata, which may be ahead of the replicas for a
+            // moment.
             PartitionUnavailable::UnknownTopicId
             | PartitionUnavailable::UnknownTopicOrPartition
             | PartitionUnavailable::NotReplica => Self::NotLeader,

@@ -8,7 +8,7 @@ use klamm_broker::partition::RecordSlice;
 use klamm_coordinator::share::partition::{AcquireMode, AcquiredRange};
 use tokio::time::Instant;
 
-use super::acquire::{Room, acquire, available_bytes};
+use super::acquire::{Budget, acquire, available_bytes};
 use super::served::Lease;
 use super::{ShareError, ShareMember, TopicIdPartition};
 
@@ -20,18 +20,18 @@ const TAKEOVER_WAIT: Duration = Duration::from_millis(50);
 pub struct FetchLimits {
     pub mode: AcquireMode,
     pub records_max: u64,
-    /// With fewer bytes available, nothing is acquired before the wait ends.
+    /// If fewer bytes are available, nothing is acquired before the wait ends.
     pub bytes_min: usize,
-    /// The first batch is returned whatever its size.
+    /// The first batch is returned even if it is larger than this.
     pub bytes_max: usize,
 }
 
 /// The records that a member has acquired in one partition.
 #[derive(Debug)]
 pub struct FetchedRecords {
-    /// Ascending.
+    /// The acquired ranges, in ascending order.
     pub acquired: Vec<AcquiredRange>,
-    /// The batches with these records, ascending.
+    /// The batches with these records, in ascending order.
     pub batches: Vec<FetchedBatches>,
 }
 
@@ -40,7 +40,7 @@ pub struct FetchedRecords {
 pub enum FetchedBatches {
     /// Whole batches, in their file or in the cache of the object store.
     Stored(RecordSlice),
-    /// Copies that have only the acquired records.
+    /// Copies of batches that have only the acquired records.
     Trimmed(Vec<u8>),
 }
 
@@ -63,10 +63,10 @@ pub struct ShareFetch {
     limits: FetchLimits,
 }
 
-enum Look {
+enum Attempt {
     Found(Vec<FetchedPartition>),
     Nothing,
-    /// Nothing yet, and there are more batches to read.
+    /// The attempt has found nothing within its limit on reads, and there are more batches to read.
     Unfinished,
 }
 
@@ -79,16 +79,16 @@ impl ShareFetch {
         Self { member, sources, limits }
     }
 
-    /// Acquires records, or returns `None` if the fetch should wait. Its partitions take turns in their order.
+    /// Acquires records, or returns `None` if the fetch should wait. The partitions are tried in their order.
     pub fn try_now(&self) -> Option<Vec<FetchedPartition>> {
-        match self.look(0, false) {
-            Look::Found(found) => Some(found),
-            Look::Nothing | Look::Unfinished => None,
+        match self.attempt(0, false) {
+            Attempt::Found(found) => Some(found),
+            Attempt::Nothing | Attempt::Unfinished => None,
         }
     }
 
-    /// Waits until it can acquire records, a partition has an error, or `deadline` has passed. The completion of
-    /// `interrupted` ends the wait with no records.
+    /// Waits until it can acquire records, a partition has an error, or `deadline` has passed. The completion
+    /// of `interrupted` ends the wait with no records.
     pub async fn wait(self, mut deadline: Instant, interrupted: impl Future) -> Vec<FetchedPartition> {
         let mut interrupted = std::pin::pin!(interrupted);
         let started = Instant::now();
@@ -98,13 +98,15 @@ impl ShareFetch {
                 deadline = deadline.min(started + TAKEOVER_WAIT);
             }
             let is_last = Instant::now() >= deadline;
-            // Register before the look, or a wake-up may be missed.
+            // Register before the attempt, or a wake-up may be missed.
             let wake_ups: Vec<_> =
                 self.leases().map(|lease| Box::pin(self.wake_up_of(lease).notified())).collect();
-            match self.look(first, is_last) {
-                Look::Found(found) => return found,
-                Look::Nothing | Look::Unfinished if is_last || wake_ups.is_empty() => return Vec::new(),
-                Look::Unfinished => {
+            match self.attempt(first, is_last) {
+                Attempt::Found(found) => return found,
+                Attempt::Nothing | Attempt::Unfinished if is_last || wake_ups.is_empty() => {
+                    return Vec::new();
+                }
+                Attempt::Unfinished => {
                     first += 1;
                     tokio::select! {
                         biased;
@@ -112,11 +114,12 @@ impl ShareFetch {
                         () = tokio::task::yield_now() => {}
                     }
                 }
-                Look::Nothing => tokio::select! {
+                Attempt::Nothing => tokio::select! {
                     biased;
                     _ = &mut interrupted => return Vec::new(),
-                    // The fetch has the turn of this partition now, and passes it on only by looking at it. A source
-                    // without a lease would have ended the fetch, so the indexes are the same.
+                    // Only this fetch was woken for the partition, and it wakes the next one only by trying
+                    // that partition. So it tries that one first. A source without a lease would have ended
+                    // the fetch, so `woken` is also an index of `sources`.
                     ((), woken, _) = select_all(wake_ups) => first = woken,
                     () = tokio::time::sleep_until(deadline) => {}
                 },
@@ -134,25 +137,26 @@ impl ShareFetch {
         if takes_any { &served.readiness.turn } else { &served.readiness.change }
     }
 
-    /// Acquires from the source with the index `first` on, unless too few bytes are available and the wait goes on.
-    fn look(&self, first: usize, is_last: bool) -> Look {
+    /// Makes one attempt to acquire records, beginning with the source at the index `first`. Only the last
+    /// attempt ignores `bytes_min`.
+    fn attempt(&self, first: usize, is_last: bool) -> Attempt {
         let bytes_min = if is_last { 0 } else { self.limits.bytes_min };
         if self.sources.is_empty() {
-            return Look::Found(Vec::new());
+            return Attempt::Found(Vec::new());
         }
         if bytes_min > 1 && !self.has_bytes(bytes_min) {
-            return Look::Nothing;
+            return Attempt::Nothing;
         }
         let FetchLimits { mode, records_max, bytes_max, .. } = self.limits;
-        let mut room = Room::new(mode, records_max, bytes_max);
+        let mut budget = Budget::new(mode, records_max, bytes_max);
         let mut found = Vec::new();
         let mut is_reset = false;
         let (before, from) = self.sources.split_at(first % self.sources.len());
         for (partition, lease) in from.iter().chain(before) {
             let outcome = match lease {
                 Err(error) => Err(*error),
-                Ok(_) if room.is_full() => continue,
-                Ok(lease) => acquire(lease, &self.member, &mut room),
+                Ok(_) if budget.is_full() => continue,
+                Ok(lease) => acquire(lease, &self.member, &mut budget),
             };
             match outcome.transpose() {
                 // The member's next fetch loads the new state.
@@ -164,15 +168,16 @@ impl ShareFetch {
         let ends_wait =
             |(_, outcome): &FetchedPartition| is_last || !matches!(outcome, Err(ShareError::Store));
         if found.iter().any(ends_wait) || is_reset || self.member.is_closed() {
-            Look::Found(found)
-        } else if room.has_read_enough() {
-            Look::Unfinished
+            Attempt::Found(found)
+        } else if budget.has_read_enough() {
+            Attempt::Unfinished
         } else {
-            Look::Nothing
+            Attempt::Nothing
         }
     }
 
-    /// An error counts as enough, so that it is reported at once.
+    /// Whether the partitions together have `wanted` bytes available. An error counts as enough, so that it
+    /// is reported at once.
     fn has_bytes(&self, mut wanted: usize) -> bool {
         self.sources.iter().any(|(_, lease)| {
             let available =

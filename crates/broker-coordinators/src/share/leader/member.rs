@@ -15,7 +15,8 @@ use tokio::sync::oneshot;
 use super::served::Lease;
 use super::{FetchLimits, Service, ShareError, ShareFetch, TopicIdPartition};
 
-/// One member of a share group on this broker. It keeps every share partition loaded from which it has fetched.
+/// One member of a share group on this broker. Every share partition from which the member has fetched stays
+/// loaded until the member is closed.
 pub struct ShareMember {
     pub(super) service: Arc<Service>,
     group: Arc<str>,
@@ -28,7 +29,8 @@ pub struct ShareMember {
 
 struct Use {
     lease: Lease,
-    /// The member has stopped fetching the partition, so it needs a new ticket when it starts again.
+    /// Whether the member has stopped fetching the partition. It then needs a new ticket when it starts
+    /// again.
     is_forgotten: bool,
 }
 
@@ -72,7 +74,7 @@ impl ShareMember {
         ShareFetch::new(Arc::clone(self), sources.collect(), limits)
     }
 
-    /// The member no longer fetches these partitions. It keeps its locks in them.
+    /// Notes that the member no longer fetches these partitions. It keeps its locks in them.
     pub fn forget(&self, partitions: impl IntoIterator<Item = TopicIdPartition>) {
         let mut uses = self.uses.lock();
         for partition in partitions {
@@ -113,7 +115,7 @@ impl ShareMember {
             .1
     }
 
-    /// Releases the member's records. It acquires none afterwards.
+    /// Releases the member's records. The member acquires no records afterwards.
     pub fn close(&self) {
         let mut uses = self.uses.lock();
         if self.is_closed.swap(true, Ordering::AcqRel) {

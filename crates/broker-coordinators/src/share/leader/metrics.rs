@@ -14,7 +14,7 @@ use super::served::{Active, ServedPartition};
 pub struct ShareMetrics {
     /// Records that members have acquired.
     pub deliveries: Counter,
-    /// Those of them that had been delivered before.
+    /// Acquired records that had been delivered before.
     pub redeliveries: Counter,
     /// Acknowledged records, by the number of the type: gap, accept, release, reject, renew.
     pub acknowledgements: [Counter; 5],
@@ -41,7 +41,7 @@ impl ShareMetrics {
         self.redeliveries.add(acquired.iter().filter(|range| range.delivery_count > 1).map(length).sum());
     }
 
-    /// The acknowledgements must be valid.
+    /// Counts the records of acknowledgements, which must have been validated.
     pub(super) fn count_acknowledgements(&self, acknowledgements: &[Acknowledgement<'_>]) {
         let mut counts = [0_u64; 5];
         for range in acknowledgements {
@@ -55,7 +55,8 @@ impl ShareMetrics {
         }
     }
 
-    /// Adds what a share partition has counted since the last call, and returns its numbers.
+    /// Adds the records that a share partition has expired or given up since the last call. Returns the share
+    /// partition's current numbers.
     pub(super) fn count_totals(&self, active: &mut Active, now: Now) -> PartitionStats {
         let stats = active.machine.stats(now);
         let [expired, given_up] =
@@ -71,7 +72,7 @@ impl ShareMetrics {
 pub struct ShareOverview {
     pub loading: usize,
     pub active: usize,
-    /// The first active ones, by group, topic id and partition.
+    /// A limited number of the active share partitions, sorted by group, topic id and partition.
     pub listed: Vec<SharePartitionView>,
 }
 

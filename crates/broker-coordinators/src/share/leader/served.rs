@@ -18,16 +18,16 @@ use super::settings::GroupSettings;
 use super::waiting::WaitingBatches;
 use super::{PendingAcknowledgement, Service, ShareError};
 
-/// A share partition from the start of its load until it is unloaded. A later load makes a new one.
+/// A share partition from the start of its load until it is unloaded. A later load creates a new value.
 pub(super) struct ServedPartition {
     pub(super) service: Arc<Service>,
     pub(super) key: ShareKey,
     pub(super) replica: PartitionHandle,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) readiness: Arc<Readiness>,
-    /// Wakes the task.
+    /// Wakes the share partition's task.
     pub(super) work: Notify,
-    /// A copy of the phase, for checks without the lock.
+    /// Whether the phase is [`Phase::Unloaded`], for checks without the lock.
     is_unloaded: AtomicBool,
     state: Mutex<State>,
 }
@@ -35,11 +35,11 @@ pub(super) struct ServedPartition {
 pub(super) struct State {
     pub(super) phase: Phase,
     pub(super) settings: GroupSettings,
-    /// How many members keep it loaded.
+    /// The number of members that keep the share partition loaded.
     members: usize,
     /// The last ticket that was given out; see [`Lease::ticket`].
     pub(super) last_ticket: u64,
-    /// The tickets up to this one may fetch.
+    /// Members with a ticket up to this one may fetch.
     pub(super) confirmed_ticket: u64,
 }
 
@@ -57,7 +57,7 @@ pub(super) struct Active {
     pub(super) unvisited: Option<Range<Offset>>,
     /// The acknowledgements that wait for a write, in the order of the writes.
     pub(super) unconfirmed: VecDeque<(WriteId, oneshot::Sender<Result<(), ShareError>>)>,
-    /// Whether the task has a write in flight, after which it takes the next one by itself.
+    /// Whether the task has a write in flight. It then takes the next write without being woken.
     pub(super) is_writing: bool,
     /// When the timer of the task goes off.
     pub(super) wakeup: Timestamp,
@@ -69,19 +69,22 @@ pub(super) struct Active {
 #[derive(Clone)]
 pub(super) struct Lease {
     pub(super) served: Arc<ServedPartition>,
-    /// The member gets records only after a read or write that began later than this ticket has succeeded.
+    /// The member gets records only after the share coordinator has accepted a read or write that began after
+    /// this ticket was given out. That proves that the loaded state is still valid.
     ///
-    /// The leader is not notified of a reset, which needs an empty group. An old session may still keep the old state
-    /// loaded, but every new member causes a write, which the coordinator fences then.
+    /// The leader is not notified when the group's offsets are reset. A reset needs an empty group, but an
+    /// old session may still keep the old state loaded. So every new member causes a write, which the
+    /// coordinator fences after a reset.
     pub(super) ticket: u64,
 }
 
 /// Wakes the fetches that wait for a share partition.
 #[derive(Debug, Default)]
 pub(super) struct Readiness {
-    /// For fetches that take any record. One is woken at a time, and wakes the next if it leaves records.
+    /// Wakes fetches that take any record. They are woken one at a time, and each wakes the next if it leaves
+    /// records available.
     pub(super) turn: Notify,
-    /// For fetches that might not take a record: they wait for `MinBytes`, or for their ticket.
+    /// Wakes all fetches that might not take a record, because they wait for `MinBytes`, or for their ticket.
     pub(super) change: Notify,
     /// Whether a task will wake all fetches after a load from the object store.
     pub(super) awaits_store: AtomicBool,
@@ -133,7 +136,7 @@ impl DerefMut for Locked<'_> {
 }
 
 impl State {
-    /// `None` during the load.
+    /// Returns `None` during the load, and the reason once the share partition is unloaded.
     pub(super) fn active(&mut self) -> Result<Option<&mut Active>, ShareError> {
         match &mut self.phase {
             Phase::Loading => Ok(None),
@@ -173,7 +176,8 @@ impl ServedPartition {
         Locked { state: self.state.lock(), _on_panic: UnloadOnPanic(self) }
     }
 
-    /// The caller holds the service's lock, so that the share partition is not unloaded meanwhile.
+    /// Keeps the share partition loaded for one more member. The caller must hold the service's lock, so that
+    /// the share partition is not unloaded meanwhile.
     pub(super) fn add_member(self: &Arc<Self>) -> Lease {
         self.state.lock().members += 1;
         Lease { served: Arc::clone(self), ticket: self.take_ticket() }
@@ -256,7 +260,7 @@ impl ServedPartition {
         }
     }
 
-    /// The end of the records that the group may get.
+    /// The offset at which the records end that the group may get.
     pub(super) fn end_offset(&self, isolation: ReadIsolation) -> Offset {
         let bounds = self.replica.bounds();
         match isolation {
@@ -265,7 +269,8 @@ impl ServedPartition {
         }
     }
 
-    /// Fails unless this broker may hand out records. Unloads the share partition if its leader epoch is over.
+    /// Fails unless this broker may hand out records. Unloads the share partition if its leader epoch is
+    /// over.
     pub(super) fn check_leads(&self) -> Result<(), ShareError> {
         match self.replica.check_leads(self.leader_epoch) {
             Ok(()) => Ok(()),
@@ -287,7 +292,8 @@ impl ServedPartition {
         self.unload_if(reason, |_| true);
     }
 
-    /// No member can be added between `condition` and the unloading.
+    /// Unloads the share partition if `condition` holds. No member can be added between the check and the
+    /// unloading.
     pub(super) fn unload_if(&self, reason: ShareError, condition: impl FnOnce(&State) -> bool) {
         let mut all = self.service.served.lock();
         let mut state = self.state.lock();

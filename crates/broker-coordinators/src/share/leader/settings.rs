@@ -19,7 +19,8 @@ pub(super) struct GroupSettings {
 }
 
 impl GroupSettings {
-    /// The group's own values within the limits of `broker`, and otherwise that broker's defaults.
+    /// Takes the group's own values within the limits of `broker`, and that broker's defaults where the group
+    /// has none.
     pub(super) fn new(
         group: &str,
         image: &MetadataImage,

@@ -1,4 +1,5 @@
-//! Where share partitions keep what must outlive their leader.
+//! The interface through which a leader stores the state and the dead letters of its share partitions. Tests
+//! replace it with their own.
 
 use futures_util::future::BoxFuture;
 use klamm_coordinator::share::{DeadLetterRange, ShareKey, ShareState, StateError, StateWrite};

@@ -14,9 +14,11 @@ use klamm_types::{Backoff, Offset, Timestamp};
 use super::ShareError;
 use super::served::{Active, Phase, ServedPartition, State};
 
-/// The longest time between two ticks, in milliseconds. A tick notices a moved log start and a jump of the wall clock.
+/// The longest time between two ticks, in milliseconds. A tick notices a moved log start and a jump of the
+/// wall clock.
 const TICK_MS: i64 = 1_000;
-/// How often a share partition that waits for dead letters checks that it was not reset or deleted, in milliseconds.
+/// How often a share partition that waits for dead letters checks that it was not reset or deleted, in
+/// milliseconds.
 const RECHECK_MS: i64 = 2_000;
 
 pub(super) fn spawn(served: Arc<ServedPartition>) {
@@ -35,7 +37,8 @@ pub(super) fn spawn(served: Arc<ServedPartition>) {
     }));
 }
 
-/// Without its task, requests would wait for the share partition for ever.
+/// Unloads the share partition when its task ends for any reason. Otherwise requests would wait for it
+/// forever.
 struct UnloadAtEnd(Arc<ServedPartition>);
 
 impl Drop for UnloadAtEnd {
@@ -76,7 +79,8 @@ async fn load(served: &ServedPartition) -> Result<StateWrite, ShareError> {
     state.active()?;
     machine.set_config(state.settings.partition);
     state.phase = Phase::Active(Box::new(Active::new(machine)));
-    // A start offset that this leader has chosen must be stored first, or the next leader would choose another one.
+    // A start offset that this leader has chosen must be stored first, or the next leader would choose
+    // another one.
     if stored.start_offset.is_some() {
         state.confirmed_ticket = ticket;
     }
@@ -114,7 +118,7 @@ fn check_retryable(served: &ServedPartition, call: &str, error: StateError) -> R
     }
 }
 
-/// Where `share.auto.offset.reset` lets the group begin.
+/// Returns the offset at which the group begins, according to `share.auto.offset.reset`.
 async fn reset_offset(served: &ServedPartition) -> Result<Offset, ShareError> {
     let query = match served.lock().settings.offset_reset {
         OffsetReset::Latest => OffsetQuery::Latest,
@@ -126,7 +130,7 @@ async fn reset_offset(served: &ServedPartition) -> Result<Offset, ShareError> {
     };
     let mut backoff = Backoff::between_nodes();
     loop {
-        // Before the search, so that no record is skipped that arrives during it.
+        // The end is read before the search, so that no record is skipped that arrives during it.
         let end_offset = served.end_offset(ReadIsolation::ReadUncommitted);
         let replica = served.replica.clone();
         let epoch = Some(served.leader_epoch);
@@ -185,7 +189,8 @@ impl<'a> Task<'a> {
         }
     }
 
-    /// Starts the calls that the state needs, and returns the time of the next tick; `None` once it is unloaded.
+    /// Starts the calls that the state needs, and returns the time of the next tick; `None` once it is
+    /// unloaded.
     fn start_work(&mut self) -> Option<Timestamp> {
         let served = self.served;
         let now = served.service.now();
@@ -257,7 +262,7 @@ impl<'a> Task<'a> {
 
     fn on_tick(&mut self) {
         let served = self.served;
-        // A failure has unloaded the share partition, or is temporary.
+        // The result is not needed: a failure is either temporary, or has unloaded the share partition.
         let _ = served.check_leads();
         let now = served.service.now();
         if self.dead_letters.is_some() && now.monotonic.millis_since(self.written_at) > RECHECK_MS {
@@ -273,13 +278,15 @@ impl<'a> Task<'a> {
     }
 }
 
-/// A member may have come and gone since the task last looked.
+/// Whether the share partition has neither members nor unwritten changes. The changes are checked again here,
+/// because a member may have come and gone since the task last checked them.
 fn is_unused(state: &State) -> bool {
     let Phase::Active(active) = &state.phase else { return false };
     !state.has_members() && active.machine.is_committed(active.machine.latest_write())
 }
 
-/// Repeats a write until it commits or is fenced. Returns `ticket`, the last one that it confirms.
+/// Repeats a write until it commits or is fenced. Returns `ticket`, which is the last ticket that the write
+/// confirms.
 async fn write_state(served: &ServedPartition, write: StateWrite, ticket: u64) -> Result<u64, ShareError> {
     let mut backoff = Backoff::between_nodes();
     loop {

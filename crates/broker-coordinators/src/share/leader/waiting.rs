@@ -1,4 +1,6 @@
-//! Batches with waiting records. If these become due in random order, a fetch needs one record from each of many batches.
+//! Keeps fetches cheap when delayed records become due in random order, so that a fetch needs one record from
+//! each of many batches. [`WaitingBatches`] finds such batches quickly, and [`Trimmer`] removes the other
+//! records from them.
 
 use std::collections::BTreeMap;
 
@@ -12,15 +14,15 @@ use super::batches::Batch;
 
 /// The most batches whose offsets are kept. They take about 3 MB.
 const KNOWN_BATCHES_MAX: usize = 100_000;
-/// A batch is sparse if a fetch has acquired at most one of this many of its offsets.
+/// A batch is sparse if it has at least this many offsets for each one that a fetch has acquired.
 const SPARSE_RATIO: u64 = 4;
-/// Larger batches are sent whole.
+/// The largest batch that is trimmed. Larger batches are sent whole.
 const TRIMMED_BATCH_BYTES_MAX: usize = 2 << 20;
 /// No further batch is trimmed once a response has this many bytes in memory.
 pub(super) const COPIED_BYTES_MAX: usize = 1 << 20;
 
-/// The offsets of batches with waiting records. The log finds the first offset of a batch much faster than a later one,
-/// for which it verifies the batch and its neighbours. An entry may be missing or outdated.
+/// The offsets of batches with waiting records. The log finds the first offset of a batch much faster than a
+/// later one, for which it verifies the batch and its neighbours. An entry may be missing or outdated.
 #[derive(Default)]
 pub(super) struct WaitingBatches {
     first_by_last: BTreeMap<Offset, Offset>,
@@ -52,7 +54,8 @@ pub(super) fn is_sparse(batch: &Batch, acquired: u64) -> bool {
         && acquired.saturating_mul(SPARSE_RATIO) <= batch.first.distance_to(batch.last.next())
 }
 
-/// Removes the records that a fetch has not acquired from batches. Clients know such batches from compacted topics.
+/// Removes the records that a fetch has not acquired from batches. Clients accept such batches, because
+/// compacted topics have them too.
 pub(super) struct Trimmer<'a> {
     acquired: Acquired<'a>,
     /// How many more bytes the response may keep in memory.
@@ -80,7 +83,8 @@ impl<'a> Trimmer<'a> {
         Self { acquired: Acquired(acquired), room, filter: BatchFilter::default(), buffer: Vec::new() }
     }
 
-    /// Adds the batch in `slice` to `response`: trimmed if possible, otherwise whole. Batches must come in ascending order.
+    /// Adds the batch in `slice` to `response`: trimmed if possible, otherwise whole. Batches must come in
+    /// ascending order.
     pub(super) fn add(&mut self, slice: RecordSlice, response: &mut Vec<FetchedBatches>) {
         match (self.trim(&slice), response.last_mut()) {
             (Some(trimmed), Some(FetchedBatches::Trimmed(before))) => before.extend(trimmed),

@@ -29,14 +29,14 @@ const CALL_LEN_MAX: usize = 128;
 struct Queued {
     broker: BrokerId,
     operation: pb::StateOperation,
-    /// Dropped if the call fails.
+    /// The responder is dropped if the call fails.
     responder: oneshot::Sender<pb::StateResult>,
 }
 
 /// The client of all share coordinators. Clones share it.
 ///
-/// Each operation is repeated until a coordinator responds, at most for `share.coordinator.write.timeout.ms`. Operations
-/// that are started together travel in one call for each broker.
+/// Each operation is repeated until a coordinator responds, at most for `share.coordinator.write.timeout.ms`.
+/// Operations that are started together travel in one call for each broker.
 #[derive(Clone, Debug)]
 pub struct ShareStateClient {
     local: ShareCoordinator,
@@ -51,8 +51,9 @@ impl ShareStateClient {
         Self { local, queue }
     }
 
-    /// Creates the state, or resets it if `state_epoch` is higher than the stored one. Without a start offset, the first
-    /// leader chooses one. `issued_at` is that of the group's change, as in [`StateOperation`].
+    /// Creates the state, or resets it if `state_epoch` is higher than the stored one. Without a start
+    /// offset, the first leader chooses one. `issued_at` is the time at which the group began the change, as
+    /// in [`StateOperation`].
     pub async fn initialize(
         &self,
         key: &ShareKey,
@@ -81,7 +82,7 @@ impl ShareStateClient {
         self.execute(key, StateOperation::Write(write)).await.map(drop)
     }
 
-    /// `None` if the share partition has no state.
+    /// Returns the state without its batches, or `None` if the share partition has no state.
     pub async fn summarize(&self, key: &ShareKey) -> Result<Option<StateSummary>, StateError> {
         match self.execute(key, StateOperation::Summarize).await? {
             StateOutcome::Summary(summary) => Ok(summary),
@@ -89,7 +90,7 @@ impl ShareStateClient {
         }
     }
 
-    /// Also succeeds if there is no state.
+    /// Deletes the state. This also succeeds if there is none.
     pub async fn delete(&self, key: &ShareKey, issued_at: Timestamp) -> Result<(), StateError> {
         self.execute(key, StateOperation::Delete { issued_at: Some(issued_at) }).await.map(drop)
     }
@@ -148,7 +149,8 @@ impl ShareStateClient {
         operation: pb::StateOperation,
         deadline: Deadline,
     ) -> Option<pb::StateResult> {
-        // A state may have megabytes, which must not delay other calls.
+        // A read gets a call of its own, because a state may have megabytes and must not delay other
+        // operations.
         if operation.kind() == pb::state_operation::Kind::Read {
             let call =
                 pb::call_request::Call::Operations(pb::StateOperations { operations: vec![operation] });

@@ -1,4 +1,4 @@
-//! Operations on the state of share partitions, and their results, as gRPC messages.
+//! Converts operations on the state of share partitions, and their results, to gRPC messages and back.
 
 use bytes::Bytes;
 use klamm_coordinator::share::state::{StateOperation, StateOutcome, pack_batches, unpack_batches};
@@ -49,7 +49,7 @@ pub(super) fn operation_to_pb(key: &ShareKey, operation: &StateOperation) -> pb:
     }
 }
 
-/// `None` if the message is malformed, or of an unknown kind.
+/// Returns `None` if the message is malformed, or of an unknown kind.
 pub(in crate::share) fn operation_from_pb(message: pb::StateOperation) -> Option<(ShareKey, StateOperation)> {
     let key = ShareKey {
         group: message.group.into(),

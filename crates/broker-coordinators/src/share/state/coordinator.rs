@@ -123,7 +123,8 @@ impl ShareCoordinator {
         self.execute(key, operation).await.unwrap_or(Err(StateError::Unavailable))
     }
 
-    /// Deletes the records that newer snapshots have replaced, in the partitions that this broker leads. Never completes.
+    /// Deletes the records that newer snapshots have replaced, in the partitions that this broker leads.
+    /// Never completes.
     async fn keep_pruned(self, interval: Duration) {
         loop {
             tokio::time::sleep(interval).await;

@@ -8,8 +8,8 @@ use crate::group::PartitionsByTopic;
 /// The maximum number of balancing rounds over all topics. Usually two or three are enough.
 const ROUNDS_MAX: usize = 16;
 
-/// Members keep their partitions. Unassigned partitions go to the least loaded subscriber. Then partitions move one
-/// by one to a member with at least two fewer than the owner, until there is no such pair.
+/// Members keep their partitions. Unassigned partitions go to the least loaded subscriber. Then partitions
+/// move one by one to a member with at least two fewer than the owner, until there is no such pair.
 pub(super) fn assign(input: &Assignable<'_>) -> Vec<PartitionsByTopic> {
     let mut sharing = Sharing::new(input);
     // Assign the topics with the fewest subscribers first; the others can balance the result.

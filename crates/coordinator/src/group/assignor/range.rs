@@ -5,8 +5,8 @@ use klamm_types::PartitionId;
 use super::assignable::Assignable;
 use crate::group::PartitionsByTopic;
 
-/// Divides each topic among its subscribers in a fixed order: static members by instance id, then the others by
-/// member id. So members with equal subscriptions get the same partition numbers of topics of equal size.
+/// Divides each topic among its subscribers in a fixed order: static members by instance id, then the others
+/// by member id. So members with equal subscriptions get the same partition numbers of topics of equal size.
 pub(super) fn assign(input: &Assignable<'_>) -> Vec<PartitionsByTopic> {
     let mut order: Vec<usize> = (0..input.members.len()).collect();
     order.sort_by_key(|index| {

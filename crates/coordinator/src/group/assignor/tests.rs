@@ -62,7 +62,8 @@ impl Scene {
         self.current.get(member).map_or(0, |partitions| partitions.values().map(Vec::len).sum())
     }
 
-    /// Checks that every partition of a subscribed topic has one owner, and that the owner subscribes to the topic.
+    /// Checks that every partition of a subscribed topic has one owner, and that the owner subscribes to the
+    /// topic.
     fn check_ownership(&self) {
         let mut seen = BTreeSet::new();
         for (member, assignment) in &self.current {

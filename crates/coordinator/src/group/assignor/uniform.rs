@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use super::assignable::{Assignable, Owners};
 use crate::group::PartitionsByTopic;
 
-/// Gives each member `partitions / members` partitions. The remainder goes first to members that already have more
-/// than that, so that a balanced group does not change. Only partitions above a member's share move.
+/// Gives each member `partitions / members` partitions. The remainder goes first to members that already have
+/// more than that, so that a balanced group does not change. Only partitions above a member's share move.
 pub(super) fn assign(input: &Assignable<'_>) -> Vec<PartitionsByTopic> {
     let mut owners = Owners::retained(input);
     let mut held: Vec<Vec<(usize, usize)>> = vec![Vec::new(); input.members.len()];

@@ -10,8 +10,9 @@ use crate::group::timer::ClassicTimer;
 use crate::group::{ClassicGroupValue, GroupId, GroupRecord, MemberId};
 
 impl GroupShard {
-    /// Ends any rebalance of the classic group `id` before it becomes a consumer group. Deferred requests fail with an
-    /// error that makes the clients rejoin, and all deadlines are cancelled. The caller writes the group's tombstone.
+    /// Ends any rebalance of the classic group `id` before it becomes a consumer group. Deferred requests
+    /// fail with an error that makes the clients rejoin, and all deadlines are cancelled. The caller writes
+    /// the group's tombstone.
     pub(in crate::group) fn end_classic_group(&mut self, step: &mut Step<'_>, id: &GroupId) {
         let Some(mut group) = self.classic_step(step, id) else { return };
         let members = group.group().members.ids(|_| true);
@@ -23,9 +24,9 @@ impl GroupShard {
         group.cancel_timer(ClassicTimer::Sync);
     }
 
-    /// Creates a classic group from a former consumer group and starts a rebalance. The caller has written the
-    /// tombstones of the consumer group. `protocols` has all protocols of each member, since the record has only the
-    /// chosen one.
+    /// Creates a classic group from a former consumer group and starts a rebalance. The caller has written
+    /// the tombstones of the consumer group. `protocols` has all protocols of each member, since the record
+    /// has only the chosen one.
     pub(in crate::group) fn begin_classic_group(
         &mut self,
         step: &mut Step<'_>,
@@ -36,9 +37,9 @@ impl GroupShard {
         if value.leader.is_none() {
             value.leader = value.members.first().map(|member| Arc::clone(&member.member));
         }
-        // The record has the number of the next generation, which no member has joined yet. So if the coordinator
-        // changes before all members have rejoined, the next coordinator makes them rejoin. Otherwise the partitions
-        // of the departed member would stay unassigned.
+        // The record has the number of the next generation, which no member has joined yet. So if the
+        // coordinator changes before all members have rejoined, the next coordinator makes them rejoin.
+        // Otherwise the partitions of the departed member would stay unassigned.
         let generation = value.generation;
         let value = Some(Arc::new(ClassicGroupValue { generation: generation.saturating_add(1), ..value }));
         self.write(step, GroupRecord::ClassicGroup { group: Arc::clone(id), value });

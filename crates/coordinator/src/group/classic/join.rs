@@ -16,12 +16,12 @@ use crate::group::shard::{GroupShard, Step};
 use crate::group::timer::ClassicTimer;
 use crate::group::{Caller, ClassicGroupValue, GroupId, GroupRecord, GroupResponse, MemberId};
 
-/// How long the first JoinGroup of a member may be deferred. The client does not know its member id yet. If it gives up
-/// and retries, its first member would otherwise stay in the group forever.
+/// How long the first JoinGroup of a member may be deferred. The client does not know its member id yet. If
+/// it gives up and retries, its first member would otherwise stay in the group forever.
 const NEW_MEMBER_TIMEOUT_MS: i32 = 300_000;
 
-/// How long a rebalance waits for a client to join with the member id that it received. Clients do this at once. If
-/// the response was lost, the client requests another member id and never uses the first one.
+/// How long a rebalance waits for a client to join with the member id that it received. Clients do this at
+/// once. If the response was lost, the client requests another member id and never uses the first one.
 const HANDSHAKE_TIMEOUT_MS: i32 = 3_000;
 
 /// From this version on, a new member first gets a member id, and then joins again with it (KIP-394).
@@ -29,12 +29,13 @@ const VERSION_WITH_HANDSHAKE: i16 = 4;
 /// From this version on, the response can make a static leader skip the assignment (KIP-814).
 const VERSION_WITH_SKIP_ASSIGNMENT: i16 = 9;
 
-/// The maximum size of all subscriptions in a JoinGroup, with the names of their protocols. They stay in memory until the
-/// member's session ends, which may take half an hour. The group's record has one of them for each member, and is limited
-/// to 1 MB by default.
+/// The maximum size of all subscriptions in a JoinGroup, with the names of their protocols. They stay in
+/// memory until the member's session ends, which may take half an hour. The group's record has one of them
+/// for each member, and is limited to 1 MB by default.
 const SUBSCRIPTIONS_BYTES_MAX: usize = 8 << 20;
 
-/// The maximum length of the client or instance id in a member id. Member ids must fit into a protocol string.
+/// The maximum length of the client or instance id in a member id. Member ids must fit into a protocol
+/// string.
 const MEMBER_ID_PREFIX_LEN_MAX: usize = 255;
 
 /// The client's data in a JoinGroup request.
@@ -167,8 +168,8 @@ impl ClassicGroup {
         let known = self.member_of(joiner).map(|(_, member)| member);
         match self.state {
             State::Empty => true,
-            // Accept members in the order in which they join, whether known or not. This way a group above the limit
-            // shrinks.
+            // Accept members in the order in which they join, whether known or not. This way a group above
+            // the limit shrinks.
             State::PreparingRebalance { .. } => {
                 let is_joining = known.is_some_and(|member| member.join.is_some());
                 let counted = usize::from(known.is_some_and(|member| member.instance.is_some()));
@@ -237,7 +238,8 @@ impl ClassicStep<'_, '_> {
         let is_unchanged = joiner.protocol_type == group.protocol_type
             && group.members.get(&id).is_some_and(|member| member.protocols == joiner.protocols);
         let is_leader = group.leader.as_ref() == Some(&id);
-        // The leader of a stable group rejoins to start a new assignment, for example after topics have changed.
+        // The leader of a stable group rejoins to start a new assignment, for example after topics have
+        // changed.
         let keeps_generation = match group.state {
             State::Empty | State::PreparingRebalance { .. } => false,
             State::CompletingRebalance => is_unchanged,
@@ -310,8 +312,8 @@ impl ClassicStep<'_, '_> {
             if request.version >= VERSION_WITH_SKIP_ASSIGNMENT {
                 response.skip_assignment = !response.members.is_empty();
             } else {
-                // Older clients do not know this flag. Hide that the client is the leader. Otherwise it would compute
-                // an assignment that the other members never get.
+                // Older clients do not know this flag. Hide that the client is the leader. Otherwise it would
+                // compute an assignment that the other members never get.
                 response.members.clear();
                 response.leader = old_leader.as_deref().unwrap_or_default().to_owned();
             }

@@ -29,7 +29,8 @@ pub(in crate::group) struct Member {
     pub(in crate::group) session_timeout_ms: i32,
     pub(in crate::group) protocols: Protocols,
     pub(in crate::group) assignment: Bytes,
-    /// Whether the first JoinGroup still waits for its response, so that the client may not know its member id.
+    /// Whether the first JoinGroup still waits for its response, so that the client may not know its member
+    /// id.
     pub(super) is_new: bool,
     /// Whether the member has sent SyncGroup in this generation.
     pub(super) is_synced: bool,
@@ -154,7 +155,8 @@ impl Members {
         })
     }
 
-    /// Of the protocols that all members support, the one that most members prefer. The first by name wins a tie.
+    /// Of the protocols that all members support, the one that most members prefer. The first by name wins a
+    /// tie.
     pub(super) fn choose_protocol(&self) -> Option<Arc<str>> {
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
         for (_, member) in self.iter() {

@@ -82,7 +82,8 @@ impl ClassicStep<'_, '_> {
             joined.next().map(|(id, _)| Arc::clone(id))
         });
         if leader.is_none() {
-            // Only static members are left, and none has rejoined. Keep waiting; their session timeouts limit this.
+            // Only static members are left, and none has rejoined. Keep waiting; their session timeouts limit
+            // this.
             let again_ms = group.rebalance_timeout_ms();
             return self.set_timer(ClassicTimer::Join, again_ms);
         }
@@ -130,7 +131,8 @@ impl ClassicStep<'_, '_> {
         self.maybe_complete_join();
     }
 
-    /// Removes a member or a pending member id. Returns whether it was a member. Its deferred requests get `error`.
+    /// Removes a member or a pending member id. Returns whether it was a member. Its deferred requests get
+    /// `error`.
     pub(super) fn remove_member(&mut self, id: &MemberId, error: ErrorCode) -> bool {
         self.cancel_timer(ClassicTimer::Session(Arc::clone(id)));
         self.cancel_timer(ClassicTimer::Handshake(Arc::clone(id)));
@@ -198,7 +200,8 @@ impl ClassicStep<'_, '_> {
 }
 
 impl ClassicGroup {
-    /// The JoinGroup response for `member` in the current generation. Only the leader gets the list of members.
+    /// The JoinGroup response for `member` in the current generation. Only the leader gets the list of
+    /// members.
     pub(super) fn current_generation(&self, member: &str) -> JoinGroupResponse {
         let is_leader = self.leader.as_deref() == Some(member);
         JoinGroupResponse {

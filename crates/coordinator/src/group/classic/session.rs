@@ -89,8 +89,8 @@ fn member_response((member, error): (MemberIdentity, ErrorCode)) -> MemberRespon
 }
 
 impl ClassicStep<'_, '_> {
-    /// Restarts a member's session timeout. Does nothing while a request of the member is deferred, since its response
-    /// starts the session.
+    /// Restarts a member's session timeout. Does nothing while a request of the member is deferred, since its
+    /// response starts the session.
     pub(super) fn renew_session(&mut self, id: &str) {
         let Some((id, member)) = self.group().members.get_key_value(id) else { return };
         if !member.has_deferred_request() {
@@ -116,8 +116,8 @@ impl ClassicStep<'_, '_> {
         self.go_on(lost_member);
     }
 
-    /// Continues after removals: rebalances if a member was removed. If only a pending member id was removed, a
-    /// rebalance may no longer have to wait.
+    /// Continues after removals: rebalances if a member was removed. If only a pending member id was removed,
+    /// a rebalance may no longer have to wait.
     pub(super) fn go_on(&mut self, lost_member: bool) {
         if lost_member { self.rebalance() } else { self.maybe_complete_join() }
     }

@@ -10,7 +10,8 @@ pub(super) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// The topics of a consumer's subscription, or `None` if it cannot be decoded.
 ///
-/// Every version of the format starts with the version number and the topics. Later versions only append fields.
+/// Every version of the format starts with the version number and the topics. Later versions only append
+/// fields.
 pub(super) fn topics(subscription: &[u8]) -> Option<BTreeSet<TopicName>> {
     let mut reader = Reader::new(subscription, Budget::for_request(subscription.len()));
     let names: Result<Vec<String>, DecodeError> = (|| {

@@ -85,7 +85,8 @@ impl ClassicStep<'_, '_> {
         Ok(())
     }
 
-    /// Stores the leader's assignments and sends them to the members. Members without one get an empty assignment.
+    /// Stores the leader's assignments and sends them to the members. Members without one get an empty
+    /// assignment.
     fn assign(&mut self, assignments: Vec<SyncGroupRequestAssignment>) {
         let mut assignments: BTreeMap<String, Bytes> =
             assignments.into_iter().map(|given| (given.member_id, given.assignment)).collect();

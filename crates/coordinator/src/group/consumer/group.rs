@@ -24,7 +24,8 @@ pub struct ConsumerGroup {
     modern: ModernGroup<ConsumerMemberValue, PartitionsByTopic, CurrentAssignmentValue, 0>,
     pub(super) regexes: PersistentMap<Arc<str>, Arc<ResolvedRegexValue>>,
     pub(super) instances: PersistentMap<Arc<str>, MemberId>,
-    /// The owner of each partition, including partitions that the owner has to revoke (`one-owner-per-partition`).
+    /// The owner of each partition, including partitions that the owner has to revoke
+    /// (`one-owner-per-partition`).
     pub(super) owners: PersistentMap<(TopicId, PartitionId), MemberId>,
     pub(super) subscriptions: Subscriptions,
     /// The offset of the metadata for which the hash of the subscribed topics was last checked. Not stored.
@@ -75,7 +76,8 @@ impl ConsumerGroup {
         self.subscriptions.has_topic(name) || self.regexes.values().any(by_regex)
     }
 
-    /// Checks whether `committer` may commit offsets for `partitions`. If one partition has a stale epoch, all fail.
+    /// Checks whether `committer` may commit offsets for `partitions`. If one partition has a stale epoch,
+    /// all fail.
     pub(in crate::group) fn check_commit(
         &self,
         committer: &Committer<'_>,
@@ -147,7 +149,8 @@ impl ConsumerGroup {
         records
     }
 
-    /// Asserts `one-owner-per-partition` and `group-epochs-in-order`, and that the derived fields match the records.
+    /// Asserts `one-owner-per-partition` and `group-epochs-in-order`, and that the derived fields match the
+    /// records.
     #[cfg(test)]
     pub(super) fn check_invariants(&self) {
         let mut again = Self::default();
@@ -205,8 +208,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// The newest record that includes a partition determines its owner. While the log is being compacted, the record
-    /// with which the previous owner gave up the partition may already be missing.
+    /// The newest record that includes a partition determines its owner. While the log is being compacted,
+    /// the record with which the previous owner gave up the partition may already be missing.
     fn replay_assignment(&mut self, id: &MemberId, value: Option<&CurrentAssignmentValue>) {
         let old = put(&mut self.modern.assignments, id, value.cloned().map(Arc::new)).unwrap_or_default();
         let empty = CurrentAssignmentValue::default();

@@ -125,7 +125,8 @@ impl ConsumerStep<'_, '_> {
         })
     }
 
-    /// Stores the new subscription of a member and updates the group. Returns whether the subscription changed.
+    /// Stores the new subscription of a member and updates the group. Returns whether the subscription
+    /// changed.
     pub(super) fn write_subscription(
         &mut self,
         entry: &Entry,
@@ -139,8 +140,8 @@ impl ConsumerStep<'_, '_> {
         let old = group.members.get(entry.replaces.as_ref().unwrap_or(&entry.member));
         let topics_changed = old.map_or(&[][..], |old| &old.topics) != new.topics;
         let regex_changed = old.and_then(|old| old.regex.as_ref()) != new.regex.as_ref();
-        // The topics of a new expression may not be known yet; the group gets a new target once they are. But if the
-        // member had another expression before, its partitions must be reassigned now.
+        // The topics of a new expression may not be known yet; the group gets a new target once they are. But
+        // if the member had another expression before, its partitions must be reassigned now.
         let resolved = new.regex.as_ref().is_none_or(|regex| group.regexes.contains_key(regex));
         let had_regex = old.is_some_and(|old| old.regex.is_some());
         if entry.replaces.is_some() || old.is_none_or(|old| **old != new) {
@@ -156,8 +157,8 @@ impl ConsumerStep<'_, '_> {
         topics_changed || regex_changed
     }
 
-    /// A static member has returned with another member id. It gets the assignment of the previous one, and no other
-    /// partition moves.
+    /// A static member has returned with another member id. It gets the assignment of the previous one, and
+    /// no other partition moves.
     fn hand_over(&mut self, previous: &MemberId, member: &MemberId) {
         let group = self.group().cloned().unwrap_or_default();
         self.cancel_timers(previous);
@@ -172,8 +173,8 @@ impl ConsumerStep<'_, '_> {
         self.write_assignment(member, CurrentAssignmentValue { assigned, ..Default::default() });
     }
 
-    /// Members that wait for partitions get a short interval, unless the group is so large that this would cause too
-    /// much load.
+    /// Members that wait for partitions get a short interval, unless the group is so large that this would
+    /// cause too much load.
     fn heartbeat_interval(&self, member: &MemberId) -> i32 {
         let usual = self.settings.heartbeat_interval_ms;
         let Some(group) = self.group() else { return usual };
@@ -207,9 +208,10 @@ impl ConsumerStep<'_, '_> {
         })
     }
 
-    /// Waits until a member confirms its assignment by reporting it as owned. Returns whether the confirmation is
-    /// overdue, so that the response may have been lost. Kafka relies on the client to ask again, but librdkafka only
-    /// repeats its last request. So the member gets the assignment again after a heartbeat interval.
+    /// Waits until a member confirms its assignment by reporting it as owned. Returns whether the
+    /// confirmation is overdue, so that the response may have been lost. Kafka relies on the client to ask
+    /// again, but librdkafka only repeats its last request. So the member gets the assignment again after a
+    /// heartbeat interval.
     fn expects_confirmation(&mut self, member: &MemberId, is_sent_now: bool) -> bool {
         let timer = ConsumerTimer::Confirmation(Arc::clone(member));
         let timeout_ms = self.settings.session_timeout_ms;
@@ -292,8 +294,8 @@ impl ConsumerGroup {
         Ok(Entry { member, replaces: Some(Arc::clone(holder)) })
     }
 
-    /// Accepts the current epoch. The previous epoch is valid only if the client missed a single response. Otherwise
-    /// the member must rejoin.
+    /// Accepts the current epoch. The previous epoch is valid only if the client missed a single response.
+    /// Otherwise the member must rejoin.
     fn check_epoch(&self, member: &MemberId, epoch: i32, owned: Option<&Owned>) -> Result<(), ApiError> {
         let assignment = self.assignment(member);
         let has_assigned =

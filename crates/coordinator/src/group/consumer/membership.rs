@@ -1,5 +1,5 @@
-//! Updates a consumer group after any change of a member or topic: epochs, target assignment, the members' current
-//! assignments, and deadlines.
+//! Updates a consumer group after any change of a member or topic: epochs, target assignment, the members'
+//! current assignments, and deadlines.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,10 +37,11 @@ impl Reconciled {
 }
 
 impl ConsumerStep<'_, '_> {
-    /// Updates the group epoch and the target assignment. `changed` means that a subscription changed, so the group
-    /// needs a new target even if its topics are the same.
+    /// Updates the group epoch and the target assignment. `changed` means that a subscription changed, so the
+    /// group needs a new target even if its topics are the same.
     ///
-    /// As in Kafka, regular expressions are resolved with the permissions of `caller`, so not at all without one.
+    /// As in Kafka, regular expressions are resolved with the permissions of `caller`, so not at all without
+    /// one.
     pub(super) fn update_group(&mut self, changed: bool, caller: Option<&Caller>) {
         self.forget_unused_regexes();
         let resolved = caller.is_some_and(|caller| self.resolve_regexes(caller));
@@ -66,8 +67,8 @@ impl ConsumerStep<'_, '_> {
         let mut changed = false;
         let mut records = Vec::new();
         for regex in group.subscriptions.regexes() {
-            // The expression was valid when the member subscribed, but another version may have accepted more than
-            // this one.
+            // The expression was valid when the member subscribed, but another version may have accepted more
+            // than this one.
             let mut topics = TopicRegex::new(regex).map(|regex| regex.topics(image)).unwrap_or_default();
             topics.retain(|topic| caller.visible_topics.contains(topic));
             let known = group.regexes.get(regex).map(|known| known.topics.as_slice());
@@ -99,7 +100,8 @@ impl ConsumerStep<'_, '_> {
             || !(0..REGEX_REFRESH_MS).contains(&age)
     }
 
-    /// Increments the group epoch if `changed` is set or if the metadata of the subscribed topics has changed.
+    /// Increments the group epoch if `changed` is set or if the metadata of the subscribed topics has
+    /// changed.
     pub(super) fn maybe_raise_epoch(&mut self, changed: bool) {
         let Some(group) = self.group().cloned() else { return };
         let image = &self.step.context.image;
@@ -135,8 +137,8 @@ impl ConsumerStep<'_, '_> {
         self.write_target_epoch(epoch);
     }
 
-    /// Moves `member` as far as possible towards its target. `subscription_changed` means that the current request
-    /// changed its subscription.
+    /// Moves `member` as far as possible towards its target. `subscription_changed` means that the current
+    /// request changed its subscription.
     pub(super) fn reconcile(
         &mut self,
         member: &MemberId,
@@ -183,8 +185,8 @@ impl ConsumerStep<'_, '_> {
         self.write(GroupRecord::CurrentAssignment { group, member, value: Some(value) });
     }
 
-    /// Removes `members` and releases their partitions. If all remaining members use the classic protocol, downgrades
-    /// the group to a classic group.
+    /// Removes `members` and releases their partitions. If all remaining members use the classic protocol,
+    /// downgrades the group to a classic group.
     pub(super) fn remove_members(&mut self, members: &BTreeSet<MemberId>) {
         if members.is_empty() || self.group().is_none() {
             return;
@@ -237,7 +239,8 @@ impl ConsumerStep<'_, '_> {
 }
 
 impl GroupShard {
-    /// Handles changed topics. Groups that subscribe to them detect the change in the next heartbeat of a member.
+    /// Handles changed topics. Groups that subscribe to them detect the change in the next heartbeat of a
+    /// member.
     pub(in crate::group) fn on_topics_changed_for_consumer_groups(
         &mut self,
         step: &mut Step<'_>,

@@ -131,8 +131,8 @@ impl Reconciliation<'_> {
         next
     }
 
-    /// Keeps the previous epoch while the current one lasts. If the response with the new epoch was lost, the client
-    /// sends the old epoch again, even if its partitions have changed several times since.
+    /// Keeps the previous epoch while the current one lasts. If the response with the new epoch was lost, the
+    /// client sends the old epoch again, even if its partitions have changed several times since.
     fn with_epoch(&self, mut next: CurrentAssignmentValue, epoch: i32) -> CurrentAssignmentValue {
         let current = self.current;
         next.epoch = epoch;

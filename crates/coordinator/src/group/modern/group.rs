@@ -86,8 +86,8 @@ impl<M, T, A: Default, const INITIAL: i32> ModernGroup<M, T, A, INITIAL> {
         self.assignments.get(member).cloned().unwrap_or_default()
     }
 
-    /// The heartbeat interval of a member that waits for its assignment. It is shorter than `usual_ms`, unless
-    /// the group is so large that this would cause too much load.
+    /// The heartbeat interval of a member that waits for its assignment. It is shorter than `usual_ms`,
+    /// unless the group is so large that this would cause too much load.
     pub(in crate::group) fn waiting_interval_ms(&self, usual_ms: i32) -> i32 {
         i32::try_from(self.members.len()).unwrap_or(i32::MAX).max(WAITING_INTERVAL_MIN_MS).min(usual_ms)
     }

@@ -1,5 +1,5 @@
-//! The part of a step that is the same for consumer, share and Streams groups: settings, timers, the removal of
-//! a member, and the creation and deletion of a group by its records.
+//! The part of a step that is the same for consumer, share and Streams groups: settings, timers, the removal
+//! of a member, and the creation and deletion of a group by its records.
 
 use std::sync::Arc;
 
@@ -30,8 +30,8 @@ pub(in crate::group) trait GroupType {
     /// Whether the group has no records left.
     fn is_forgotten(&self) -> bool;
 
-    /// The tombstones of a member's current assignment, target assignment and subscription. Kafka requires this
-    /// order when it reads the log.
+    /// The tombstones of a member's current assignment, target assignment and subscription. Kafka requires
+    /// this order when it reads the log.
     fn member_tombstones(id: &GroupId, member: &MemberId) -> [GroupRecord; 3];
 
     fn target_epoch_record(id: GroupId, value: TargetEpochValue) -> GroupRecord;
@@ -52,7 +52,8 @@ impl<'s, 'c, G: GroupType> ModernStep<'s, 'c, G> {
         Self { shard, step, id, settings }
     }
 
-    /// Changes a part of the group that is not stored. Does nothing unless the group exists with the type `G`.
+    /// Changes a part of the group that is not stored. Does nothing unless the group exists with the type
+    /// `G`.
     pub(in crate::group) fn update(&mut self, change: impl FnOnce(&mut G)) {
         let group = self.shard.group_mut(self.id);
         if let Some(group) = group.and_then(|group| G::in_membership(&mut group.membership)) {
@@ -87,8 +88,8 @@ impl<'s, 'c, G: GroupType> ModernStep<'s, 'c, G> {
 }
 
 impl GroupShard {
-    /// Applies a record to the group `id` with `replay`. After compaction any record may be the group's first,
-    /// so each one creates the group, unless it is a tombstone. The group ends with its last record.
+    /// Applies a record to the group `id` with `replay`. After compaction any record may be the group's
+    /// first, so each one creates the group, unless it is a tombstone. The group ends with its last record.
     pub(in crate::group) fn replay_modern_group<G: GroupType>(
         &mut self,
         id: &GroupId,
@@ -100,8 +101,8 @@ impl GroupShard {
         }
         let membership = &mut self.group_or_create(id).membership;
         if !is_tombstone && G::in_membership(membership).is_none() {
-            // The group is simple if its offsets were replayed first. A group of another type was deleted by an
-            // earlier record.
+            // The group is simple if its offsets were replayed first. A group of another type was deleted by
+            // an earlier record.
             *membership = G::new_membership();
         }
         let Some(group) = G::in_membership(membership) else { return };

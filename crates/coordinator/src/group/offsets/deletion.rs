@@ -1,7 +1,7 @@
 //! OffsetDelete, and the deletion of offsets with their topic or group.
 //!
-//! Each step writes one batch of limited size, so deleting many offsets takes several steps. The remaining work is
-//! kept in the shard, with a timer that is already due.
+//! Each step writes one batch of limited size, so deleting many offsets takes several steps. The remaining
+//! work is kept in the shard, with a timer that is already due.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -223,8 +223,8 @@ impl OffsetStep<'_, '_> {
     }
 }
 
-/// The partitions of a topic that have offsets, by group. Stops once it has `enough` of them, so that a step does not
-/// collect the offsets that later steps delete.
+/// The partitions of a topic that have offsets, by group. Stops once it has `enough` of them, so that a step
+/// does not collect the offsets that later steps delete.
 fn offsets_of_topic(
     shard: &GroupShard,
     (topic, id): (&TopicName, TopicId),

@@ -22,8 +22,8 @@ use crate::group::timer::TimerKey;
 /// How many offsets one step may check, so that it does not delay other requests too long.
 const OFFSETS_PER_STEP: usize = 100_000;
 
-/// Offsets of an unknown topic are deleted at this age. Until then, this broker's metadata may be too old to have the
-/// topic. Such offsets remain if the coordinator changes while a topic is deleted.
+/// Offsets of an unknown topic are deleted at this age. Until then, this broker's metadata may be too old to
+/// have the topic. Such offsets remain if the coordinator changes while a topic is deleted.
 const UNKNOWN_TOPIC_MS: i64 = 3_600_000;
 
 impl OffsetStep<'_, '_> {
@@ -63,8 +63,8 @@ impl OffsetStep<'_, '_> {
     }
 }
 
-/// Whether the group has no members and no offsets. A member id that a client has received but not yet used counts as
-/// a member.
+/// Whether the group has no members and no offsets. A member id that a client has received but not yet used
+/// counts as a member.
 fn is_abandoned(group: &Group) -> bool {
     let has_no_members = match &group.membership {
         Membership::Simple => true,

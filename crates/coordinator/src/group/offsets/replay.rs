@@ -35,8 +35,8 @@ impl GroupShard {
         self.transactions.insert(producer, group, key);
     }
 
-    /// A tombstone also removes pending offsets. Otherwise they would take effect later, although their records are
-    /// older than the tombstone.
+    /// A tombstone also removes pending offsets. Otherwise they would take effect later, although their
+    /// records are older than the tombstone.
     fn replay_offset_tombstone(&mut self, group: &GroupId, partition: Partition) {
         let Some(offsets) = self.group_mut(group).map(|group| &mut group.offsets) else { return };
         offsets.remove(&partition.0, partition.1);

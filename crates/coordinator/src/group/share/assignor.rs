@@ -1,7 +1,8 @@
-//! The assignor `simple`.
+//! The assignor `simple`, which computes the target assignment of a share group.
 //!
-//! With M members and P partitions, each partition gets ceil(M / P) members, and the members' counts differ by at most
-//! one. Members keep their partitions as far as that allows. If subscriptions differ, this holds for each topic.
+//! With M members and P partitions, each partition gets ceil(M / P) members, and the members' numbers of
+//! partitions differ by at most one. Members keep their partitions as far as that allows. If subscriptions
+//! differ, this holds for each topic.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +37,8 @@ pub(super) fn assign(partitions: &PartitionsByTopic, members: &[Subscriber<'_>])
         let pool: Vec<(TopicId, PartitionId)> = pool.collect();
         let mut subscribers: Vec<usize> =
             (0..members.len()).filter(|member| members[*member].topics.contains(&topics[0])).collect();
-        // A remainder goes to the members that have the fewest partitions of other topics.
+        // If the partitions do not divide evenly, the rest goes to the members that have the fewest
+        // partitions of other topics.
         subscribers.sort_by_key(|member| loads[*member]);
         let current = subscribers.iter().map(|member| {
             let held = topics.iter().filter_map(|topic| members[*member].current.get_key_value(topic));
@@ -55,7 +57,7 @@ pub(super) fn assign(partitions: &PartitionsByTopic, members: &[Subscriber<'_>])
     targets
 }
 
-/// Distributes the partitions `0..partition_count` among members that have `current` now.
+/// Distributes the partitions `0..partition_count` among members whose present partitions are `current`.
 fn distribute(partition_count: usize, current: &[Vec<usize>]) -> Vec<Vec<usize>> {
     let mut held = vec![Vec::new(); current.len()];
     if partition_count == 0 || current.is_empty() {

@@ -1,4 +1,5 @@
-//! Converts [`ShareRecord`]s to the records that are encoded, and back.
+//! Converts [`ShareRecord`]s to the generated types of Kafka's records, and back. The group coordinator's
+//! codec encodes those.
 
 use std::collections::BTreeMap;
 
@@ -124,7 +125,7 @@ pub(in crate::group) fn read(written: Written) -> Option<GroupRecord> {
     Some(GroupRecord::Share { group: group.into(), record })
 }
 
-/// The topic ids and partition numbers as messages and records have them.
+/// Converts the topic ids and partition numbers to the types that messages and records use.
 pub(super) fn to_wire(partitions: &PartitionsByTopic) -> impl Iterator<Item = (Uuid, Vec<i32>)> {
     let numbers = |partitions: &[PartitionId]| partitions.iter().map(|partition| partition.0).collect();
     partitions.iter().map(move |(topic, partitions)| ((*topic).into(), numbers(partitions)))

@@ -1,4 +1,4 @@
-//! The settings of the membership in share groups.
+//! The settings that the group coordinator applies to share groups and their members.
 
 use klamm_metadata::{ConfigResource, MetadataImage};
 
@@ -39,7 +39,8 @@ impl Default for ShareGroupConfig {
 }
 
 impl ShareGroupConfig {
-    /// The effective settings of the group `id`: its own, limited by the bounds, or else these.
+    /// Returns the effective settings of the group `id`. Its own values are limited by the bounds, and the
+    /// broker's values apply where it has none.
     pub(super) fn for_group(&self, id: &str, image: &MetadataImage) -> Self {
         let settings = image.configs.resource(&ConfigResource::Group(id.to_owned()));
         let own = |key: &str, (min, max): (i32, i32)| {

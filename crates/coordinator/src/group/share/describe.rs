@@ -1,4 +1,5 @@
-//! ShareGroupDescribe, and the partitions of a share group that have state.
+//! Answers the queries about a share group: ShareGroupDescribe, and which of its partitions have state in the
+//! share coordinator.
 
 use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::share_group_describe_response::{
@@ -57,7 +58,7 @@ impl ShareGroup {
         }
     }
 
-    /// Deleted topics are omitted.
+    /// The member's assignment is described without topics that have been deleted.
     fn describe_member(&self, image: &MetadataImage, id: &str, member: &ShareMemberValue) -> Member {
         let current = self.assignment(id);
         let topics = to_wire(&current.partitions).filter_map(|(topic_id, partitions)| {

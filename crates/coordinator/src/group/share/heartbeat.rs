@@ -83,8 +83,8 @@ impl ShareStep<'_, '_> {
         }
     }
 
-    /// Stores the member if it is new or has changed, and updates the group epoch. Fields that are not in the request
-    /// keep their values.
+    /// Stores the member if it is new or has changed, and updates the group epoch. Fields that are not in the
+    /// request keep their values.
     fn write_subscription(
         &mut self,
         member: &MemberId,
@@ -113,8 +113,8 @@ impl ShareStep<'_, '_> {
         new
     }
 
-    /// Gives `member` its target. The target may be older than the subscription and the metadata, so it loses the
-    /// topics that are deleted or no longer subscribed.
+    /// Makes the target assignment of `member` its current one. The target may be older than the subscription
+    /// and the metadata, so topics that are deleted or no longer subscribed are left out.
     fn reconcile(&mut self, member: &MemberId, subscription: &ShareMemberValue) -> ShareAssignmentValue {
         let group = self.group();
         let before = group.assignment(member);
@@ -139,7 +139,8 @@ impl ShareStep<'_, '_> {
         if waits { usual.min(WAITING_INTERVAL_MS) } else { usual }
     }
 
-    /// Removes `member`. An empty group gets its target assignment at once, since no heartbeat will compute it.
+    /// Removes `member`. An empty group gets its target assignment at once, since no heartbeat will compute
+    /// it.
     pub(super) fn remove_member(&mut self, member: &MemberId) {
         self.cancel_timer(ShareTimer::Session(Arc::clone(member)));
         self.write_member_tombstones(member);
@@ -162,7 +163,7 @@ impl ShareGroup {
         Err(ApiError::new(ErrorCode::GroupMaxSizeReached, message))
     }
 
-    /// Accepts the current epoch, the previous one, and that of a member that leaves.
+    /// Accepts the member's current epoch, its previous one, and the epoch with which a member leaves.
     fn check_epoch(&self, member: &str, epoch: i32) -> Result<(), ApiError> {
         if !self.members.contains_key(member) {
             let message = format!("Member {member} is not a member of the group.");

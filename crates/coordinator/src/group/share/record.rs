@@ -6,7 +6,8 @@ use klamm_types::{PartitionId, TopicId};
 
 use crate::group::{ConsumerGroupValue, MemberId, PartitionsByTopic, TargetEpochValue};
 
-/// A record without its group: the rest of the key, and the value or `None` for a tombstone.
+/// A record without its group id. Each variant has the rest of the key, and the value or `None` for a
+/// tombstone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ShareRecord {
     /// Type 10: the subscription of a member.
@@ -58,14 +59,16 @@ pub struct ShareAssignmentValue {
     pub partitions: PartitionsByTopic,
 }
 
-/// The partitions of a group that have state in the share coordinator, or may have.
+/// The partitions of a group that have state in the share coordinator, or may have it because a change is
+/// unfinished.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ShareTopicsValue {
     /// Partitions whose initialization has begun.
     pub initializing: BTreeMap<TopicId, NamedPartitions>,
     /// Partitions that may be assigned.
     pub initialized: BTreeMap<TopicId, NamedPartitions>,
-    /// Topics whose state is being deleted, with their names. That finishes before they are initialized again.
+    /// Topics whose state is being deleted, with their names. The deletion must finish before the topic is
+    /// initialized again.
     pub deleting: BTreeMap<TopicId, String>,
 }
 

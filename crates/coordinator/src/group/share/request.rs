@@ -1,4 +1,5 @@
-//! Requests to a share group and its responses. Handlers have checked authorization, and that the topics exist.
+//! Requests to a share group and its responses. Handlers have checked authorization, and that the topics
+//! exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +11,8 @@ use klamm_types::{Offset, PartitionId, Timestamp, TopicId};
 
 use crate::group::{ApiError, Caller, PartitionsByTopic};
 
-/// The start offset of each partition. With `None`, its leader chooses one by `share.auto.offset.reset`.
+/// The start offset of each partition. With `None`, the partition's leader chooses one by
+/// `share.auto.offset.reset`.
 pub type StartOffsets = BTreeMap<TopicId, BTreeMap<PartitionId, Option<Offset>>>;
 
 /// A request that may change a share group.
@@ -34,27 +36,31 @@ pub enum ShareQuery {
     Partitions,
 }
 
-/// The response to a [`ShareRequest`] or a [`ShareQuery`], or to the deletion of a share group that has state.
+/// The response to a [`ShareRequest`] or a [`ShareQuery`], or to the deletion of a share group that has
+/// state.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ShareResponse {
     /// The response for the member, and a change if the group has partitions to initialize.
     Heartbeat(ShareGroupHeartbeatResponse, Option<Arc<StateChange>>),
-    /// An administrator's request has begun with this change, or is rejected.
+    /// The change with which an administrator's request has begun, or the reason why the request is rejected.
     Begun(Result<Arc<StateChange>, ApiError>),
-    /// The group has stored the outcome of its change, and this is the result for each topic of it.
+    /// The result for each topic of a change, once the group has stored the outcome.
     Finished(Result<BTreeMap<TopicId, ErrorCode>, ApiError>),
     Describe(DescribedGroup),
     Partitions(PartitionsByTopic),
 }
 
-/// What the broker must do in the share coordinator for a group, before it sends [`ShareRequest::StateChanged`].
+/// What the broker must do in the share coordinator for a group, before it sends
+/// [`ShareRequest::StateChanged`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StateChange {
-    /// A random number, so that no coordinator mistakes the outcome of another change for that of its own.
+    /// A random number, so that no coordinator mistakes the outcome of another change for the outcome of this
+    /// one.
     pub id: u128,
-    /// The state epoch for `initialize`: the group epoch.
+    /// The state epoch with which partitions are initialized. It is the group epoch.
     pub state_epoch: i32,
-    /// The wall time, by which the share coordinator recognizes late operations of earlier changes.
+    /// The wall time at which the change began. By this time the share coordinator recognizes late operations
+    /// of earlier changes.
     pub issued_at: Timestamp,
     /// After this time, the group no longer waits for the outcome.
     pub timeout_ms: i32,
@@ -69,6 +75,7 @@ pub struct StateOutcome {
     pub id: u128,
     /// The topics in which the change has failed for at least one partition.
     pub failed: BTreeMap<TopicId, ErrorCode>,
-    /// The highest stored state epoch that has fenced the change. A deleted group with the same name may have left it.
+    /// The highest stored state epoch that has fenced the change. A deleted group with the same name may have
+    /// left such a state behind.
     pub fenced_by: Option<i32>,
 }

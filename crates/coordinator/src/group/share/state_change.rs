@@ -1,4 +1,5 @@
-//! Initializes, resets and deletes the state of a group's share partitions.
+//! Begins and finishes the changes that initialize, reset or delete the state of a group's share partitions.
+//! In between, the broker carries the change out at the share coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +33,8 @@ impl ShareStep<'_, '_> {
             if initialized.is_some_and(|count| count >= topic.partition_count()) {
                 continue;
             }
-            // A new partition of a topic that the group already reads starts at 0, or its first records would be lost.
+            // A new partition of a topic that the group already reads starts at 0, or its first records would
+            // be lost.
             let start = initialized.map(|_| Offset(0));
             let partitions = topic.partitions().map(|(partition, _)| partition);
             let missing = partitions.filter(|partition| !known.is_initialized(topic.id, *partition));
@@ -42,7 +44,8 @@ impl ShareStep<'_, '_> {
         (!offsets.is_empty()).then(|| self.begin_change(&BTreeSet::new(), offsets, false))
     }
 
-    /// Begins AlterShareGroupOffsets. The new group epoch fences the writes of leaders that have the old state.
+    /// Begins AlterShareGroupOffsets. The new group epoch fences the writes of leaders that have the old
+    /// state.
     pub(super) fn begin_reset(&mut self, offsets: StartOffsets) -> Result<Arc<StateChange>, ApiError> {
         self.shard.share_group(self.id)?.map_or(Ok(()), ShareGroup::check_idle)?;
         self.raise_epoch();
@@ -59,7 +62,8 @@ impl ShareStep<'_, '_> {
         Ok(self.begin_change(topics, StartOffsets::new(), false))
     }
 
-    /// Handles one group of a DeleteGroups request. A group with state is deleted only after that state.
+    /// Handles one group of a DeleteGroups request. If the group has state in the share coordinator, that
+    /// state is deleted first.
     pub(in crate::group) fn delete_group(&mut self, request: RequestId) {
         let group = self.group();
         let known = group.topics();
@@ -79,7 +83,8 @@ impl ShareStep<'_, '_> {
         self.step.respond(request, response);
     }
 
-    /// Stores the intent to delete the state of the topics `delete`, and to initialize the partitions of `initialize`.
+    /// Stores the intent to delete the state of the topics `delete`, and to initialize the partitions of
+    /// `initialize`.
     fn begin_change(
         &mut self,
         delete: &BTreeSet<TopicId>,
@@ -107,8 +112,8 @@ impl ShareStep<'_, '_> {
             change.delete.insert(id, partitions.into_iter().collect());
         }
         for (id, offsets) in &initialize {
-            // A partition that is reset stays initialized. Otherwise a heartbeat would initialize it again after a
-            // failed reset, and the group would lose its position.
+            // A partition that is reset stays initialized. Otherwise a heartbeat would initialize it again
+            // after a failed reset, and the group would lose its position.
             let new = offsets.keys().filter(|partition| !topics.is_initialized(*id, **partition));
             let partitions = new.copied().collect();
             let name = context.image.topics.topic(*id).map(|topic| topic.name.to_string());
@@ -129,8 +134,8 @@ impl ShareStep<'_, '_> {
         change
     }
 
-    /// Stores what the pending change has achieved. A topic counts only if all its partitions have succeeded, because
-    /// the rest of a topic that has initialized partitions would start at offset 0.
+    /// Stores what the pending change has achieved. A topic counts only if all its partitions have succeeded,
+    /// because the others would later count as new partitions of the topic, and start at offset 0.
     pub(super) fn finish_change(
         &mut self,
         outcome: &StateOutcome,
@@ -224,7 +229,7 @@ pub(super) fn busy() -> ApiError {
 }
 
 impl ShareTopicsValue {
-    /// Returns the partitions that the topic had.
+    /// Moves a topic to `deleting`, and returns its partitions that were initializing or initialized.
     fn mark_deleting(&mut self, id: TopicId) -> BTreeSet<PartitionId> {
         let mut partitions = BTreeSet::new();
         for topic in [self.initializing.remove(&id), self.initialized.remove(&id)].into_iter().flatten() {
@@ -234,7 +239,8 @@ impl ShareTopicsValue {
         partitions
     }
 
-    /// Does nothing if the topic has been deleted since its initialization began.
+    /// Moves the selected partitions of a topic from `initializing` to `initialized`. Does nothing if the
+    /// topic has been deleted since its initialization began.
     fn mark_initialized(&mut self, id: TopicId, is_done: impl Fn(&PartitionId) -> bool) {
         let Some(NamedPartitions { name, partitions }) = self.initializing.remove(&id) else { return };
         let (done, rest) = partitions.into_iter().partition(is_done);

@@ -87,7 +87,7 @@ impl ShareStep<'_, '_> {
         }
     }
 
-    /// A copy of the group, which shares its memory. A group that does not exist is empty.
+    /// Returns a cheap copy of the group. A group that does not exist is empty.
     pub(super) fn group(&self) -> ShareGroup {
         self.shard.share_group(self.id).ok().flatten().cloned().unwrap_or_default()
     }

@@ -17,7 +17,7 @@ impl ShareStep<'_, '_> {
         self.raise_epoch_above(self.group().epoch());
     }
 
-    /// Sets the group epoch to the one after `epoch`, which must not be below the current one.
+    /// Sets the group epoch to `epoch + 1`. `epoch` must not be below the current group epoch.
     pub(super) fn raise_epoch_above(&mut self, epoch: i32) {
         let metadata_hash = self.metadata_hash(&self.group());
         let value = ConsumerGroupValue { epoch: epoch.saturating_add(1), metadata_hash };

@@ -143,7 +143,8 @@ impl TestShard {
         self.shard.existing_share_group(GROUP).unwrap()
     }
 
-    /// The types of the records from `start` on, negative for tombstones. Checks that each one is decoded as it was.
+    /// The types of the records from `start` on, negative for tombstones. Checks that each one is decoded as
+    /// it was.
     fn record_types(&self, start: usize) -> Vec<i16> {
         let types = self.log[start..].iter().map(|entry| {
             let LogEntry::Record(_, record) = entry else { panic!("{entry:?}") };

@@ -1,9 +1,11 @@
-//! The sticky assignor: balances the tasks, and keeps each near its state.
+//! The sticky assignor, which computes the target assignment of a Streams group. It balances the tasks, and
+//! prefers members that already have a task's state.
 //!
-//! 1. An active task stays with its member, while that is below its quota.
+//! 1. An active task stays with its member, as long as the member is below its quota.
 //! 2. Otherwise it goes to the least loaded member that has its state and is below its quota.
 //! 3. Otherwise it goes to the least loaded member of the least loaded process.
-//! 4. The standbys of tasks with state follow in the same way, each in a process that does not have the task yet.
+//! 4. The standbys of tasks with state follow in the same way, each in a process that does not have the task
+//!    yet.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,11 +16,12 @@ use super::record::{Role, Task, Tasks};
 pub(super) struct Candidate<'a> {
     pub(super) process: &'a str,
     pub(super) current: &'a Tasks,
-    /// How far the state in the member's directory has come, for the tasks that it reported.
+    /// The offsets that the member has reported for the state of tasks in its directory.
     pub(super) offsets: &'a BTreeMap<Task, i64>,
 }
 
-/// Returns the tasks of each of `members`. `tasks` is sorted, and says of each task whether it has state.
+/// Returns the tasks of each member, in the order of `members`. `tasks` must be sorted, and has for each task
+/// whether it has state.
 pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate<'_>], standbys: usize) -> Vec<Tasks> {
     if members.is_empty() {
         return Vec::new();
@@ -26,8 +29,8 @@ pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate<'_>], standbys
     let mut placement = Placement::new(tasks, members);
     let standbys = standbys.min(placement.processes.len() - 1);
     let history = history(tasks, members);
-    // The first partitions of all subtopologies go first. A member above its quota then gives up a part of each
-    // subtopology, and not a whole one.
+    // The first partitions of all subtopologies go first. A member above its quota then gives up a part of
+    // each subtopology, and not a whole one.
     let mut order: Vec<usize> = (0..tasks.len()).collect();
     order.sort_by_key(|task| tasks[*task].0.partition);
     let stateful = order.iter().filter(|task| tasks[**task].1);
@@ -41,7 +44,8 @@ pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate<'_>], standbys
 #[derive(Clone, Default)]
 struct History {
     owner: Option<usize>,
-    /// The other members, each with whether it has a copy now, and its offset.
+    /// The members other than the owner. Each comes with whether it is assigned a copy now, and with the
+    /// offset of its state.
     others: Vec<(usize, (bool, i64))>,
 }
 
@@ -62,7 +66,8 @@ fn history(tasks: &[(Task, bool)], members: &[Candidate<'_>]) -> Vec<History> {
     history
 }
 
-/// The share of a member in the tasks that the members below their quota still have to divide.
+/// The tasks that are left for the members below their quota, and the number of these members. The quota is
+/// the quotient, rounded up.
 struct Quota {
     tasks: usize,
     members: usize,
@@ -73,7 +78,8 @@ impl Quota {
         self.tasks.div_ceil(self.members.max(1))
     }
 
-    /// Called when a member has got its task number `count`.
+    /// Notes that a member now has `count` tasks. A member that has reached the quota leaves the calculation,
+    /// with its tasks.
     fn count(&mut self, count: usize) {
         if count == self.limit() {
             self.tasks -= count;
@@ -85,11 +91,13 @@ impl Quota {
 #[derive(Default)]
 struct Process {
     tasks: usize,
-    /// Its members, each after its number of tasks.
+    /// The members of the process, as pairs of their number of tasks and their position. The least loaded one
+    /// comes first.
     members: BTreeSet<(usize, usize)>,
 }
 
-/// Tasks per member as a fixed-point number, then the tasks of the least loaded member.
+/// A load to sort by: first the tasks per member of a process, as a fixed-point number, and then the tasks of
+/// one member.
 type Load = (usize, usize);
 
 impl Process {
@@ -98,7 +106,7 @@ impl Process {
     }
 }
 
-/// An assignment in progress. Tasks, members and processes are known by their positions.
+/// An assignment in progress. Tasks, members and processes are identified by their positions in lists.
 struct Placement<'a> {
     tasks: &'a [(Task, bool)],
     assigned: Vec<Tasks>,
@@ -164,12 +172,12 @@ impl<'a> Placement<'a> {
         }
     }
 
-    /// The load of the member's process, then its own.
+    /// The load of the member's process, with the member's own number of tasks to break ties.
     fn load(&self, member: usize) -> Load {
         (self.processes[self.process_of[member]].load().0, self.assigned[member].len())
     }
 
-    /// Returns the member's new number of tasks.
+    /// Assigns a task to a member, and returns the member's new number of tasks.
     fn give(&mut self, task: usize, member: usize, role: Role) -> usize {
         let position = self.process_of[member];
         let process = &mut self.processes[position];

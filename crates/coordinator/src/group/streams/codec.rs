@@ -1,4 +1,5 @@
-//! Converts between [`StreamsRecord`]s and the records that are encoded.
+//! Converts [`StreamsRecord`]s to the generated types of Kafka's records, and back. The group coordinator's
+//! codec encodes those.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

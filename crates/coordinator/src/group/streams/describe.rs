@@ -1,7 +1,7 @@
-//! StreamsGroupDescribe.
+//! Answers StreamsGroupDescribe with the topology, members and assignments of a group.
 //!
-//! Kafka tells only the members why a group does not run. Klamm also names the reasons in the error message of a
-//! successful response, which other clients ignore.
+//! Kafka tells only the members why a group does not run. Klamm also names the reasons in the error message
+//! of a successful response, which other clients ignore.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,8 @@ impl GroupShard {
     }
 }
 
-/// Internal topics have their computed partition counts if the topology is ready, and else those that it fixes.
+/// Internal topics have their computed partition counts if the topology is ready, and otherwise the counts
+/// that the topology itself specifies.
 fn describe_topology(topology: &Topology, layout: &Layout) -> described::Topology {
     let topic = |topic: &TopicInfo| described::TopicInfo {
         name: topic.name.clone(),
@@ -76,7 +77,7 @@ fn describe_topology(topology: &Topology, layout: &Layout) -> described::Topolog
 }
 
 impl StreamsGroup {
-    /// One line, `NAME: detail`, for each status that the other fields do not reveal.
+    /// Returns one line, `NAME: detail`, for each status that the other fields of the response do not reveal.
     fn describe_statuses(&self, layout: Option<&Layout>) -> Option<String> {
         let problem = layout.and_then(|layout| layout.problem.as_ref()).map(|problem| {
             let name = match problem.status_code {

@@ -31,15 +31,16 @@ pub struct StreamsGroup {
     pub(super) soft: SoftState,
 }
 
-/// What a new coordinator does not get from the log.
+/// The state that is not stored in the log, and that a new coordinator therefore lacks.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SoftState {
     pub(super) topics: Option<CheckedTopics>,
     /// The member that asked all others to shut down.
     pub(super) shutdown_requester: Option<MemberId>,
-    /// Changes whenever the tasks behind an endpoint do.
+    /// The version of the endpoints in responses. It changes whenever an endpoint or its tasks change.
     pub(super) endpoint_epoch: i32,
-    /// The members that have reported their assigned tasks as owned. The others get them with every response.
+    /// The members that have reported their assigned tasks as owned. The other members get their tasks with
+    /// every response.
     pub(super) confirmed: PersistentMap<MemberId, ()>,
     pub(super) offsets: PersistentMap<MemberId, TaskOffsets>,
 }
@@ -52,7 +53,8 @@ pub(super) struct CheckedTopics {
     pub(super) layout: Arc<Layout>,
 }
 
-/// For each task, the sum of the offsets of its stores, and that of the ends of their changelogs.
+/// The offsets that a member has reported. For each task, `current` has the sum of the offsets of its stores,
+/// and `end` the sum of the end offsets of their changelogs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TaskOffsets {
     pub(super) current: Arc<BTreeMap<Task, i64>>,
@@ -116,7 +118,8 @@ impl StreamsGroup {
         !self.is_empty() && self.topology.as_ref().is_some_and(|known| known.reader(topic.as_str()).is_some())
     }
 
-    /// Checks whether `committer` may commit offsets for `partitions`. If one partition has a stale epoch, all fail.
+    /// Checks whether `committer` may commit offsets for `partitions`. If one partition has a stale epoch,
+    /// all fail.
     pub(in crate::group) fn check_commit(
         &self,
         committer: &Committer<'_>,
@@ -140,8 +143,8 @@ impl StreamsGroup {
             match assignment.active_since.get(&task) {
                 // An older epoch is valid for a task that the member has had since then (KIP-1251).
                 Some(since) => committer.epoch >= *since,
-                // Kafka accepts any partition in the current epoch. But a client learns its epoch on another thread
-                // than the one that runs its tasks, so that one may still be running a task that has moved.
+                // Kafka accepts any partition in the current epoch. But a client learns its epoch on another
+                // thread than the one that runs its tasks, so it may still be running a task that has moved.
                 None => {
                     let others = self.other_holders(&task, committer.member);
                     committer.epoch == assignment.epoch

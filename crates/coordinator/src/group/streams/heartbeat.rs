@@ -1,4 +1,5 @@
-//! StreamsGroupHeartbeat: a member joins with its topology, reports its tasks, gets its assignment, and leaves.
+//! StreamsGroupHeartbeat: a member joins with its topology, reports its tasks, gets its assignment, and
+//! leaves.
 
 mod checks;
 mod response;
@@ -133,7 +134,7 @@ impl StreamsStep<'_, '_> {
         changed
     }
 
-    /// Stores what the request says about its member. Returns whether the change from `old` needs a new target.
+    /// Stores the member's data from the request. Returns whether the change from `old` needs a new target.
     fn write_member(
         &mut self,
         caller: &Caller,
@@ -155,7 +156,7 @@ impl StreamsStep<'_, '_> {
         changed
     }
 
-    /// Keeps the member's request for a shutdown, and its offsets of tasks that exist.
+    /// Remembers whether the member asks for a shutdown, and the offsets that it reports for existing tasks.
     fn note_reports(&mut self, member: &MemberId, request: &StreamsGroupHeartbeatRequest, layout: &Layout) {
         self.note_shutdown(request);
         if request.task_offsets.is_none() && request.task_end_offsets.is_none() {
@@ -185,8 +186,8 @@ impl StreamsStep<'_, '_> {
         }
     }
 
-    /// Kafka sends an assignment once, so a lost response leaves the member without it. Here a member gets its tasks
-    /// until it reports exactly these as owned (`members-learn-their-tasks`).
+    /// Kafka sends an assignment once, so a lost response leaves the member without it. Here a member gets
+    /// its tasks until it reports exactly these as owned (`members-learn-their-tasks`).
     fn note_confirmation(&mut self, member: &MemberId, owned: &Owned) {
         let assignment = self.group().assignment(member);
         let is_confirmed = owned.iter().map(|(task, role)| (task, role)).eq(&assignment.assigned);
@@ -263,7 +264,7 @@ fn updated_member(
     member
 }
 
-/// The tasks that the client reports as owned, if it does.
+/// The tasks that the client reports as owned, or `None` if the request has no such lists.
 fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Owned> {
     let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let mut owned = Owned::new();

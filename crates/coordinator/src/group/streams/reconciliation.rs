@@ -1,7 +1,8 @@
 //! Moves a member step by step from its current to its target assignment, with the states of consumer groups.
 //!
-//! A task that stays with a member changes its role in one step, so that the client keeps the store open: a copy stays
-//! until the active task replaces it, and an active task becomes a copy in the response that revokes it.
+//! A task that stays with a member changes its role in one step, so that the client keeps the store open: a
+//! copy stays until the active task replaces it, and an active task becomes a copy in the response that
+//! revokes it.
 
 use std::collections::BTreeSet;
 
@@ -22,13 +23,15 @@ pub(super) struct Reconciliation<'a> {
 }
 
 impl Reconciliation<'_> {
-    /// Computes the member's next assignment. `is_free` returns whether the other members let it have a task in a role.
+    /// Computes the member's next assignment. `is_free` returns whether the member may have a task in a role,
+    /// given the tasks of the other members.
     pub(super) fn next(&self, is_free: impl Fn(&Task, Role) -> bool) -> Assignment {
         let current = self.current;
         let revocation_epoch = match current.state {
             MemberState::Stable | MemberState::Unreleased => current.epoch,
             MemberState::Unrevoked if self.still_owns(&current.revoking) => return current.clone(),
-            // If there is more to revoke, it gets another epoch with its own timeout.
+            // If the member has more tasks to revoke, that revocation gets another epoch with its own
+            // timeout.
             MemberState::Unrevoked => self.target_epoch.min(current.epoch.saturating_add(1)),
             MemberState::Unknown => self.target_epoch,
         };
@@ -60,8 +63,9 @@ impl Reconciliation<'_> {
         self.with_epochs(next, self.target_epoch)
     }
 
-    /// A client that has missed a change of role reports the earlier role. So only an active task counts as revoked
-    /// while the client has it in another role.
+    /// A client that has missed a change of role reports the earlier role. So a copy counts as revoked only
+    /// when the client reports it in no role. An active task counts as revoked as soon as the client no
+    /// longer reports it as active.
     fn still_owns(&self, tasks: &Tasks) -> bool {
         tasks.iter().any(|(task, role)| {
             let roles = if *role == Role::Active { &[Role::Active][..] } else { &Role::ALL };

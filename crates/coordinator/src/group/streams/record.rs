@@ -57,11 +57,11 @@ pub enum Role {
 }
 
 impl Role {
-    /// In the order of the lists in messages and records.
+    /// All roles, in the order of the lists in messages and records.
     pub(super) const ALL: [Self; 3] = [Self::Active, Self::Standby, Self::Warmup];
 }
 
-/// The tasks of one member, which has each in one role.
+/// The tasks of one member. A member has a task in only one role.
 pub(super) type Tasks = BTreeMap<Task, Role>;
 
 /// The current assignment of a member.
@@ -72,9 +72,9 @@ pub struct Assignment {
     pub(super) previous_epoch: i32,
     pub(super) state: MemberState,
     pub(super) assigned: Tasks,
-    /// An active task that becomes a copy is in both maps.
+    /// The tasks that the member has to revoke. An active task that becomes a copy is also in `assigned`.
     pub(super) revoking: Tasks,
-    /// For each active task of both maps, the member epoch in which the member got it.
+    /// For each active task in `assigned` or `revoking`, the member epoch in which the member got it.
     pub(super) active_since: BTreeMap<Task, i32>,
 }
 
@@ -103,7 +103,8 @@ pub(super) enum MemberState {
     Unknown = 127,
 }
 
-/// The tasks in `role` as messages and records list them: `entry` gets each subtopology with its partitions.
+/// Lists the tasks in `role` as messages and records do. `entry` builds the entry for one subtopology and its
+/// partitions.
 pub(super) fn task_list<T>(tasks: &Tasks, role: Role, entry: impl Fn(&Arc<str>, Vec<i32>) -> T) -> Vec<T> {
     let tasks: Vec<&Task> = tasks.iter().filter(|(_, has)| **has == role).map(|(task, _)| task).collect();
     let subtopologies = tasks.chunk_by(|one, other| one.subtopology == other.subtopology);
@@ -112,7 +113,7 @@ pub(super) fn task_list<T>(tasks: &Tasks, role: Role, entry: impl Fn(&Arc<str>, 
         .collect()
 }
 
-/// The tasks of one entry of such a list.
+/// The tasks in one entry of a [`task_list`].
 pub(super) fn listed_tasks(subtopology: &str, partitions: &[i32]) -> impl Iterator<Item = Task> {
     let subtopology: Arc<str> = subtopology.into();
     partitions

@@ -28,7 +28,7 @@ pub struct StreamsSettings {
     pub task_offset_interval_ms: i32,
     /// `num.standby.replicas`.
     pub standby_replicas: i32,
-    /// Only passed on to the members.
+    /// The coordinator only passes this value on to the members.
     pub acceptable_recovery_lag: i64,
     /// `rack.aware.assignment.tags`: members that lack one of these tags get a warning.
     pub required_tags: Vec<String>,
@@ -58,7 +58,8 @@ impl Default for StreamsConfig {
 }
 
 impl StreamsConfig {
-    /// The effective settings of the group `id`: its own, limited by the bounds, or else the defaults.
+    /// Returns the effective settings of the group `id`. Its own values are limited by the bounds, and the
+    /// defaults apply where it has none.
     pub(super) fn of_group(&self, id: &str, image: &MetadataImage) -> StreamsSettings {
         let mut settings = self.defaults.clone();
         let of_all_brokers = image.configs.resource(&ConfigResource::BrokerDefault);

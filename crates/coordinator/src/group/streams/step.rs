@@ -80,7 +80,8 @@ impl StreamsStep<'_, '_> {
         self.deadline(StreamsTimer::InitialDelay).is_some_and(|end| end > self.step.context.now)
     }
 
-    /// The layout of the group's topology under the current metadata. It is computed again if its topics changed.
+    /// The layout of the group's topology under the current metadata. It is computed again if its topics
+    /// changed.
     pub(super) fn check_topics(&mut self) -> CheckedTopics {
         let group = self.group();
         let image = &self.step.context.image;
@@ -101,8 +102,8 @@ impl StreamsStep<'_, '_> {
         checked
     }
 
-    /// Raises the group epoch if `member_changed`, or if the topics or the assignor's settings have changed. Computes
-    /// the target assignment if that is due.
+    /// Raises the group epoch if `member_changed`, or if the topics or the assignor's settings have changed.
+    /// Computes the target assignment if that is due.
     pub(super) fn update_group(&mut self, topics: &CheckedTopics, member_changed: bool) {
         let group = self.group();
         let old = group.value.as_deref().cloned().unwrap_or_default();

@@ -1,4 +1,5 @@
-//! A coordinator with a Streams group, which checks the invariants after every heartbeat, and requests for it.
+//! A coordinator with a Streams group, which checks the invariants after every heartbeat, and requests for
+//! it.
 
 mod assignment;
 mod members;
@@ -149,7 +150,8 @@ fn internal(name: &str) -> TopicInfo {
     TopicInfo { name: name.to_owned(), ..TopicInfo::default() }
 }
 
-/// A subtopology with lists of topics, each separated by spaces: sources, repartition sources, sinks, changelogs.
+/// A subtopology with lists of topics, each separated by spaces: sources, repartition sources, sinks,
+/// changelogs.
 fn subtopology(id: &str, [sources, repartition, sinks, changelogs]: [&str; 4]) -> Subtopology {
     Subtopology {
         subtopology_id: id.to_owned(),

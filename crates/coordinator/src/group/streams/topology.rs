@@ -11,11 +11,12 @@ use klamm_protocol::records::streams_group_topology_value::{
     CopartitionGroup, Subtopology, TopicConfig, TopicInfo,
 };
 
-/// A topology is one record, which is limited to 1 MB by default. These limits reject a larger one before it costs
-/// the coordinator any time.
+/// A topology is one record, which is limited to 1 MB by default. These limits reject a larger one before it
+/// costs the coordinator any time.
 const SUBTOPOLOGIES_MAX: usize = 10_000;
 const TOPICS_MAX: usize = 30_000;
-/// Every list of tasks repeats the id. Kafka Streams numbers its subtopologies.
+/// The id of a subtopology must be short, because every list of tasks repeats it. Kafka Streams uses numbers
+/// as ids.
 const SUBTOPOLOGY_ID_LEN_MAX: usize = 255;
 
 #[derive(PartialEq, Debug)]
@@ -38,7 +39,8 @@ impl Topology {
         Self { value, positions, readers }
     }
 
-    /// The topology of a joining member, or the reason why it is invalid whichever topics exist.
+    /// Converts the topology of a joining member. Fails with the reason if it is invalid regardless of which
+    /// topics exist.
     pub(super) fn from_request(topology: &request::Topology) -> Result<Self, String> {
         check_size(topology)?;
         if topology.epoch < 0 {
@@ -90,10 +92,11 @@ impl Topology {
         Ok(())
     }
 
-    /// The partition count of every input, before co-partitioning. A repartition topic without a fixed count gets the
-    /// largest count among the inputs of its writers.
+    /// The partition count of every input, before co-partitioning. A repartition topic without a fixed count
+    /// gets the largest count among the inputs of its writers.
     ///
-    /// A foreign-key join makes two subtopologies write to each other, so a cycle is an error only if no count enters it.
+    /// A foreign-key join makes two subtopologies write to each other, so a cycle is an error only if no
+    /// topic with a known count feeds into it.
     fn input_counts(&self, of_source: impl Fn(&str) -> i32) -> Result<BTreeMap<&str, i32>, String> {
         let subtopologies = &self.value.subtopologies;
         let mut counts = BTreeMap::new();

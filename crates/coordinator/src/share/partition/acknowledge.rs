@@ -15,20 +15,19 @@ const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 const RENEW: i8 = 4;
 
-/// A range of a request, as the client sent it. Both offsets are inclusive.
+/// An acknowledged range of offsets, as the client has sent it. Both offsets are inclusive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Acknowledgement<'a> {
     pub first: Offset,
     pub last: Offset,
-    /// One type for the range, or one for each offset: gap (0), accept (1), release (2), reject (3) or renew (4).
+    /// One type for the range, or one for each offset: gap (0), accept (1), release (2), reject (3) or renew
+    /// (4).
     pub types: &'a [i8],
 }
 
 impl Acknowledgement<'_> {
-    /// Checks what needs no state. `may_renew` is the request's `IsRenewAck`.
-    ///
-    /// # Errors
-    /// If the ranges are not ascending, or their types are invalid.
+    /// Checks that the ranges are ascending and their types are valid. `may_renew` is the request's
+    /// `IsRenewAck`.
     pub fn validate(all: &[Acknowledgement<'_>], may_renew: bool) -> Result<(), AcknowledgeError> {
         let mut previous = Offset(-1);
         for range in all {
@@ -53,7 +52,7 @@ impl Acknowledgement<'_> {
         self.types.contains(&RENEW)
     }
 
-    /// The parts of a valid range that have one type.
+    /// Splits a valid range into runs of offsets with the same type.
     fn parts(&self) -> impl Iterator<Item = (Range<Offset>, i8)> {
         let mut next = self.first;
         self.types.chunk_by(|one, other| one == other).map(move |same| {
@@ -97,10 +96,8 @@ impl AcknowledgeError {
 impl SharePartition {
     /// Applies all acknowledgements or none, and returns the write for which the response must wait.
     ///
-    /// Offsets below the start offset or the log start are ignored. `may_renew` is the request's `IsRenewAck`.
-    ///
-    /// # Errors
-    /// If the ranges are invalid, or the member does not hold one of the records.
+    /// Fails if the ranges are invalid, or the member does not hold one of the records. Offsets below the
+    /// start offset or the log start are ignored. `may_renew` is the request's `IsRenewAck`.
     pub fn acknowledge(
         &mut self,
         now: Now,
@@ -124,7 +121,8 @@ impl SharePartition {
         }
         let mut needs_write = false;
         for (offsets, code) in acknowledgements.iter().flat_map(Acknowledgement::parts) {
-            // A repeated accept is below the start offset before the write of the first one has committed.
+            // The response waits even if nothing changes here. A repeated accept may be below the start
+            // offset while the write of the first one is not committed yet.
             needs_write |= code != RENEW;
             for range in self.held.take(offsets, |hold| hold.is_lock_of(member)) {
                 self.apply(now, range, code);
@@ -160,7 +158,8 @@ impl SharePartition {
         }
     }
 
-    /// Ends the locks of a member whose session has ended. Its records are available at once, without a backoff.
+    /// Ends the locks of a member whose session has ended. Its records are available at once, without a
+    /// backoff.
     pub fn release_member(&mut self, now: Now, member: &str) {
         self.expire_locks(now);
         for range in self.held.take_all(|hold| hold.is_lock_of(member)) {
@@ -176,7 +175,8 @@ impl SharePartition {
         }
     }
 
-    /// Makes records pending again without waiting for the write, or gives them up.
+    /// Makes records pending again without waiting for the write. Gives them up if they have reached the
+    /// delivery limit.
     fn unlock(&mut self, range: HeldRange, due: Option<Timestamp>) {
         let count = range.delivery_count;
         if count >= self.config.delivery_count_limit {

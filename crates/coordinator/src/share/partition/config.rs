@@ -5,19 +5,21 @@ use klamm_types::Timestamp;
 /// The header with which a producer sets the due time of a record, in milliseconds since 1970, as text.
 pub const DELIVER_AT_HEADER: &str = "klamm-deliver-at";
 
-/// The default has Kafka's values and no delays.
+/// The settings of a share partition. The default has Kafka's values and no delays.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PartitionConfig {
     /// `share.record.lock.duration.ms`
     pub lock_duration_ms: i64,
     /// `share.delivery.count.limit`
     pub delivery_count_limit: i16,
-    /// `share.partition.max.record.locks`. It limits the length of the window; with a delay, the records that are held.
+    /// `share.partition.max.record.locks`. It limits the length of the window. If a delay is set, it limits
+    /// the number of held records instead.
     pub record_locks_max: u64,
     /// Whether given-up records need dead letters.
     pub has_dead_letter_topic: bool,
     pub delays: Delays,
-    /// With a delay, no new records are read while this many wait. Each takes at most 24 bytes.
+    /// If a delay is set, no new records are read while this many are pending. Each takes at most 24 bytes of
+    /// memory.
     pub waiting_records_max: u64,
 }
 
@@ -35,7 +37,8 @@ impl Default for PartitionConfig {
 }
 
 impl PartitionConfig {
-    /// How many of `available` records with this count one fetch gets, if they must not be mixed with others.
+    /// Returns how many of the `available` records with this delivery count one fetch may get. `None` means
+    /// that they have not failed often, and may be delivered together with other records.
     ///
     /// Ever smaller deliveries separate a record that crashes its consumer from the rest of its batch.
     pub(super) fn throttle(&self, delivery_count: i16, available: u64) -> Option<u64> {
@@ -55,9 +58,9 @@ impl PartitionConfig {
 /// The settings `klamm.share.*`. Zero turns a delay off.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Delays {
-    /// The wait after the first failed delivery. It doubles with each further one.
+    /// The wait after the first failed delivery of a record. It doubles with each further failure.
     pub retry_backoff_ms: i64,
-    /// The longest such wait; the first wait, if that is longer.
+    /// The upper limit of that wait. It does not shorten the first wait.
     pub retry_backoff_max_ms: i64,
     /// A batch is due this long after its highest timestamp.
     pub delivery_delay_ms: i64,
@@ -66,7 +69,8 @@ pub struct Delays {
 }
 
 impl Delays {
-    /// The due time of a record with this timestamp and this value of [`DELIVER_AT_HEADER`]. `None` means at once.
+    /// The due time of a record with this timestamp and this value of [`DELIVER_AT_HEADER`]. `None` means at
+    /// once.
     pub fn due_by_header(&self, timestamp: Timestamp, value: &[u8]) -> Option<Timestamp> {
         let wanted = Timestamp(str::from_utf8(value).ok()?.parse().ok()?);
         (self.delivery_delay_max_ms > 0)
@@ -81,7 +85,8 @@ impl Delays {
         (self.delivery_delay_ms > 0).then(|| max_timestamp.plus_millis(self.delivery_delay_ms))
     }
 
-    /// When a record is due again whose delivery number `delivery_count` has failed at `wall`.
+    /// The time at which a record is due again, after its delivery number `delivery_count` has failed at
+    /// `wall`.
     pub(super) fn due_of_retry(&self, wall: Timestamp, delivery_count: i16) -> Option<Timestamp> {
         let factor = 1_i64 << (delivery_count - 1).clamp(0, 62);
         let longest = self.retry_backoff_max_ms.max(self.retry_backoff_ms);

@@ -1,4 +1,5 @@
-//! Acquiring records, one batch of the log at a time.
+//! Acquires records for a member's fetch. The service reads the log, and shows the share partition one batch
+//! at a time.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,16 +11,17 @@ use super::pending::PendingRange;
 use super::{Now, SharePartition, length, offset_after};
 use crate::share::DeadLetterCause;
 
-/// How strictly a fetch keeps its limits.
+/// How strictly a fetch keeps its limit on records (`ShareAcquireMode` in the request).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AcquireMode {
-    /// Mode 0: the last batch is acquired to its end. A range ends at a batch's end once it has `batch_size` records.
+    /// Mode 0: the last batch is acquired to its end, even beyond the limit. Once an acquired range has
+    /// `batch_size` records, the next batch begins a new range.
     BatchOptimized { batch_size: u64 },
-    /// Mode 1: members may share a batch.
+    /// Mode 1: the limit is exact, so several members may get records of the same batch.
     RecordLimit,
 }
 
-/// An entry of `AcquiredRecords`. Both offsets are inclusive.
+/// An entry of `AcquiredRecords` in the response. Both offsets are inclusive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AcquiredRange {
     pub first: Offset,
@@ -33,15 +35,16 @@ pub struct LogBatch<'a> {
     pub first: Offset,
     pub last: Offset,
     pub max_timestamp: Timestamp,
-    /// False for a marker, a batch without records, and under `read_committed` an aborted batch. These are archived.
+    /// False for a transaction marker, for a batch without records, and under `read_committed` for an aborted
+    /// batch. The offsets of such batches are archived.
     pub is_deliverable: bool,
-    /// The records with a [due time in a header](super::Delays::due_by_header), ascending. It may be left empty unless
-    /// [`needs_due_times`](SharePartition::needs_due_times).
+    /// The records with a [due time in a header](super::Delays::due_by_header), in ascending order. The list
+    /// may be left empty unless [`needs_due_times`](SharePartition::needs_due_times) returns true.
     pub due_times: &'a [(Offset, Timestamp)],
 }
 
 impl LogBatch<'_> {
-    /// Stands for offsets, at least one, at which the log has no batch any more.
+    /// A placeholder for offsets at which the log has no batch any more. The range must not be empty.
     pub fn missing(offsets: Range<Offset>) -> Self {
         let last = offsets.end.plus(-1);
         Self {
@@ -67,9 +70,9 @@ impl LogBatch<'_> {
 /// }
 /// ```
 ///
-/// The caller may stop after any step, and other events may come between steps. With a delay, a pass can read a great
-/// many batches and acquire none. It does not return to records that become due behind it, so a long one should be
-/// replaced by a new one.
+/// The caller may stop after any step, and other events may come between steps. With a delay, a pass can read
+/// a great many batches and acquire none. A pass does not return to records that become due behind it, so the
+/// caller should end a long pass and begin a new one.
 #[derive(Debug)]
 pub struct Fetch {
     member: Arc<str>,
@@ -100,12 +103,12 @@ impl Fetch {
         self.resumed_end.is_some()
     }
 
-    /// How many offsets it has acquired.
+    /// The number of offsets that the pass has acquired.
     pub fn records(&self) -> u64 {
         self.records
     }
 
-    /// Ascending.
+    /// The acquired ranges, in ascending order.
     pub fn acquired(&self) -> &[AcquiredRange] {
         &self.acquired
     }
@@ -131,7 +134,8 @@ impl Fetch {
 }
 
 impl SharePartition {
-    /// Whether a new fetch would have a batch to read. See [`next_offset`](Self::next_offset) for `log_end_offset`.
+    /// Whether a new fetch would have a batch to read. See [`next_offset`](Self::next_offset) for
+    /// `log_end_offset`.
     pub fn is_fetchable(&self, now: Now, log_end_offset: Offset) -> bool {
         self.find_offset(now, Offset::ZERO..log_end_offset).is_some()
     }
@@ -149,15 +153,16 @@ impl SharePartition {
         Some(fetch.ahead.start)
     }
 
-    /// The offsets that the ended pass has not reached, if due records are among them. They never include new records,
-    /// so a series of passes that [resume](Self::resume) each other comes to an end.
+    /// Returns the offsets that the ended pass has not reached, if due records are among them. The range
+    /// never includes new records, so a series of passes that [resume](Self::resume) each other is finite.
     pub fn unvisited(&self, now: Now, fetch: &Fetch) -> Option<Range<Offset>> {
         let end = fetch.resumed_end.unwrap_or(self.read_end_offset);
         self.pending.next_due(fetch.ahead.start..end, now.wall).map(|due| due.offsets.start..end)
     }
 
-    /// Limits a new pass to what an earlier one has left [unvisited](Self::unvisited), unless nothing is due there any more.
-    /// If every pass began at the lowest offset, records that keep becoming due there would hold up the higher ones.
+    /// Limits a new pass to the offsets that an earlier one has left [unvisited](Self::unvisited), unless
+    /// nothing is due there any more. If every pass began at the lowest offset, records that keep becoming
+    /// due there would hold up the higher ones.
     pub fn resume(&self, now: Now, fetch: &mut Fetch, unvisited: Range<Offset>) {
         let offsets = unvisited.start.max(self.log_start_offset)..unvisited.end;
         if let Some(due) = self.pending.next_due(offsets, now.wall) {
@@ -166,7 +171,7 @@ impl SharePartition {
         }
     }
 
-    /// Whether one of these records waits or is available.
+    /// Whether one of these records is available, or waits for its due time.
     pub fn has_pending(&self, offsets: Range<Offset>) -> bool {
         self.pending.next(offsets).is_some()
     }
@@ -186,7 +191,8 @@ impl SharePartition {
         (offsets.contains(&next) && !is_paused && self.room(next, 0) > 0).then_some(next)
     }
 
-    /// How many records from `offset` on the limit on locks allows.
+    /// The number of records from `offset` on that `share.partition.max.record.locks` allows a fetch to
+    /// acquire.
     fn room(&self, offset: Offset, delivery_count: i16) -> u64 {
         if self.config.delays.is_any_set() {
             self.config.record_locks_max.saturating_sub(self.held.records())
@@ -197,7 +203,8 @@ impl SharePartition {
         }
     }
 
-    /// Whether [`acquire`](Self::acquire) needs the `due_times` of the batch from `first` to `last`. That is so once for each.
+    /// Whether [`acquire`](Self::acquire) needs the `due_times` of the batch from `first` to `last`. It needs
+    /// them only the first time that it sees a batch.
     pub fn needs_due_times(&self, first: Offset, last: Offset) -> bool {
         let is_unread = || last >= self.read_end_offset || self.next_unread(first..last.next()).is_some();
         self.config.delays.delivery_delay_max_ms > 0 && is_unread()
@@ -213,14 +220,15 @@ impl SharePartition {
         }
     }
 
-    /// Acquires what it can of the first batch that ends at or after the [`next_offset`](Self::next_offset) of `fetch`.
-    /// Returns whether it has acquired a record, and so whether the response needs the batch.
+    /// Acquires as many records of `batch` as possible, which must be the first batch that ends at or after
+    /// the [`next_offset`](Self::next_offset) of `fetch`. Returns whether a record was acquired, so that the
+    /// response needs the batch.
     pub fn acquire(&mut self, now: Now, fetch: &mut Fetch, batch: &LogBatch<'_>) -> bool {
         let end = batch.last.next();
         let from = fetch.ahead.start.max(self.log_start_offset);
         self.pending.insert(PendingRange::unread(self.read_end_offset..end));
         self.read_end_offset.advance_to(end);
-        // Compaction has removed what lies before the batch.
+        // Compaction has removed any offsets between `from` and the batch.
         self.archive_pending(from..if batch.is_deliverable { batch.first } else { end });
         let before = fetch.records;
         if batch.is_deliverable {
@@ -231,7 +239,8 @@ impl SharePartition {
         fetch.records > before
     }
 
-    /// Gives the unread records of the batch their due times: the later one of the group's delay and their header.
+    /// Sets the due times of the batch's unread records. Each gets the later of two times: that of the
+    /// group's delay, and that of its header.
     fn set_due_times(&mut self, now: Now, batch: &LogBatch<'_>) {
         // Records that are due already get no time, so that they form one range.
         let of_batch = self.config.delays.due_of_batch(batch.max_timestamp).filter(|due| *due > now.wall);
@@ -265,7 +274,7 @@ impl SharePartition {
             let count = range.delivery_count;
             from = range.offsets.end;
             if count >= self.config.delivery_count_limit {
-                // The limit was lowered.
+                // The delivery limit was lowered after the last delivery of these records.
                 self.pending.remove(&range.offsets);
                 self.give_up(range.offsets, count, DeadLetterCause::DeliveryLimit);
                 continue;
@@ -291,7 +300,8 @@ impl SharePartition {
         }
     }
 
-    /// Ends the pass before records that have failed often, or after a part of them if they are its first.
+    /// Keeps records that have failed often apart from others. If the pass has acquired nothing yet, it ends
+    /// after some of these records. Otherwise it ends before them.
     fn throttle(&self, fetch: &mut Fetch, range: &PendingRange) {
         let first = range.offsets.start;
         let is_continued = fetch.ahead.end < Offset(i64::MAX)

@@ -1,4 +1,5 @@
-//! The records that are neither final nor free to acquire. The limit on locks bounds their number.
+//! The records of a share partition that are neither final nor free to acquire.
+//! `share.partition.max.record.locks` bounds their number.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,14 +10,14 @@ use klamm_types::{Offset, Timestamp};
 use super::{WriteId, length};
 use crate::share::{DeadLetterCause, DeadLetterRange};
 
-/// What holds a record.
+/// Why a record cannot be acquired.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Hold {
-    /// A member, until `expires_at` on the monotonic clock.
+    /// A member has locked the record until `expires_at` on the monotonic clock.
     Acquired { member: Arc<str>, expires_at: Timestamp },
-    /// The write of its release.
+    /// A member has released the record, which becomes pending once `write` is committed.
     Releasing { write: WriteId, due: Option<Timestamp> },
-    /// Its dead letter, which the service takes once `write` is committed.
+    /// The record needs a dead letter. The service takes that task once `write` is committed.
     Archiving { cause: DeadLetterCause, write: WriteId, is_taken: bool },
 }
 
@@ -40,15 +41,15 @@ pub(super) struct HeldRange {
     pub(super) hold: Hold,
 }
 
-/// Ranges without overlaps.
+/// The held records, as ranges that do not overlap.
 #[derive(Default, Debug)]
 pub(super) struct Held {
-    /// By their first offset.
+    /// The key is the first offset of the range.
     ranges: BTreeMap<Offset, HeldRange>,
     records: u64,
-    /// No lock expires before this time. It may be that of a lock which has ended.
+    /// No lock expires before this time. The lock with this deadline may have ended already.
     next_expiry: Option<Timestamp>,
-    /// False if no range is an untaken dead letter, which saves a search after each event.
+    /// False if the service has taken all dead letters. This saves a search after each event.
     may_have_dead_letters: bool,
 }
 
@@ -89,7 +90,7 @@ impl Held {
         reaching_in.into_iter().chain(within).map(|(_, range)| range)
     }
 
-    /// Adds offsets that are not held.
+    /// Adds a range, none of whose offsets may be held already.
     pub(super) fn insert(&mut self, range: HeldRange) {
         self.records += length(&range.offsets);
         self.next_expiry = [self.next_expiry, range.hold.expiry()].into_iter().flatten().min();
@@ -105,7 +106,7 @@ impl Held {
         self.ranges.insert(range.offsets.start, range);
     }
 
-    /// Removes and returns the records among `offsets` whose hold is selected, ascending.
+    /// Removes and returns the records among `offsets` whose hold is selected, in ascending order.
     pub(super) fn take(
         &mut self,
         offsets: Range<Offset>,
@@ -129,7 +130,7 @@ impl Held {
         taken
     }
 
-    /// The same for all offsets.
+    /// Like [`take`](Self::take), for all offsets.
     pub(super) fn take_all(&mut self, is_selected: impl Fn(&Hold) -> bool) -> Vec<HeldRange> {
         self.take(Offset::ZERO..Offset(i64::MAX), is_selected)
     }

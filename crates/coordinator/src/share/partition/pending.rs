@@ -1,7 +1,8 @@
-//! The records that a fetch can acquire now or later. There may be millions, each with its own due time.
+//! The records of a share partition that a fetch can acquire now or later. There may be millions, each with
+//! its own due time.
 //!
-//! A range takes 24 bytes. Ranges are sorted by offset and kept in chunks, and each chunk knows its earliest due time.
-//! So a search for due records skips whole chunks, and needs no second index.
+//! A range takes 24 bytes. Ranges are sorted by offset and kept in chunks, and each chunk knows its earliest
+//! due time. So a search for due records skips whole chunks, and needs no second index.
 
 use std::ops::Range;
 
@@ -14,17 +15,17 @@ const CHUNK_RANGES_MAX: usize = if cfg!(test) { 8 } else { 256 };
 /// A chunk grows by this many ranges. Doubling would leave up to half of the memory unused.
 const CHUNK_GROWTH: usize = CHUNK_RANGES_MAX / 8;
 
-/// In place of a due time: the log has not been read for it yet.
+/// The due time of a record that has not been read from the log yet.
 const UNREAD: i64 = -1;
 /// The latest due time that fits into 48 bits, in the year 6429.
 const DUE_MAX: i64 = (1 << 47) - 1;
 
-/// Offsets with the same count and due time.
+/// Offsets with the same delivery count and due time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct PendingRange {
     pub(super) offsets: Range<Offset>,
     pub(super) delivery_count: i16,
-    /// Milliseconds since 1970, 0 for "at once", or [`UNREAD`].
+    /// The due time in milliseconds since 1970. It may also be 0, which means at once, or [`UNREAD`].
     due: i64,
 }
 
@@ -33,7 +34,8 @@ impl PendingRange {
         Self { offsets, delivery_count, due: due.map_or(0, |due| due.0.clamp(0, DUE_MAX)) }
     }
 
-    /// Records that were never delivered, and whose due times are not known. They count as due, so that a fetch reads them.
+    /// Records that were never delivered, and whose due times are not known. They count as due, so that a
+    /// fetch reads them.
     pub(super) fn unread(offsets: Range<Offset>) -> Self {
         Self { offsets, delivery_count: 0, due: UNREAD }
     }
@@ -43,7 +45,7 @@ impl PendingRange {
     }
 }
 
-/// A [`PendingRange`] as it is kept.
+/// A [`PendingRange`] in the 24 bytes that a chunk has for it.
 #[derive(Clone, Copy, Debug)]
 struct Packed {
     first: Offset,
@@ -74,7 +76,7 @@ impl Packed {
 
 #[derive(Debug)]
 struct Chunk {
-    /// Never empty.
+    /// The list is never empty.
     ranges: Vec<Packed>,
     earliest_due: i64,
 }
@@ -113,7 +115,8 @@ impl Chunk {
     }
 }
 
-/// Ranges without overlaps. Adjacent ranges with the same count and due time are one.
+/// The pending records, as ranges that do not overlap. Adjacent ranges with the same delivery count and due
+/// time are joined.
 #[derive(Default, Debug)]
 pub(super) struct Pending {
     chunks: Vec<Chunk>,
@@ -134,7 +137,7 @@ impl Pending {
         self.chunks.first().map(|chunk| chunk.ranges[0].first)
     }
 
-    /// The earliest due time, unless a record needs to wait for none.
+    /// The earliest due time. `None` if there are no records, or if one of them is unread or due at once.
     pub(super) fn earliest_due(&self) -> Option<Timestamp> {
         self.chunks.iter().map(|chunk| chunk.earliest_due).min().filter(|due| *due > 0).map(Timestamp)
     }
@@ -144,12 +147,12 @@ impl Pending {
         ranges.filter(|range| range.due() > wall.0).map(|range| range.first.distance_to(range.end)).sum()
     }
 
-    /// The lowest range among `offsets`, cut to them.
+    /// The part within `offsets` of the lowest range that overlaps them.
     pub(super) fn next(&self, offsets: Range<Offset>) -> Option<PendingRange> {
         self.next_due(offsets, Timestamp(DUE_MAX))
     }
 
-    /// The lowest range among `offsets` that is due at `wall`, cut to them.
+    /// Like [`next`](Self::next), but skips the ranges that are not due at `wall`.
     pub(super) fn next_due(&self, offsets: Range<Offset>, wall: Timestamp) -> Option<PendingRange> {
         if offsets.is_empty() {
             return None;
@@ -163,7 +166,7 @@ impl Pending {
         Some(found.within(&offsets))
     }
 
-    /// Adds offsets that are not pending. An empty range adds nothing.
+    /// Adds a range, none of whose offsets may be pending already. An empty range adds nothing.
     pub(super) fn insert(&mut self, range: PendingRange) {
         if range.offsets.is_empty() {
             return;
@@ -193,7 +196,8 @@ impl Pending {
         let is_last = index + 1 == self.chunks.len();
         let chunk = &mut self.chunks[index];
         if is_last && at == CHUNK_RANGES_MAX {
-            // New records come in ascending order, and so fill their chunks.
+            // New records arrive in ascending order, so splitting the last chunk would leave each chunk half
+            // empty.
             chunk.ranges.shrink_to_fit();
             self.chunks.push(Chunk::new(vec![range]));
             return;
@@ -207,7 +211,7 @@ impl Pending {
         }
     }
 
-    /// Removes offsets that are all in one range.
+    /// Removes `offsets`, which must all be in one range.
     pub(super) fn remove(&mut self, offsets: &Range<Offset>) {
         let index = self.chunk_of(offsets.start);
         let chunk = &mut self.chunks[index];
@@ -241,7 +245,8 @@ impl Pending {
         }
     }
 
-    /// Joins a chunk that has shrunk with a neighbour, so that the number of chunks stays in proportion to the ranges.
+    /// Joins a chunk that has shrunk with a neighbour, so that the number of chunks stays in proportion to
+    /// the ranges.
     fn maybe_join_chunks(&mut self, index: usize) {
         if self.chunks[index].ranges.is_empty() {
             self.chunks.remove(index);
@@ -255,7 +260,7 @@ impl Pending {
         }
     }
 
-    /// Makes the records that were never delivered unread.
+    /// Marks the records that were never delivered as unread, so that a fetch computes their due times again.
     pub(super) fn forget_first_due_times(&mut self) {
         self.replace_due_times(UNREAD, |delivery_count| delivery_count == 0);
     }
@@ -276,7 +281,7 @@ impl Pending {
         }
     }
 
-    /// The range that has `offset`.
+    /// The range that contains `offset`.
     fn find(&self, offset: Offset) -> Option<Packed> {
         let chunk = self.chunks.get(self.chunk_of(offset))?;
         chunk.ranges.get(chunk.position(offset)).copied().filter(|range| range.first <= offset)

@@ -1,4 +1,5 @@
-//! Writes to the share coordinator. One is in flight at a time, and the next has all that changes meanwhile.
+//! Collects the changes of a share partition into writes to the share coordinator. One write is in flight at
+//! a time, and the next one has all changes that happen meanwhile.
 //!
 //! A change is never taken back: its write is repeated until it commits, or the share partition is unloaded.
 
@@ -11,12 +12,12 @@ use super::pending::PendingRange;
 use super::{PartitionConfig, SharePartition};
 use crate::share::{DeliveryState, ShareState, StateBatch, StateWrite, merge};
 
-/// The number of a write since the load. Writes commit in this order.
+/// The number of a write since the share partition was loaded. Writes commit in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct WriteId(u64);
 
 impl WriteId {
-    /// Is always committed.
+    /// Stands for no write, and always counts as committed.
     pub const NONE: Self = Self(0);
 }
 
@@ -29,7 +30,8 @@ pub(super) struct Writes {
     changes: Vec<StateBatch>,
     /// How many records members have acknowledged for the next write.
     acknowledged: u64,
-    /// The start offset of the last write that was taken, or the stored one.
+    /// The start offset in the last write that the service has taken. Before the first write, it is the
+    /// stored one.
     start_offset: Option<Offset>,
     taken: WriteId,
     committed: WriteId,
@@ -58,7 +60,8 @@ impl Writes {
         WriteId(self.taken.0 + 1)
     }
 
-    /// Whether fetches must wait for the coordinator. This bounds a write, and what a new leader delivers again.
+    /// Whether the next write is so large that fetches must wait for the coordinator. This bounds the size of
+    /// a write, and the number of acknowledged records that a new leader delivers again.
     pub(super) fn is_full(&self, config: &PartitionConfig) -> bool {
         self.acknowledged.max(self.changes.len() as u64) >= config.record_locks_max
     }
@@ -100,7 +103,7 @@ impl SharePartition {
         write <= self.writes.committed
     }
 
-    /// The next write, if something has changed and the last one is committed.
+    /// Returns the next write, if something has changed and the previous write is committed.
     #[must_use]
     pub fn take_write(&mut self) -> Option<StateWrite> {
         if self.writes.taken > self.writes.committed || self.latest_write() == self.writes.taken {
@@ -123,7 +126,7 @@ impl SharePartition {
         })
     }
 
-    /// The write that was taken last is committed.
+    /// Handles the commit of the write that was taken last.
     pub fn on_written(&mut self) {
         let committed = self.writes.taken;
         self.writes.committed = committed;

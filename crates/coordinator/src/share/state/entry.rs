@@ -1,4 +1,5 @@
-//! The state of one share partition at its coordinator.
+//! The state of one share partition at its coordinator: how the records of the log change it, and which
+//! records store it as a snapshot.
 
 use klamm_types::{Offset, Timestamp};
 
@@ -9,13 +10,14 @@ use crate::share::{ShareState, StateBatch, StateSummary};
 /// The most batches in a record of a snapshot, which then has at most 128 kB.
 const SNAPSHOT_RECORD_BATCHES_MAX: usize = 4_000;
 
-/// The state epoch of a *deletion mark*: an empty snapshot that replaces a deleted state, with the time at which the group
-/// began the deletion as `initialized_at`. It fences late initializations, which a tombstone cannot, as it has no value.
+/// The state epoch of a *deletion mark*: an empty snapshot that replaces a deleted state, with the time at
+/// which the group began the deletion as `initialized_at`. The mark fences late initializations. A tombstone
+/// cannot do that, because it has no value that could hold the time.
 pub(super) const DELETED_EPOCH: i32 = -1;
 
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
-    /// That of the newest snapshot, which may be partial.
+    /// The header of the newest snapshot, which may be partial.
     pub(super) header: SnapshotHeader,
     pub(super) progress: Progress,
     ranges: StoredRanges,
@@ -28,7 +30,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// The state after the record at `offset`.
+    /// Returns the state after the record at `offset`, or `None` if the share partition has no state then.
     pub(super) fn replay(before: Option<Self>, offset: Offset, value: &StateValue) -> Option<Self> {
         match value {
             StateValue::Tombstone => None,

@@ -1,4 +1,5 @@
-//! The batches of one share partition, in packed chunks. A write costs only the chunks that it touches.
+//! The batches that the share coordinator stores for one share partition. They are packed into chunks, and a
+//! write unpacks only the chunks that it touches.
 
 use std::sync::Arc;
 
@@ -11,8 +12,8 @@ use crate::share::{DeliveryState, StateBatch, merge};
 const CHUNK_LEN_MAX: usize = 48;
 /// A chunk with fewer batches is joined with the next one.
 const CHUNK_LEN_MIN: usize = 12;
-/// From this many batches on, adjacent final ones are joined even if their states or counts differ. Otherwise the state
-/// would grow with every record while a single one waits.
+/// From this many batches on, adjacent final ones are joined even if their states or counts differ. Otherwise
+/// the state would grow with every record while a single waiting record holds the start offset back.
 const JOIN_FINAL_FROM: usize = 1_000;
 const NO_BOUND: Offset = Offset(i64::MAX);
 
@@ -112,7 +113,8 @@ fn unpack_chunk(chunk: &[u8]) -> Vec<StateBatch> {
     unpack_batches(chunk).expect("a chunk was packed from valid batches")
 }
 
-/// Encodes batches as differences from their predecessors, in about 5 bytes each. Brokers send this form to each other.
+/// Encodes batches as differences from their predecessors, in about 5 bytes each. Brokers send this form to
+/// each other.
 pub fn pack_batches(batches: &[StateBatch]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(batches.len() * 6);
     let mut last = 0;

@@ -25,14 +25,14 @@ pub(super) enum StateValue {
         header: SnapshotHeader,
         progress: Progress,
         batches: Vec<StateBatch>,
-        /// More batches follow in updates.
+        /// Whether more batches of this snapshot follow in updates.
         is_partial: bool,
     },
     Update {
         snapshot_epoch: i32,
         progress: Progress,
         batches: Vec<StateBatch>,
-        /// These are the last batches of a partial snapshot.
+        /// Whether these are the last batches of a partial snapshot.
         completes_snapshot: bool,
     },
     Tombstone,
@@ -62,7 +62,8 @@ impl Progress {
         Self { leader_epoch: LeaderEpoch(leader_epoch), start_offset, complete_count }
     }
 
-    /// The newer of each field. A complete count belongs to its start offset.
+    /// Keeps the higher value of each field. The complete count is counted from the start offset, so these
+    /// two are compared as a pair.
     pub(super) fn merged(self, other: Self) -> Self {
         let (start_offset, complete_count) =
             (self.start_offset, self.complete_count).max((other.start_offset, other.complete_count));

@@ -1,4 +1,5 @@
-//! The share partitions of one partition of `__share_group_state`.
+//! The share coordinator's state machine for one partition of `__share_group_state`. It initializes, reads,
+//! writes and deletes the state of share partitions, and fences operations that come too late.
 
 use bytes::Bytes;
 use klamm_metadata::PersistentMap;
@@ -13,8 +14,9 @@ use crate::{Context, Effects, MalformedRecord, RecordPosition, RequestId, Shard,
 const GROUP_ID_LEN_MAX: usize = i16::MAX as usize;
 /// The most batches in a write, whose record then has at most 800 kB.
 const WRITE_BATCHES_MAX: usize = 25_000;
-/// No operation arrives later than this. A state that seems newer still was initialized by a wrong clock, which must not
-/// keep it from being reset or deleted.
+/// The longest time that an operation is assumed to be under way. If a state is newer than an operation by
+/// more than this, a wrong clock has initialized it. That must not keep the state from being reset or
+/// deleted.
 const LATENESS_MAX_MS: i64 = 300_000;
 
 /// Settings of the share coordinator, with their Kafka names.
@@ -22,8 +24,8 @@ const LATENESS_MAX_MS: i64 = 300_000;
 pub struct StateConfig {
     /// `share.coordinator.snapshot.update.records.per.snapshot`: default 500.
     pub updates_per_snapshot: usize,
-    /// `share.coordinator.cold.partition.snapshot.interval.ms`: how old a snapshot may become before it is written again,
-    /// so that the log before it can be deleted; default 300,000.
+    /// `share.coordinator.cold.partition.snapshot.interval.ms`: how old a snapshot may become before it is
+    /// written again, so that the log before it can be deleted; default 300,000.
     pub snapshot_interval_ms: i64,
 }
 
@@ -33,13 +35,15 @@ impl Default for StateConfig {
     }
 }
 
-/// An operation on the state of a share partition. Each can be repeated.
+/// An operation on the state of a share partition. Each operation can be repeated.
 ///
-/// `issued_at` is the wall time at which the group began the change; Kafka's requests have none. It fences an operation
-/// that arrives after a later change. State epochs cannot: they begin again when a group is deleted.
+/// `issued_at` is the wall time at which the group began the change; Kafka's requests have none. This time
+/// fences an operation that arrives after a later change. State epochs cannot do that, because they begin
+/// again when a group is deleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StateOperation {
-    /// Creates the state, or resets it if the epoch is higher or the change is a later one. Otherwise nothing changes.
+    /// Creates the state, or resets it if the epoch is higher or the change is a later one. Otherwise nothing
+    /// changes.
     Initialize {
         state_epoch: i32,
         start_offset: Option<Offset>,
@@ -51,7 +55,8 @@ pub enum StateOperation {
     Delete {
         issued_at: Option<Timestamp>,
     },
-    /// Changes nothing. Only as a [query](Shard::query) does it see just the committed state.
+    /// Returns the summary, and changes nothing. Send it as a [query](Shard::query) to see only the committed
+    /// state.
     Summarize,
 }
 
@@ -68,13 +73,14 @@ type StateEffects = Effects<StateRecord, Result<StateOutcome, StateError>>;
 
 /// The state machine of the share coordinator.
 ///
-/// An operation that changes nothing still writes a record. It may repeat one whose append has timed out, and only the
-/// commit of a later record proves that the state in the response is durable.
+/// An operation that changes nothing still writes a record. It may be the repetition of an operation whose
+/// append has timed out, and only the commit of a later record proves that the state in the response is
+/// durable.
 #[derive(Clone, Debug)]
 pub struct ShareShard {
     config: StateConfig,
     entries: PersistentMap<ShareKey, Entry>,
-    /// The entries with records that wait for their dead letters.
+    /// The keys of the entries with records that wait for their dead letters.
     archiving: PersistentMap<ShareKey, ()>,
     /// The offset after the last record that was replayed.
     end_offset: Offset,
@@ -106,7 +112,8 @@ impl ShareShard {
         self.live_entry(key).map(Entry::summary)
     }
 
-    /// The share partitions with records that are given up, and whose dead letters are not known to be written.
+    /// The share partitions with records that are given up, and whose dead letters are not known to be
+    /// written.
     pub fn awaiting_dead_letters(&self) -> impl Iterator<Item = &ShareKey> {
         self.archiving.keys()
     }
@@ -145,7 +152,8 @@ impl ShareShard {
         Ok(state.map_or(StateOutcome::Done, StateOutcome::State))
     }
 
-    /// How long before the change that has initialized or deleted the state an operation was issued. `None` if it was issued later.
+    /// Returns by how much `issued_at` is older than the change that last initialized or deleted the state.
+    /// `None` if the operation is newer, or if the two times cannot be compared.
     fn lateness_ms(&self, key: &ShareKey, issued_at: Option<Timestamp>) -> Option<i64> {
         let lateness_ms = self.entries.get(key)?.header.initialized_at.millis_since(issued_at?);
         (0..=LATENESS_MAX_MS).contains(&lateness_ms).then_some(lateness_ms)
@@ -160,7 +168,8 @@ impl ShareShard {
         let is_late = self.lateness_ms(key, Some(issued_at)).is_some();
         match self.entries.get(key).filter(|_| is_late) {
             Some(mark) if mark.is_deletion_mark() => Ok(mark.update(mark.progress, Vec::new())),
-            // This includes the deletion's own change: one that also initializes deletes first.
+            // The state is at least as new as the deletion. It may come from the same change, which first
+            // deletes a topic's state and then initializes it.
             Some(_) => Err(StateError::FencedStateEpoch),
             None => Ok(self.empty_snapshot(wall, key, DELETED_EPOCH, None, issued_at)),
         }
@@ -240,8 +249,8 @@ impl ShareShard {
         Ok(entry)
     }
 
-    /// A snapshot that includes `update`, if the key has had enough updates. The records of a request must fit into one
-    /// batch, so a state that needs several waits for [`Shard::on_tick`].
+    /// Returns a snapshot to write in place of `update`, if the key has had enough updates. The records of a
+    /// request must fit into one batch, so a snapshot of several records waits for [`Shard::on_tick`].
     fn snapshot_if_due(&self, wall: Timestamp, key: &ShareKey, update: &StateValue) -> Option<StateValue> {
         let entry = self.entries.get(key)?;
         let is_update = matches!(update, StateValue::Update { .. });
@@ -271,7 +280,8 @@ impl ShareShard {
         }
     }
 
-    /// Writes old snapshots again, unless the log has nothing but the newest snapshots.
+    /// Writes old snapshots again so that the log before them can be deleted. Does nothing if the log has
+    /// nothing but the newest snapshots.
     fn renew_snapshots(&mut self, context: &Context, effects: &mut StateEffects) {
         let needed: usize = self.entries.values().map(Entry::snapshot_len).sum();
         if self.prunable_to().distance_to(self.end_offset) <= needed as u64 {
@@ -293,7 +303,8 @@ fn exists(context: &Context, key: &ShareKey) -> bool {
     context.image.topics.topic(key.topic_id).is_some_and(|topic| topic.partition(key.partition).is_some())
 }
 
-/// Whether `entry` is a deletion mark whose time to fence has passed, or was set by a wrong clock.
+/// Whether `entry` is a deletion mark that is too old to fence any operation, or whose time comes from a
+/// wrong clock.
 fn is_expired_mark(wall: Timestamp, entry: &Entry) -> bool {
     entry.is_deletion_mark()
         && wall.millis_since(entry.header.initialized_at).saturating_abs() > LATENESS_MAX_MS
@@ -326,8 +337,8 @@ impl Shard for ShareShard {
             return;
         }
         self.next_maintenance = Some(context.now.plus_millis(self.config.snapshot_interval_ms));
-        // Topics that were deleted while the shard had no leader. This does not run on loading, when the metadata may be
-        // older than that of the previous leader.
+        // Topics may have been deleted while the shard had no leader. This check does not run on loading,
+        // when the metadata may be older than that of the previous leader.
         self.delete_where(context, |key, _| !exists(context, key), effects);
         self.delete_where(context, |_, entry| is_expired_mark(context.wall, entry), effects);
         self.renew_snapshots(context, effects);

@@ -69,8 +69,8 @@ impl Coordinator {
         }
     }
 
-    /// Handles a request, a second time with a new producer id if it needs one. Returns the value to which the
-    /// request was applied, which includes a completion that has waited for it.
+    /// Handles a request, a second time with a new producer id if it needs one. Returns the value to which
+    /// the request was applied, which includes a completion that has waited for it.
     pub(crate) fn ask(
         &mut self,
         now: i64,

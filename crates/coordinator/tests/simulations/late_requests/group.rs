@@ -53,7 +53,8 @@ impl Group {
         self.shard.replay_end_transaction(at, producer, committed);
     }
 
-    /// Checks that the offset is the last committed value, and that it is unstable while a transaction is open.
+    /// Checks that the offset is the last committed value, and that it is unstable while a transaction is
+    /// open.
     pub(crate) fn check(&mut self, committed: Option<u64>, is_stable: bool) {
         let topic = OffsetFetchRequestTopics {
             name: SOURCE.into(),

@@ -24,7 +24,8 @@ pub(crate) struct Invariants {
     level: Level,
     /// The newest producer that InitProducerId has answered.
     initialised: Option<Producer>,
-    /// The first successful response to each EndTxn that bumps the epoch, by its producer and whether it commits.
+    /// The first successful response to each EndTxn that bumps the epoch, by its producer and whether it
+    /// commits.
     ended: BTreeMap<(Producer, bool), Producer>,
     /// The number of the transaction that has written with each epoch.
     writers: BTreeMap<Producer, u64>,

@@ -1,4 +1,5 @@
-//! The leader of a partition: a real log, and the questions to the coordinator before a transaction's first write.
+//! The leader of a partition: a real log, and the questions to the coordinator before a transaction's first
+//! write.
 
 use std::collections::BTreeSet;
 use std::path::Path;

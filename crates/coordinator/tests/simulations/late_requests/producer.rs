@@ -35,8 +35,8 @@ struct Client {
     sequences: [i32; PARTITIONS],
 }
 
-/// Runs a producer under faults, then lets everything come to rest, and checks that each transaction is visible as a
-/// whole or not at all.
+/// Runs a producer under faults, then lets everything come to rest, and checks that each transaction is
+/// visible as a whole or not at all.
 pub(crate) fn run(world: World) {
     let (seed, level) = (world.seed, world.level);
     let none = Producer { id: klamm_types::ProducerId::NONE, epoch: -1 };

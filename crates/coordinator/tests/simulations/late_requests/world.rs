@@ -146,7 +146,8 @@ impl World {
             self.calls += 1;
             let call = self.calls;
             if self.chance.percent(10) && !self.is_healed {
-                // The connection breaks with the request on its way, so the producer sends it again over another.
+                // The connection breaks with the request on its way, so the producer sends it again over
+                // another.
                 let delay = 1 + self.chance.below(4_000);
                 self.arrive_in(delay, request(call, self.connection));
                 self.connection += 1;
@@ -313,7 +314,8 @@ impl World {
         }
     }
 
-    /// Sends the missing markers. Sometimes another node has taken over, and the messages of the old one arrive late.
+    /// Sends the missing markers. Sometimes another node has taken over, and the messages of the old one
+    /// arrive late.
     fn look_for_markers(&mut self) {
         if self.chance.percent(2) && !self.is_healed {
             self.coordinator.fail_over(self.now);

@@ -127,7 +127,8 @@ impl History {
         self.records.values_mut().for_each(|records| records.backoffs.clear());
     }
 
-    /// The share coordinator has committed a successful operation on partition 0, and now has the state `shard`.
+    /// The share coordinator has committed a successful operation on partition 0, and now has the state
+    /// `shard`.
     pub(crate) fn on_committed(
         &mut self,
         network: &mut Network,

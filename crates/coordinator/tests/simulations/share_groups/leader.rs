@@ -64,7 +64,8 @@ impl Leader {
         }
     }
 
-    /// Runs before anything else happens at this time. Waiting fetches are served only if the share partition has asked for it.
+    /// Runs before anything else happens at this time. Waiting fetches are served only if the share partition
+    /// has asked for it.
     pub(crate) fn on_time(&mut self, env: &mut Environment) {
         let now = env.network.now();
         self.fetches.retain(|fetch| fetch.until > env.network.time && !self.is_deposed);

@@ -118,8 +118,8 @@ impl Model {
         matches!(self.entry(offset).state, State::Acquired { member, .. } if member == holder)
     }
 
-    /// Applies acknowledgements, of which those below `from` are ignored. `write` is `None` if the leader has refused them.
-    /// Returns the offsets that are now done.
+    /// Applies acknowledgements, of which those below `from` are ignored. `write` is `None` if the leader has
+    /// refused them. Returns the offsets that are now done.
     pub(crate) fn acknowledge(
         &mut self,
         env: &mut Environment,

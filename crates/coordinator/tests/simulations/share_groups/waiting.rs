@@ -18,7 +18,8 @@ const BATCH_RECORDS: i64 = 100;
 /// The due times are spread over this time, which begins at 1.
 const SPREAD_MS: u64 = 2000;
 
-/// The record at an even offset has a random due time. The others have none, so no two waiting records are adjacent.
+/// The record at an even offset has a random due time. The others have none, so no two waiting records are
+/// adjacent.
 fn due(offset: i64) -> i64 {
     if offset % 2 == 0 {
         1 + SplitMix64::new(offset.cast_unsigned()).below(SPREAD_MS).cast_signed()
@@ -51,7 +52,8 @@ impl Queue {
         Now { monotonic: self.context.wall, wall: self.context.wall }
     }
 
-    /// Fetches and accepts all that is due. Checks that each record comes exactly at its time, and returns their number.
+    /// Fetches and accepts all that is due. Checks that each record comes exactly at its time, and returns
+    /// their number.
     fn consume(&mut self) -> i64 {
         let mut consumed = 0;
         while self.partition.is_fetchable(self.now(), self.log_end) {

@@ -258,7 +258,8 @@ impl World {
         {
             self.changes.push(Change::new(network, Arc::clone(change)));
         }
-        // The response may be lost. It is never late, since a member does not read a connection that it has given up.
+        // The response may be lost. It is never late, since a member does not read a connection that it has
+        // given up.
         if let Some(member) = self.members.iter_mut().find(|member| Some(member.id) == id)
             && !network.fails(15)
         {

@@ -1,5 +1,6 @@
-//! Simulates consumers on an unreliable network. Requests arrive late, twice, out of order or never, and consumers
-//! and coordinators fail. Safety is checked after every step. Once the faults stop, the group must become stable.
+//! Simulates consumers on an unreliable network. Requests arrive late, twice, out of order or never, and
+//! consumers and coordinators fail. Safety is checked after every step. Once the faults stop, the group must
+//! become stable.
 
 use std::collections::BTreeMap;
 

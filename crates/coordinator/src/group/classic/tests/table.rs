@@ -17,7 +17,8 @@ const COMPLETING: &str = "CompletingRebalance";
 const STABLE: &str = "Stable";
 const STATES: [&str; 4] = [EMPTY, PREPARING, COMPLETING, STABLE];
 
-/// The result of a request: its error, or `None` while it is pending; the next state; the number of records written.
+/// The result of a request: its error, or `None` while it is pending; the next state; the number of records
+/// written.
 type Outcome = (Option<ErrorCode>, &'static str, usize);
 
 /// A group in `state`. The first client is (or was) the leader, the second a follower. No request is pending.
@@ -370,7 +371,8 @@ fn join_is_checked_in_order() {
     assert_eq!(join(&|request| request.group_instance_id = Some("unknown".into())), UnknownMemberId);
     assert!(test.shard.group("absent").is_none(), "a refused Join creates no group");
 
-    // A member may change to a protocol that the others support. The only member may also change the protocol type.
+    // A member may change to a protocol that the others support. The only member may also change the protocol
+    // type.
     clients[1].protocols = vec!["other", "range"];
     let request = test.begin_join(&mut clients[1]);
     assert_eq!(test.response(request), None);

@@ -17,8 +17,9 @@ use crate::group::{
     CurrentAssignmentValue, GroupRecord, MemberId, PartitionsByTopic, TargetEpochValue, codec,
 };
 
-/// The largest record that a downgrade writes: half of the default `max.message.bytes`. A classic group is one record. If
-/// a session timeout wrote one that the log rejects, it would be retried forever, and block all other timers of the shard.
+/// The largest record that a downgrade writes: half of the default `max.message.bytes`. A classic group is
+/// one record. If a session timeout wrote one that the log rejects, it would be retried forever, and block
+/// all other timers of the shard.
 const DOWNGRADED_BYTES_MAX: usize = 512 << 10;
 
 /// A member of a classic group, converted to a member of a consumer group.
@@ -27,8 +28,8 @@ struct Converted {
     subscription: ConsumerMemberValue,
     /// The member's last assignment.
     assigned: Owned,
-    /// Partitions that the member owned when it joined but that are not in its last assignment. The client may not
-    /// know this yet.
+    /// Partitions that the member owned when it joined but that are not in its last assignment. The client
+    /// may not know this yet.
     revoking: Owned,
 }
 
@@ -99,8 +100,8 @@ impl ConsumerStep<'_, '_> {
         let mut members = Vec::new();
         for (member_id, member) in group.members().iter() {
             let malformed = "the embedded consumer protocol is malformed";
-            // A consumer sends the same subscription with all its protocols. Before the first assignment, no protocol
-            // is chosen.
+            // A consumer sends the same subscription with all its protocols. Before the first assignment, no
+            // protocol is chosen.
             let (_, subscription) = member.protocols.first().ok_or(malformed)?;
             let subscription = embedded::read_subscription(subscription).map_err(|_| malformed)?;
             let assignment = embedded::read_assignment(&member.assignment).map_err(|_| malformed)?;
@@ -138,7 +139,8 @@ impl ConsumerStep<'_, '_> {
         Ok(members)
     }
 
-    /// Whether to downgrade the group once `leaving` have left, because all other members use the classic protocol.
+    /// Whether to downgrade the group once `leaving` have left, because all other members use the classic
+    /// protocol.
     pub(in crate::group::consumer) fn can_downgrade_without(&self, leaving: &BTreeSet<MemberId>) -> bool {
         let Some(group) = self.group() else { return false };
         let remaining = group.members.iter().filter(|(member, _)| !leaving.contains(*member));
@@ -150,8 +152,8 @@ impl ConsumerStep<'_, '_> {
             && remaining.into_iter().all(|(_, member)| member.classic.is_some())
     }
 
-    /// Converts the remaining members to a classic group, which then rebalances. Returns whether it did: a group that is
-    /// too large for one record stays a consumer group.
+    /// Converts the remaining members to a classic group, which then rebalances. Returns whether it did: a
+    /// group that is too large for one record stays a consumer group.
     pub(in crate::group::consumer) fn try_downgrade(&mut self, leaving: &BTreeSet<MemberId>) -> bool {
         let Some(group) = self.group().cloned() else { return false };
         let value = group.to_classic(self.step.context, leaving);
@@ -179,8 +181,9 @@ impl ConsumerStep<'_, '_> {
 }
 
 impl ConsumerGroup {
-    /// The value of the new classic group, with its remaining members. Their assignments are the partitions that the
-    /// clients may still own, not their targets: the group may be upgraded again before they have rejoined.
+    /// The value of the new classic group, with its remaining members. Their assignments are the partitions
+    /// that the clients may still own, not their targets: the group may be upgraded again before they have
+    /// rejoined.
     fn to_classic(&self, context: &Context, leaving: &BTreeSet<MemberId>) -> ClassicGroupValue {
         let classic = |member: &Arc<ConsumerMemberValue>| member.classic.clone();
         let staying: Vec<(&MemberId, &Arc<ConsumerMemberValue>, ClassicProtocol)> = self

@@ -1,5 +1,5 @@
-//! Members of consumer groups that use the classic protocol. They see the member epoch as their generation, never
-//! become leader, and must rejoin to get a new assignment.
+//! Members of consumer groups that use the classic protocol. They see the member epoch as their generation,
+//! never become leader, and must rejoin to get a new assignment.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -119,8 +119,8 @@ impl ConsumerStep<'_, '_> {
         })
     }
 
-    /// Returns the client's subscription. The client must be a consumer and share a protocol with all other classic
-    /// members, since the group may be downgraded to a classic group.
+    /// Returns the client's subscription. The client must be a consumer and share a protocol with all other
+    /// classic members, since the group may be downgraded to a classic group.
     fn check_classic_protocols(
         &self,
         group: &ConsumerGroup,
@@ -295,8 +295,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether a classic member should rejoin: there is a new target, the member has to revoke partitions, or all
-    /// partitions that it waits for are free.
+    /// Whether a classic member should rejoin: there is a new target, the member has to revoke partitions, or
+    /// all partitions that it waits for are free.
     fn should_rejoin(&self, member: &MemberId) -> bool {
         let assignment = self.assignment(member);
         let waits = |assignment: &CurrentAssignmentValue| {

@@ -1,5 +1,5 @@
-//! Hashes the metadata of a group's topics to detect changes. The hash is the same as Kafka's, so that a group from a
-//! Kafka cluster is not reassigned.
+//! Hashes the metadata of a group's topics to detect changes. The hash is the same as Kafka's, so that a
+//! group from a Kafka cluster is not reassigned.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 use klamm_metadata::MetadataImage;
 use regex::bytes::{Regex, RegexBuilder};
 
-/// The maximum size of a compiled expression in bytes. This also limits the time for a match: at worst, each byte of
-/// the name visits each state of the expression.
+/// The maximum size of a compiled expression in bytes. This also limits the time for a match: at worst, each
+/// byte of the name visits each state of the expression.
 const COMPILED_LEN_MAX: usize = 256 << 10;
 
 #[derive(Clone, Debug)]
@@ -48,8 +48,9 @@ impl TopicRegex {
     }
 }
 
-/// Translates an RE2 expression to the syntax of the `regex` crate. The two differ in `\Q..\E`, in the allowed
-/// escapes, in the literals inside brackets, and in whether classes such as `\d` are limited to ASCII.
+/// Translates an RE2 expression to the syntax of the `regex` crate. The two differ in `\Q..\E`, in the
+/// allowed escapes, in the literals inside brackets, and in whether classes such as `\d` are limited to
+/// ASCII.
 struct Translator<'a> {
     rest: &'a str,
     out: String,
@@ -57,7 +58,8 @@ struct Translator<'a> {
 
 impl Translator<'_> {
     fn run(mut self) -> Result<String, String> {
-        // Whether the previous token was a repetition (`*`, `+`, `?` or `{..}`). RE2 does not allow two in a row.
+        // Whether the previous token was a repetition (`*`, `+`, `?` or `{..}`). RE2 does not allow two in a
+        // row.
         let mut repeated = false;
         while let Some(c) = self.next() {
             let repeats = matches!(c, '*' | '+' | '?') || c == '{' && self.counted_repetition().is_some();
@@ -94,7 +96,8 @@ impl Translator<'_> {
             '\\' => self.escape()?,
             '[' => self.class()?,
             '(' if self.rest.starts_with('?') => self.group()?,
-            // Match any byte. Topic names are ASCII, and matching all of Unicode would need ten times the space.
+            // Match any byte. Topic names are ASCII, and matching all of Unicode would need ten times the
+            // space.
             '.' => self.out.push_str("(?-u:.)"),
             '(' | ')' | '|' | '^' | '$' => self.out.push(c),
             c => self.literal(c),
@@ -172,7 +175,8 @@ impl Translator<'_> {
         Ok(())
     }
 
-    /// Translates `\d`, `\pN`, `\p{Greek}` and similar classes, which are the same inside and outside brackets.
+    /// Translates `\d`, `\pN`, `\p{Greek}` and similar classes, which are the same inside and outside
+    /// brackets.
     fn perl_or_unicode_class(&mut self) -> Result<bool, String> {
         let Some(c) = self.rest.chars().next() else { return Ok(false) };
         let class = match c {

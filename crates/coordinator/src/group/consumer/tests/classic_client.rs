@@ -1,4 +1,5 @@
-//! A classic client that revokes partitions incrementally, like `cooperative-sticky`. It can be the group leader.
+//! A classic client that revokes partitions incrementally, like `cooperative-sticky`. It can be the group
+//! leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +40,8 @@ pub(super) struct ClassicClient {
     waiting: Option<RequestId>,
     /// The assignments that it computed as the leader.
     assignments: Vec<SyncGroupRequestAssignment>,
-    /// The topics with their partition counts when it became the leader. If they change, it starts a rebalance.
+    /// The topics with their partition counts when it became the leader. If they change, it starts a
+    /// rebalance.
     topics: Option<BTreeMap<String, usize>>,
     pub(super) next_at: Timestamp,
     pub(super) losses: u32,
@@ -210,8 +212,8 @@ fn sizes<'a>(image: &MetadataImage, names: impl Iterator<Item = &'a String>) -> 
     names.map(|name| (name.clone(), size(name).map_or(0, |topic| topic.partition_count()))).collect()
 }
 
-/// Members keep their partitions up to an equal share. The rest goes to the member with the fewest partitions, but
-/// only after the previous owner has revoked them.
+/// Members keep their partitions up to an equal share. The rest goes to the member with the fewest
+/// partitions, but only after the previous owner has revoked them.
 fn assign(image: &MetadataImage, members: &[JoinGroupResponseMember]) -> Vec<SyncGroupRequestAssignment> {
     let subscriptions: Vec<_> =
         members.iter().map(|member| embedded::read_subscription(&member.metadata).unwrap()).collect();

@@ -22,8 +22,8 @@ pub(super) struct ModernClient {
     pub(super) owned: Owned,
     /// The next assignment, once the application has released the other partitions.
     assigned: Option<(Timestamp, Owned)>,
-    /// The partitions last reported to the coordinator. `None` after an error or a change, so that the next heartbeat
-    /// is a full one.
+    /// The partitions last reported to the coordinator. `None` after an error or a change, so that the next
+    /// heartbeat is a full one.
     reported: Option<Owned>,
     pub(super) next_at: Timestamp,
     pub(super) losses: u32,

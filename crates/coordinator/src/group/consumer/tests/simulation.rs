@@ -1,6 +1,7 @@
-//! Simulates many clients of both protocols with one coordinator. Messages are lost, clients crash and restart,
-//! topics are created and deleted, and coordinators change. The clients behave like real ones. So two clients must
-//! never own the same partition, and without further faults every partition must get an owner.
+//! Simulates many clients of both protocols with one coordinator. Messages are lost, clients crash and
+//! restart, topics are created and deleted, and coordinators change. The clients behave like real ones. So
+//! two clients must never own the same partition, and without further faults every partition must get an
+//! owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -321,8 +322,8 @@ proptest! {
         world.loss = 0;
         let has_classic = world.clients.values().any(|client| matches!(client, Client::Classic(_)))
             || world.coordinator.shard.classic_group(GROUP).is_some();
-        // Dead members time out after 45 s, reassignment takes 16 s, and new regular expressions take another 10 s. A
-        // classic group may also have to wait for its rebalance and sync timers, of 30 s each.
+        // Dead members time out after 45 s, reassignment takes 16 s, and new regular expressions take another
+        // 10 s. A classic group may also have to wait for its rebalance and sync timers, of 30 s each.
         world.run(if has_classic { 71_000 + 2 * 60_000 } else { 71_000 });
         world.check_coverage();
         world.coordinator.check_replay();

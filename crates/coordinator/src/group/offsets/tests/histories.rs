@@ -1,5 +1,5 @@
-//! Compares random histories of offsets in several groups with a simple model. After every step, replaying the log
-//! must give the same state, with and without compaction.
+//! Compares random histories of offsets in several groups with a simple model. After every step, replaying
+//! the log must give the same state, with and without compaction.
 
 use std::collections::BTreeMap;
 

@@ -13,8 +13,8 @@ use crate::group::streams::record::MemberState;
 use crate::group::streams::topology::Topology;
 use crate::group::streams::topology::layout::Layout;
 
-/// Validates the request as far as this is possible without the group. A valid request has a topology if and only if
-/// its member joins.
+/// Validates the request as far as this is possible without the group. A valid request has a topology if and
+/// only if its member joins.
 pub(super) fn check_request(request: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
     let blank = |text: &str| text.trim().is_empty();
     let joins = request.member_epoch == JOIN_EPOCH;
@@ -53,7 +53,8 @@ pub(super) fn check_request(request: &StreamsGroupHeartbeatRequest) -> Result<()
 }
 
 impl StreamsGroup {
-    /// Whether the next joiner sets the topology. Kafka keeps the first one until the group is deleted with its offsets.
+    /// Whether the next member that joins sets the group's topology. Kafka instead keeps the first topology
+    /// until the group is deleted with its offsets.
     pub(super) fn takes_topology(&self) -> bool {
         self.is_empty() || self.topology.is_none()
     }
@@ -134,7 +135,8 @@ impl StreamsGroup {
         Err(ApiError::new(ErrorCode::FencedMemberEpoch, message))
     }
 
-    /// Checks that the owned tasks exist. A member may still have a task whose partition has just been deleted.
+    /// Checks that the owned tasks exist. A member may still have a task whose partition has just been
+    /// deleted.
     pub(super) fn check_owned(
         &self,
         member: &str,

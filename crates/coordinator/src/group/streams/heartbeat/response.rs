@@ -1,4 +1,5 @@
-//! The response to a member's heartbeat: its tasks, the statuses of the group, and the endpoints of all processes.
+//! The response to a member's heartbeat: its tasks, the statuses of the group, and the endpoints of all
+//! processes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,7 +53,7 @@ impl StreamsStep<'_, '_> {
             heartbeat_interval_ms: self.heartbeat_interval(&group, assignment.state, layout),
             task_offset_interval_ms: self.settings.task_offset_interval_ms,
             acceptable_recovery_lag: if caller.version >= 1 { lag } else { -1 },
-            // Never null: the client would keep the statuses of an earlier response.
+            // The list is never null, or the client would keep the statuses of an earlier response.
             status: Some(self.statuses(&group, member, caller.version, layout)),
             active_tasks,
             standby_tasks,
@@ -63,8 +64,8 @@ impl StreamsStep<'_, '_> {
         }
     }
 
-    /// Members that wait for tasks get a short interval, unless the group is so large that this would cause too much
-    /// load.
+    /// Members that wait for tasks get a short interval, unless the group is so large that this would cause
+    /// too much load.
     fn heartbeat_interval(&self, group: &StreamsGroup, state: MemberState, layout: &Layout) -> i32 {
         let usual = self.settings.heartbeat_interval_ms;
         let waits = match &layout.problem {
@@ -123,8 +124,8 @@ fn quote(text: &str) -> &str {
 }
 
 impl StreamsGroup {
-    /// The input partitions of the tasks behind each endpoint, which interactive queries use to find a key. The threads
-    /// of a process share an endpoint, and the client keeps one entry for it.
+    /// The input partitions of the tasks behind each endpoint, which interactive queries use to find a key.
+    /// The threads of a process share an endpoint, and the client keeps one entry for it.
     fn endpoints(&self, layout: &Layout) -> Vec<EndpointToPartitions> {
         let mut endpoints: BTreeMap<(&str, u16), [PartitionsByName<'_>; 2]> = BTreeMap::new();
         for (id, member) in self.members.iter() {

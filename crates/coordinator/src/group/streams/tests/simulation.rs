@@ -1,4 +1,5 @@
-//! Clients join, crash and lose responses, while coordinators, settings and topics change. Then all must settle.
+//! Clients join, crash and lose responses, while coordinators, settings and topics change. Then all must
+//! settle.
 
 use std::collections::BTreeMap;
 

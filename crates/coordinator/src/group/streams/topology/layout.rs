@@ -1,4 +1,5 @@
-//! Compares a topology with the topics that exist: which tasks there are, or what keeps the group from running them.
+//! Compares a topology with the topics that exist. The result is the group's tasks, or the problem that keeps
+//! the group from running them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -97,8 +98,8 @@ impl Layout {
     }
 }
 
-/// Gives the repartition topics of `group` the count of its source topics. Without source topics they get the fixed
-/// count, or else the largest.
+/// Gives the repartition topics of `group` the count of its source topics. Without source topics they get the
+/// count that one of them specifies, or else the largest of their counts.
 fn copartition<'t>(
     subtopology: &'t Subtopology,
     group: &CopartitionGroup,
