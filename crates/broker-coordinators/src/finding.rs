@@ -71,7 +71,7 @@ impl<S: Shard> Finder<'_, S> {
         let known = match runtime.leadership_of(key) {
             Ok(known) => known,
             Err(_) => {
-                topic.create(|| metadata.image(), deadline).await?;
+                Box::pin(topic.create(metadata, deadline)).await?;
                 None
             }
         };

@@ -197,7 +197,7 @@ impl Groups for GroupCoordinator {
     fn create_topic(&self, deadline: Deadline) -> BoxFuture<'_, Result<(), CoordinatorError>> {
         Box::pin(async move {
             let metadata = &self.peers.metadata;
-            self.topic.create(|| metadata.image(), deadline).await?;
+            self.topic.create(metadata, deadline).await?;
             let known = metadata
                 .wait_until(|image| image.topics.topic_by_name(self.topic.name()).is_some(), deadline);
             known.await.map(drop).map_err(|_| CoordinatorError::NotAvailable)

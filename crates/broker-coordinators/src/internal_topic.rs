@@ -3,9 +3,8 @@
 mod confirmations;
 mod replica_growth;
 
-use std::sync::Arc;
-
 use klamm_broker::controller::client::{ControllerApi, ControllerClient, ControllerError, Submitted};
+use klamm_broker::metadata::MetadataCache;
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::submit_response::Outcome;
@@ -62,15 +61,15 @@ impl InternalTopic {
         (self.config.clone(), self.controller.clone())
     }
 
-    /// Creates the topic if it does not exist in `image`. This broker may apply the change a little later.
+    /// Creates the topic if it does not exist in `metadata`. This broker may apply the change a little later.
     pub(crate) async fn create(
         &self,
-        image: impl Fn() -> Arc<MetadataImage>,
+        metadata: &MetadataCache,
         deadline: Deadline,
     ) -> Result<(), CoordinatorError> {
         let creating = tokio::time::timeout_at(deadline.instant(), self.creating.lock()).await;
         let _creating = creating.map_err(|_| CoordinatorError::NotAvailable)?;
-        let image = image();
+        let image = metadata.image();
         if image.topics.topic_by_name(&self.config.name).is_some() {
             return Ok(());
         }

@@ -24,6 +24,7 @@
 //! copy when an append fails, and serves reads from a committed copy.
 #![forbid(unsafe_code)]
 
+mod collect;
 pub mod group;
 mod shard;
 pub mod share;

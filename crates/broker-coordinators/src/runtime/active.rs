@@ -196,6 +196,19 @@ impl<S: Shard> ActiveShard<S> {
         let context = self.host.context(next_offset);
         let mut effects = Effects::default();
         run(&mut self.state, &context, &mut effects);
+        self.add_step(request, atomicity, before, context.wall, effects);
+    }
+
+    /// Adds the effects of a step, which has changed the state from `before`, to the open append. This is not part
+    /// of [`step`](Self::step), which is compiled again for each of its callers.
+    fn add_step(
+        &mut self,
+        request: Option<RequestId>,
+        atomicity: Atomicity,
+        before: S,
+        wall: Timestamp,
+        effects: Effects<S::Record, S::Response>,
+    ) {
         let Effects { records, producer, responses } = effects;
         let records: Vec<_> = records.iter().map(S::encode).collect();
         if producer.is_some() && !self.open.batches.is_empty() {
@@ -209,7 +222,7 @@ impl<S: Shard> ActiveShard<S> {
         if producer.is_some() {
             self.open.batches = self.host.batches(producer);
         }
-        if self.open.batches.add(records, context.wall, atomicity).is_err() {
+        if self.open.batches.add(records, wall, atomicity).is_err() {
             tracing::warn!(
                 partition = %self.host.partition.partition(),
                 "records of one coordinator operation exceed max.message.bytes"

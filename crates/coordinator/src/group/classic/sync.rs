@@ -11,6 +11,7 @@ use super::group::{ClassicGroup, State};
 use super::members::DeferredRequest;
 use super::step::ClassicStep;
 use crate::RequestId;
+use crate::collect::CollectSmall as _;
 use crate::group::shard::{GroupShard, Step};
 use crate::group::timer::ClassicTimer;
 use crate::group::{Caller, GroupResponse, MemberId};
@@ -89,7 +90,7 @@ impl ClassicStep<'_, '_> {
     /// assignment.
     fn assign(&mut self, assignments: Vec<SyncGroupRequestAssignment>) {
         let mut assignments: BTreeMap<String, Bytes> =
-            assignments.into_iter().map(|given| (given.member_id, given.assignment)).collect();
+            assignments.into_iter().map(|given| (given.member_id, given.assignment)).collect_small();
         let members = self.group().members.ids(|_| true);
         for id in &members {
             let assignment = assignments.remove(id.as_ref()).unwrap_or_default();

@@ -11,6 +11,7 @@ use klamm_types::{PartitionId, Timestamp, TopicId};
 use super::group::ConsumerGroup;
 use super::reconciliation::{MemberState, Owned};
 use super::step::ConsumerStep;
+use crate::collect::CollectSmall as _;
 use crate::group::consumer::subscriptions::regex::TopicRegex;
 use crate::group::timer::ConsumerTimer;
 use crate::group::{
@@ -169,7 +170,8 @@ impl ConsumerStep<'_, '_> {
             self.write(GroupRecord::TargetAssignment { group, member, value });
         }
         // The new process has nothing to revoke, and starts with epoch 0.
-        let assigned = group.assignment(previous).assigned.keys().map(|partition| (*partition, 0)).collect();
+        let assigned =
+            group.assignment(previous).assigned.keys().map(|partition| (*partition, 0)).collect_small();
         self.write_assignment(member, CurrentAssignmentValue { assigned, ..Default::default() });
     }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use klamm_types::{PartitionId, TopicId};
 
+use crate::collect::CollectSmall as _;
 use crate::group::PartitionsByTopic;
 
 pub(super) const NAME: &str = "simple";
@@ -23,7 +24,7 @@ pub(super) struct Subscriber<'a> {
 /// Computes the partitions of each member, in the order of `members`.
 pub(super) fn assign(partitions: &PartitionsByTopic, members: &[Subscriber<'_>]) -> Vec<PartitionsByTopic> {
     let subscriptions: BTreeSet<&BTreeSet<TopicId>> =
-        members.iter().map(|member| &member.topics).filter(|topics| !topics.is_empty()).collect();
+        members.iter().map(|member| &member.topics).filter(|topics| !topics.is_empty()).collect_small();
     // The sets of topics whose partitions are distributed together.
     let pools: Vec<Vec<TopicId>> = match subscriptions.first() {
         Some(topics) if subscriptions.len() == 1 => vec![topics.iter().copied().collect()],

@@ -18,6 +18,7 @@ use klamm_protocol::records::{
 use klamm_types::{PartitionId, TopicId};
 
 use super::record::{NamedPartitions, ShareAssignmentValue, ShareMemberValue, ShareRecord, ShareTopicsValue};
+use crate::collect::CollectSmall as _;
 use crate::group::{ConsumerGroupValue, GroupRecord, PartitionsByTopic, TargetEpochValue};
 
 /// The member state that Kafka stores for every member of a share group.
@@ -102,7 +103,7 @@ pub(in crate::group) fn read(written: Written) -> Option<GroupRecord> {
         Written::ShareGroupTargetAssignmentMember(key, value) => {
             let value = value.map(|value| {
                 let topics = value.topic_partitions.into_iter();
-                topics.map(|topic| from_wire(topic.topic_id, topic.partitions)).collect()
+                topics.map(|topic| from_wire(topic.topic_id, topic.partitions)).collect_small()
             });
             (key.group_id, ShareRecord::Target(key.member_id.into(), value))
         }
@@ -112,7 +113,9 @@ pub(in crate::group) fn read(written: Written) -> Option<GroupRecord> {
                 ShareAssignmentValue {
                     epoch: value.member_epoch,
                     previous_epoch: value.previous_member_epoch,
-                    partitions: topics.map(|topic| from_wire(topic.topic_id, topic.partitions)).collect(),
+                    partitions: topics
+                        .map(|topic| from_wire(topic.topic_id, topic.partitions))
+                        .collect_small(),
                 }
             });
             (key.group_id, ShareRecord::Assignment(key.member_id.into(), value))
@@ -155,15 +158,15 @@ fn write_topics(value: &ShareTopicsValue) -> ShareGroupStatePartitionMetadataVal
 fn read_topics(value: ShareGroupStatePartitionMetadataValue) -> ShareTopicsValue {
     let by_id = |topics: Vec<TopicPartitionsInfo>| -> BTreeMap<TopicId, NamedPartitions> {
         let topics = topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.into_iter().map(PartitionId).collect();
+            let partitions = topic.partitions.into_iter().map(PartitionId).collect_small();
             (topic.topic_id.into(), NamedPartitions { name: topic.topic_name, partitions })
         });
-        topics.collect()
+        topics.collect_small()
     };
     let deleting = value.deleting_topics.into_iter();
     ShareTopicsValue {
         initializing: by_id(value.initializing_topics),
         initialized: by_id(value.initialized_topics),
-        deleting: deleting.map(|topic| (topic.topic_id.into(), topic.topic_name)).collect(),
+        deleting: deleting.map(|topic| (topic.topic_id.into(), topic.topic_name)).collect_small(),
     }
 }

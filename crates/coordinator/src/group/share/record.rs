@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_types::{PartitionId, TopicId};
 
+use crate::collect::CollectSmall as _;
 use crate::group::{ConsumerGroupValue, MemberId, PartitionsByTopic, TargetEpochValue};
 
 /// A record without its group id. Each variant has the rest of the key, and the value or `None` for a
@@ -82,7 +83,7 @@ impl ShareTopicsValue {
 
     pub(super) fn initialized_partitions(&self) -> PartitionsByTopic {
         let topics = self.initialized.iter();
-        topics.map(|(id, topic)| (*id, topic.partitions.iter().copied().collect())).collect()
+        topics.map(|(id, topic)| (*id, topic.partitions.iter().copied().collect())).collect_small()
     }
 
     pub(super) fn is_initialized(&self, topic: TopicId, partition: PartitionId) -> bool {

@@ -12,6 +12,7 @@ use super::record::{NamedPartitions, ShareMemberValue, ShareRecord, ShareTopicsV
 use super::request::{ShareResponse, StartOffsets, StateChange, StateOutcome};
 use super::step::ShareStep;
 use crate::RequestId;
+use crate::collect::CollectSmall as _;
 use crate::group::shard::{GroupShard, Membership, Step};
 use crate::group::timer::ShareTimer;
 use crate::group::{ApiError, GroupId, GroupResponse};
@@ -38,7 +39,7 @@ impl ShareStep<'_, '_> {
             let start = initialized.map(|_| Offset(0));
             let partitions = topic.partitions().map(|(partition, _)| partition);
             let missing = partitions.filter(|partition| !known.is_initialized(topic.id, *partition));
-            offsets.insert(topic.id, missing.map(|partition| (partition, start)).collect());
+            offsets.insert(topic.id, missing.map(|partition| (partition, start)).collect_small());
         }
         offsets.retain(|_, partitions| !partitions.is_empty());
         (!offsets.is_empty()).then(|| self.begin_change(&BTreeSet::new(), offsets, false))
@@ -68,7 +69,7 @@ impl ShareStep<'_, '_> {
         let group = self.group();
         let known = group.topics();
         let topics = known.initializing.keys().chain(known.initialized.keys()).chain(known.deleting.keys());
-        let topics: BTreeSet<TopicId> = topics.copied().collect();
+        let topics: BTreeSet<TopicId> = topics.copied().collect_small();
         let response = match group.check_idle() {
             Err(error) => GroupResponse::DeleteGroup(error.code),
             Ok(()) if topics.is_empty() => {
@@ -115,7 +116,7 @@ impl ShareStep<'_, '_> {
             // A partition that is reset stays initialized. Otherwise a heartbeat would initialize it again
             // after a failed reset, and the group would lose its position.
             let new = offsets.keys().filter(|partition| !topics.is_initialized(*id, **partition));
-            let partitions = new.copied().collect();
+            let partitions = new.copied().collect_small();
             let name = context.image.topics.topic(*id).map(|topic| topic.name.to_string());
             add(
                 &mut topics.initializing,
@@ -149,8 +150,9 @@ impl ShareStep<'_, '_> {
         self.update(|group| group.pending = None);
         self.cancel_timer(ShareTimer::StateChange);
         let changed = pending.change.delete.keys().chain(pending.change.initialize.keys());
-        let codes =
-            changed.map(|id| (*id, outcome.failed.get(id).copied().unwrap_or(ErrorCode::None))).collect();
+        let codes = changed
+            .map(|id| (*id, outcome.failed.get(id).copied().unwrap_or(ErrorCode::None)))
+            .collect_small();
         if pending.deletes_group && outcome.failed.is_empty() {
             self.write_group_tombstones();
             return Ok(codes);
@@ -198,7 +200,7 @@ impl GroupShard {
         if deleted.is_empty() {
             return;
         }
-        let deleted: BTreeSet<TopicId> = deleted.iter().map(|(_, id)| *id).collect();
+        let deleted: BTreeSet<TopicId> = deleted.iter().map(|(_, id)| *id).collect_small();
         let groups = self.groups.iter().filter_map(|(id, group)| match &group.membership {
             Membership::Share(group) => Some((Arc::clone(id), group.topics.clone()?)),
             _ => None,

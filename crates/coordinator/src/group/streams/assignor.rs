@@ -11,6 +11,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::record::{Role, Task, Tasks};
+use crate::collect::CollectSmall as _;
 
 /// A member as the assignor sees it.
 pub(super) struct Candidate<'a> {
@@ -132,7 +133,7 @@ impl<'a> Placement<'a> {
             tasks,
             assigned: vec![Tasks::new(); members.len()],
             process_of,
-            by_load: processes.iter().map(Process::load).zip(0..).collect(),
+            by_load: processes.iter().map(Process::load).zip(0..).collect_small(),
             processes,
             hosts: vec![Vec::new(); tasks.len()],
         }

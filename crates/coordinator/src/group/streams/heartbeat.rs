@@ -20,6 +20,7 @@ use super::step::StreamsStep;
 use super::topology::Topology;
 use super::topology::layout::Layout;
 use crate::RequestId;
+use crate::collect::CollectSmall as _;
 
 use crate::group::shard::Membership;
 use crate::group::timer::StreamsTimer;
@@ -168,7 +169,7 @@ impl StreamsStep<'_, '_> {
                 let task = Task { subtopology: Arc::clone(id), partition: offset.partition };
                 layout.has(&task).then_some((task, offset.offset))
             });
-            Arc::new(known.collect::<BTreeMap<_, _>>())
+            Arc::new(known.collect_small::<BTreeMap<_, _>>())
         };
         self.change_soft_state(|soft| {
             let mut offsets = soft.offsets.get(member).cloned().unwrap_or_default();
@@ -257,7 +258,7 @@ fn updated_member(
         member.user_endpoint = Some(Endpoint { host: endpoint.host.clone(), port: endpoint.port });
     }
     if let Some(tags) = &request.client_tags {
-        let tags: BTreeMap<&String, &String> = tags.iter().map(|tag| (&tag.key, &tag.value)).collect();
+        let tags: BTreeMap<&String, &String> = tags.iter().map(|tag| (&tag.key, &tag.value)).collect_small();
         let tag = |(key, value): (&String, &String)| KeyValue { key: key.clone(), value: value.clone() };
         member.client_tags = tags.into_iter().map(tag).collect();
     }

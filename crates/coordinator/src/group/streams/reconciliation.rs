@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::record::{Assignment, MemberState, Role, Task, Tasks};
+use crate::collect::CollectSmall as _;
 
 /// The tasks that a client reports as owned.
 pub(super) type Owned = BTreeSet<(Task, Role)>;
@@ -82,7 +83,7 @@ impl Reconciliation<'_> {
             current.active_since.get(task).copied().filter(|_| is_kept).unwrap_or(epoch)
         };
         let active = next.held().filter(|(_, role)| *role == Role::Active);
-        next.active_since = active.map(|(task, _)| (task.clone(), since(task))).collect();
+        next.active_since = active.map(|(task, _)| (task.clone(), since(task))).collect_small();
         next
     }
 }

@@ -7,6 +7,7 @@ use klamm_protocol::ErrorCode;
 
 use super::embedded::{self, CONSUMER_PROTOCOL_TYPE};
 use crate::Context;
+use crate::collect::CollectSmall as _;
 use crate::group::ApiError;
 use crate::group::classic::ClassicGroup;
 use crate::group::consumer::group::ConsumerGroup;
@@ -73,8 +74,8 @@ impl ConsumerStep<'_, '_> {
                 epoch,
                 previous_epoch: epoch,
                 state: state.code(),
-                assigned: assigned.into_iter().map(|partition| (partition, epoch)).collect(),
-                revoking: revoking.into_iter().map(|partition| (partition, epoch)).collect(),
+                assigned: assigned.into_iter().map(|partition| (partition, epoch)).collect_small(),
+                revoking: revoking.into_iter().map(|partition| (partition, epoch)).collect_small(),
             };
             self.write_assignment(&member, assignment);
             self.start_session(&member);

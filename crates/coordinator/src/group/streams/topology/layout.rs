@@ -11,6 +11,7 @@ use klamm_protocol::records::streams_group_topology_value::{CopartitionGroup, Su
 use klamm_types::TopicName;
 
 use super::{Topology, inputs};
+use crate::collect::CollectSmall as _;
 use crate::group::streams::record::Task;
 
 pub(in crate::group::streams) const MISSING_SOURCE_TOPICS: i8 = 1;
@@ -84,7 +85,8 @@ impl Layout {
             }
         }
         if missing.is_empty() {
-            let partitions = counts.into_iter().map(|(topic, count)| (topic.to_owned(), count)).collect();
+            let partitions =
+                counts.into_iter().map(|(topic, count)| (topic.to_owned(), count)).collect_small();
             return Ok(Self { tasks, partitions, ..Self::default() });
         }
         let names: Vec<&str> = missing.iter().map(|topic| topic.name.as_str()).collect();
@@ -113,13 +115,14 @@ fn copartition<'t>(
         .filter_map(|index| subtopology.repartition_source_topics.get(position(index)?))
         .collect();
     let fixed = repartition.iter().filter(|topic| topic.partitions > 0).map(|topic| &topic.name);
-    let given: BTreeMap<&String, i32> = sources.chain(fixed).map(|topic| (topic, count(topic))).collect();
+    let given: BTreeMap<&String, i32> =
+        sources.chain(fixed).map(|topic| (topic, count(topic))).collect_small();
     let largest = || repartition.iter().map(|topic| count(&topic.name)).max();
     let Some(shared) = given.values().next().copied().or_else(largest) else { return Ok(()) };
     if given.values().any(|count| *count != shared) {
         // One topic for each count is enough to show the difference.
         let by_count: BTreeMap<i32, &String> =
-            given.iter().rev().map(|(topic, count)| (*count, *topic)).collect();
+            given.iter().rev().map(|(topic, count)| (*count, *topic)).collect_small();
         let shown = by_count.iter().take(NAMES_MAX).map(|(count, topic)| format!("{topic}={count}"));
         let shown = shown.collect::<Vec<_>>().join(", ");
         return Err(mismatch(format!(
