@@ -1,4 +1,5 @@
-//! Adds that arrive before the previous transaction of their producer has all its markers.
+//! Defers requests to add partitions that arrive before the previous transaction of their producer has all
+//! its markers.
 //!
 //! A client begins its next transaction once the decision about the last one is durable, usually milliseconds
 //! before the last marker is written. Kafka answers `CONCURRENT_TRANSACTIONS`, after which clients pause for
@@ -39,7 +40,8 @@ impl TransactionShard {
         self.set_deferred(id, deferred);
     }
 
-    /// The transaction is complete: handles the adds that waited for it, in the order of their arrival.
+    /// Handles the adds that have waited for a transaction that is now complete, in the order of their
+    /// arrival.
     pub(super) fn resume_deferred(
         &mut self,
         context: &Context,
@@ -53,7 +55,7 @@ impl TransactionShard {
         }
     }
 
-    /// The transaction takes too long.
+    /// Rejects the waiting adds, because the previous transaction takes too long to complete.
     pub(super) fn reject_deferred(&mut self, effects: &mut TransactionEffects, id: &TransactionalId) {
         let rejected = TransactionResponse::Done(ErrorCode::ConcurrentTransactions);
         let deferred = self.take_deferred(id).into_iter();

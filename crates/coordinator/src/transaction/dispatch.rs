@@ -43,8 +43,8 @@ impl Shard for TransactionShard {
                 ),
             TransactionRequest::AddPartitions { id, producer, partitions, bumps_epoch, connection } => {
                 let addition = Addition { producer, partitions, bumps_epoch, connection };
-                // Not checked yet: the client may already use the next producer id, which is valid only after
-                // completion.
+                // The producer is not checked yet: the client may already use the next producer id, which is
+                // valid only after completion.
                 let has_to_wait = self.value(&id).is_some_and(|value| value.state.is_prepared());
                 if has_to_wait {
                     return self.defer(context, effects, &id, DeferredAdd { request_id, addition });

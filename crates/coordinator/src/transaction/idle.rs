@@ -2,7 +2,7 @@
 //!
 //! Flink takes a new id for each subtask and checkpoint, and ids are kept for a week, so nearly all ids are
 //! idle, and there may be millions. They are stored in order, in pages of bytes that copies of a shard share.
-//! An entry of a page is an id and its packed fields, each after its length.
+//! An entry of a page is an id and its packed fields, each preceded by its length.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const SAME_PRODUCER: u8 = 8;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct IdleIds {
-    /// By the last id in the page. No page is empty.
+    /// The key of a page is the last id in it. No page is empty.
     pages: PersistentMap<TransactionalId, Arc<[u8]>>,
 }
 
@@ -65,7 +65,7 @@ impl IdleIds {
         }
     }
 
-    /// Rewrites the page of `id` with these fields for it, or without it.
+    /// Rewrites the page of `id` so that the id has these fields. With `None`, the id is removed.
     fn replace(&mut self, id: &str, fields: Option<&[u8]>) {
         let found = self.pages.iter_from(id).next().or_else(|| self.pages.iter().next_back());
         let found = found.map(|(last, page)| (Arc::clone(last), Arc::clone(page)));

@@ -15,7 +15,7 @@ use super::shard::{Connections, TransactionShard};
 use super::{ClientConnection, TransactionalId};
 
 impl TransactionShard {
-    /// Remembers the connection of an add. `is_first` if the add opens the transaction.
+    /// Remembers the connection of an add. `is_first` says whether the add opens the transaction.
     pub(super) fn note_add(
         &mut self,
         id: &TransactionalId,

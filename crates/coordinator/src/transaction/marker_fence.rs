@@ -35,8 +35,8 @@ pub struct MarkerAttempt {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// The newest generation that a broker has received from each sender. Not stored: a restart changes the
-/// leader epochs.
+/// The newest generation that a broker has received from each sender. The fence is not stored, because a
+/// restart changes the leader epochs.
 #[derive(Default, Debug)]
 pub struct MarkerFence(BTreeMap<BrokerId, MarkerGeneration>);
 
@@ -46,14 +46,15 @@ impl MarkerFence {
         self.0.get(&attempt.sender) < Some(&attempt.generation)
     }
 
-    /// Must be called before [`admits`](Self::admits).
+    /// Records the generation of `attempt`. Call this before [`admits`](Self::admits).
     pub fn advance_to(&mut self, attempt: &MarkerAttempt) {
         if self.is_behind(attempt) {
             self.0.insert(attempt.sender, attempt.generation);
         }
     }
 
-    /// Whether the marker may be appended in `leader_epoch`. The fence must not advance until it is.
+    /// Whether the marker may be appended in `leader_epoch`. The fence must not advance until the marker is
+    /// appended.
     pub fn admits(&self, attempt: &MarkerAttempt, leader_epoch: LeaderEpoch) -> bool {
         attempt.leader_epoch == leader_epoch && self.0.get(&attempt.sender) == Some(&attempt.generation)
     }

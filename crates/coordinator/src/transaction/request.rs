@@ -98,15 +98,15 @@ pub enum TransactionQuery {
 /// The response to a request or a query.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TransactionResponse {
-    /// To InitProducerId and EndTxn: the producer id and epoch to use from now on.
+    /// The response to InitProducerId and EndTxn: the producer id and epoch to use from now on.
     Producer(Result<Producer, ErrorCode>),
     /// The epochs of the producer id are exhausted: send the request again with an unused producer id.
     NeedsProducerId,
-    /// To AddPartitions and MarkersWritten.
+    /// The response to `AddPartitions` and `MarkersWritten`.
     Done(ErrorCode),
     /// The response to `VerifyPartitions`.
     Verified(Vec<(TopicPartition, ErrorCode)>),
-    /// To Describe; `None` for an unknown id.
+    /// The response to `Describe`, which is `None` for an unknown id.
     Described(Option<TransactionDescription>),
     /// The response to `List`.
     Listed(Vec<ListedTransaction>),

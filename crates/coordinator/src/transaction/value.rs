@@ -71,7 +71,7 @@ impl TransactionState {
 /// The client that last sent InitProducerId for a transactional id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProducerClient {
-    /// Its `client.id`. It is stored with each record, so the caller must shorten it.
+    /// The `client.id`. It is stored with each record, so the caller must shorten it.
     pub id: String,
     /// The IP address and port of its connection.
     pub address: String,
@@ -101,8 +101,8 @@ pub struct TransactionValue {
     pub update_time: i64,
     /// When the transaction started (since 1970); -1 if there was none.
     pub start_time: i64,
-    /// While the transaction is open: the client gets a new epoch for each. Afterwards: its end has bumped
-    /// the epoch.
+    /// For an open transaction, whether the client gets a new epoch for each transaction. For an ended one,
+    /// whether its end has bumped the epoch.
     pub bumps_epoch: bool,
     /// `None` in records that Kafka wrote.
     pub client: Option<Arc<ProducerClient>>,

@@ -19,7 +19,8 @@ pub(super) type Partition = (TopicName, PartitionId);
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(in crate::group) struct GroupOffsets {
-    /// By topic and then by partition, so that a change copies only a small part of a large group.
+    /// The committed offsets. They are nested by topic and partition, so that a change copies only a small
+    /// part of a large group.
     pub(super) committed: PersistentMap<TopicName, PersistentMap<PartitionId, StoredOffset>>,
     /// Offsets in open transactions, by producer.
     pub(super) pending: PersistentMap<Partition, Arc<BTreeMap<ProducerId, StoredOffset>>>,

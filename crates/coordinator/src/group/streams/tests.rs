@@ -47,7 +47,7 @@ impl Test {
         Self { coordinator, version: 1 }
     }
 
-    /// With the topics of [`counting`].
+    /// Creates a coordinator with the topics of [`counting`].
     fn counting(partitions: i32) -> Self {
         Self::new(&[("in", partitions), ("store", partitions)])
     }

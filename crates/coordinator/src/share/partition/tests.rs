@@ -35,14 +35,14 @@ struct Queue {
     log_end: i64,
     stored: ShareState,
     complete_count: i32,
-    /// On the monotonic clock.
+    /// The time on the monotonic clock.
     time: i64,
     /// How often the records of a batch were read for their headers.
     decoded_batches: usize,
 }
 
 impl Queue {
-    /// With batches of these lengths.
+    /// Creates a share partition whose log has batches of these lengths.
     fn new(config: PartitionConfig, batches: &[i64]) -> Self {
         let stored = ShareState {
             state_epoch: 1,
@@ -163,7 +163,7 @@ impl Queue {
         self.partition.start_offset().0
     }
 
-    /// As DescribeShareGroupOffsets computes it.
+    /// The lag, as DescribeShareGroupOffsets computes it.
     fn lag(&self) -> i64 {
         self.log_end - self.stored.start_offset.unwrap().0 - i64::from(self.complete_count)
     }

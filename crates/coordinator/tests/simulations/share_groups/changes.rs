@@ -42,7 +42,7 @@ impl Change {
         }
     }
 
-    /// Returns false once it has reported its outcome.
+    /// Returns false once the change has reported its outcome.
     pub(crate) fn on_time(&mut self, network: &mut Network) -> bool {
         if network.time >= self.fails_at {
             self.operations.clear();

@@ -24,20 +24,20 @@ pub(crate) fn key(partition: i32) -> ShareKey {
 /// What has happened to the records under one [`StateId`].
 #[derive(Default)]
 pub(crate) struct Records {
-    /// By any leader, whether it has stored that or not.
+    /// The offsets that any leader has seen accepted, whether it has stored that or not.
     pub(crate) accepted: BTreeSet<i64>,
-    /// The same.
+    /// The offsets that any leader has given up, whether it has stored that or not.
     pub(crate) given_up: BTreeSet<i64>,
-    /// Stored as final or as Archiving.
+    /// The offsets that are stored as final or as Archiving.
     stored_done: BTreeSet<i64>,
     stored_archiving: BTreeSet<i64>,
     dead_letters: BTreeSet<i64>,
-    /// The highest stored count.
+    /// The highest stored delivery count of each offset.
     counts: BTreeMap<i64, i16>,
     /// The due times of confirmed releases.
     backoffs: BTreeMap<i64, i64>,
     start_offset: Option<i64>,
-    /// The highest one that has read the state.
+    /// The highest leader epoch in which the state was read.
     leader_epoch: Option<LeaderEpoch>,
 }
 

@@ -4,13 +4,13 @@ use klamm_coordinator::share::partition::Delays;
 
 use super::network::Network;
 
-/// The log never has more offsets.
+/// The most offsets that the log ever has.
 pub(crate) const OFFSETS_MAX: i64 = 400;
 pub(crate) const BATCH_RECORDS_MAX: i64 = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
-    /// Without a transaction, or committed.
+    /// Records outside a transaction, or in a committed one.
     Data,
     Undecided,
     Aborted,
@@ -60,7 +60,7 @@ impl Log {
             .map_or(self.end(), |batch| batch.first)
     }
 
-    /// Up to where the group may read.
+    /// The offset up to which the group may read.
     pub(crate) fn readable_end(&self) -> i64 {
         if self.reads_committed { self.last_stable_offset() } else { self.end() }
     }

@@ -1,4 +1,4 @@
-//! A share consumer.
+//! A simulated share consumer, which sends heartbeats, fetches records and acknowledges them.
 
 use std::collections::BTreeSet;
 
@@ -20,16 +20,16 @@ pub(crate) const HEARTBEAT_INTERVAL_MS: i32 = 300;
 pub(crate) struct Member {
     pub(crate) id: MemberId,
     epoch: i32,
-    /// Whether it has partition 0.
+    /// Whether the member is assigned partition 0.
     is_assigned: bool,
     heartbeat_at: i64,
-    /// The epoch of the leader that it knows.
+    /// The epoch of the leader that the member knows.
     leader: i32,
-    /// The leaders with which it has a session.
+    /// The leaders with which the member has a session.
     sessions: BTreeSet<i32>,
-    /// Offsets that it has received and not acknowledged.
+    /// Offsets that the member has received and not acknowledged.
     received: BTreeSet<i64>,
-    /// When it acknowledges or fetches next.
+    /// When the member acknowledges or fetches next.
     acts_at: i64,
 }
 
@@ -145,7 +145,7 @@ impl Member {
         }
     }
 
-    /// Its connections end. Unless it has crashed, it also leaves the group.
+    /// Ends the member's connections. Unless the member has crashed, it also leaves the group.
     pub(crate) fn stop(mut self, network: &mut Network, has_crashed: bool) {
         for leader in &self.sessions {
             network.send_once(Message::Leader(*leader, self.id, LeaderRequest::Close));

@@ -14,7 +14,7 @@ use super::world::Environment;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
-    /// With the end of its backoff, or 0.
+    /// The record can be acquired from the end of its backoff on, which is 0 if it has none.
     Available {
         due: i64,
     },
@@ -26,7 +26,7 @@ enum State {
         write: WriteId,
         due: i64,
     },
-    /// Final or Archiving.
+    /// The record is final or Archiving.
     Done,
 }
 
@@ -34,14 +34,15 @@ enum State {
 struct Entry {
     state: State,
     count: i16,
-    /// It was available while a lowered limit forbade another delivery. A fetch that came by has given it up.
+    /// Whether the record was available while a lowered limit forbade another delivery. Any fetch that
+    /// reached it in that time has given it up.
     may_be_given_up: bool,
 }
 
 pub(crate) struct Model {
     pub(crate) state_id: StateId,
     entries: Vec<Entry>,
-    /// All entries below are done.
+    /// All entries below this offset are done.
     start: i64,
 }
 

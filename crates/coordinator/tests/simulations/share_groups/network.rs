@@ -14,7 +14,7 @@ use super::history::StateId;
 const WALL: i64 = 1_766_000_000_000;
 /// After this time a request without a response is sent again, or given up.
 pub(crate) const TIMEOUT_MS: i64 = 200;
-/// No message takes longer.
+/// The longest time that a message takes.
 pub(crate) const DELAY_MAX_MS: i64 = 3000;
 
 pub(crate) type MemberId = u64;
@@ -27,9 +27,9 @@ pub(crate) type Acknowledged = (i64, i64, Vec<i8>);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum StateSender {
     Read(LoadId),
-    /// With the number of the write.
+    /// A leader's write, with its number.
     Write(LoadId, u64),
-    /// With the number of the change. Changes are numbered in the order in which they begin.
+    /// A group's change, with its number. Changes are numbered in the order in which they begin.
     Change(u64),
 }
 
@@ -50,11 +50,11 @@ pub(crate) enum LeaderRequest {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
-    /// From a member, or else from a broker.
+    /// A request to the group coordinator, from a member or else from a broker.
     Group(Option<MemberId>, Box<GroupRequest>),
     State(StateRequest),
     StateResponse(StateRequest, Result<StateOutcome, StateError>),
-    /// To the leader of this epoch.
+    /// A request to the leader of this epoch.
     Leader(i32, MemberId, LeaderRequest),
     Fetched(MemberId, Vec<AcquiredRange>),
     DeadLetter(LoadId, StateId, DeadLetterRange),
@@ -65,7 +65,7 @@ pub(crate) struct Network {
     pub(crate) time: i64,
     pub(crate) random: SplitMix64,
     pub(crate) has_faults: bool,
-    /// By the time of their arrival.
+    /// The messages under way, by the time of their arrival.
     messages: BTreeMap<(i64, u64), Message>,
     last_id: u64,
     /// How often each kind of event has happened, which shows that the checks had something to check.

@@ -52,7 +52,7 @@ pub(crate) struct World {
     groups: Replicated<GroupShard, Option<MemberId>>,
     states: Replicated<ShareShard, StateRequest>,
     changes: Vec<Change>,
-    /// The last one is the current leader.
+    /// All leaders that the partition has had. The last one is the current leader.
     leaders: Vec<Leader>,
     members: Vec<Member>,
     /// No member starts before this time, so that an administrator finds the group empty.

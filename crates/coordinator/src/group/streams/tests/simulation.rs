@@ -12,9 +12,10 @@ struct Client {
     instance: Option<String>,
     epoch: i32,
     running: Tasks,
-    /// An assignment that it has received but not applied yet.
+    /// An assignment that the client has received but not applied yet.
     pending: Option<Tasks>,
-    /// Like the Java client, it reports its tasks only when they have changed.
+    /// The tasks that the client reported last. Like the Java client, it reports its tasks only when they
+    /// have changed.
     reported: Option<Tasks>,
 }
 
