@@ -16,8 +16,9 @@ use klamm_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbe
 
 use super::record::{Role, Task, Tasks, listed_tasks, task_list};
 use super::topology::layout::Layout;
-use super::{StreamsConfig, StreamsGroup, StreamsHeartbeatOutcome};
+use super::{StreamsConfig, StreamsGroup};
 use crate::Shard;
+use crate::group::StreamsHeartbeatOutcome;
 use crate::group::consumer::tests::coordinator::{Coordinator, GROUP, types};
 use crate::group::test_shard::caller;
 use crate::group::{GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard};
