@@ -1,10 +1,10 @@
 //! Creates the topic with a coordinator's state when it is first needed.
 
+mod confirmations;
 mod replica_growth;
 
-use std::sync::Arc;
-
 use klamm_broker::controller::client::{ControllerApi, ControllerClient, ControllerError, Submitted};
+use klamm_broker::metadata::MetadataCache;
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::submit_response::Outcome;
@@ -13,8 +13,8 @@ use klamm_rpc::Deadline;
 use klamm_types::{ErrorCode, TopicName};
 use tokio::sync::Mutex;
 
+use self::confirmations::Confirmations;
 use crate::error::CoordinatorError;
-use crate::finding::Confirmations;
 
 pub(crate) use replica_growth::keep_replicated;
 
@@ -24,7 +24,7 @@ pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InternalTopicConfig {
     pub name: TopicName,
-    /// How many partitions it gets; this cannot be changed later.
+    /// The number of partitions, which cannot be changed later.
     pub partitions: i32,
     /// How many replicas each partition gets; fewer if the cluster has fewer brokers.
     pub replication_factor: i32,
@@ -61,15 +61,15 @@ impl InternalTopic {
         (self.config.clone(), self.controller.clone())
     }
 
-    /// Creates the topic if it does not exist in `image`. This broker may apply the change a little later.
+    /// Creates the topic if it does not exist in `metadata`. This broker may apply the change a little later.
     pub(crate) async fn create(
         &self,
-        image: impl Fn() -> Arc<MetadataImage>,
+        metadata: &MetadataCache,
         deadline: Deadline,
     ) -> Result<(), CoordinatorError> {
         let creating = tokio::time::timeout_at(deadline.instant(), self.creating.lock()).await;
         let _creating = creating.map_err(|_| CoordinatorError::NotAvailable)?;
-        let image = image();
+        let image = metadata.image();
         if image.topics.topic_by_name(&self.config.name).is_some() {
             return Ok(());
         }

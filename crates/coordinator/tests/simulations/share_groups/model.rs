@@ -5,16 +5,16 @@ use klamm_coordinator::share::partition::{
 };
 use klamm_coordinator::share::{DeliveryState, ShareState};
 
-use crate::history::{StateId, state_id};
-use crate::leader::WaitingFetch;
-use crate::log::{BATCH_RECORDS_MAX, OFFSETS_MAX};
-use crate::member::{ACCEPT, GAP, REJECT, RENEW};
-use crate::network::{Acknowledged, MemberId};
-use crate::world::Environment;
+use super::history::{StateId, state_id};
+use super::leader::WaitingFetch;
+use super::log::{BATCH_RECORDS_MAX, OFFSETS_MAX};
+use super::member::{ACCEPT, GAP, REJECT, RENEW};
+use super::network::{Acknowledged, MemberId};
+use super::world::Environment;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
-    /// With the end of its backoff, or 0.
+    /// The record can be acquired from the end of its backoff on, which is 0 if it has none.
     Available {
         due: i64,
     },
@@ -26,7 +26,7 @@ enum State {
         write: WriteId,
         due: i64,
     },
-    /// Final or Archiving.
+    /// The record is final or Archiving.
     Done,
 }
 
@@ -34,14 +34,15 @@ enum State {
 struct Entry {
     state: State,
     count: i16,
-    /// It was available while a lowered limit forbade another delivery. A fetch that came by has given it up.
+    /// Whether the record was available while a lowered limit forbade another delivery. Any fetch that
+    /// reached it in that time has given it up.
     may_be_given_up: bool,
 }
 
 pub(crate) struct Model {
     pub(crate) state_id: StateId,
     entries: Vec<Entry>,
-    /// All entries below are done.
+    /// All entries below this offset are done.
     start: i64,
 }
 
@@ -118,8 +119,8 @@ impl Model {
         matches!(self.entry(offset).state, State::Acquired { member, .. } if member == holder)
     }
 
-    /// Applies acknowledgements, of which those below `from` are ignored. `write` is `None` if the leader has refused them.
-    /// Returns the offsets that are now done.
+    /// Applies acknowledgements, of which those below `from` are ignored. `write` is `None` if the leader has
+    /// refused them. Returns the offsets that are now done.
     pub(crate) fn acknowledge(
         &mut self,
         env: &mut Environment,
